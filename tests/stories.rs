@@ -51,6 +51,8 @@ mod identity;
 mod life;
 #[path = "stories/metrics.rs"]
 mod metrics;
+#[path = "stories/mls_delivery.rs"]
+mod mls_delivery;
 #[path = "stories/moves.rs"]
 mod moves;
 #[path = "stories/mqtt.rs"]

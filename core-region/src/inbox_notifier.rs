@@ -193,6 +193,7 @@ impl InboxNotifier {
             | Event::Closed(_)
             | Event::Expired(_)
             | Event::Stored(_)
+            | Event::Mls(_)
             | Event::Unknown(_) => return Ok(Vec::new()),
         };
         let to_stream = |(user, command): (UserId, MeshCommand)| {
@@ -244,7 +245,13 @@ impl InboxNotifier {
                 NoteTarget::Direct(user) => context.direct(&tenant, by, user),
                 NoteTarget::Directory(letter) => context.directory(&tenant, letter),
             });
-            user_notes.extend(notes.into_iter().map(|(to, command)| (to, actor.clone(), command)));
+            for (to, command) in notes {
+                // A block also applies to the encrypted conversation of the two users.
+                if to.kind == ConversationKind::Direct {
+                    user_notes.push((to.encrypted(), actor.clone(), command.clone()));
+                }
+                user_notes.push((to, actor.clone(), command));
+            }
         }
         Ok(user_notes)
     }
@@ -326,6 +333,7 @@ fn user_stream_notes(
         | Event::Closed(_)
         | Event::Expired(_)
         | Event::Stored(_)
+        | Event::Mls(_)
         | Event::Unknown(_) => Vec::new(),
     }
 }
@@ -379,6 +387,7 @@ fn commands(change: &Change, name: Option<&SmolStr>) -> Vec<(UserId, MeshCommand
         | Event::Closed(_)
         | Event::Expired(_)
         | Event::Stored(_)
+        | Event::Mls(_)
         | Event::Unknown(_) => Vec::new(),
     }
 }

@@ -65,6 +65,8 @@ pub(crate) enum Read {
         /// The view to attach to membership changes. It also provides the current settings.
         view: Option<Box<View>>,
     },
+    /// See [`wire::command::Query::Handshake`].
+    Handshake(conversation::projection::RowId),
     /// Adds heads and read cursors to inbox lines.
     Heads {
         user: UserId,
@@ -198,6 +200,7 @@ impl Reads {
                 (thread.conversation, thread.bounds(), Some(thread.reader.clone()))
             }
             Read::Changes { .. }
+            | Read::Handshake(_)
             | Read::Reactors(_)
             | Read::Heads { .. }
             | Read::Recent(_)
@@ -229,6 +232,7 @@ impl Pages {
                 lines.map(|lines| Answer::Inbox { lines, next, head_ver })
             }
             Read::Recent(recent) => self.recent(*recent).await,
+            Read::Handshake(row) => self.handshake(row).await,
             Read::Receipts { conversation, reader, members, seq } => {
                 self.receipts(conversation, &reader, &members, seq).await
             }

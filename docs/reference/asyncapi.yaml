@@ -34,6 +34,11 @@ channels:
       conversation.left: { $ref: "#/components/messages/conversation.left" }
       conversation.updated: { $ref: "#/components/messages/conversation.updated" }
       conversation.settings: { $ref: "#/components/messages/conversation.settings" }
+      mls.commit: { $ref: "#/components/messages/mls.commit" }
+      mls.welcome: { $ref: "#/components/messages/mls.welcome" }
+      mls.proposal: { $ref: "#/components/messages/mls.proposal" }
+      mls.reset: { $ref: "#/components/messages/mls.reset" }
+      mls.lost: { $ref: "#/components/messages/mls.lost" }
       user.updated: { $ref: "#/components/messages/user.updated" }
       user.blocked: { $ref: "#/components/messages/user.blocked" }
       typing: { $ref: "#/components/messages/typing" }
@@ -75,6 +80,11 @@ operations:
       - $ref: "#/channels/stream/messages/conversation.left"
       - $ref: "#/channels/stream/messages/conversation.updated"
       - $ref: "#/channels/stream/messages/conversation.settings"
+      - $ref: "#/channels/stream/messages/mls.commit"
+      - $ref: "#/channels/stream/messages/mls.welcome"
+      - $ref: "#/channels/stream/messages/mls.proposal"
+      - $ref: "#/channels/stream/messages/mls.reset"
+      - $ref: "#/channels/stream/messages/mls.lost"
       - $ref: "#/channels/stream/messages/user.updated"
       - $ref: "#/channels/stream/messages/user.blocked"
       - $ref: "#/channels/stream/messages/typing"
@@ -203,6 +213,51 @@ components:
           - properties:
               type: { const: conversation.settings }
               payload: { $ref: "./openapi.yaml#/components/schemas/ConversationSettingsPayload" }
+    mls.commit:
+      name: mls.commit
+      summary: An MLS commit started a new epoch.
+      payload:
+        allOf:
+          - $ref: "#/components/schemas/Envelope"
+          - properties:
+              type: { const: mls.commit }
+              payload: { $ref: "#/components/schemas/MlsCommitPayload" }
+    mls.welcome:
+      name: mls.welcome
+      summary: The Welcome for the devices that the preceding commit added.
+      payload:
+        allOf:
+          - $ref: "#/components/schemas/Envelope"
+          - properties:
+              type: { const: mls.welcome }
+              payload: { $ref: "#/components/schemas/MlsWelcomePayload" }
+    mls.proposal:
+      name: mls.proposal
+      summary: A device should be added to or removed from the MLS group.
+      payload:
+        allOf:
+          - $ref: "#/components/schemas/Envelope"
+          - properties:
+              type: { const: mls.proposal }
+              payload: { $ref: "./openapi.yaml#/components/schemas/MlsProposalPayload" }
+    mls.reset:
+      name: mls.reset
+      summary: The MLS group was discarded and must be created again.
+      payload:
+        allOf:
+          - $ref: "#/components/schemas/Envelope"
+          - properties:
+              type: { const: mls.reset }
+              payload: { $ref: "#/components/schemas/MlsResetPayload" }
+    mls.lost:
+      name: mls.lost
+      summary: An acknowledged commit or ciphertext was lost with a region.
+      payload:
+        allOf:
+          - $ref: "#/components/schemas/Envelope"
+          - properties:
+              type: { const: mls.lost }
+              payload: { $ref: "#/components/schemas/MlsLostPayload" }
     user.updated:
       name: user.updated
       summary: The user's own profile or settings changed, or the profile of a watched user. Only the former has `settings`.
@@ -506,11 +561,13 @@ components:
     EditPayload:
       type: "object"
       description: "Payload of `message.edit`."
-      required: ["seq", "body"]
+      required: ["seq"]
       properties:
-        body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8.", "maxLength": 16384, "minLength": 1}
+        body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`.", "maxLength": 16384, "minLength": 1}
+        ciphertext: {"type": "string", "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
         mentions: {"type": "array", "description": "The new list of mentioned users. If omitted, the list is unchanged.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged."}
+        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "maximum": 18446744073709551615, "minimum": 1}
       examples:
         - {"body": "The lamp is lit again.", "seq": 42}
@@ -520,12 +577,14 @@ components:
       required: ["seq", "ver", "epoch", "sender", "ts_ms", "body"]
       properties:
         attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "./openapi.yaml#/components/schemas/AttachmentPayload"}, "maxItems": 10}
-        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
+        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`.", "maxLength": 16384}
         body_kind: {"type": "string", "description": "Present if the text is unavailable: `sealed`, `opaque` or `unknown`."}
+        ciphertext: {"type": "string", "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
         mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string"}, "maxItems": 64}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
         reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "minimum": 1}
+        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
         sender: {"type": "string", "description": "The user who edited the message."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
         thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "minimum": 1}
@@ -602,6 +661,7 @@ components:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
         conversation_id: {"$ref": "./openapi.yaml#/components/schemas/ConversationId", "description": "The conversation id."}
         durability: {"$ref": "./openapi.yaml#/components/schemas/Durability", "description": "The durability class of its messages."}
+        encryption: {"$ref": "./openapi.yaml#/components/schemas/Encryption", "description": "Present if the conversation is end-to-end encrypted."}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
         history_visibility: {"$ref": "./openapi.yaml#/components/schemas/HistoryVisibility", "description": "Whether members can see the messages from before they joined."}
@@ -642,16 +702,69 @@ components:
     MessageContent:
       type: "object"
       description: "The sender-supplied content of a message."
-      required: ["body"]
       properties:
         attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "./openapi.yaml#/components/schemas/AttachmentPayload"}, "maxItems": 10}
-        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
+        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`.", "maxLength": 16384}
+        ciphertext: {"type": "string", "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
         mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
         reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "maximum": 18446744073709551615, "minimum": 1}
+        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
         thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "maximum": 18446744073709551615, "minimum": 1}
       examples:
         - {"body": "The lamp is lit.", "mentions": ["bob"], "meta": {"mood": "calm"}, "reply_to": 41}
+    MlsCommitPayload:
+      type: "object"
+      description: "Payload of `mls.commit`."
+      required: ["ver", "epoch", "generation", "mls_epoch", "sender", "device_id", "client_msg_id"]
+      properties:
+        client_msg_id: {"type": "string", "description": "The sender's idempotency key."}
+        commit: {"type": "string", "description": "The commit. If it is absent, get it from `/v1/conversations/{id}/mls/commits/{ver}`.", "contentEncoding": "base64"}
+        device_id: {"type": "string", "description": "The device that made the commit."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "minimum": 0}
+        sender: {"type": "string", "description": "The user who made the commit."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "minimum": 0}
+      examples:
+        - {"client_msg_id": "c-4", "commit": "AAEAAQ==", "device_id": "laptop", "epoch": 3, "generation": 0, "mls_epoch": 4, "sender": "alice", "ver": 12}
+    MlsLostPayload:
+      type: "object"
+      description: "Payload of `mls.lost`. An acknowledged commit or ciphertext was lost with a region."
+      required: ["ver", "epoch", "generation", "mls_epoch", "sender", "client_msg_id"]
+      properties:
+        client_msg_id: {"type": "string", "description": "The idempotency key of the request."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "minimum": 0}
+        sender: {"type": "string", "description": "The user who made the request."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "minimum": 0}
+      examples:
+        - {"client_msg_id": "c-5", "epoch": 3, "generation": 0, "mls_epoch": 4, "sender": "alice", "ver": 12}
+    MlsResetPayload:
+      type: "object"
+      description: "Payload of `mls.reset`. The group was discarded, and any member may create it again."
+      required: ["ver", "epoch", "generation", "mls_epoch"]
+      properties:
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "minimum": 0}
+      examples:
+        - {"epoch": 3, "generation": 1, "mls_epoch": 0, "ver": 20}
+    MlsWelcomePayload:
+      type: "object"
+      description: "Payload of `mls.welcome`, which directly follows its commit."
+      required: ["ver", "epoch", "generation", "mls_epoch", "devices"]
+      properties:
+        devices: {"type": "array", "description": "The devices that the Welcome is for.", "items": {"$ref": "./openapi.yaml#/components/schemas/MlsDeviceEntry"}}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "minimum": 0}
+        welcome: {"type": "string", "description": "The Welcome. If it is absent, get it from `/v1/conversations/{id}/mls/commits/{ver}`.", "contentEncoding": "base64"}
+      examples:
+        - {"devices": [{"device_id": "phone", "user_id": "bob"}], "epoch": 3, "generation": 0, "mls_epoch": 4, "ver": 12, "welcome": "AAEAAw=="}
     PongPayload:
       type: "object"
       description: "Payload of `pong`."

@@ -25,6 +25,8 @@ tags:
     description: Sending messages over HTTP and reading history
   - name: devices
     description: The caller's devices
+  - name: encryption
+    description: Key packages and MLS groups of end-to-end encrypted conversations
   - name: people
     description: Profiles, settings and blocks
   - name: push
@@ -536,6 +538,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
+        - $ref: "#/components/parameters/Device"
       requestBody:
         required: true
         content:
@@ -620,6 +623,8 @@ paths:
         content:
           application/json:
             schema: { $ref: "#/components/schemas/PostMessage" }
+      parameters:
+        - $ref: "#/components/parameters/Device"
       responses:
         "200":
           description: A message with this `client_msg_id` was already committed.
@@ -930,7 +935,7 @@ paths:
       operationId: removeDevice
       tags: [devices]
       summary: Remove a device
-      description: Closes the device's sessions with code 4003 in every region and deletes its push registration. Its tokens remain valid. The request is idempotent.
+      description: Closes the device's sessions with code 4003 in every region, deletes its push registration and key packages, and proposes its removal from MLS groups. Its tokens remain valid. The request is idempotent.
       parameters:
         - name: device_id
           in: path
@@ -938,6 +943,154 @@ paths:
           schema: { type: string, minLength: 1, maxLength: 128 }
       responses:
         "204": { description: The device has no sessions. }
+        default: { $ref: "#/components/responses/Problem" }
+  # encryption
+  /v1/devices/{device_id}/key-packages:
+    put:
+      operationId: publishKeyPackages
+      tags: [encryption]
+      summary: Publish key packages
+      description: Adds MLS key packages of one of the caller's devices. Packages with a new signature key replace all earlier ones.
+      parameters:
+        - $ref: "#/components/parameters/DeviceId"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PutKeyPackages" }
+      responses:
+        "200":
+          description: The key packages that the device has left.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/KeyPackageCount" }
+        default: { $ref: "#/components/responses/Problem" }
+    get:
+      operationId: countKeyPackages
+      tags: [encryption]
+      summary: Count key packages
+      description: A device calls this to find out when to publish more.
+      parameters:
+        - $ref: "#/components/parameters/DeviceId"
+      responses:
+        "200":
+          description: The key packages that the device has left.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/KeyPackageCount" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/key-packages/claim:
+    post:
+      operationId: claimKeyPackages
+      tags: [encryption]
+      summary: Claim key packages
+      description: Takes one key package of each device of the users. Each is handed out once, except for the last-resort package.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ClaimKeyPackages" }
+      responses:
+        "200":
+          description: The key packages.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ClaimedKeyPackages" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/mls:
+    get:
+      operationId: readMlsGroup
+      tags: [encryption]
+      summary: Get the MLS group
+      description: Returns the current epoch, the pending proposals and the Welcome of the caller's device.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/Device"
+      responses:
+        "200":
+          description: The group.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/MlsGroupResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+    post:
+      operationId: postMlsCommit
+      tags: [encryption]
+      summary: Append an MLS commit
+      description: The body may have up to 1 MiB. One commit is accepted for each MLS epoch, and any other gets `mls_stale_epoch`.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/Device"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PostCommit" }
+      responses:
+        "200":
+          description: A commit with this `client_msg_id` was already accepted.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/CommitAck" }
+        "201":
+          description: The commit was accepted.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/CommitAck" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/mls/commits/{ver}:
+    get:
+      operationId: readMlsCommit
+      tags: [encryption]
+      summary: Get a commit and its Welcome
+      description: For events that omit them because of their size.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HandshakeVer"
+      responses:
+        "200":
+          description: The messages.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/HandshakeResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/mls/join:
+    post:
+      operationId: joinMlsGroup
+      tags: [encryption]
+      summary: Request to be added to the MLS group
+      description: Produces an `mls.proposal` that any device in the group can commit.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/Device"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PostJoin" }
+      responses:
+        "200":
+          description: The request is pending.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AckPayload" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/mls/unprocessable:
+    post:
+      operationId: reportMlsCommit
+      tags: [encryption]
+      summary: Report a commit that cannot be processed
+      description: Resets the group, unless it was reset or the device has joined again since that commit.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PostUnprocessable" }
+      responses:
+        "204":
+          description: The report was handled.
         default: { $ref: "#/components/responses/Problem" }
   # push
   /v1/devices/{device_id}/push:
@@ -2444,6 +2597,17 @@ components:
       in: query
       description: The device id, used if the token has none.
       schema: { type: string, minLength: 1, maxLength: 128 }
+    DeviceId:
+      name: device_id
+      in: path
+      required: true
+      schema: { type: string, minLength: 1, maxLength: 128 }
+    HandshakeVer:
+      name: ver
+      in: path
+      required: true
+      description: The `ver` of an `mls.commit` or `mls.welcome` event.
+      schema: { type: integer, minimum: 1, maximum: 18446744073709551615 }
     ConversationId:
       name: id
       in: path
@@ -2681,6 +2845,33 @@ components:
         ver: {"type": "integer", "description": "The last `ver` covered by this page. Pass it as `after_ver` to continue.", "minimum": 0}
       examples:
         - {"changes": [], "has_more": false, "ver": 5}
+    ClaimKeyPackages:
+      type: "object"
+      description: "Request body of `POST /v1/key-packages/claim`."
+      required: ["user_ids"]
+      additionalProperties: false
+      properties:
+        user_ids: {"type": "array", "description": "The users whose devices will be added to a group.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 200}
+      examples:
+        - {"user_ids": ["bob"]}
+    ClaimedKeyPackage:
+      type: "object"
+      description: "A key package of one device."
+      required: ["user_id", "device_id", "key_package"]
+      properties:
+        device_id: {"type": "string", "description": "The device id."}
+        key_package: {"type": "string", "description": "The key package.", "contentEncoding": "base64"}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"device_id": "phone", "key_package": "AAEABQ==", "user_id": "bob"}
+    ClaimedKeyPackages:
+      type: "object"
+      description: "Response to `POST /v1/key-packages/claim`."
+      required: ["key_packages"]
+      properties:
+        key_packages: {"type": "array", "description": "One entry for each device that has a key package.", "items": {"$ref": "#/components/schemas/ClaimedKeyPackage"}}
+      examples:
+        - {"key_packages": [{"device_id": "phone", "key_package": "AAEABQ==", "user_id": "bob"}]}
     ClassifierCondition:
       type: "object"
       description: "The tenant's classifier scores the text at or above the threshold."
@@ -2693,6 +2884,21 @@ components:
         url: {"type": "string"}
       examples:
         - {"kind": "classifier", "threshold": 0.9, "url": "https://ml.example.org/score"}
+    CommitAck:
+      type: "object"
+      description: "Response to `POST /v1/conversations/{id}/mls`."
+      required: ["seq", "epoch", "ts_ms", "durability", "duplicate", "mls_epoch"]
+      properties:
+        duplicate: {"type": "boolean", "description": "True if an earlier request with this `client_msg_id` was already committed."}
+        durability: {"$ref": "#/components/schemas/Durability", "description": "The durability that the change has reached."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "minimum": 0}
+        message_id: {"type": "string", "description": "The id of a newly sent message. It is the same for every retry."}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch that the commit started.", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "minimum": 0}
+        ver: {"type": "integer", "description": "The `ver` of the change. Absent if an older node committed it.", "minimum": 0}
+      examples:
+        - {"duplicate": false, "durability": "multi-region", "epoch": 3, "mls_epoch": 4, "seq": 7, "ts_ms": 1767225600000, "ver": 12}
     ConfigResponse:
       type: "object"
       description: "Response to `GET /v1/config`: the information that a client needs before it has a token."
@@ -2744,6 +2950,7 @@ components:
       additionalProperties: false
       properties:
         durability: {"description": "Defaults to the tenant's durability class.", "anyOf": [{"$ref": "#/components/schemas/Durability"}, {"type": "null"}]}
+        encryption: {"description": "Makes the group end-to-end encrypted. Channels cannot be encrypted.", "anyOf": [{"$ref": "#/components/schemas/Encryption"}, {"type": "null"}]}
         history_visibility: {"description": "Whether members can see the messages from before they joined. Defaults to `all`.", "anyOf": [{"$ref": "#/components/schemas/HistoryVisibility"}, {"type": "null"}]}
         home_region: {"type": ["string", "null"], "description": "Name of the home region. Defaults to the nearest region in the tenant's zone."}
         kind: {"description": "Defaults to `group`, which has up to 10,000 members. A `channel` has up to 1,000,000 members, who cannot see each other.", "anyOf": [{"$ref": "#/components/schemas/ConversationKind"}, {"type": "null"}], "enum": ["group", "channel", null]}
@@ -2780,6 +2987,7 @@ components:
       additionalProperties: false
       properties:
         conversation_id: {"$ref": "#/components/schemas/ConversationId"}
+        franking: {"description": "Reveals the content of an end-to-end encrypted message. Without it, the report has no text.", "anyOf": [{"$ref": "#/components/schemas/Franking"}, {"type": "null"}]}
         note: {"type": ["string", "null"], "description": "Further details for the moderators.", "maxLength": 2048}
         reason: {"type": "string", "description": "The reason: one line of at most 256 bytes.", "maxLength": 256, "minLength": 1}
         seq: {"type": "integer", "description": "The `seq` of the reported message.", "maximum": 18446744073709551615, "minimum": 1}
@@ -2890,6 +3098,10 @@ components:
       type: "string"
       description: "The replication that a change reaches before it is acknowledged.\n\n- `region`: A quorum within the home datacenter.\n- `multi-region`: A quorum across the zone's datacenters."
       enum: ["region", "multi-region"]
+    E2ee:
+      type: "string"
+      description: "Whether a tenant's new conversations are end-to-end encrypted.\n\n- `allowed`: The creator chooses.\n- `required`: Only encrypted conversations can be created.\n- `off`: Only plain conversations can be created."
+      enum: ["allowed", "required", "off"]
     EdgeEntry:
       type: "object"
       description: "An edge that accepts clients."
@@ -2902,15 +3114,21 @@ components:
     EditMessage:
       type: "object"
       description: "Request body of `PATCH /v1/conversations/{id}/messages/{seq}`."
-      required: ["client_msg_id", "body"]
+      required: ["client_msg_id"]
       additionalProperties: false
       properties:
-        body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8.", "maxLength": 16384, "minLength": 1}
+        body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`.", "maxLength": 16384, "minLength": 1}
+        ciphertext: {"type": ["string", "null"], "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
         client_msg_id: {"type": "string", "description": "The caller's idempotency key for the edit.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
         mentions: {"type": ["array", "null"], "description": "The new list of mentioned users. If omitted, the list is unchanged.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged."}
+        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
       examples:
         - {"body": "Ship passed the cape at dawn.", "client_msg_id": "b-4"}
+    Encryption:
+      type: "string"
+      description: "The end-to-end encryption of a conversation. It is chosen at creation and never changes.\n\n- `mls`: Messaging Layer Security (RFC 9420)."
+      enum: ["mls"]
     Erasure:
       type: "object"
       description: "The erasure of a user or a conversation."
@@ -2953,8 +3171,18 @@ components:
       enum: ["pending", "hidden", "purged"]
     ErrorCode:
       type: "string"
-      description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation, or a user being added to a group, has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation.\n- `erased`: The user has been erased, and the user id can never be used again."
-      enum: ["bad_frame", "unknown_type", "too_large", "unauthenticated", "token_expired", "forbidden", "not_a_member", "blocked", "not_found", "bad_request", "rate_limited", "quota_exceeded", "client_msg_id_reused", "invite_expired", "invite_used_up", "conflict", "resume_invalid", "cursor_expired", "home_unavailable", "residency_denied", "wrong_zone", "draining", "overloaded", "internal", "unsupported", "erased"]
+      description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation, or a user being added to a group, has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation.\n- `erased`: The user has been erased, and the user id can never be used again.\n- `mls_stale_epoch`: The commit or ciphertext was made for an MLS epoch that the group is not in.\n- `mls_client_mismatch`: The devices in the MLS group would not match the members of the conversation.\n- `mls_lost`: The commit or ciphertext was acknowledged, but its MLS epoch was lost with a region."
+      enum: ["bad_frame", "unknown_type", "too_large", "unauthenticated", "token_expired", "forbidden", "not_a_member", "blocked", "not_found", "bad_request", "rate_limited", "quota_exceeded", "client_msg_id_reused", "invite_expired", "invite_used_up", "conflict", "resume_invalid", "cursor_expired", "home_unavailable", "residency_denied", "wrong_zone", "draining", "overloaded", "internal", "unsupported", "erased", "mls_stale_epoch", "mls_client_mismatch", "mls_lost"]
+    Franking:
+      type: "object"
+      description: "The content of an end-to-end encrypted message, as its recipient decrypted it."
+      required: ["plaintext", "key"]
+      additionalProperties: false
+      properties:
+        key: {"type": "string", "description": "The 32-byte franking key.", "contentEncoding": "base64"}
+        plaintext: {"type": "string", "description": "The application data after the franking key.", "contentEncoding": "base64"}
+      examples:
+        - {"key": "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=", "plaintext": "eyJib2R5IjoiaGkifQ=="}
     GroupPayload:
       type: "object"
       description: "A conversation of any kind, as seen by its members."
@@ -2964,6 +3192,7 @@ components:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
         durability: {"$ref": "#/components/schemas/Durability", "description": "The durability class of its messages."}
+        encryption: {"$ref": "#/components/schemas/Encryption", "description": "Present if the conversation is end-to-end encrypted."}
         epoch: {"type": "integer", "description": "The epoch of the latest change. Never decreases.", "minimum": 0}
         first_seq: {"type": "integer", "description": "The messages before this `seq` have expired under the retention policy. Initially 1.", "minimum": 0}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
@@ -2981,6 +3210,15 @@ components:
         zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
       examples:
         - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "first_seq": 1, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
+    HandshakeResponse:
+      type: "object"
+      description: "Response to `GET /v1/conversations/{id}/mls/commits/{ver}`."
+      required: ["commit"]
+      properties:
+        commit: {"type": "string", "description": "The commit.", "contentEncoding": "base64"}
+        welcome: {"type": "string", "description": "The Welcome, if the commit added devices.", "contentEncoding": "base64"}
+      examples:
+        - {"commit": "AAEAAQ==", "welcome": "AAEAAw=="}
     HistoryResponse:
       type: "object"
       description: "A page of messages."
@@ -3026,6 +3264,7 @@ components:
         avatar_media_id: {"type": "string", "description": "The media id of the group's avatar. Absent if none is set."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
         counterpart: {"type": "string", "description": "The other user in a direct conversation."}
+        encryption: {"$ref": "#/components/schemas/Encryption", "description": "Present if the conversation is end-to-end encrypted."}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
         last: {"$ref": "#/components/schemas/LastEntry", "description": "The latest message. Absent if the conversation has no messages."}
@@ -3103,6 +3342,15 @@ components:
       type: "string"
       description: "The members who may create invite links.\n\n- `invite`: Admins and owners only.\n- `link`: All members."
       enum: ["invite", "link"]
+    KeyPackageCount:
+      type: "object"
+      description: "The key packages that a device has left."
+      required: ["available", "last_resort"]
+      properties:
+        available: {"type": "integer", "description": "Number of single-use key packages that can be claimed.", "minimum": 0}
+        last_resort: {"type": "boolean", "description": "Whether the device has a last-resort key package."}
+      examples:
+        - {"available": 50, "last_resort": true}
     LastEntry:
       type: "object"
       description: "A preview of a conversation's latest message."
@@ -3143,13 +3391,14 @@ components:
     LimitsResponse:
       type: "object"
       description: "The rate and size limits that apply to the caller. A burst is the number of requests allowed at once after an idle period."
-      required: ["sends_per_second", "sends_burst", "conversations_per_minute", "conversations_burst", "members_added_per_hour", "requests_per_minute", "frames_per_second", "sessions_per_device_type", "sessions_per_user", "open_requests_per_user", "presence_watches_per_user", "conversations_per_user", "group_members", "members_per_change", "frame_bytes", "body_bytes", "http_body_bytes"]
+      required: ["sends_per_second", "sends_burst", "conversations_per_minute", "conversations_burst", "members_added_per_hour", "requests_per_minute", "frames_per_second", "sessions_per_device_type", "sessions_per_user", "open_requests_per_user", "presence_watches_per_user", "conversations_per_user", "group_members", "members_per_change", "frame_bytes", "body_bytes", "http_body_bytes", "e2ee"]
       properties:
         body_bytes: {"type": "integer", "description": "Maximum size of a message body, in bytes.", "minimum": 0}
         conversations_burst: {"type": "integer", "description": "Burst size for new conversations.", "minimum": 0}
         conversations_per_minute: {"type": "integer", "description": "New conversations per minute.", "minimum": 0}
         conversations_per_user: {"type": "integer", "description": "Number of conversations at which a user can no longer open another.", "minimum": 0}
         custom_reactions: {"type": "array", "description": "The reactions that the tenant allows in addition to emoji, each as `:name:`.", "items": {"type": "string"}}
+        e2ee: {"$ref": "#/components/schemas/E2ee", "description": "Whether new conversations can or must be end-to-end encrypted."}
         frame_bytes: {"type": "integer", "description": "Maximum size of a client text frame, in bytes.", "minimum": 0}
         frames_per_second: {"type": "integer", "description": "Frames other than messages per second.", "minimum": 0}
         group_members: {"type": "integer", "description": "Maximum number of members in a group.", "minimum": 0}
@@ -3164,7 +3413,7 @@ components:
         sessions_per_device_type: {"type": "integer", "description": "Maximum concurrent sessions per device type.", "minimum": 0}
         sessions_per_user: {"type": "integer", "description": "Maximum concurrent sessions over all transports and device types.", "minimum": 0}
       examples:
-        - {"body_bytes": 16384, "conversations_burst": 50, "conversations_per_minute": 5, "conversations_per_user": 10000, "frame_bytes": 65536, "frames_per_second": 50, "group_members": 10000, "http_body_bytes": 262144, "members_added_per_hour": 10000, "members_per_change": 1000, "open_requests_per_user": 32, "presence_watches_per_user": 2000, "requests_per_minute": 600, "sends_burst": 60, "sends_per_second": 20, "sessions_per_device_type": 10, "sessions_per_user": 50}
+        - {"body_bytes": 16384, "conversations_burst": 50, "conversations_per_minute": 5, "conversations_per_user": 10000, "e2ee": "allowed", "frame_bytes": 65536, "frames_per_second": 50, "group_members": 10000, "http_body_bytes": 262144, "members_added_per_hour": 10000, "members_per_change": 1000, "open_requests_per_user": 32, "presence_watches_per_user": 2000, "requests_per_minute": 600, "sends_burst": 60, "sends_per_second": 20, "sessions_per_device_type": 10, "sessions_per_user": 50}
     LinkPreview:
       type: "object"
       description: "A summary of a linked page. The linked site controls its texts, so display them as plain text."
@@ -3257,7 +3506,7 @@ components:
       required: ["seq", "sender", "ts_ms", "body"]
       properties:
         attachments: {"type": "array", "description": "The files of the reported message. Moderators can read them with `GET /v1/media/{id}` while the report is open.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}}
-        body: {"type": "string", "description": "The text. Empty if the server cannot read it."}
+        body: {"type": "string", "description": "The text. For an end-to-end encrypted message, it is empty unless franking has verified it."}
         media_ids: {"type": "array", "description": "The ids of the attachments.", "items": {"type": "string"}}
         mentions: {"type": "array", "items": {"type": "string"}}
         meta_json: {"type": "string", "description": "The message's `meta` as JSON text, because it may be nested too deeply for a parser."}
@@ -3274,9 +3523,10 @@ components:
       required: ["message_id", "seq", "ver", "epoch", "sender", "ts_ms", "body"]
       properties:
         attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}, "maxItems": 10}
-        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
+        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`.", "maxLength": 16384}
         body_kind: {"type": "string", "description": "Present if the text is unavailable: `sealed`, `opaque` or `unknown`."}
         bot: {"type": "boolean", "description": "True if the sender is a bot or an incoming webhook. Users cannot set this."}
+        ciphertext: {"type": "string", "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
         client_msg_id: {"type": "string", "description": "The sender's idempotency key. Older edges include it only in history."}
         deleted: {"type": "boolean", "description": "True if the message was deleted. It then has no content."}
         deleted_by: {"type": "string", "description": "The user who deleted the message."}
@@ -3289,6 +3539,7 @@ components:
         reactions: {"type": "array", "description": "The reactions to the message. Only in history pages.", "items": {"$ref": "#/components/schemas/ReactionEntry"}}
         recovered: {"type": "boolean", "description": "True if the message was appended again, with a new `seq`, after a lost region returned."}
         reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "minimum": 1}
+        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
         sender: {"type": "string", "description": "The user who sent the message."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
         thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "minimum": 1}
@@ -3299,6 +3550,46 @@ components:
         ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
       examples:
         - {"body": "The lamp is lit.", "device_id": "phone-1", "epoch": 3, "mentions": ["bob"], "message_id": "msg_4nqhvh6bgzr6kzv2e5nqc6x3aa", "sender": "alice", "seq": 42, "ts_ms": 1767225600123, "ver": 45}
+    MlsDeviceEntry:
+      type: "object"
+      description: "A device in an MLS group."
+      required: ["user_id", "device_id"]
+      properties:
+        device_id: {"type": "string", "description": "The device id."}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"device_id": "phone", "user_id": "bob"}
+    MlsGroupResponse:
+      type: "object"
+      description: "Response to `GET /v1/conversations/{id}/mls`."
+      required: ["mls_epoch", "generation", "group_id", "ver", "devices", "proposals"]
+      properties:
+        devices: {"type": "array", "description": "The devices that have a leaf in the group.", "items": {"$ref": "#/components/schemas/MlsDeviceEntry"}}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
+        group_id: {"type": "string", "description": "The MLS group id. In epoch 0 it is a suggestion.", "contentEncoding": "base64"}
+        group_info: {"type": "string", "description": "The GroupInfo of the current epoch. Absent in epoch 0.", "contentEncoding": "base64"}
+        mls_epoch: {"type": "integer", "description": "The current MLS epoch. In epoch 0, any member may create the group.", "minimum": 0}
+        proposals: {"type": "array", "description": "The pending proposals.", "items": {"$ref": "#/components/schemas/MlsProposalPayload"}}
+        ver: {"type": "integer", "description": "The `ver` of the latest change that the response reflects.", "minimum": 0}
+        welcome: {"type": "string", "description": "The Welcome that added the caller's device, until that device makes a commit.", "contentEncoding": "base64"}
+        welcome_ver: {"type": "integer", "description": "The `ver` of the commit that `welcome` belongs to. Continue with the changes after it.", "minimum": 0}
+      examples:
+        - {"devices": [{"device_id": "phone", "user_id": "bob"}], "generation": 0, "group_id": "Z3JvdXA=", "group_info": "AAEABA==", "mls_epoch": 4, "proposals": [], "ver": 13, "welcome": "AAEAAw==", "welcome_ver": 12}
+    MlsProposalPayload:
+      type: "object"
+      description: "Payload of `mls.proposal`."
+      required: ["ver", "epoch", "generation", "mls_epoch", "kind", "user_id", "device_id"]
+      properties:
+        device_id: {"type": "string", "description": "The device id."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
+        key_package: {"type": "string", "description": "The key package of a device that is to be added.", "contentEncoding": "base64"}
+        kind: {"$ref": "#/components/schemas/ProposalKind", "description": "The proposed change."}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "minimum": 0}
+        user_id: {"type": "string", "description": "The user id."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "minimum": 0}
+      examples:
+        - {"device_id": "phone", "epoch": 3, "generation": 0, "kind": "remove", "mls_epoch": 4, "user_id": "bob", "ver": 12}
     Named:
       type: "object"
       description: "Request body for creating an incoming webhook or a bot."
@@ -3317,6 +3608,7 @@ components:
       required: ["kind", "user_id"]
       additionalProperties: false
       properties:
+        encryption: {"description": "Opens the end-to-end encrypted conversation of the two users, which has its own id.", "anyOf": [{"$ref": "#/components/schemas/Encryption"}, {"type": "null"}]}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "Must be `direct`."}
         user_id: {"type": "string", "description": "The other user. Must not be the caller.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
       examples:
@@ -3385,19 +3677,43 @@ components:
         events: {"type": "array", "description": "The events as stream frames, in order.", "items": {}}
       examples:
         - {"cursor": "gq3kZ7i4G6m2B5d7", "events": []}
+    PostCommit:
+      type: "object"
+      description: "Request body of `POST /v1/conversations/{id}/mls`."
+      required: ["client_msg_id", "commit", "group_info"]
+      additionalProperties: false
+      properties:
+        client_msg_id: {"type": "string", "description": "The caller's idempotency key.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
+        commit: {"type": "string", "description": "The commit, as a `PublicMessage`.", "contentEncoding": "base64"}
+        group_info: {"type": "string", "description": "The GroupInfo of the new epoch. The first of a generation must contain the ratchet tree.", "contentEncoding": "base64"}
+        welcome: {"type": ["string", "null"], "description": "One Welcome for all added devices. Required if the commit adds any.", "contentEncoding": "base64"}
+      examples:
+        - {"client_msg_id": "c-4", "commit": "AAEAAQ==", "group_info": "AAEABA==", "welcome": "AAEAAw=="}
+    PostJoin:
+      type: "object"
+      description: "Request body of `POST /v1/conversations/{id}/mls/join`."
+      required: ["client_msg_id", "key_package"]
+      additionalProperties: false
+      properties:
+        client_msg_id: {"type": "string", "description": "The caller's idempotency key.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
+        key_package: {"type": "string", "description": "A new key package of the device.", "contentEncoding": "base64"}
+      examples:
+        - {"client_msg_id": "j-1", "key_package": "AAEABQ=="}
     PostMessage:
       type: "object"
       description: "Request body of `POST /v1/messages`."
-      required: ["conversation_id", "client_msg_id", "body"]
+      required: ["conversation_id", "client_msg_id"]
       additionalProperties: false
       properties:
         attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}, "maxItems": 10}
-        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
+        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`.", "maxLength": 16384}
+        ciphertext: {"type": ["string", "null"], "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
         client_msg_id: {"type": "string", "description": "The sender's idempotency key for the message, remembered for 30 days.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
         mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
         reply_to: {"type": ["integer", "null"], "description": "The `seq` of the message that this one replies to.", "maximum": 18446744073709551615, "minimum": 1}
+        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
         thread: {"type": ["integer", "null"], "description": "The `seq` of the thread's root message.", "maximum": 18446744073709551615, "minimum": 1}
       examples:
         - {"body": "The lamp is lit.", "client_msg_id": "a-1", "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "mentions": ["bob"], "meta": {"mood": "calm"}}
@@ -3424,6 +3740,18 @@ components:
         state: {"$ref": "#/components/schemas/TypingState", "description": "Whether the user is typing."}
       examples:
         - {"state": "start"}
+    PostUnprocessable:
+      type: "object"
+      description: "Request body of `POST /v1/conversations/{id}/mls/unprocessable`."
+      required: ["generation", "mls_epoch", "device_id"]
+      additionalProperties: false
+      properties:
+        client_msg_id: {"type": ["string", "null"], "description": "Ignored, because the request is idempotent."}
+        device_id: {"type": "string", "description": "The device that cannot process the commit.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+        generation: {"type": "integer", "description": "The generation of the commit.", "maximum": 18446744073709551615, "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch that the commit started.", "maximum": 18446744073709551615, "minimum": 0}
+      examples:
+        - {"device_id": "phone", "generation": 0, "mls_epoch": 4}
     PresencePayload:
       type: "object"
       description: "Payload of `presence`."
@@ -3455,12 +3783,17 @@ components:
         alternatives: {"type": "array", "description": "URLs of other edges to try. Sent with `wrong_zone` and `draining`.", "items": {"type": "string"}}
         code: {"$ref": "#/components/schemas/ErrorCode", "description": "The machine-readable error code."}
         detail: {"type": "string", "description": "A human-readable description of this occurrence."}
+        mls_epoch: {"type": "integer", "description": "The current MLS epoch. Sent when a commit is rejected with `mls_stale_epoch`.", "minimum": 0}
         retry_after_ms: {"type": "integer", "description": "Suggested delay before retrying, in milliseconds.", "minimum": 0}
         status: {"type": "integer", "description": "The HTTP status code.", "maximum": 65535, "minimum": 0}
         title: {"type": "string", "description": "A human-readable summary of the error code."}
         type: {"type": "string", "description": "Always `about:blank`. Use `code` to identify the error."}
       examples:
         - {"type": "about:blank", "alternatives": ["http://127.0.0.1:8081"], "code": "wrong_zone", "detail": "this edge may not serve the tenant's zone", "status": 421, "title": "Wrong zone"}
+    ProposalKind:
+      type: "string"
+      description: "The kind of change that a proposal requests.\n\n- `add`: Add the device with its `key_package`, and remove its old leaf if it has one.\n- `remove`: Remove the device."
+      enum: ["add", "remove"]
     PushPreview:
       type: "string"
       description: "The amount of detail shown in push notifications.\n\n- `none`: Only the fact that a message arrived.\n- `sender`: The sender.\n- `full`: The sender and the text."
@@ -3475,6 +3808,15 @@ components:
         until_ms: {"type": ["integer", "null"], "description": "When the restriction ends, in Unix milliseconds. By default it lasts until it is lifted.", "maximum": 18446744073709551615, "minimum": 0}
       examples:
         - {"kind": "mute", "until_ms": 1767312000000}
+    PutKeyPackages:
+      type: "object"
+      description: "Request body of `PUT /v1/devices/{device_id}/key-packages`."
+      additionalProperties: false
+      properties:
+        key_packages: {"type": "array", "description": "Single-use key packages, which are added to those that the device already has.", "items": {"type": "string", "contentEncoding": "base64"}, "maxItems": 100}
+        last_resort: {"type": ["string", "null"], "description": "The key package to hand out when no other is left. It replaces the previous one.", "contentEncoding": "base64"}
+      examples:
+        - {"key_packages": ["AAEABQ=="], "last_resort": "AAEABQ=="}
     RateCondition:
       type: "object"
       description: "The sender has sent `messages` other messages to the conversation within the window."

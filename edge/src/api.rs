@@ -14,8 +14,10 @@ mod forward;
 mod groups;
 mod inbox;
 mod invites;
+mod key_packages;
 mod limits;
 mod messages;
+mod mls;
 mod page;
 mod people;
 mod presence;
@@ -88,6 +90,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .route("/v1/limits", get(limits::limits))
         .route("/v1/config", get(config::config))
         .route("/v1/dev/token", post(config::dev_token))
+        .merge(encryption_routes())
         .merge(services::router())
         .fallback(web::file)
         .method_not_allowed_fallback(|| async {
@@ -97,4 +100,17 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .layer(middleware::from_fn(browsers::require_single_host))
         .layer(browsers::cors(&shared))
         .with_state(shared)
+}
+
+fn encryption_routes() -> Router<Arc<Shared>> {
+    Router::new()
+        .route(
+            "/v1/devices/{device_id}/key-packages",
+            get(key_packages::count).put(key_packages::publish),
+        )
+        .route("/v1/key-packages/claim", post(key_packages::claim))
+        .route("/v1/conversations/{id}/mls", get(mls::group).post(mls::commit))
+        .route("/v1/conversations/{id}/mls/commits/{ver}", get(mls::handshake))
+        .route("/v1/conversations/{id}/mls/join", post(mls::join))
+        .route("/v1/conversations/{id}/mls/unprocessable", post(mls::unprocessable))
 }

@@ -247,6 +247,7 @@ impl Interest {
             delivery.change.event,
             Event::Revised(_)
                 | Event::Expired(_)
+                | Event::Mls(_)
                 | Event::SettingsChanged(_)
                 | Event::Scrubbed(_)
                 | Event::Closed(_)

@@ -56,6 +56,36 @@ impl User {
     }
 }
 
+/// The `device_id` query parameter, for callers whose token names no device.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeviceParam {
+    device_id: Option<String>,
+}
+
+impl User {
+    /// Uses the device in the query string unless the token has one.
+    pub(crate) fn with_device(
+        mut self,
+        DeviceParam { device_id }: DeviceParam,
+    ) -> Result<Self, Refused> {
+        if self.actor.device.is_none() {
+            self.actor.device = device_id.map(|id| self.own_device(&id)).transpose()?;
+        }
+        Ok(self)
+    }
+
+    /// Parses the id of a device for which the caller acts. A token with a device is bound to it.
+    pub(crate) fn own_device(&self, text: &str) -> Result<wire::DeviceId, Refused> {
+        let device =
+            wire::DeviceId::new(text).map_err(|it| Refused::bad_request(it.to_string()))?;
+        if self.actor.device.as_ref().is_some_and(|own| *own != device) {
+            return Err(Refused::new(ErrorCode::Forbidden, "the token belongs to another device"));
+        }
+        Ok(device)
+    }
+}
+
 /// The path parameters, in order.
 pub(crate) struct PathParams<const N: usize>(pub(crate) [String; N]);
 
@@ -208,6 +238,21 @@ impl<T: DeserializeOwned> FromRequest<Arc<Shared>> for Json<T> {
 }
 
 impl<T> Json<T> {
+    /// Reads a JSON body with its own size limit.
+    pub(crate) async fn up_to(
+        max: usize,
+        request: Request,
+        shared: &Arc<Shared>,
+    ) -> Result<T, Refused>
+    where
+        T: DeserializeOwned,
+    {
+        match read_up_to(max, request, MinRate::for_body(&shared.env.limits)).await? {
+            (body, false) => parse(&body),
+            (_, true) => Err(body_too_large(max)),
+        }
+    }
+
     /// Reads a JSON body, or returns `T::default()` if the body is empty.
     pub(crate) async fn or_default(request: Request, shared: &Arc<Shared>) -> Result<T, Refused>
     where
@@ -220,11 +265,19 @@ impl<T> Json<T> {
 
 pub(crate) async fn read(request: Request, min_rate: MinRate) -> Result<Vec<u8>, Refused> {
     let (body, is_truncated) = read_prefix(request, min_rate).await?;
-    if is_truncated { Err(body_too_large()) } else { Ok(body) }
+    if is_truncated { Err(body_too_large(limits::HTTP_BODY_BYTES)) } else { Ok(body) }
 }
 
 /// Reads a body up to the size limit, and returns it with whether a remainder was discarded.
 pub(crate) async fn read_prefix(
+    request: Request,
+    min_rate: MinRate,
+) -> Result<(Vec<u8>, bool), Refused> {
+    read_up_to(limits::HTTP_BODY_BYTES, request, min_rate).await
+}
+
+async fn read_up_to(
+    max: usize,
     request: Request,
     min_rate: MinRate,
 ) -> Result<(Vec<u8>, bool), Refused> {
@@ -239,21 +292,21 @@ pub(crate) async fn read_prefix(
         let chunk = chunk.map_err(|_| Refused::bad_request("the request body was truncated"))?;
         progress.record(chunk.len());
         len += chunk.len();
-        let room = limits::HTTP_BODY_BYTES - body.len();
+        let room = max - body.len();
         if room > 0 {
             body.extend_from_slice(&chunk[..chunk.len().min(room)]);
             if let Some(permits) = &permits {
                 permits.hold_body(body.capacity())?;
             }
         } else if len > DRAIN_BYTES {
-            return Err(body_too_large());
+            return Err(body_too_large(max));
         }
     }
-    Ok((body, len > limits::HTTP_BODY_BYTES))
+    Ok((body, len > max))
 }
 
-fn body_too_large() -> Refused {
-    Refused::new(ErrorCode::TooLarge, format!("the body exceeds {} bytes", limits::HTTP_BODY_BYTES))
+fn body_too_large(max: usize) -> Refused {
+    Refused::new(ErrorCode::TooLarge, format!("the body exceeds {max} bytes"))
 }
 
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {

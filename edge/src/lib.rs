@@ -51,6 +51,7 @@ pub mod fuzzing;
 mod known_users;
 mod listener;
 mod maintenance;
+mod mls;
 mod options;
 mod outbox;
 mod presence;

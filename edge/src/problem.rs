@@ -15,13 +15,21 @@ pub(crate) struct Refused {
     status: StatusCode,
     retry_after_ms: Option<u64>,
     pub(crate) alternatives: Vec<String>,
+    mls_epoch: Option<u64>,
 }
 
 impl Refused {
     pub(crate) fn new(code: ErrorCode, detail: impl Into<String>) -> Self {
         let status =
             StatusCode::from_u16(code.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        Self { code, detail: detail.into(), status, retry_after_ms: None, alternatives: Vec::new() }
+        Self {
+            code,
+            detail: detail.into(),
+            status,
+            retry_after_ms: None,
+            alternatives: Vec::new(),
+            mls_epoch: None,
+        }
     }
 
     pub(crate) fn bad_request(detail: impl Into<String>) -> Self {
@@ -35,6 +43,10 @@ impl Refused {
 
     pub(crate) fn retry_after_ms(self, retry_after_ms: u64) -> Self {
         Self { retry_after_ms: Some(retry_after_ms), ..self }
+    }
+
+    pub(crate) fn mls_epoch(self, mls_epoch: u64) -> Self {
+        Self { mls_epoch: Some(mls_epoch), ..self }
     }
 
     pub(crate) fn alternatives(self, alternatives: Vec<String>) -> Self {
@@ -57,7 +69,7 @@ fn title(code: ErrorCode) -> String {
 
 impl IntoResponse for Refused {
     fn into_response(self) -> Response {
-        let Self { code, detail, status, retry_after_ms, alternatives } = self;
+        let Self { code, detail, status, retry_after_ms, alternatives, mls_epoch } = self;
         let retry_after_ms = retry_after_ms.or_else(|| code.is_retryable().then_some(1_000));
         let problem = Problem {
             kind: "about:blank".into(),
@@ -67,6 +79,7 @@ impl IntoResponse for Refused {
             detail,
             retry_after_ms,
             alternatives,
+            mls_epoch,
         };
         let body = serde_json::to_string(&problem).expect("plain data in memory always serializes");
         let mut response = (status, body).into_response();

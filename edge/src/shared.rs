@@ -28,6 +28,7 @@ pub(crate) struct Shared {
     pub(crate) route: Arc<Route<Dispatcher>>,
     pub(crate) region: Arc<Region>,
     pub(crate) typing: HttpTyping,
+    pub(crate) mls: crate::mls::Verifier,
     /// The files of the web client.
     pub(crate) web: static_files::Bundle,
     pub(crate) origins: Origins,

@@ -136,6 +136,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
         route,
         region,
         typing: HttpTyping::default(),
+        mls: crate::mls::Verifier::default(),
         web,
         origins,
     });

@@ -39,10 +39,18 @@ ChangeSettings:
   - {topic: who lights the lamp, post_policy: admins}
 ChangesResponse:
   - {changes: [], ver: 5, has_more: false}
+ClaimKeyPackages:
+  - {user_ids: [bob]}
+ClaimedKeyPackage:
+  - {user_id: bob, device_id: phone, key_package: AAEABQ==}
+ClaimedKeyPackages:
+  - {key_packages: [{user_id: bob, device_id: phone, key_package: AAEABQ==}]}
 ClassifierCondition:
   - {kind: classifier, url: 'https://ml.example.org/score', threshold: 0.9}
 ClientEnvelope:
   - {id: '7', type: ping}
+CommitAck:
+  - {seq: 7, ver: 12, epoch: 3, ts_ms: 1767225600000, durability: multi-region, duplicate: false, mls_epoch: 4}
 ConfigResponse:
   - {region: eu-west, edges: [{region: eu-west, url: 'https://eu.chat.example'}], dev_login: false, issuers: [], features: [edits, reactions, typing, receipts, threads, pins, invites, profiles, blocks, presence, resume, channels]}
 ConversationId:
@@ -101,10 +109,14 @@ ErasurePage:
   - {erasures: [], next: null}
 ErrorPayload:
   - {code: not_a_member, message: you are not a member of this conversation}
+Franking:
+  - {plaintext: eyJib2R5IjoiaGkifQ==, key: AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=}
 GoawayPayload:
   - {reconnect_after_ms: 1500, alternatives: ['http://127.0.0.1:8081'], reason: draining}
 GroupPayload:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, first_seq: 1, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, history_visibility: all, pins: [7]}
+HandshakeResponse:
+  - {commit: AAEAAQ==, welcome: AAEAAw==}
 Hello:
   - {session_id: ses_1, user_id: alice, tenant: demo, device_id: phone-1, region: eu-west, edge: r1/edge/1, server_time_ms: 1767225600000, heartbeat_ms: 20000, resume: rsm_7kq2, limits: {frame_bytes: 65536, body_bytes: 16384}}
 HelloLimits:
@@ -131,6 +143,8 @@ IssuerEntry:
   - {name: acme, issuer: 'https://id.acme.example', client_id: hearth-web, scopes: [openid], resource: 'https://chat.example', signup_url: 'https://id.acme.example/register'}
 JoinedPayload:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, ver: 44, head_seq: 42, member_count: 3, role: member, joined_seq: 43, topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, history_visibility: all, pins: [7]}
+KeyPackageCount:
+  - {available: 50, last_resort: true}
 LastEntry:
   - {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}
 LeftPayload:
@@ -148,7 +162,7 @@ LinkPreviewResponse:
 Listing:
   - {partial: false, pending: [], joined_seqs: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 17}}
 LimitsResponse:
-  - {sends_per_second: 20, sends_burst: 60, conversations_per_minute: 5, conversations_burst: 50, members_added_per_hour: 10000, requests_per_minute: 600, frames_per_second: 50, sessions_per_device_type: 10, sessions_per_user: 50, open_requests_per_user: 32, presence_watches_per_user: 2000, conversations_per_user: 10000, group_members: 10000, members_per_change: 1000, frame_bytes: 65536, body_bytes: 16384, http_body_bytes: 262144}
+  - {sends_per_second: 20, sends_burst: 60, conversations_per_minute: 5, conversations_burst: 50, members_added_per_hour: 10000, requests_per_minute: 600, frames_per_second: 50, sessions_per_device_type: 10, sessions_per_user: 50, open_requests_per_user: 32, presence_watches_per_user: 2000, conversations_per_user: 10000, group_members: 10000, members_per_change: 1000, frame_bytes: 65536, body_bytes: 16384, http_body_bytes: 262144, e2ee: allowed}
 LinksCondition:
   - {kind: links, allow: [example.org]}
 MePayload:
@@ -163,6 +177,20 @@ MessageCopy:
   - {seq: 7, sender: mal, ts_ms: 1767225600000, body: free money}
 MessagePayload:
   - {message_id: msg_4nqhvh6bgzr6kzv2e5nqc6x3aa, seq: 42, ver: 45, epoch: 3, sender: alice, device_id: phone-1, ts_ms: 1767225600123, body: The lamp is lit., mentions: [bob]}
+MlsCommitPayload:
+  - {ver: 12, epoch: 3, generation: 0, mls_epoch: 4, sender: alice, device_id: laptop, client_msg_id: c-4, commit: AAEAAQ==}
+MlsDeviceEntry:
+  - {user_id: bob, device_id: phone}
+MlsGroupResponse:
+  - {mls_epoch: 4, generation: 0, group_id: Z3JvdXA=, ver: 13, group_info: AAEABA==, welcome: AAEAAw==, welcome_ver: 12, devices: [{user_id: bob, device_id: phone}], proposals: []}
+MlsLostPayload:
+  - {ver: 12, epoch: 3, generation: 0, mls_epoch: 4, sender: alice, client_msg_id: c-5}
+MlsProposalPayload:
+  - {ver: 12, epoch: 3, generation: 0, mls_epoch: 4, kind: remove, user_id: bob, device_id: phone}
+MlsResetPayload:
+  - {ver: 20, epoch: 3, generation: 1, mls_epoch: 0}
+MlsWelcomePayload:
+  - {ver: 12, epoch: 3, generation: 0, mls_epoch: 4, devices: [{user_id: bob, device_id: phone}], welcome: AAEAAw==}
 Named:
   - {name: CI}
 OpenConversation:
@@ -181,12 +209,18 @@ PollResponse:
   - {events: [], cursor: gq3kZ7i4G6m2B5d7}
 PongPayload:
   - {server_time_ms: 1767225600123}
+PostCommit:
+  - {client_msg_id: c-4, commit: AAEAAQ==, welcome: AAEAAw==, group_info: AAEABA==}
+PostJoin:
+  - {client_msg_id: j-1, key_package: AAEABQ==}
 PostMessage:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, client_msg_id: a-1, body: The lamp is lit., mentions: [bob], meta: {mood: calm}}
 PostReceipt:
   - {kind: read, seq: 42}
 PostTyping:
   - {state: start}
+PostUnprocessable:
+  - {generation: 0, mls_epoch: 4, device_id: phone}
 PresencePayload:
   - {user_id: bob, state: away}
   - {user_id: bob, state: offline, last_seen_ms: 1767225640000}
@@ -200,6 +234,8 @@ Problem:
   - {type: 'about:blank', title: Wrong zone, status: 421, code: wrong_zone, detail: this edge may not serve the tenant's zone, alternatives: ['http://127.0.0.1:8081']}
 PutBan:
   - {kind: mute, until_ms: 1767312000000}
+PutKeyPackages:
+  - {key_packages: [AAEABQ==], last_resort: AAEABQ==}
 RateCondition:
   - {kind: rate, messages: 20, window_s: 10}
 ReactPayload:

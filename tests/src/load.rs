@@ -187,6 +187,7 @@ impl Load {
             let writers = (1..=REGIONS.len())
                 .flat_map(|from| (0..pace.writers).map(move |n| writer(home, from, n)));
             let request = CreateGroup {
+                encryption: None,
                 history_visibility: None,
                 name: format!("room {home}"),
                 kind: None,

@@ -10,6 +10,8 @@ use crate::text;
 
 /// Lists the paths of the API. `tests/tidy` checks that it covers every route.
 const OPENAPI: &str = include_str!("../../docs/reference/openapi.yaml");
+/// An MLS commit whose framing is valid.
+const UNSIGNED_COMMIT: &str = "AAEAAQFnAAAAAAAAAAABAAAAAAADAAAAAAA=";
 
 /// Returns every method and path that names a conversation, with `ID` in place of its id.
 fn conversation_routes() -> Vec<(String, String)> {
@@ -49,6 +51,15 @@ fn requests() -> Vec<(String, String, Value)> {
             ("POST", "/v1/conversations/ID/receipts") => ("", json!({"kind": "read", "seq": 1})),
             ("POST", "/v1/conversations/ID/typing") => ("", json!({"state": "start"})),
             ("PATCH", "/v1/conversations/ID/settings") => ("", json!({"archived": true})),
+            ("POST", "/v1/conversations/ID/mls") => {
+                ("", json!({"client_msg_id": "c", "commit": UNSIGNED_COMMIT, "group_info": ""}))
+            }
+            ("POST", "/v1/conversations/ID/mls/join") => {
+                ("", json!({"client_msg_id": "j", "key_package": ""}))
+            }
+            ("POST", "/v1/conversations/ID/mls/unprocessable") => {
+                ("", json!({"generation": 0, "mls_epoch": 1, "device_id": "phone"}))
+            }
             ("PATCH", "/v1/groups/ID") => ("", json!({"topic": "x"})),
             ("POST", "/v1/groups/ID/members") => ("", json!({"add": ["eve"]})),
             ("PUT", "/v1/groups/ID/bans/1") => ("", json!({"kind": "ban"})),

@@ -169,6 +169,8 @@ pub struct Tenant {
     pub custom_reactions: Arc<[String]>,
     /// Whether users can erase their own account.
     pub self_erasure: bool,
+    /// Whether new conversations can or must be end-to-end encrypted.
+    pub e2ee: wire::client::mls::E2ee,
     /// Seconds before a shorter retention period takes effect.
     pub retention_grace_s: u32,
     /// Seconds between retention sweeps.

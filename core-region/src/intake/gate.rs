@@ -5,7 +5,9 @@
 use topology::World;
 use topology::world::ServeDecision;
 use wire::codec::Unknown;
-use wire::command::{Actor, Command, MeshCommand, Query, Refusal, ScrubTarget, UserCommand};
+use wire::command::{
+    Actor, Command, MeshCommand, MlsCommand, Query, Refusal, ScrubTarget, UserCommand,
+};
 use wire::stream::ToOwner;
 use wire::version::Features;
 use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, NodeRole, ShardId};
@@ -183,6 +185,8 @@ fn check_query(
             | Query::Invites
             | Query::InvitePreview { .. }
             | Query::MayPost
+            | Query::MlsGroup
+            | Query::Handshake { .. }
             | Query::Membership
             | Query::Reactors { .. }
             | Query::Changes { .. }
@@ -190,13 +194,22 @@ fn check_query(
             | Query::View { .. },
             _,
         ) => {}
-        (Query::Person { .. } | Query::People { .. } | Query::MayAdd { .. }, None) => {
+        (
+            Query::Person { .. }
+            | Query::People { .. }
+            | Query::MayAdd { .. }
+            | Query::DeviceKeys { .. },
+            None,
+        ) => {
             return Err(refuse(
                 ErrorCode::BadRequest,
                 "a profile can only be read on behalf of a user",
             ));
         }
-        (Query::Person { user } | Query::MayAdd { user }, Some(actor)) => {
+        (
+            Query::Person { user } | Query::MayAdd { user } | Query::DeviceKeys { user },
+            Some(actor),
+        ) => {
             check_tenant_zone(world, shard, actor)?;
             return require_supported(
                 world.user_stream_id(&actor.tenant, user) == Some(*conversation),
@@ -288,12 +301,15 @@ fn check_user_command(
         | UserCommand::Join { .. }
         | UserCommand::Restrict { .. }
         | UserCommand::RevokeInvites { .. } => id.kind.is_chat(),
-        UserCommand::OpenDirect { with } => {
-            world.direct_id(&actor.tenant, &actor.user, with) == Some(*id)
-        }
+        UserCommand::OpenDirect { with } => is_direct(world, id, actor, with),
         UserCommand::Send(_) | UserCommand::Amend { .. } | UserCommand::Pin { .. } => {
             id.kind != ConversationKind::User
         }
+        UserCommand::Mls(MlsCommand::Claim(user)) => {
+            world.user_stream_id(&actor.tenant, user) == Some(*id)
+        }
+        // The sequencer checks the kind of conversation, and that a user stream is the actor's.
+        UserCommand::Mls(_) => id.kind.is_chat() || id.kind == ConversationKind::User,
         UserCommand::RemoveReactions { .. } => id.kind.is_chat(),
         UserCommand::Register
         | UserCommand::ChangeProfile(_)
@@ -301,9 +317,7 @@ fn check_user_command(
         | UserCommand::Block { since: None, .. } => {
             world.user_stream_id(&actor.tenant, &actor.user) == Some(*id)
         }
-        UserCommand::Block { user, since: Some(_), .. } => {
-            world.direct_id(&actor.tenant, &actor.user, user) == Some(*id)
-        }
+        UserCommand::Block { user, since: Some(_), .. } => is_direct(world, id, actor, user),
     })
 }
 
@@ -342,7 +356,7 @@ fn check_mesh_command(
         }
         MeshCommand::NoteBlocked { user, .. } => {
             check_tenant_zone(world, shard, actor)?;
-            world.direct_id(&actor.tenant, &actor.user, user) == Some(*id)
+            is_direct(world, id, actor, user)
         }
         MeshCommand::Write(_) if world.zone_table_id(shard.zone) == Some(*id) => true,
         MeshCommand::Write(write) => {
@@ -355,6 +369,12 @@ fn check_mesh_command(
             world.directory_id(&actor.tenant, *letter) == Some(*id)
         }
     })
+}
+
+/// Returns whether `id` is the actor's plain or encrypted direct conversation with `other`.
+fn is_direct(world: &World, id: &ConversationId, actor: &Actor, other: &wire::UserId) -> bool {
+    let plain = world.direct_id(&actor.tenant, &actor.user, other);
+    plain.is_some_and(|plain| [plain, plain.encrypted()].contains(id))
 }
 
 fn require_supported(allowed: bool) -> Result<(), Refusal> {

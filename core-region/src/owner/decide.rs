@@ -9,7 +9,7 @@ use conversation::sequencer::{Decision, Outcome as Decided};
 use conversation::shard::Starts;
 use topology::World;
 use wire::change::{Change, Recorded};
-use wire::command::{Actor, Answer, Command, MeshCommand, Refusal};
+use wire::command::{Actor, Answer, Command, MeshCommand, MlsCommand, Refusal, UserCommand};
 use wire::{ConversationKind, Epoch, Era, ErrorCode, Position, RegionId, ShardId, UserId};
 
 use super::commit::batch::{Pending, PendingReply};
@@ -76,6 +76,8 @@ impl Decider {
                 "this shard is still recovering messages from a lost region; try again when \
                  the recovery has finished",
             ))
+        } else if let Command::User(UserCommand::Mls(command)) = command {
+            self.decide_mls(entry, actor, command, duplicate)
         } else {
             let tenant = self.world.tenancy(&actor.tenant);
             let edit_window_ms =
@@ -89,6 +91,23 @@ impl Decider {
         self.reply(entry, to, outcome);
     }
 
+    fn decide_mls(
+        &mut self,
+        entry: &mut Entry,
+        actor: &Actor,
+        command: MlsCommand,
+        duplicate: Option<&DedupeEntry>,
+    ) -> Outcome {
+        let command = maybe_rebase(command, entry, actor);
+        let has_forks = self.progress.has_forks() && !claims_ignore_forks();
+        let context = DecisionContext { has_forks, ..self.context() };
+        let decision = entry.conversation.decide_mls(context, actor, command, duplicate)?;
+        if !decision.changes.is_empty() {
+            self.apply(entry, decision.changes);
+        }
+        Ok(decision.answer)
+    }
+
     /// Appends a change that was stranded in a lost region, unless the conversation already
     /// contains it.
     pub(super) fn recover(
@@ -100,7 +119,7 @@ impl Decider {
         first_seq: u64,
     ) {
         let recovered = entry.conversation.recover(self.context(), stranded, duplicate, first_seq);
-        if let Some(change) = recovered {
+        if let Some(change) = recovered.map(|change| maybe_replay_commit(change, stranded)) {
             metrics::counter!("hearth_changes_recovered_total").increment(1);
             self.apply(entry, vec![maybe_clear_recovered(change)]);
         }
@@ -153,11 +172,12 @@ impl Decider {
     }
 
     /// Applies the changes to the conversation and adds them to the open frame.
-    pub(super) fn apply(&mut self, entry: &mut Entry, changes: Vec<Change>) -> Decided {
+    pub(super) fn apply(&mut self, entry: &mut Entry, mut changes: Vec<Change>) -> Decided {
+        let decided = changes.last().map_or(Decided::Noted, Decided::from_change);
+        changes.extend(entry.conversation.mls_proposals_after(&changes));
         // Changes are encoded only here. The log, the feed and the projections reuse these bytes.
         let changes: Vec<Recorded> = changes.into_iter().map(Recorded::from).collect();
         let slot = self.pending.reserve(&changes);
-        let decided = changes.last().map_or(Decided::Noted, |change| Decided::from_change(change));
         let at = Position { epoch: self.epoch, slot };
         for change in changes {
             entry
@@ -187,6 +207,36 @@ fn maybe_clear_recovered(change: Change) -> Change {
         change
     });
     change
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn maybe_rebase(command: MlsCommand, _entry: &Entry, _actor: &Actor) -> MlsCommand {
+    fail::fail_point!("two-commits-accepted", |_| {
+        let mut command = command.clone();
+        if let MlsCommand::Commit { verified: Some(verified), .. } = &mut command
+            && let Ok(Answer::MlsGroup { group, .. }) = _entry.conversation.mls_group(_actor)
+        {
+            verified.base = group;
+        }
+        command
+    });
+    command
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn maybe_replay_commit(change: Change, _stranded: &Change) -> Change {
+    fail::fail_point!(
+        "salvage-replays-commit",
+        matches!(_stranded.event, wire::change::Event::Mls(_)),
+        |_| Change { event: _stranded.event.clone(), ..change.clone() }
+    );
+    change
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn claims_ignore_forks() -> bool {
+    fail::fail_point!("key-package-claimed-twice", |_| true);
+    false
 }
 
 /// Returns whether watchers receive the conversation's view with this change.

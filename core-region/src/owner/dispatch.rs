@@ -145,6 +145,11 @@ impl Dispatch {
                 let to = ReplyTo { outbox: from, rid };
                 self.decider.reply_unconfirmed(entry, to, Ok(Answer::People(found)));
             }
+            // The gate has verified that this is the named user's stream.
+            OwnerRequest::Query { rid, query: Query::DeviceKeys { .. }, .. } => {
+                let keys = entry.conversation.device_keys(self.decider.context());
+                self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(keys));
+            }
             // Services accept and reject requests based on their tables, so these are never stale.
             OwnerRequest::Query { rid, query: Query::Entries { prefix, after, limit }, .. } => {
                 let entries = entry.conversation.entries(&prefix, after.as_deref(), limit);

@@ -204,11 +204,14 @@ async fn read(
 async fn from_rows(
     store: &Arc<dyn Store>,
     id: ConversationId,
-    rows: LoadedConversation,
+    mut rows: LoadedConversation,
     starts: Option<&Starts>,
 ) -> Result<Option<Conversation>, StoreError> {
     if starts.is_some_and(|starts| !rows.is_valid(id, starts)) {
         return Ok(None);
+    }
+    if let Some(row) = rows.mls_group.as_mut().filter(|_| forgets_last_commit()) {
+        row.group.epoch = row.group.epoch.saturating_sub(1);
     }
     let mut conversation = Conversation::load(id, rows);
     if id.kind != ConversationKind::Channel {
@@ -228,6 +231,12 @@ async fn from_rows(
         tokio::task::yield_now().await;
     }
     Ok(Some(conversation))
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn forgets_last_commit() -> bool {
+    fail::fail_point!("commit-lost-at-takeover", |_| true);
+    false
 }
 
 async fn fetch_starts(

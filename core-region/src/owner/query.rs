@@ -2,6 +2,7 @@
 //! caught up with the log.
 
 use conversation::inbox::search::Search;
+use conversation::projection::HandshakeRow;
 use conversation::sequencer::Conversation;
 use conversation::visibility;
 use tasks::Tasks;
@@ -106,6 +107,9 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
             let view = entry.outline_after(decider.region, after_ver);
             Read::Changes { conversation, after_ver, limit, head_ver, view }
         }
+        Query::Handshake { ver, part } => {
+            Read::Handshake(HandshakeRow::id(conversation, ver, part))
+        }
         Query::Inbox { after, limit } => return plan_inbox(entry, actor, after, limit),
         Query::Recent { after, limit, read: receipts } => {
             let Some(actor) = actor else { return Plan::Reply(Err(inbox_needs_user())) };
@@ -140,11 +144,10 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
         | Query::Invites
         | Query::InvitePreview { .. }
         | Query::MayPost
+        | Query::MlsGroup
+        | Query::DeviceKeys { .. }
         | Query::MayAdd { .. }
-        | Query::Unknown(_) => {
-            let message = "this node does not support this kind of query";
-            return Plan::Reply(Err(Refusal::new(ErrorCode::UnknownType, message)));
-        }
+        | Query::Unknown(_) => return Plan::Reply(Err(unsupported())),
     };
     Plan::Read(read)
 }
@@ -188,6 +191,10 @@ fn membership(entry: &Entry, actor: Option<&Actor>) -> Answer {
         joined_seq: member.map_or(1, |member| member.joined_seq),
         visibility: entry.conversation.history_visibility(),
     }
+}
+
+fn unsupported() -> Refusal {
+    Refusal::new(ErrorCode::UnknownType, "this node does not support this kind of query")
 }
 
 fn no_message() -> Refusal {

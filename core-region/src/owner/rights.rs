@@ -1,5 +1,5 @@
-//! Answers queries about bans, invite links and blocks. They depend on the latest decided state, so
-//! their replies wait for the commit like those of commands.
+//! Answers queries about bans, invite links, blocks and MLS groups. They depend on the latest
+//! decided state, so their replies wait for the commit like those of commands.
 
 use conversation::sequencer::Conversation;
 use wire::ErrorCode;
@@ -22,6 +22,8 @@ pub(super) fn answer(
         Some(state.preview_invite(actor, key, now_ms))
     } else if *query == Query::MayPost {
         Some(state.check_may_post(actor, now_ms).map(|()| Answer::Noted))
+    } else if *query == Query::MlsGroup {
+        Some(state.mls_group(actor))
     } else if let Query::MayAdd { user } = query {
         // The gate has verified that this is the stream of `user`.
         if state.person().blocks(&actor.user) {

@@ -64,6 +64,11 @@ impl Scrubs {
         }
         let found = entry.scrub_page.take();
         let scrub = entry.conversation.resume_scrub(decider.context(), actor, target, cursor)?;
+        if entry.conversation.awaits_mls_removal(decider.context(), &scrub) {
+            // The scrub starts over, so that it covers the commit that removes the user.
+            let next = Some(bytes::Bytes::new());
+            return Ok(Some(Answer::Scrubbed { next, deleted: 0, is_waiting: true }));
+        }
         if let Some(step) = entry.conversation.remove_before_scrub(decider.context(), &scrub) {
             return Ok(Some(commit(decider, entry, step)));
         }

@@ -115,7 +115,12 @@ fn is_read(request: &OwnerRequest) -> bool {
         | Query::Reactors { .. }
         | Query::People { .. } => true,
         // These precede a write.
-        Query::InvitePreview { .. } | Query::MayPost | Query::MayAdd { .. } => false,
+        Query::InvitePreview { .. }
+        | Query::MayPost
+        | Query::MayAdd { .. }
+        | Query::MlsGroup
+        | Query::Handshake { .. }
+        | Query::DeviceKeys { .. } => false,
         // These are served from memory and are needed to start a session.
         Query::View { .. }
         | Query::Inbox { .. }

@@ -4,6 +4,8 @@
 //! deleted messages, and replaces a former name, topic or avatar with the current one.
 
 use consumer::retry::retry_within;
+use conversation::projection::{HandshakeRow, RowId};
+use conversation::scrub::RowQuery;
 use store::StoreError;
 use wire::change::{Change, Event, Recorded, Setting, SettingsChanged};
 use wire::command::{Answer, Delivery, View};
@@ -36,6 +38,13 @@ impl Pages {
         }
         changes.truncate(count_fitting(changes.iter().map(codec::size)));
         Ok(Answer::Changes { changes, head_ver })
+    }
+
+    pub(super) async fn handshake(&self, row: RowId) -> Result<Answer, StoreError> {
+        let query = RowQuery::One(row);
+        let rows = retry_within(READ_TIMEOUT, || self.store.raw_rows(&query)).await?;
+        let row = rows.first().and_then(|row| row.read::<HandshakeRow>());
+        Ok(Answer::Handshake(row.map(|row| row.handshake)))
     }
 
     /// Returns the seqs of the deleted messages among those that the page has reactions to.

@@ -230,6 +230,9 @@ impl Replica {
             | Query::Invites
             | Query::InvitePreview { .. }
             | Query::MayPost
+            | Query::MlsGroup
+            | Query::Handshake { .. }
+            | Query::DeviceKeys { .. }
             | Query::Membership
             | Query::Reactors { .. }
             | Query::MayAdd { .. }

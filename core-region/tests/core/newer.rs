@@ -148,6 +148,7 @@ fn newer_change(change: &Change) -> Vec<u8> {
         | Event::Scrubbed(_)
         | Event::Closed(_)
         | Event::Expired(_)
+        | Event::Mls(_)
         | Event::Stored(_) => append_new_fields(&mut fields),
     }
     let Change { conversation, ver, epoch, ts_ms, .. } = change;

@@ -114,6 +114,7 @@ impl Deliverable for Change {
             | Event::Closed(_)
             | Event::Expired(_)
             | Event::Stored(_)
+            | Event::Mls(_)
             | Event::Unknown(_) => None,
         }
     }

@@ -28,6 +28,7 @@ mod load;
 mod member;
 mod mention;
 mod message;
+mod mls;
 mod person;
 mod pins;
 mod reaction;
@@ -79,6 +80,7 @@ pub use self::last_message::LastMessageRow;
 pub use self::member::MemberRow;
 pub use self::mention::MentionRow;
 pub use self::message::{MessageRow, is_from_before};
+pub use self::mls::{HandshakeRow, MlsDeviceRow, MlsGroupRow};
 pub use self::person::{BlockRow, ConfiguredRow, ListedRow, ProfileRow};
 pub use self::pins::PinsRow;
 pub use self::reaction::{ReactionRow, ReactorIndexRow, ReactorRow};
@@ -231,6 +233,7 @@ impl RowBuilder {
             Event::Scrubbed(scrubbed) => self.scrubbed(conversation, scrubbed, at),
             Event::Closed(closed) => self.put(&ClosedRow::new(conversation, closed, at), at),
             Event::Expired(expired) => self.expired(conversation, expired, at),
+            Event::Mls(changed) => self.mls(change, changed, at),
             // An event from a newer node. It is stored for readers that catch up by `ver`, and it
             // advances the head.
             Event::Unknown(_) => {}
@@ -421,7 +424,7 @@ impl RowBuilder {
 pub(crate) fn change_content(change: &Recorded) -> Content {
     match &change.event {
         Event::Message(message) => Content::Message(message.seq),
-        Event::Scrubbed(_) => {
+        Event::Scrubbed(_) | Event::Mls(_) => {
             Content::Change(change.bare().as_ref().unwrap_or(change).to_bytes().into())
         }
         Event::Revised(revised) => {

@@ -13,6 +13,7 @@
 
 mod anonymize;
 mod changes;
+mod mls;
 mod plan;
 mod queries;
 mod rows;
@@ -106,6 +107,8 @@ pub struct Horizon {
     pub(crate) entries: BTreeMap<SmolStr, StreamPosition>,
     /// The last listing of each user in a directory.
     pub(crate) listed: BTreeMap<UserId, StreamPosition>,
+    /// The change that started the current MLS epoch.
+    pub(crate) mls_epoch_ver: u64,
 }
 
 /// The rows on which one step is decided. They must be read in the order of these fields, after
@@ -265,6 +268,7 @@ pub fn superseded_after(change: &Change) -> Option<u64> {
         Event::Stored(stored) if stored.value.is_none() => Some(stored.lineage.first),
         Event::Stored(stored) => Some(stored.lineage.previous).filter(|ver| *ver != change.ver),
         Event::Expired(expired) => Some(expired.after_ver + 1),
+        Event::Mls(changed) => mls::superseded_ver(changed),
         Event::Scrubbed(scrubbed) => scrubbed.superseded_after.map(|ver| ver + 1),
         // These flags are not worth a scrub of their own. Any scrub that passes them drops them.
         Event::Configured(_) => None,

@@ -18,6 +18,8 @@ mod final_revisions;
 mod footprint;
 mod invites;
 mod loaded;
+mod mls;
+mod outcome;
 mod person;
 mod pins;
 mod reactions;
@@ -37,10 +39,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use smol_str::SmolStr;
-use wire::change::{
-    Change, Created, Event, Home, Invite, MembersChanged, Message, Recorded, Role, StreamPosition,
-};
-use wire::command::{Ack, Refusal};
+use wire::change::{Change, Created, Event, Home, MembersChanged, Message, Recorded, Role};
+use wire::command::Refusal;
 use wire::{
     ConversationId, ConversationKind, Epoch, ErrorCode, Position, ShardId, TenantId, UserId,
 };
@@ -65,6 +65,8 @@ pub use conflicts::{Conflicts, StrandedMessages};
 pub use draft::check_draft;
 pub use final_revisions::FinalRevisions;
 pub use loaded::{LoadedConversation, LoadedSegment};
+pub use mls::MlsDecision;
+pub use outcome::Outcome;
 pub use reactions::stored_reaction;
 pub use targets::LoadedMessage;
 
@@ -99,6 +101,7 @@ pub struct Conversation {
     invites: Invites,
     removals: Removals,
     restrictions: Restrictions,
+    mls: mls::Mls,
     /// The conflicts of the last batch of stranded changes, if any were recovered.
     conflicts: Option<Box<Conflicts>>,
 }
@@ -149,71 +152,6 @@ pub enum Decision {
     NeedsReload,
 }
 
-/// The kind of response to a command. [`Conversation::answer`] builds the response from the state
-/// at the time of that call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// Response to a send or an amendment.
-    Ack(Ack),
-    /// Response to a creation, a membership change or a settings change.
-    View { created: bool },
-    /// Response to a note, or to any other command that returns no data.
-    Noted,
-    /// Response to the creation of an invite link.
-    Invited { expires_at_ms: u64 },
-    /// Response to a profile change.
-    Person,
-    /// Response to blocking or unblocking a user.
-    Blocked(Option<StreamPosition>),
-    /// Response to a change of a user's settings for a conversation.
-    Configured(ConversationId),
-    /// Response to a move.
-    Moving(Home),
-    /// Response to a transfer offer.
-    TransferAccepted,
-}
-
-impl Outcome {
-    fn acked(&Change { epoch, ts_ms, ver, .. }: &Change, seq: u64) -> Self {
-        Self::Ack(Ack { seq, epoch, ts_ms, duplicate: false, ver })
-    }
-
-    /// Returns the outcome of the command that produced `change`.
-    #[must_use]
-    pub fn from_change(change: &Change) -> Self {
-        match &change.event {
-            Event::Message(message) => Self::acked(change, message.seq),
-            Event::Revised(revised) => Self::acked(change, revised.message.seq),
-            Event::Reacted(reacted) => Self::acked(change, reacted.seq),
-            Event::Created(_) => Self::View { created: true },
-            Event::MembersChanged(MembersChanged { restriction: Some(_), .. }) => Self::Noted,
-            Event::MembersChanged(_) | Event::SettingsChanged(_) | Event::Pinned(_) => {
-                Self::View { created: false }
-            }
-            Event::InvitesChanged(changed) => match changed.invites.as_slice() {
-                [Invite { revoked: false, expires_at_ms, .. }] => {
-                    Self::Invited { expires_at_ms: *expires_at_ms }
-                }
-                _ => Self::Noted,
-            },
-            Event::MovedOut(out) => Self::Moving(out.to),
-            Event::MovedIn(_) => Self::TransferAccepted,
-            Event::ProfileChanged(_) => Self::Person,
-            Event::Blocked(blocked) => Self::Blocked(Some(blocked.since)),
-            Event::Configured(configured) => Self::Configured(configured.conversation),
-            Event::Joined(_)
-            | Event::Left(_)
-            | Event::Active(_)
-            | Event::Listed(_)
-            | Event::Scrubbed(_)
-            | Event::Closed(_)
-            | Event::Expired(_)
-            | Event::Stored(_)
-            | Event::Unknown(_) => Self::Noted,
-        }
-    }
-}
-
 /// The error returned for a change that does not directly follow the current state. Either an
 /// intermediate change was lost, or the state was loaded too early.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -253,6 +191,7 @@ impl Conversation {
             invites: Invites::default(),
             removals: Removals::default(),
             restrictions: Restrictions::default(),
+            mls: mls::Mls::default(),
             conflicts: None,
         }
     }
@@ -265,8 +204,9 @@ impl Conversation {
         removals.load(&rows.members);
         let members = LoadedSegment { members: rows.members, roles: rows.roles }.current_members();
         let head_seq = rows.last_message.map_or(0, |last| last.seq);
-        // A conversation without messages has no sends in the store, so the cache is complete.
-        let dedupe = if head_seq == 0 { Dedupe::complete() } else { Dedupe::partial() };
+        // Without messages or commits, the store has no dedupe rows, so the cache is complete.
+        let is_empty = head_seq == 0 && rows.mls_group.is_none();
+        let dedupe = if is_empty { Dedupe::complete() } else { Dedupe::partial() };
         Self {
             id,
             location: rows
@@ -295,6 +235,7 @@ impl Conversation {
             invites: Invites::load(rows.invites),
             removals,
             restrictions: Restrictions::load(rows.restrictions),
+            mls: mls::Mls::load(rows.mls_group, rows.mls_devices),
             conflicts: None,
         }
     }
@@ -394,6 +335,12 @@ impl Conversation {
             Event::Scrubbed(scrubbed) => self.apply_scrubbed(scrubbed),
             Event::Closed(_) => self.close(),
             Event::Expired(expired) => self.apply_expired(expired),
+            Event::Mls(changed) => {
+                if let Some(request) = &changed.request {
+                    self.record_dedupe(change, (request.seq, request.fingerprint), at);
+                }
+                self.mls.apply(changed);
+            }
             // An event from a newer node still advances `ver`.
             Event::Unknown(_) => {}
         }

@@ -78,6 +78,7 @@ pub fn replacement(change: &Change, first_seq: u64) -> Option<Change> {
         | Event::Listed(_)
         | Event::Scrubbed(_)
         | Event::Closed(_)
+        | Event::Mls(_)
         | Event::Stored(_) => None,
     }?;
     let Change { conversation, ver, epoch, ts_ms, .. } = *change;

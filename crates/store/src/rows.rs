@@ -132,6 +132,9 @@ impl<S: Rows> Projections for S {
             ]),
         }
         kinds.extend(id.kind.is_chat().then_some(Kind::Floor));
+        if id.is_encrypted() {
+            kinds.extend([Kind::MlsGroup, Kind::MlsDevice]);
+        }
         kinds.push(Kind::Closed);
         let loaded = load(self, id, &kinds).await?;
         Ok(loaded.head.is_some().then_some(loaded))

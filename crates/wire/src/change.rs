@@ -8,6 +8,7 @@ mod deletion;
 mod invite;
 mod lifecycle;
 mod membership;
+mod mls;
 mod person;
 mod recorded;
 mod relocation;
@@ -29,6 +30,9 @@ pub use deletion::{Closed, Expired, RowPartition, RowWrite, Scrubbed};
 pub use invite::{Invite, InvitesChanged};
 pub use lifecycle::Created;
 pub use membership::{MembersChanged, Role};
+pub use mls::{
+    Handshake, HandshakePart, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest,
+};
 pub use person::{Blocked, Configured, Listed, ProfileChanged, StreamPosition};
 pub use recorded::Recorded;
 pub use relocation::{Home, MovedIn, MovedOut, Tenure};
@@ -106,6 +110,8 @@ pub enum Event {
     Closed(Closed),
     /// The oldest messages have reached the end of their retention period.
     Expired(Expired),
+    /// The MLS group of an end-to-end encrypted conversation changed.
+    Mls(Box<MlsChanged>),
     /// An event written by a newer node.
     Unknown(Unknown),
 }
@@ -138,6 +144,7 @@ impl Numbered for Event {
             Self::Scrubbed(event) => pack_record(220, event, out),
             Self::Closed(event) => pack_record(221, event, out),
             Self::Expired(event) => pack_record(222, event, out),
+            Self::Mls(event) => pack_record(230, &**event, out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -165,6 +172,7 @@ impl Numbered for Event {
             220 => Self::Scrubbed(fields.record()?),
             221 => Self::Closed(fields.record()?),
             222 => Self::Expired(fields.record()?),
+            230 => Self::Mls(Box::new(fields.record()?)),
             _ => return Ok(None),
         }))
     }
@@ -205,6 +213,7 @@ impl Event {
             | Self::Configured(_)
             | Self::Listed(_)
             | Self::Scrubbed(_)
+            | Self::Mls(_)
             | Self::Stored(_) => false,
             Self::Revised(revised) => revised.pins.is_some(),
             Self::Created(_)
@@ -274,6 +283,7 @@ impl Event {
             | Self::Closed(_)
             | Self::Expired(_)
             | Self::Stored(_)
+            | Self::Mls(_)
             | Self::Unknown(_) => None,
         }
     }
@@ -289,6 +299,7 @@ impl Event {
                 Some((&revision.by, &revised.client_msg_id))
             }
             Self::Reacted(reacted) => Some((&reacted.by, &reacted.client_msg_id)),
+            Self::Mls(changed) => changed.request.as_ref().map(|it| (&it.by, &it.client_msg_id)),
             Self::Created(_)
             | Self::MembersChanged(_)
             | Self::Joined(_)
@@ -340,7 +351,7 @@ impl Event {
             Self::Blocked(_) => Audience::Members,
             Self::Listed(_) | Self::Stored(_) => Audience::Nobody,
             Self::Scrubbed(_) | Self::Closed(_) if !kind.is_chat() => Audience::Nobody,
-            Self::Scrubbed(_) | Self::Expired(_) => Audience::Members,
+            Self::Scrubbed(_) | Self::Expired(_) | Self::Mls(_) => Audience::Members,
             Self::Closed(_) => Audience::EachMember,
             // Only a newer node can convert it to a client frame.
             Self::Unknown(_) => Audience::Nobody,
@@ -370,6 +381,7 @@ impl Event {
             | Self::Closed(_)
             | Self::Expired(_)
             | Self::Stored(_)
+            | Self::Mls(_)
             | Self::Unknown(_) => false,
         }
     }

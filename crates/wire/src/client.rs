@@ -17,6 +17,7 @@ pub mod http;
 pub mod json;
 pub mod media;
 mod message;
+pub mod mls;
 pub mod person;
 mod presence;
 mod print;

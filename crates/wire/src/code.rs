@@ -118,6 +118,18 @@ pub enum ErrorCode {
     ///
     /// Delete the user's local data and sign out. The token can still read the user's own erasure.
     Erased,
+    /// The commit or ciphertext was made for an MLS epoch that the group is not in.
+    ///
+    /// Discard it, process the conversation's changes, and make it again.
+    MlsStaleEpoch,
+    /// The devices in the MLS group would not match the members of the conversation.
+    ///
+    /// Reload the group with `GET /v1/conversations/{id}/mls`, and commit its pending removals.
+    MlsClientMismatch,
+    /// The commit or ciphertext was acknowledged, but its MLS epoch was lost with a region.
+    ///
+    /// Join the group again, and send the content with a new ciphertext.
+    MlsLost,
 }
 
 /// Encodes a code by name in binary formats. A code from a newer version is decoded as
@@ -170,6 +182,9 @@ impl ErrorCode {
             Self::Internal => "internal",
             Self::Unsupported => "unsupported",
             Self::Erased => "erased",
+            Self::MlsStaleEpoch => "mls_stale_epoch",
+            Self::MlsClientMismatch => "mls_client_mismatch",
+            Self::MlsLost => "mls_lost",
         }
     }
 
@@ -186,7 +201,12 @@ impl ErrorCode {
             | Self::ResidencyDenied
             | Self::QuotaExceeded => 403,
             Self::NotFound => 404,
-            Self::ClientMsgIdReused | Self::ResumeInvalid | Self::Conflict => 409,
+            Self::ClientMsgIdReused
+            | Self::ResumeInvalid
+            | Self::Conflict
+            | Self::MlsStaleEpoch
+            | Self::MlsClientMismatch
+            | Self::MlsLost => 409,
             Self::InviteExpired | Self::InviteUsedUp | Self::CursorExpired => 410,
             Self::TooLarge => 413,
             Self::WrongZone => 421,

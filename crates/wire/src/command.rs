@@ -2,7 +2,9 @@
 
 mod answer;
 mod mesh;
+mod mls;
 mod query;
+mod refusal;
 mod user;
 
 use serde::{Deserialize, Serialize};
@@ -13,10 +15,12 @@ use crate::ids::{ClientMsgId, DeviceId, TenantId, UserId};
 pub use crate::message::{Draft, message_id};
 pub use answer::{
     Ack, Answer, Delivery, InboxItem, InboxPreview, LastMessage, MemberView, MessageAnnotations,
-    PersonView, PrivateData, Reaction, Refusal, View,
+    PersonView, PrivateData, Reaction, View,
 };
 pub use mesh::{MeshCommand, ScrubTarget, TableWrite};
+pub use mls::{DeviceKeys, KeyPackage, MlsCommand, VerifiedCommit};
 pub use query::{InboxCursor, Query};
+pub use refusal::Refusal;
 pub use user::{Amendment, Edit, UserCommand};
 
 /// The user on whose behalf a request is made, as authenticated by the edge.
@@ -57,6 +61,7 @@ impl Command {
                 | UserCommand::RemoveReactions { client_msg_id, .. },
             )
             | Self::Mesh(MeshCommand::Remove { client_msg_id, .. }) => Some(client_msg_id),
+            Self::User(UserCommand::Mls(command)) => command.client_msg_id(),
             Self::User(
                 UserCommand::CreateGroup { .. }
                 | UserCommand::OpenDirect { .. }

@@ -9,6 +9,7 @@
 //! | [`ids`] | ids of conversations, shards, users and nodes | all components |
 //! | [`client`] | JSON envelopes and HTTP bodies | clients and edges |
 //! | [`message`] | drafts and committed messages | all components |
+//! | [`mls`] | credentials and message headers of end-to-end encryption | all components |
 //! | [`receipt`] | read and delivery positions | edges, cores and the log |
 //! | [`person`] | profiles and user settings | all components |
 //! | [`command`] | commands, queries and their responses | edges and cores |
@@ -32,6 +33,7 @@ pub mod command;
 pub mod ids;
 pub mod limits;
 pub mod message;
+pub mod mls;
 pub mod person;
 pub mod presence;
 pub mod receipt;

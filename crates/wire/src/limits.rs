@@ -102,6 +102,29 @@ pub const MENTIONS_COUNTED: usize = 50;
 pub const ACTIVITIES_PER_NOTE: usize = 500;
 /// Maximum size of an HTTP request body.
 pub const HTTP_BODY_BYTES: usize = 256 * 1024;
+/// Maximum size of the MLS message that replaces a message body.
+pub const CIPHERTEXT_BYTES: usize = 32 * 1024;
+/// Maximum size of the HTTP request body that carries an MLS commit.
+pub const MLS_BODY_BYTES: usize = 1024 * 1024;
+/// Maximum encoded size of a commit with its Welcome, GroupInfo and changed devices. It leaves room
+/// for the envelope in a frame between nodes.
+pub const MLS_BUNDLE_BYTES: usize = 896 * 1024;
+/// Maximum size of a commit or Welcome that is included in its event.
+pub const MLS_INLINE_BYTES: usize = 32 * 1024;
+/// Maximum size of an MLS group id.
+pub const MLS_GROUP_ID_BYTES: usize = 255;
+/// Maximum number of devices in an MLS group.
+pub const MLS_DEVICES: usize = 2_000;
+/// Maximum number of one user's devices in an MLS group, and of those with key packages.
+pub const MLS_DEVICES_PER_USER: usize = 32;
+/// Maximum number of devices that one commit adds, and of pending requests to join.
+pub const MLS_ADDS: usize = 100;
+/// Maximum size of a key package.
+pub const KEY_PACKAGE_BYTES: usize = 2 * 1024;
+/// Maximum number of single-use key packages in one request.
+pub const KEY_PACKAGES_PER_REQUEST: usize = 100;
+/// Maximum number of unclaimed single-use key packages per device.
+pub const KEY_PACKAGES_PER_DEVICE: usize = 200;
 /// Maximum size of a frame between nodes.
 pub const MESH_FRAME_BYTES: usize = 1024 * 1024;
 /// Size at which a shard log frame is closed. A single entry always fits.

@@ -54,11 +54,13 @@ pub enum Feature {
     Safety,
     /// Scrubs, erasure and retention.
     Compliance,
+    /// End-to-end encrypted conversations and key packages.
+    Mls,
 }
 
 impl Feature {
     /// All features that this version supports.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Moves,
         Self::Amendments,
         Self::Signals,
@@ -71,6 +73,7 @@ impl Feature {
         Self::Services,
         Self::Safety,
         Self::Compliance,
+        Self::Mls,
     ];
 
     /// Returns the feature's number on the wire. Numbers are never reused.
@@ -89,6 +92,7 @@ impl Feature {
             Self::Services => 200,
             Self::Safety => 210,
             Self::Compliance => 220,
+            Self::Mls => 230,
         }
     }
 
@@ -108,6 +112,7 @@ impl Feature {
             Self::Services => "services",
             Self::Safety => "safety",
             Self::Compliance => "compliance",
+            Self::Mls => "mls",
         }
     }
 }

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use wire::change::{HistoryVisibility, Setting};
 use wire::client::event::GroupPayload;
 use wire::client::http::{ChangeMembers, CreateGroup, OpenConversation};
+use wire::client::mls::{E2ee, Encryption};
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::version::{self, Feature};
 use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
@@ -55,19 +56,88 @@ pub(crate) async fn open(
     let peer = user_id(&request.user_id)?;
     let id = shared.env.world.direct_id(&user.actor.tenant, &user.actor.user, &peer);
     let id = id.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
+    let id = if request.encryption.is_some() { id.encrypted() } else { id };
     // An existing conversation does not count against any limit.
     match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
         Err(refusal) if refusal.code == ErrorCode::NotFound => {}
-        existing => return Ok(JsonResponse(group_payload(&shared, existing)?.0).into_response()),
+        existing => {
+            let (group, _) = group_payload(&shared, existing)?;
+            Box::pin(copy_blocks(&shared, id, &user.actor, &peer)).await?;
+            return Ok(JsonResponse(group).into_response());
+        }
     }
+    check_encryption(&shared, &user.actor, id.kind, request.encryption)?;
     shared.admission.rates.acquire(&user.actor, RequestKind::Conversation)?;
     check_conversation_quota(&shared, &user.actor).await?;
     // The direct conversation itself checks blocks.
     known_users::check_known(&shared.route, &user.actor, &peer).await?;
-    let answer = shared.route.command(id, user.actor, UserCommand::OpenDirect { with: peer }).await;
+    if id.is_encrypted() && is_blocked(&shared, &user.actor, &peer).await? {
+        let detail = "the other user does not accept messages from you";
+        return Err(Refused::new(ErrorCode::Blocked, detail));
+    }
+    let open = UserCommand::OpenDirect { with: peer.clone() };
+    let answer = shared.route.command(id, user.actor.clone(), open).await;
     let (group, created) = group_payload(&shared, answer)?;
+    Box::pin(copy_blocks(&shared, id, &user.actor, &peer)).await?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, JsonResponse(group)).into_response())
+}
+
+/// Applies the two users' earlier blocks to their encrypted conversation, which ignores blocks until
+/// it exists. They get the lowest position, so that any later change overrides them.
+async fn copy_blocks(
+    shared: &Shared,
+    id: ConversationId,
+    actor: &Actor,
+    peer: &UserId,
+) -> Result<(), Refused> {
+    if !id.is_encrypted() {
+        return Ok(());
+    }
+    let other = Actor { tenant: actor.tenant.clone(), user: peer.clone(), device: None };
+    for (blocker, blocked) in [(actor, &other), (&other, actor)] {
+        if is_blocked(shared, blocked, &blocker.user).await? {
+            let (user, since) = (blocked.user.clone(), Some(Default::default()));
+            let block = UserCommand::Block { user, active: true, since };
+            shared.route.command(id, blocker.clone(), block).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn is_blocked(shared: &Shared, actor: &Actor, by: &UserId) -> Result<bool, Refused> {
+    let (stream, user) = (super::people::user_stream_id(shared, actor, by)?, by.clone());
+    match shared.route.query(stream, Some(actor.clone()), Query::MayAdd { user }).await {
+        Ok(_) => Ok(false),
+        Err(refusal) if refusal.code == ErrorCode::Blocked => Ok(true),
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
+/// Checks the encryption of a new conversation against its kind and the tenant's setting.
+fn check_encryption(
+    shared: &Shared,
+    actor: &Actor,
+    kind: ConversationKind,
+    encryption: Option<Encryption>,
+) -> Result<(), Refused> {
+    let setting = shared.env.world.tenancy(&actor.tenant).map(|it| it.e2ee).unwrap_or_default();
+    let unsupported = |detail| Err(Refused::new(ErrorCode::Unsupported, detail));
+    match (encryption, setting) {
+        (None, E2ee::Allowed | E2ee::Off) => Ok(()),
+        (None, E2ee::Required) => {
+            Err(Refused::new(ErrorCode::Forbidden, "your tenant requires end-to-end encryption"))
+        }
+        (Some(_), E2ee::Off) => unsupported("end-to-end encryption is disabled for your tenant"),
+        (Some(_), _) if kind == ConversationKind::Channel => {
+            unsupported("channels cannot be encrypted")
+        }
+        // An older owner would accept plaintext.
+        (Some(_), _) if shared.env.mesh.node_without(Feature::Mls).is_some() => {
+            Err(version::missing_feature(Feature::Mls).into())
+        }
+        (Some(_), E2ee::Allowed | E2ee::Required) => Ok(()),
+    }
 }
 
 /// `POST /v1/groups`
@@ -76,9 +146,18 @@ pub(crate) async fn create_group(
     user: User,
     Json(request): Json<CreateGroup>,
 ) -> Result<(StatusCode, JsonResponse<GroupPayload>), Refused> {
-    let CreateGroup { name, members, kind, home_region, durability, history_visibility } = request;
+    let CreateGroup {
+        name,
+        members,
+        kind,
+        home_region,
+        durability,
+        history_visibility,
+        encryption,
+    } = request;
     let kind = kind.unwrap_or(ConversationKind::Group);
     check_kind(&shared, kind)?;
+    check_encryption(&shared, &user.actor, kind, encryption)?;
     let members = user_ids(&members)?;
     let home = choose_home(&shared, &user, home_region.as_deref())?;
     let tenant = shared.env.world.tenancy(&user.actor.tenant);
@@ -89,6 +168,7 @@ pub(crate) async fn create_group(
         .world
         .new_group_id(&user.actor.tenant, home, durability, rand::random())
         .map(|id| ConversationId { kind, ..id })
+        .map(|id| if encryption.is_some() { id.encrypted() } else { id })
         .ok_or_else(|| {
             Refused::bad_request(format!(
                 "the tenant's zone does not offer durability {durability}: it has too few regions"

@@ -83,8 +83,9 @@ async fn known_devices(shared: &Shared, actor: &Actor) -> Result<Vec<Device>, Re
     Ok(devices)
 }
 
-/// Ends the device's sessions in every region and deletes its push registration. Its
-/// token remains valid. An error may leave the removal incomplete; retrying is safe.
+/// Ends the device's sessions in every region, deletes its push registration and key packages, and
+/// proposes its removal from MLS groups. Its token remains valid. An error may leave the removal
+/// incomplete; retrying is safe.
 pub(crate) async fn remove(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
@@ -95,7 +96,9 @@ pub(crate) async fn remove(
     let removed = devices::remove(&shared.sessions, &user, &device);
     let unregistered =
         call_push(&shared, &actor, "unregister", vec![device.to_string()], Bytes::new());
-    let (removed, unregistered) = tokio::join!(removed, unregistered);
+    let left = Box::pin(super::key_packages::delete_device(&shared, &actor, &device));
+    let (removed, unregistered, left) = tokio::join!(removed, unregistered, left);
+    left?;
     unregistered?;
     removed?;
     Ok(StatusCode::NO_CONTENT)

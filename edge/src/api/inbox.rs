@@ -134,5 +134,6 @@ fn entry(item: InboxItem) -> InboxEntry {
         counterpart: counterpart.map(|user| user.to_string()),
         avatar_media_id: avatar.map(Into::into),
         settings: item.settings.into(),
+        encryption: wire::client::mls::Encryption::of(&conversation),
     }
 }

@@ -54,5 +54,6 @@ pub(crate) async fn limits(
         body_bytes: limits::BODY_BYTES as u64,
         http_body_bytes: limits::HTTP_BODY_BYTES as u64,
         custom_reactions: custom_reactions.unwrap_or_default().to_vec(),
+        e2ee: shared.env.world.tenancy(&user.actor.tenant).map(|it| it.e2ee).unwrap_or_default(),
     })
 }

@@ -20,7 +20,9 @@ use super::page;
 use crate::admission::rates::RequestKind;
 use crate::attachments;
 use crate::delivery::own_writes::Write;
-use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, UsersPage, conversation};
+use crate::extract::{
+    self, DeviceParam, Json, PathParam, PathParams, User, UserQuery, UsersPage, conversation,
+};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::send_metrics::SendAttempt;
@@ -111,10 +113,11 @@ async fn read(
 /// `POST /v1/messages`
 pub(crate) async fn send(
     State(shared): State<Arc<Shared>>,
-    user: User,
+    UserQuery(user, device): UserQuery<DeviceParam>,
     Extension(attempt): Extension<Arc<SendAttempt>>,
     Json(request): Json<PostMessage>,
 ) -> Result<(StatusCode, JsonResponse<AckPayload>), Refused> {
+    let user = user.with_device(device)?;
     let PostMessage { conversation_id, client_msg_id, content } = request;
     let id = conversation(&shared, &user, &conversation_id)?;
     let client_msg_id =
@@ -148,10 +151,11 @@ pub(crate) struct IdempotencyParams {
 /// `PATCH /v1/conversations/{id}/messages/{seq}`
 pub(crate) async fn edit(
     State(shared): State<Arc<Shared>>,
-    user: User,
+    UserQuery(user, device): UserQuery<DeviceParam>,
     PathParams([id, seq]): PathParams<2>,
     Json(request): Json<EditMessage>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
+    let user = user.with_device(device)?;
     let edit = request.into_edit().map_err(|(code, message)| Refused::new(code, message))?;
     let client_msg_id = edit.draft.client_msg_id.clone();
     amend(&shared, user, (&id, &seq), client_msg_id, Amendment::Edit(edit)).await

@@ -49,7 +49,16 @@ pub(super) async fn respond(
     items: impl Iterator<Item = impl Serialize>,
     bytes: usize,
 ) -> Response {
-    let json = encode(empty, items, bytes).await;
+    json_response(reservation, encode(empty, items, bytes).await)
+}
+
+/// Encodes a large response that is not a list.
+pub(super) fn respond_with(reservation: Reservation, value: &impl Serialize) -> Response {
+    let json = serde_json::to_vec(value).expect("plain data in memory always serializes");
+    json_response(reservation, json)
+}
+
+fn json_response(reservation: Reservation, json: Vec<u8>) -> Response {
     let mut response = Response::new(Body::from(reservation.into_bytes(json)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response

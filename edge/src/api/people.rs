@@ -38,7 +38,7 @@ pub(super) fn own_stream(shared: &Shared, actor: &Actor) -> Result<ConversationI
     user_stream_id(shared, actor, &actor.user)
 }
 
-fn user_stream_id(
+pub(super) fn user_stream_id(
     shared: &Shared,
     actor: &Actor,
     user: &UserId,
@@ -217,6 +217,9 @@ async fn set_blocked(
         && since.is_some()
     {
         shared.route.command(direct, actor.clone(), command(since)).await?;
+        if shared.env.mesh.node_without(wire::version::Feature::Mls).is_none() {
+            shared.route.command(direct.encrypted(), actor.clone(), command(since)).await?;
+        }
     }
     update_presence_privacy(shared, &actor, &*person(shared, &actor, actor.user.clone()).await?);
     Ok(StatusCode::NO_CONTENT)

@@ -16,6 +16,7 @@ use wire::client::event::{
     BehindPayload, DeletedPayload, EditedPayload, GroupPayload, JoinedPayload, LeftPayload,
     MemberPayload, MessagePayload, ReactionPayload, SettingsPayload, UpdatedPayload,
 };
+use wire::client::mls::{Encryption, MlsEvent};
 use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload};
 use wire::command::{Delivery, View};
 use wire::{ConversationId, ConversationKind, Epoch, UserId};
@@ -88,6 +89,7 @@ fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload {
         member_count: view.member_count,
         members_next: view.members_next.as_ref().map(ToString::to_string),
         settings: SettingsPayload::new(&view.settings, &view.pins),
+        encryption: Encryption::of(&view.conversation),
     }
 }
 
@@ -146,6 +148,7 @@ impl EncodedEvent {
             | Event::Scrubbed(_)
             | Event::Expired(_)
             | Event::Stored(_)
+            | Event::Mls(_)
             | Event::Unknown(_) => Viewpoint::Member,
         }
     }
@@ -336,6 +339,10 @@ impl EncodedEvent {
             | Event::Expired(_)
             | Event::MovedOut(_) => self.event("conversation.updated", UpdatedPayload::new(change)),
             Event::Closed(_) => self.event("conversation.left", left_payload(change)),
+            Event::Mls(changed) => match MlsEvent::new(change.ver, change.epoch, changed) {
+                Some(event) => self.event(event.kind(), event),
+                None => self.event("conversation.updated", UpdatedPayload::new(change)),
+            },
             Event::ProfileChanged(ProfileChanged { by, profile, settings, .. }) => {
                 self.user_event("user.updated", None, MePayload::new(by, profile, settings))
             }
@@ -409,6 +416,7 @@ fn joined_payload(names: &Names, change: &Change, view: &View, role: Role) -> Jo
         role,
         joined_seq,
         settings: group.settings,
+        encryption: group.encryption,
     }
 }
 

@@ -75,6 +75,10 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Invited { .. }
         | Answer::Restrictions { .. }
         | Answer::Invites(_)
+        | Answer::MlsGroup { .. }
+        | Answer::Handshake(_)
+        | Answer::DeviceKeys(_)
+        | Answer::Claimed(_)
         | Answer::InvitePreview { .. }
         | Answer::Reactors { .. }
         | Answer::Person(_)

@@ -225,6 +225,12 @@ impl Homes {
             has_forks: false,
             era: wire::Era(0),
         };
+        let command = command.into();
+        if let Command::User(wire::command::UserCommand::Mls(command)) = command {
+            let decision = home.state.decide_mls(context, actor, command, None)?;
+            assert!(decision.changes.is_empty(), "these tests have no key packages or MLS groups");
+            return Ok(decision.answer);
+        }
         let outcome = match home.state.decide(context, actor, command, None) {
             Decision::Reject(refusal) => return Err(refusal),
             Decision::Moved(_) | Decision::NeedsReload => {
@@ -448,6 +454,9 @@ impl Homes {
             | Query::Person { .. }
             | Query::People { .. }
             | Query::Entries { .. }
+            | Query::MlsGroup
+            | Query::Handshake { .. }
+            | Query::DeviceKeys { .. }
             | Query::Restrictions { .. }
             | Query::Invites
             | Query::InvitePreview { .. }

@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use wire::client::{
-    Envelope, Request, content, event, http, media, person, read_state, request, rights,
+    Envelope, Request, content, event, http, media, mls, person, read_state, request, rights,
 };
 
 use crate::documents::{LOCAL_REF_PREFIX, Schemas};
@@ -38,6 +38,7 @@ fn requests() -> Vec<Type> {
         http: ChangeMembers ChangeSettings CreateGroup CreateInvite DevTokenRequest EditMessage
             OpenConversation PostMessage StreamTokenRequest;
         media: CreateMedia;
+        mls: ClaimKeyPackages PostCommit PostJoin PostUnprocessable PutKeyPackages;
         person: PatchConversationSettings PatchMe PatchUserSettings;
         read_state: PostReceipt PostTyping;
         rights: PutBan;
@@ -60,6 +61,9 @@ fn responses() -> Vec<Type> {
             IssuerEntry LastEntry LimitsResponse PollResponse Problem ReceiptsEntry ReceiptsResponse
             StreamTokenResponse;
         media: MediaPayload Upload UploadPart UploadResponse;
+        mls: ClaimedKeyPackage ClaimedKeyPackages CommitAck HandshakeResponse KeyPackageCount
+            MlsCommitPayload MlsDeviceEntry MlsGroupResponse MlsLostPayload MlsProposalPayload
+            MlsResetPayload MlsWelcomePayload;
         person: BlockedPayload BlocksResponse ConversationSettingsPayload MePayload UserPayload
             UserSettingsPayload UsersResponse;
         read_state: UnreadResponse;

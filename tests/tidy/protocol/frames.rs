@@ -7,6 +7,7 @@ use syn::visit::{self, Visit};
 use crate::tree::read;
 
 const EVENT: &str = "crates/wire/src/client/event.rs";
+const MLS_EVENT: &str = "crates/wire/src/client/mls/events.rs";
 const REQUEST: &str = "crates/wire/src/client/request.rs";
 
 fn parse(file: &str) -> syn::File {
@@ -26,13 +27,14 @@ pub(super) fn events() -> BTreeMap<String, Option<String>> {
     let file = parse(EVENT);
     let mut arms = Arms { found: Vec::new() };
     arms.visit_file(&file);
-    let events = file.items.iter().find_map(|item| match item {
-        syn::Item::Enum(item) if item.ident == "Event" => Some(item),
-        _ => None,
-    });
-    let payload = |variant: &Option<String>| {
-        let variants = &events.expect("wire::client has its events").variants;
-        let found = variants.iter().find(|found| Some(found.ident.to_string()) == *variant)?;
+    let items: Vec<syn::Item> = file.items.into_iter().chain(parse(MLS_EVENT).items).collect();
+    let payload = |constructor: &Option<String>| {
+        let (name, variant) = constructor.as_ref()?.split_once("::")?;
+        let events = items.iter().find_map(|item| match item {
+            syn::Item::Enum(item) if item.ident == name => Some(item),
+            _ => None,
+        });
+        let found = events?.variants.iter().find(|found| found.ident == variant)?;
         let syn::Type::Path(payload) = &found.fields.iter().next()?.ty else { return None };
         Some(payload.path.get_ident()?.to_string())
     };
@@ -53,17 +55,16 @@ impl<'ast> Visit<'ast> for Arms {
 
     fn visit_arm(&mut self, arm: &'ast syn::Arm) {
         if let syn::Pat::Lit(syn::ExprLit { lit: syn::Lit::Str(text), .. }) = &arm.pat {
-            let variant = match &*arm.body {
-                syn::Expr::Call(call) => match &*call.func {
-                    syn::Expr::Path(path) => {
-                        path.path.segments.last().map(|last| last.ident.to_string())
-                    }
-                    _ => None,
-                },
-                _ => None,
-            };
-            self.found.push((text.value(), variant));
+            self.found.push((text.value(), constructor(&arm.body)));
         }
         visit::visit_arm(self, arm);
     }
+}
+
+/// Returns the path of the innermost call in `Outer::A(Inner::B(…))`.
+fn constructor(expr: &syn::Expr) -> Option<String> {
+    let syn::Expr::Call(call) = expr else { return None };
+    let syn::Expr::Path(path) = &*call.func else { return None };
+    let names: Vec<String> = path.path.segments.iter().map(|it| it.ident.to_string()).collect();
+    call.args.first().and_then(constructor).or_else(|| Some(names.join("::")))
 }

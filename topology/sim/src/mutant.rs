@@ -96,6 +96,14 @@ pub enum Mutant {
     RepairSkipped,
     /// A leaving region's replica is dropped before its shards are handed over.
     ReplicaDroppedEarly,
+    /// An owner accepts an MLS commit although the group has changed since it was verified.
+    TwoCommitsAccepted,
+    /// A new owner loads an MLS group without its last commit.
+    CommitLostAtTakeover,
+    /// Salvage appends a stranded MLS commit, which brings back an old epoch.
+    SalvageReplaysCommit,
+    /// Key packages are handed out while claims may be stranded in a lost region.
+    KeyPackageClaimedTwice,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.
@@ -132,6 +140,10 @@ impl Mutant {
             Self::ErasureSkipsLeft => Some("erasure-skips-left"),
             Self::ErasureLedgerIgnored => Some("erasure-ledger-ignored"),
             Self::LateJoinIgnored => Some("late-join-ignored"),
+            Self::TwoCommitsAccepted => Some("two-commits-accepted"),
+            Self::CommitLostAtTakeover => Some("commit-lost-at-takeover"),
+            Self::SalvageReplaysCommit => Some("salvage-replays-commit"),
+            Self::KeyPackageClaimedTwice => Some("key-package-claimed-twice"),
             _ => None,
         }
     }

@@ -3,6 +3,7 @@
 
 mod clients;
 mod erasures;
+mod mls;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -219,6 +220,7 @@ impl<'a> Run<'a> {
             forkable.for_each(|conversation| self.ledger.may_fork(conversation.id));
         }
         let erasures = self.start_erasures()?;
+        let races = self.start_commit_races();
         let movable = [&conversations[..], &erasures.lock().conversations].concat();
         let invitations = Invitations::default();
         self.start_clients(&population, &conversations, &invitations);
@@ -230,6 +232,7 @@ impl<'a> Run<'a> {
         let spans = self.run_load(&movable, origin)?;
         self.phase.send_replace(Phase::Quiesce);
         self.finish_erasures(&erasures)?;
+        self.finish_commit_races(&races)?;
         self.converge()?;
         self.read_all(&population, &conversations)?;
         // Every observer must also have received all messages that the histories contain.

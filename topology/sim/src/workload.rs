@@ -11,14 +11,17 @@
 //! | [`amendments`] | Edits, deletes and reacts to messages |
 //! | [`agreements`] | Renames groups and pins messages |
 //! | [`erasures`] | Erases users and checks that nothing of them remains |
+//! | [`mls`] | Races MLS commits and claims key packages |
 //! | [`probes`] | Provokes rejections and requests without effect |
 
 pub mod agreements;
 pub mod amendments;
 pub mod erasures;
+pub mod mls;
 pub mod operations;
 pub mod population;
 pub mod probes;
+mod requests;
 pub mod setup;
 pub mod watcher;
 pub mod writer;

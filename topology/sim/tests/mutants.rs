@@ -96,6 +96,10 @@ fn detect(mutant: Mutant) -> Option<String> {
             | Mutant::ErasureSkipsLeft
             | Mutant::ErasureLedgerIgnored
             | Mutant::LateJoinIgnored => in_small_world(include_str!("erasure.toml")),
+            Mutant::TwoCommitsAccepted
+            | Mutant::CommitLostAtTakeover
+            | Mutant::SalvageReplaysCommit
+            | Mutant::KeyPackageClaimedTwice => in_small_world(include_str!("commit-races.toml")),
             Mutant::RepairSkipped | Mutant::ReplicaDroppedEarly => {
                 let world =
                     |_: &str| Ok(World::parse(include_str!("../worlds/growing.toml")).unwrap());

@@ -245,6 +245,19 @@ fn answers_stay_true_and_newer_changes_survive_around_takeovers() {
     }
 }
 
+#[test]
+fn racing_mls_commits_survive_a_takeover_a_failover_and_its_salvage() {
+    let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
+    let scenario = Scenario::parse(include_str!("commit-races.toml"), &world).unwrap();
+    let outcome = run_seed(&scenario, 1);
+    assert_passed(&outcome);
+    let races = outcome.timeline.iter().filter(|entry| entry.what.starts_with("raced for"));
+    let races: Vec<&str> = races.map(|entry| entry.what.as_str()).collect();
+    println!("{races:#?}");
+    assert_eq!(races.len(), 7);
+    assert!(races.iter().any(|it| !it.ends_with(", 0 requests lost")), "nothing was stranded");
+}
+
 fn erasure_scenario() -> Scenario {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     Scenario::parse(include_str!("erasure.toml"), &world).unwrap()

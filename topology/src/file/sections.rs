@@ -130,6 +130,10 @@ section! {
         custom_reactions: Vec<Text> = default("[]"),
         /// Whether users can erase their own account.
         self_erasure: bool = default("false"),
+        /// Whether new conversations are end-to-end encrypted: "allowed" lets their creator choose,
+        /// "required" rejects plain ones, including channels, and "off" rejects encrypted ones.
+        /// Existing conversations are not affected.
+        e2ee: wire::client::mls::E2ee = default(r#""allowed""#),
         /// Seconds before a shorter retention period takes effect, so that a mistake can be undone.
         retention_grace_s: u32 = default("259200") in 0..=u32::MAX,
         /// Seconds between retention sweeps. An expired message stays visible at most this long.

@@ -28,6 +28,8 @@ pub struct Tenancy {
     pub directory: bool,
     /// See [`Tenant::self_erasure`].
     pub self_erasure: bool,
+    /// See [`Tenant::e2ee`].
+    pub e2ee: wire::client::mls::E2ee,
     /// See [`Tenant::retention_grace_s`].
     pub retention_grace_s: u32,
     /// See [`Tenant::sweep_s`].
@@ -44,6 +46,7 @@ impl Tenancy {
             edit_window_s: tenant.edit_window_s,
             directory: tenant.directory,
             self_erasure: tenant.self_erasure,
+            e2ee: tenant.e2ee,
             retention_grace_s: tenant.retention_grace_s,
             sweep_s: tenant.sweep_s,
         }

@@ -24,7 +24,11 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn open_direct(&self, user: &str) -> Result<GroupPayload, HttpError> {
-        let request = OpenConversation { kind: ConversationKind::Direct, user_id: user.to_owned() };
+        let request = OpenConversation {
+            kind: ConversationKind::Direct,
+            user_id: user.to_owned(),
+            encryption: None,
+        };
         self.post("/v1/conversations", &request).await
     }
 

@@ -32,7 +32,10 @@ impl LoadedConversation {
             Kind::Configured => self.configured.push(ConfiguredRow::read(value)?),
             Kind::Listed => self.listed.push(ListedRow::read(value)?),
             Kind::Entry => self.entries.push(EntryRow::read(value)?),
+            Kind::MlsGroup => self.mls_group = Some(super::MlsGroupRow::read(value)?),
+            Kind::MlsDevice => self.mls_devices.push(super::MlsDeviceRow::read(value)?),
             Kind::Message
+            | Kind::Handshake
             | Kind::Change
             | Kind::Dedupe
             | Kind::ReadCursor

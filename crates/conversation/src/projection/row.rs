@@ -101,10 +101,13 @@ pub enum Kind {
     Listed = 123,
     Entry = 124,
     Closed = 125,
+    MlsGroup = 130,
+    MlsDevice = 131,
+    Handshake = 132,
 }
 
 impl Kind {
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 41] = [
         Self::Facts,
         Self::Head,
         Self::LastMessage,
@@ -143,6 +146,9 @@ impl Kind {
         Self::Listed,
         Self::Entry,
         Self::Closed,
+        Self::MlsGroup,
+        Self::MlsDevice,
+        Self::Handshake,
     ];
 
     #[must_use]
@@ -196,6 +202,9 @@ impl Kind {
             | Self::Configured
             | Self::Listed
             | Self::Closed
+            | Self::MlsGroup
+            | Self::MlsDevice
+            | Self::Handshake
             | Self::Entry => false,
         }
     }
@@ -215,6 +224,7 @@ impl Kind {
             | Self::Preview
             | Self::LastDeleted
             | Self::Closed
+            | Self::MlsGroup
             | Self::Profile => true,
             Self::Member
             | Self::Role
@@ -241,6 +251,8 @@ impl Kind {
             | Self::Block
             | Self::Configured
             | Self::Listed
+            | Self::MlsDevice
+            | Self::Handshake
             | Self::Entry => false,
         }
     }

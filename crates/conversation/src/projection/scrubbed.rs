@@ -146,6 +146,9 @@ impl RowId {
             Kind::Closed => id::<ClosedRow>(value),
             Kind::Floor => id::<super::FloorRow>(value),
             Kind::ScrubMark => id::<super::ScrubMarkRow>(value),
+            Kind::MlsGroup => id::<super::MlsGroupRow>(value),
+            Kind::MlsDevice => id::<super::MlsDeviceRow>(value),
+            Kind::Handshake => id::<super::HandshakeRow>(value),
             Kind::Message => {
                 let sent = MessageRow::read(value)?;
                 let seq = seq_of(&sent)?;

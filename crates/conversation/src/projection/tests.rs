@@ -220,6 +220,27 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     ]
 }
 
+fn mls_commit() -> Event {
+    use wire::change::{
+        Handshake, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest,
+    };
+    let (device, client_msg_id) = (DeviceId::new("phone").unwrap(), "c".parse().unwrap());
+    let leaf = Some(MlsLeaf { since_epoch: 2, welcome_ver: Some(5), removal_ts_ms: None });
+    let committed_in = vec![Epoch(3)];
+    let group_info = Handshake { message: "info".into(), tree: Some("tree".into()) };
+    Event::Mls(Box::new(MlsChanged {
+        group: MlsGroup { generation: 1, epoch: 2, id: "g".into(), epoch_ver: 5, committed_in },
+        devices: vec![MlsDevice {
+            user: user("bob"),
+            device: device.clone(),
+            leaf,
+            key_package: None,
+        }],
+        request: Some(MlsRequest { by: user("ann"), client_msg_id, fingerprint: 7, seq: 8 }),
+        action: MlsAction::Commit { device, commit: "commit".into(), group_info, previous_ver: 4 },
+    }))
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut out, byte| {
         write!(out, "{byte:02x}").unwrap();
@@ -233,11 +254,14 @@ fn hex(bytes: &[u8]) -> String {
 fn the_row_encoding_matches_the_golden_file() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/rows.hex");
     let mut actual = String::new();
+    // A commit is not among the common frames, because its row deliberately omits the GroupInfo.
+    let commit = ("mls-commit", frame(ConversationKind::Group, vec![mls_commit()]));
     let mut kinds: Vec<Kind> = Vec::new();
     // The scrubber writes this row directly.
     let conversation = frames()[0].1.changes[0].conversation;
     let mark = ScrubMarkRow { conversation, ver: 7, at: Position::default() };
-    let projected = frames().into_iter().map(|(name, frame)| (name, project(&frame)));
+    let projected =
+        frames().into_iter().chain([commit]).map(|(name, frame)| (name, project(&frame)));
     for (name, rows) in projected.chain([("mark", vec![StampedRow::new(&mark, mark.at)])]) {
         for StampedRow { id, value, .. } in rows {
             kinds.push(id.kind);

@@ -29,7 +29,7 @@ pub(crate) fn erased_count(event: &Event) -> u32 {
 }
 
 pub(super) struct Anonymizer<'a> {
-    user: &'a UserId,
+    pub(super) user: &'a UserId,
     replaced: u32,
 }
 
@@ -64,6 +64,7 @@ impl<'a> Anonymizer<'a> {
                 self.message(&mut revised.message);
             }
             Event::Reacted(reacted) => self.reacted(reacted, ver),
+            Event::Mls(changed) => self.mls(changed, ver),
             Event::SettingsChanged(changed) => _ = self.id(&mut changed.by),
             Event::Pinned(pinned) => {
                 let Pinned { seq, by, author, sent_as, pinned: _, pins: _, recovered_from: _ } =

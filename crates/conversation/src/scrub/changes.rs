@@ -39,6 +39,7 @@ impl Plan<'_> {
             self.cursor.deferred_ver.get_or_insert(change.ver);
             return;
         }
+        self.forget_handshakes(change);
         let event = match &self.scrub.target {
             ScrubTarget::Contributions(_) => return,
             ScrubTarget::User(user) => self.without_user(change, user),
@@ -66,6 +67,7 @@ impl Plan<'_> {
         match &self.scrub.target {
             ScrubTarget::User(user) => {
                 matches!(event, Event::MembersChanged(it) if it.removed.contains(user))
+                    || matches!(event, Event::Mls(it) if super::mls::removes_device(it, user))
             }
             ScrubTarget::Superseded { .. } => {
                 matches!(event, Event::Stored(stored) if self.is_obsolete_deletion(stored))
@@ -144,6 +146,7 @@ impl Plan<'_> {
             | Event::Reacted(_)
             | Event::Configured(_)
             | Event::Stored(_)
+            | Event::Mls(_)
             | Event::MembersChanged(_)
             | Event::InvitesChanged(_)
             | Event::Blocked(_)
@@ -281,6 +284,7 @@ fn without_anything(event: &Event) -> Event {
         | Event::Configured(_)
         | Event::Listed(_)
         | Event::Stored(_)
+        | Event::Mls(_)
         | Event::Scrubbed(_)
         | Event::Expired(_)
         | Event::Unknown(_) => blank(),

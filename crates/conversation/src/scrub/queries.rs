@@ -49,9 +49,12 @@ fn layout(kind: Kind) -> Layout {
     match kind {
         Kind::Head | Kind::Home | Kind::Closed | Kind::Floor | Kind::ScrubMark => Layout::Permanent,
         Kind::Facts | Kind::Listed => state(true, true),
-        Kind::Summary | Kind::Preview | Kind::Invite | Kind::Restriction | Kind::Block => {
-            state(true, false)
-        }
+        Kind::Summary
+        | Kind::Preview
+        | Kind::Invite
+        | Kind::Restriction
+        | Kind::Block
+        | Kind::MlsDevice => state(true, false),
         Kind::Inbox | Kind::Entry => state(false, true),
         Kind::LastMessage
         | Kind::LastDeleted
@@ -59,6 +62,7 @@ fn layout(kind: Kind) -> Layout {
         | Kind::Pins
         | Kind::Profile
         | Kind::Activity
+        | Kind::MlsGroup
         | Kind::Configured => state(false, false),
         Kind::Member
         | Kind::Role
@@ -74,7 +78,7 @@ fn layout(kind: Kind) -> Layout {
         | Kind::Reply
         | Kind::DeletedReply => Layout::BySeq,
         Kind::Mention | Kind::Reactor => Layout::ByUser,
-        Kind::Change | Kind::Dedupe => Layout::Walked,
+        Kind::Change | Kind::Dedupe | Kind::Handshake => Layout::Walked,
     }
 }
 

@@ -8,8 +8,8 @@ use super::changes::clear_unlisted_name;
 use super::{Plan, Scrub};
 use crate::projection::{
     ClusteringKey, DedupeRow, EntryRow, FactsRow, InboxRow, InviteRow, Kind, ListedRow, MemberRow,
-    MentionRow, MessageRow, Partition, PreviewRow, ReactorIndexRow, ReactorRow, ReplyRow,
-    RestrictionRow, RowId, StampedRow, SummaryRow, WholeRow,
+    MentionRow, MessageRow, MlsDeviceRow, Partition, PreviewRow, ReactorIndexRow, ReactorRow,
+    ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, WholeRow,
 };
 
 impl Scrub {
@@ -49,6 +49,11 @@ impl Plan<'_> {
             Kind::Inbox => self.clear_cached_name(row),
             Kind::Listed => self.forget_listing(row),
             Kind::Entry => self.remove_tombstone(row),
+            Kind::MlsDevice => {
+                if row.read::<MlsDeviceRow>().is_some_and(|it| Some(&it.device.user) == user) {
+                    self.remove(row.id.clone());
+                }
+            }
             Kind::Mention if user.is_none() => self.remove_ended_mention(row),
             Kind::Reactor => self.remove_with_index(row),
             // A thread stays readable after its root has expired.
@@ -83,6 +88,8 @@ impl Plan<'_> {
             | Kind::Pins
             | Kind::Profile
             | Kind::Activity
+            | Kind::MlsGroup
+            | Kind::Handshake
             | Kind::Configured => {}
         }
     }

@@ -9,7 +9,7 @@
 //! Deletion is final: any later amendment is rejected. A tenant may limit how long its users can
 //! edit a message.
 
-use wire::change::{Event, Reacted, Reactors, Revised, Role};
+use wire::change::{Event, MlsRequest, Reacted, Reactors, Revised, Role};
 use wire::command::{Ack, Actor, Amendment, Command, Edit, MeshCommand, Refusal, UserCommand};
 use wire::message::{Draft, Message, Revision};
 use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
@@ -79,6 +79,7 @@ impl Conversation {
             | UserCommand::Restrict { .. }
             | UserCommand::ChangeProfile(_)
             | UserCommand::Block { .. }
+            | UserCommand::Mls(_)
             | UserCommand::Configure { .. } => return None,
         };
         self.members.get(&actor.user)?;
@@ -127,7 +128,7 @@ impl Conversation {
         context: DecisionContext<'_>,
         (actor, role): (&Actor, Option<Role>),
         (client_msg_id, seq): (ClientMsgId, u64),
-        amendment: Amendment,
+        mut amendment: Amendment,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         self.facts_for(&actor.tenant)?;
@@ -135,6 +136,10 @@ impl Conversation {
             return Err(not_found());
         }
         check_amendment(&amendment)?;
+        let require_current_epoch = match &mut amendment {
+            Amendment::Edit(edit) => super::mls::take_epoch_requirement(&mut edit.draft.body),
+            Amendment::Delete | Amendment::React { .. } => false,
+        };
         let fingerprint = fingerprint_of_amendment(seq, &amendment);
         let may_differ = matches!(&amendment, Amendment::Edit(edit) if is_anonymized(&edit.draft));
         let expected = (!may_differ).then_some(fingerprint);
@@ -172,6 +177,7 @@ impl Conversation {
             }
             Amendment::Edit(edit) => {
                 self.may_mention(role, &edit.draft.mentions)?;
+                self.check_encryption(actor, &edit.draft.body, require_current_epoch)?;
                 let by = (&actor.user, client_msg_id, fingerprint);
                 Event::Revised(revise(ts_ms, sent, by, Some(edited(sent, edit))))
             }
@@ -217,6 +223,11 @@ impl Conversation {
         let Some(stored) = stored.filter(|stored| stored.is_live(context.now_ms)) else {
             return Ok(None);
         };
+        if stored.seq == MlsRequest::LOST_SEQ {
+            // The id may be used again for the same content with a new ciphertext.
+            let lost = || Refusal::new(ErrorCode::MlsLost, "the MLS epoch was lost with a region");
+            return if fingerprint == Some(stored.fingerprint) { Err(lost()) } else { Ok(None) };
+        }
         if fingerprint.is_some_and(|it| ![it, FORGOTTEN].contains(&stored.fingerprint)) {
             let message = "this client_msg_id was used for another message";
             return Err(Refusal::new(ErrorCode::ClientMsgIdReused, message));
@@ -315,7 +326,8 @@ impl Conversation {
         }
         let conflicts = self.conflicts.as_ref();
         let found = conflicts.and_then(|conflicts| conflicts.seq_of(sender, client_msg_id));
-        found.or_else(|| self.dedupe.find(sender, client_msg_id).map(|stored| stored.seq))
+        let found = found.or_else(|| self.dedupe.find(sender, client_msg_id).map(|it| it.seq));
+        found.filter(|seq| *seq != MlsRequest::LOST_SEQ)
     }
 }
 

@@ -265,6 +265,7 @@ fn subjects(event: &Event) -> Vec<Subject> {
         | Event::Closed(_)
         | Event::Expired(_)
         | Event::Stored(_)
+        | Event::Mls(_)
         | Event::Unknown(_) => Vec::new(),
     }
 }

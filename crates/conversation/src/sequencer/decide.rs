@@ -132,6 +132,8 @@ impl Conversation {
             UserCommand::Block { user, active, since } => {
                 self.decide_block(context, actor, (user, active), since)
             }
+            // The driver calls `decide_mls` instead.
+            UserCommand::Mls(_) => Err(Refusal::new(ErrorCode::Internal, "misrouted MLS command")),
             UserCommand::Configure { conversation, change } => {
                 self.decide_configure(context, actor, conversation, change)
             }
@@ -234,7 +236,7 @@ impl Conversation {
         &self,
         context: DecisionContext<'_>,
         (actor, role): (&Actor, Option<Role>),
-        draft: Draft,
+        mut draft: Draft,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         self.facts_for(&actor.tenant)?;
@@ -246,6 +248,7 @@ impl Conversation {
             ));
         }
         check_draft(&draft)?;
+        let require_current_epoch = super::mls::take_epoch_requirement(&mut draft.body);
         let expected = (!is_anonymized(&draft)).then(|| fingerprint(&draft));
         // Deduplicate before checking membership, so that a sender who has since been removed still
         // gets the result of their send.
@@ -259,6 +262,7 @@ impl Conversation {
         self.may_mention(role, &draft.mentions)?;
         self.check_not_muted(&actor.user, context.now_ms)?;
         self.check_not_blocked(&actor.user)?;
+        self.check_encryption(actor, &draft.body, require_current_epoch)?;
         for (field, seq) in [("reply_to", draft.reply_to), ("thread", draft.thread)] {
             if seq.is_some_and(|seq| seq > self.head_seq) {
                 return Err(Refusal::new(
@@ -339,8 +343,7 @@ impl Conversation {
             ));
         }
         check_not_reserved(std::slice::from_ref(&with))?;
-        let expected_key = ConversationId::direct_key(&actor.tenant, &actor.user, &with);
-        if self.id.kind != ConversationKind::Direct || self.id.unique != expected_key {
+        if !self.id.is_direct_of(&actor.tenant, &actor.user, &with) {
             return Err(Refusal::new(
                 ErrorCode::BadRequest,
                 "not the id of this direct conversation",

@@ -2,7 +2,7 @@
 
 use wire::ErrorCode;
 use wire::command::{Draft, Refusal};
-use wire::limits::{BODY_BYTES, MENTIONS, META_BYTES};
+use wire::limits::{BODY_BYTES, CIPHERTEXT_BYTES, MENTIONS, META_BYTES};
 use wire::message::{Attachment, Body};
 
 /// Checks a draft's sizes and counts. An edge may call this to avoid a round trip to the home
@@ -13,9 +13,9 @@ use wire::message::{Attachment, Body};
 pub fn check_draft(draft: &Draft) -> Result<(), Refusal> {
     let bad = |message: &str| Err(Refusal::new(ErrorCode::BadRequest, message));
     let too_large = |message: String| Err(Refusal::new(ErrorCode::TooLarge, message));
-    let body_len = match &draft.body {
-        Body::Text(text) => text.len(),
-        Body::Opaque(opaque) => opaque.content.len(),
+    let (body_len, body_max) = match &draft.body {
+        Body::Text(text) => (text.len(), BODY_BYTES),
+        Body::Opaque(opaque) => (opaque.content.len(), CIPHERTEXT_BYTES),
         // A sealed body has no fingerprint that a retry could be compared with.
         Body::Sealed(_) => return bad("body: only stored bodies can be sealed"),
         Body::Unknown(_) => {
@@ -26,8 +26,8 @@ pub fn check_draft(draft: &Draft) -> Result<(), Refusal> {
     if body_len == 0 && draft.attachments.is_empty() {
         return bad("body: empty");
     }
-    if body_len > BODY_BYTES {
-        return too_large(format!("body: more than {BODY_BYTES} bytes"));
+    if body_len > body_max {
+        return too_large(format!("body: more than {body_max} bytes"));
     }
     if draft.meta.as_ref().is_some_and(|meta| meta.len() > META_BYTES) {
         return too_large(format!("meta: more than {META_BYTES} bytes"));

@@ -31,6 +31,7 @@ impl Conversation {
             + self.invites.estimated_bytes()
             + self.removals.estimated_bytes()
             + self.restrictions.estimated_bytes()
+            + self.mls.estimated_bytes()
             + self.conflicts.as_ref().map_or(0, |conflicts| conflicts.estimated_bytes())
     }
 }

@@ -10,8 +10,8 @@ use super::Member;
 use crate::moving::Location;
 use crate::projection::{
     ActivityRow, BlockRow, ClosedRow, ConfiguredRow, EntryRow, FactsRow, FloorRow, HeadRow,
-    HomeRow, InboxRow, InviteRow, LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow,
-    RestrictionRow, RoleRow, SettingRow,
+    HomeRow, InboxRow, InviteRow, LastMessageRow, ListedRow, MemberRow, MlsDeviceRow, MlsGroupRow,
+    PinsRow, ProfileRow, RestrictionRow, RoleRow, SettingRow,
 };
 use crate::shard::Starts;
 
@@ -52,6 +52,10 @@ pub struct LoadedConversation {
     pub listed: Vec<ListedRow>,
     /// The table entries of a registry or user stream.
     pub entries: Vec<EntryRow>,
+    /// The MLS group of an encrypted conversation.
+    pub mls_group: Option<MlsGroupRow>,
+    /// Its devices, including former ones.
+    pub mls_devices: Vec<MlsDeviceRow>,
 }
 
 impl LoadedConversation {
@@ -105,6 +109,7 @@ impl LoadedConversation {
             self.pins.as_ref().map(|row| row.at),
             self.floor.map(|row| row.at),
             self.profile.as_ref().map(|row| row.at),
+            self.mls_group.as_ref().map(|row| row.at),
         ];
         let members =
             self.members.iter().map(|row| row.at).chain(self.roles.iter().map(|row| row.at));
@@ -113,6 +118,7 @@ impl LoadedConversation {
         let settings = self.settings.iter().map(|row| row.at);
         let settings = settings.chain(self.invites.iter().map(|row| row.at));
         let settings = settings.chain(self.restrictions.iter().map(|row| row.at));
+        let settings = settings.chain(self.mls_devices.iter().map(|row| row.at));
         let blocks = self.blocks.iter().map(|row| row.at);
         let per_user = blocks.chain(self.configured.iter().map(|row| row.at));
         let per_user = per_user.chain(self.listed.iter().map(|row| row.at));

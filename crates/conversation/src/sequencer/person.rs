@@ -212,12 +212,14 @@ impl Conversation {
         let known = self.person.block_of(&user);
         let known_since = known.map(|block| block.since);
         if self.id.kind == ConversationKind::Direct {
-            if self.id.unique != ConversationId::direct_key(&actor.tenant, &by, &user) {
+            if !self.id.is_direct_of(&actor.tenant, &by, &user) {
                 let message = "not the direct conversation of these users";
                 return Err(Refusal::new(ErrorCode::BadRequest, message));
             }
             // A late note must not write the id of an erased user again.
-            let is_complete = self.check_counterpart().is_ok();
+            let is_complete = self.check_counterpart().is_ok()
+// An encrypted conversation receives earlier blocks from the edge that opens it.
+&& (self.facts.is_some() || !self.id.is_encrypted());
             return Ok(match since.filter(|since| known_since < Some(*since) && is_complete) {
                 Some(since) => {
                     self.commit(context, Event::Blocked(Blocked { by, user, active, since }))

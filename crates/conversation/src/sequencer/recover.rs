@@ -63,6 +63,7 @@ impl Conversation {
             | Event::Closed(_)
             | Event::Expired(_)
             | Event::Stored(_)
+            | Event::Mls(_)
             | Event::Unknown(_) => return None,
         };
         self.missing_message(seq, user)
@@ -88,7 +89,11 @@ impl Conversation {
         if self.is_closed_to(&stranded.event) {
             return None;
         }
-        let event = self.recover_event(context, stranded, dedupe_entry, first_seq)?;
+        let event = if self.is_epoch_lost(stranded) {
+            self.report_lost(&stranded.event, dedupe_entry)?
+        } else {
+            self.recover_event(context, stranded, dedupe_entry, first_seq)?
+        };
         Some(self.new_change(context, 0, event))
     }
 
@@ -158,6 +163,7 @@ impl Conversation {
             Event::Stored(stored) => Event::Stored(self.recover_stored(stored)?),
             Event::Scrubbed(scrubbed) => Event::Scrubbed(recover_scrubbed(scrubbed)?),
             Event::Closed(closed) => Event::Closed(closed.clone()),
+            Event::Mls(it) => self.recover_mls(context, (&stranded.event, it), dedupe_entry)?,
             Event::Expired(expired) => self.expiry(expired.clone())?,
             // The move happened on the lost branch. On this branch the conversation has not moved.
             Event::MovedOut(_) | Event::MovedIn(_) => return None,

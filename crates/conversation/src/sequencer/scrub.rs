@@ -74,8 +74,9 @@ impl Conversation {
     /// behind the walk.
     #[must_use]
     pub fn remove_before_scrub(&self, context: DecisionContext<'_>, scrub: &Scrub) -> Option<Step> {
-        let changed = self.erased_members(&scrub.target)?;
-        let changes = vec![self.new_change(context, 0, Event::MembersChanged(changed))];
+        let removal = self.erased_members(&scrub.target).map(Event::MembersChanged);
+        let event = removal.or_else(|| self.reset_for_erasure(&scrub.target))?;
+        let changes = vec![self.new_change(context, 0, event)];
         Some(Step { changes, next: Some(Bytes::new()) })
     }
 
@@ -91,6 +92,7 @@ impl Conversation {
             inbox: self.inbox.clone(),
             entries: self.table.positions(),
             listed: self.directory.positions(),
+            mls_epoch_ver: self.mls.epoch_ver(),
         }
     }
 

@@ -55,11 +55,30 @@ impl Table {
     }
 
     /// Returns the lineage of a write to `key` with the `ver` `own`.
-    fn lineage(&self, key: &str, own: u64) -> Lineage {
+    pub(super) fn lineage(&self, key: &str, own: u64) -> Lineage {
         match self.entries.get(key) {
             Some(last) => Lineage { first: last.lineage.first, previous: last.lineage.own, own },
             None => Lineage { first: own, previous: own, own },
         }
+    }
+
+    pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Stored> {
+        let entries = self.entries.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        entries.map(|(_, stored)| stored).take_while(move |stored| stored.key.starts_with(prefix))
+    }
+
+    /// Checks that the table has room for these values even if all of their keys are new.
+    pub(super) fn check_room(
+        &self,
+        writes: &[(SmolStr, Option<bytes::Bytes>)],
+    ) -> Result<(), Refusal> {
+        let bytes: usize = writes.iter().flat_map(|(_, value)| value).map(|it| it.len()).sum();
+        if self.entries.len() + writes.len() > KEYS_MAX
+            || self.value_bytes + bytes > TABLE_BYTES_MAX
+        {
+            return Err(Refusal::new(ErrorCode::QuotaExceeded, "the table is full"));
+        }
+        Ok(())
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {

@@ -15,9 +15,9 @@ mod user_stream;
 
 use std::sync::LazyLock;
 
-use wire::change::{Active, Activity, Left};
+use wire::change::{Active, Activity, Left, StreamPosition};
 use wire::codec::{Record as _, Unknown};
-use wire::command::{Actor, Answer, Command, Draft, MeshCommand, UserCommand};
+use wire::command::{Ack, Actor, Answer, Command, Draft, MeshCommand, UserCommand};
 use wire::limits::{
     ACTIVITIES_PER_NOTE, BODY_BYTES, DEDUPE_MS, GROUP_NAME_BYTES, MEMBERS_PER_PAGE, MENTIONS,
     META_BYTES,
@@ -404,7 +404,10 @@ fn draft_limits_are_enforced() {
         (Draft { body: "".into(), ..ok.clone() }, ErrorCode::BadRequest),
         (Draft { body: "x".repeat(BODY_BYTES + 1).into(), ..ok.clone() }, ErrorCode::TooLarge),
         (Draft { body: opaque(0), ..ok.clone() }, ErrorCode::BadRequest),
-        (Draft { body: opaque(BODY_BYTES + 1), ..ok.clone() }, ErrorCode::TooLarge),
+        (
+            Draft { body: opaque(wire::limits::CIPHERTEXT_BYTES + 1), ..ok.clone() },
+            ErrorCode::TooLarge,
+        ),
         (Draft { body: Body::Sealed(sealed), ..ok.clone() }, ErrorCode::BadRequest),
         (Draft { body: Body::Unknown(newer), ..ok.clone() }, ErrorCode::UnknownType),
         (Draft { meta: Some("x".repeat(META_BYTES + 1)), ..ok.clone() }, ErrorCode::TooLarge),

@@ -16,8 +16,8 @@
 //! | a zombie projects late | | `tests/properties.rs` |
 //!
 //! Separate models cover moving a conversation between shards ([`moving`]), delivery from an edge
-//! to its clients ([`delivery`]), changes to a message ([`amendments`]), [`scrubbing`], and
-//! [`restoring`] a backup.
+//! to its clients ([`delivery`]), changes to a message ([`amendments`]), [`scrubbing`],
+//! [`restoring`] a backup, and the commits and key packages of [`mls`].
 //!
 //! The default bounds take seconds to search. Set `HEARTH_MODEL=full` for larger ones. Every
 //! search prints the number of states that it visited.
@@ -28,6 +28,7 @@ mod across;
 mod amendments;
 mod delivery;
 mod lease;
+mod mls;
 mod moving;
 mod regions;
 mod restoring;

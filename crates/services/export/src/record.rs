@@ -130,6 +130,7 @@ fn payload(world: &World, change: &Change) -> Payload {
         | Event::Scrubbed(_)
         | Event::Closed(_)
         | Event::Stored(_)
+        | Event::Mls(_)
         | Event::Unknown(_) => Payload::Updated(bare),
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod actions;
 pub(crate) mod erasure;
 pub(crate) mod evidence;
 pub(crate) mod files;
+mod franking;
 pub(crate) mod intake;
 
 use std::collections::BTreeSet;

@@ -117,6 +117,7 @@ fn is_relevant(change: &Change) -> bool {
                 | Event::MembersChanged(_)
                 | Event::MovedIn(_)
                 | Event::Expired(_)
+                | Event::Mls(_)
                 | Event::Closed(_)
         )
 }

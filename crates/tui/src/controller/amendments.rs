@@ -11,6 +11,8 @@ impl Controller {
             Input::Edit(body) => self.with_room(|controller, id| {
                 let Some(seq) = controller.find_message("", true) else { return };
                 let edit = EditMessage {
+                    ciphertext: None,
+                    require_current_epoch: false,
                     client_msg_id: controller.client.new_message_id().to_string(),
                     mentions: Some(controller.model.find_mentions(&body)),
                     body,

@@ -105,10 +105,13 @@ impl Event {
 }
 
 impl Change {
-    /// If this is a scrub, returns it without the user and the rewritten rows. This form is stored
-    /// in the projections and sent to edges.
+    /// Returns a scrub without the user and the rewritten rows, or an MLS change without its large
+    /// handshake messages. This form is stored in the projections and sent to edges.
     #[must_use]
     pub fn bare(&self) -> Option<Self> {
+        if let Event::Mls(changed) = &self.event {
+            return Some(Self { event: Event::Mls(Box::new(changed.split().0)), ..*self });
+        }
         let Event::Scrubbed(Scrubbed { anonymized, letters, superseded_after, .. }) = &self.event
         else {
             return None;

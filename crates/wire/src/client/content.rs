@@ -6,19 +6,21 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::mls::Base64;
 use crate::code::ErrorCode;
 use crate::command::Draft;
 use crate::ids::{ClientMsgId, UserId};
 use crate::limits;
-use crate::message::Attachment;
+use crate::message::{Attachment, Body};
 
 /// The sender-supplied content of a message.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MessageContent {
-    /// The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a
-    /// `body_kind`, or was deleted.
+    /// The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a
+    /// `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`.
     #[cfg_attr(feature = "schema", schemars(length(max = limits::BODY_BYTES)))]
+    #[serde(default)]
     pub body: String,
     /// The `seq` of the message that this one replies to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -40,6 +42,46 @@ pub struct MessageContent {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(max = limits::ATTACHMENTS)))]
     pub attachments: Vec<AttachmentPayload>,
+    /// In an encrypted conversation, the MLS application message that replaces `body`, up to 32768
+    /// bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ciphertext: Option<Base64>,
+    /// In a request with `ciphertext`, rejects the message unless it is encrypted for the current
+    /// MLS epoch and no removal is pending.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub require_current_epoch: bool,
+}
+
+impl<'de> Deserialize<'de> for MessageContent {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(rename = "MessageContent", expecting = "struct MessageContent")]
+        struct Fields {
+            body: Option<String>,
+            reply_to: Option<u64>,
+            thread: Option<u64>,
+            #[serde(default)]
+            mentions: Vec<String>,
+            meta: Option<Meta>,
+            #[serde(default)]
+            attachments: Vec<AttachmentPayload>,
+            ciphertext: Option<Base64>,
+            #[serde(default)]
+            require_current_epoch: bool,
+        }
+        let it = Fields::deserialize(from)?;
+        let body = it.body.or_else(|| it.ciphertext.is_some().then(String::new));
+        Ok(Self {
+            body: body.ok_or_else(|| serde::de::Error::missing_field("body"))?,
+            reply_to: it.reply_to,
+            thread: it.thread,
+            mentions: it.mentions,
+            meta: it.meta,
+            attachments: it.attachments,
+            ciphertext: it.ciphertext,
+            require_current_epoch: it.require_current_epoch,
+        })
+    }
 }
 
 /// A file attached to a message. A send needs only `media_id`. A delivered message also has the
@@ -146,7 +188,16 @@ impl Eq for Meta {}
 
 impl MessageContent {
     /// The JSON field names.
-    const FIELDS: [&str; 6] = ["body", "reply_to", "thread", "mentions", "meta", "attachments"];
+    const FIELDS: [&str; 8] = [
+        "body",
+        "reply_to",
+        "thread",
+        "mentions",
+        "meta",
+        "attachments",
+        "ciphertext",
+        "require_current_epoch",
+    ];
 
     /// Creates a text-only message.
     #[must_use]
@@ -164,6 +215,8 @@ impl MessageContent {
             mentions: draft.mentions.iter().map(ToString::to_string).collect(),
             meta: draft.meta.clone().and_then(Meta::new),
             attachments: draft.attachments.iter().map(AttachmentPayload::from_attachment).collect(),
+            ciphertext: draft.body.ciphertext().cloned().map(Base64),
+            require_current_epoch: draft.body.requires_current_epoch(),
         }
     }
 
@@ -172,9 +225,28 @@ impl MessageContent {
     /// # Errors
     /// Returns `bad_request` or `too_large` with a human-readable message.
     pub fn into_draft(self, client_msg_id: ClientMsgId) -> Result<Draft, (ErrorCode, String)> {
-        let Self { body, reply_to, thread, mentions, meta, attachments } = self;
+        let Self {
+            body,
+            reply_to,
+            thread,
+            mentions,
+            meta,
+            attachments,
+            ciphertext,
+            require_current_epoch,
+        } = self;
         let too_large = |message| Err((ErrorCode::TooLarge, message));
-        if body.is_empty() && attachments.is_empty() {
+        if let Some(Base64(ciphertext)) = &ciphertext {
+            if !body.is_empty() {
+                return Err((
+                    ErrorCode::BadRequest,
+                    "body and ciphertext are mutually exclusive".into(),
+                ));
+            }
+            if ciphertext.len() > limits::CIPHERTEXT_BYTES {
+                return too_large(format!("ciphertext exceeds {} bytes", limits::CIPHERTEXT_BYTES));
+            }
+        } else if body.is_empty() && attachments.is_empty() {
             return Err((ErrorCode::BadRequest, "body is empty".into()));
         }
         if body.len() > limits::BODY_BYTES {
@@ -197,7 +269,10 @@ impl MessageContent {
             .map(|attachment| Attachment::unresolved(attachment.media_id))
             .collect();
         Attachment::check_all(&attachments)?;
-        let draft = Draft::text(client_msg_id, body);
+        let mut draft = Draft::text(client_msg_id, body);
+        if let Some(Base64(ciphertext)) = ciphertext {
+            draft.body = Body::mls(ciphertext, require_current_epoch);
+        }
         Ok(Draft { reply_to, thread, mentions, meta, attachments, ..draft })
     }
 }
@@ -263,6 +338,8 @@ mod tests {
             mentions: vec!["bob".into()],
             meta: Meta::new("1".into()),
             attachments: vec![AttachmentPayload::new("med_1")],
+            ciphertext: Some(Base64::default()),
+            require_current_epoch: true,
         };
         let printed: serde_json::Map<String, serde_json::Value> =
             serde_json::from_str(&serde_json::to_string(&content).unwrap()).unwrap();

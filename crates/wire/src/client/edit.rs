@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::content::{MessageContent, Meta};
+use super::mls::Base64;
 use crate::code::ErrorCode;
 use crate::command::Edit;
 use crate::ids::ClientMsgId;
@@ -17,7 +18,8 @@ pub struct EditMessage {
     /// The caller's idempotency key for the edit.
     #[cfg_attr(feature = "schema", schemars(with = "crate::ClientMsgId"))]
     pub client_msg_id: String,
-    /// The new text, 1 to 16384 bytes of UTF-8.
+    /// The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::BODY_BYTES)))]
     pub body: String,
     /// The new list of mentioned users. If omitted, the list is unchanged.
@@ -29,6 +31,14 @@ pub struct EditMessage {
     /// unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "Meta::present")]
     pub meta: Option<Meta>,
+    /// In an encrypted conversation, the MLS application message that replaces `body`, up to 32768
+    /// bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ciphertext: Option<Base64>,
+    /// In a request with `ciphertext`, rejects the message unless it is encrypted for the current
+    /// MLS epoch and no removal is pending.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub require_current_epoch: bool,
 }
 
 impl EditMessage {
@@ -39,19 +49,22 @@ impl EditMessage {
     pub fn into_edit(self) -> Result<Edit, (ErrorCode, String)> {
         let id = ClientMsgId::new(self.client_msg_id);
         let id = id.map_err(|error| (ErrorCode::BadRequest, error.to_string()))?;
-        into_edit(id, self.body, self.mentions, self.meta)
+        let Self { body, ciphertext, require_current_epoch, .. } = self;
+        let content =
+            MessageContent { ciphertext, require_current_epoch, ..MessageContent::text(body) };
+        into_edit(id, content, self.mentions, self.meta)
     }
 }
 
 /// Validates the fields of an edit. `None` keeps the message's current value.
 pub(super) fn into_edit(
     client_msg_id: ClientMsgId,
-    body: String,
+    content: MessageContent,
     mentions: Option<Vec<String>>,
     meta: Option<Meta>,
 ) -> Result<Edit, (ErrorCode, String)> {
     let (keeps_mentions, keeps_meta) = (mentions.is_none(), meta.is_none());
     let (mentions, meta) = (mentions.unwrap_or_default(), meta.filter(|it| it.text() != "null"));
-    let content = MessageContent { mentions, meta, ..MessageContent::text(body) };
+    let content = MessageContent { mentions, meta, ..content };
     Ok(Edit { draft: content.into_draft(client_msg_id)?, keeps_mentions, keeps_meta })
 }

@@ -16,6 +16,7 @@ pub use super::group::{
 pub use super::message::{
     AckPayload, DeletedPayload, EditedPayload, MessagePayload, ReactionEntry, ReactionPayload,
 };
+use super::mls::MlsEvent;
 use super::person::{BlockedPayload, ConversationSettingsPayload, MePayload, UserPayload};
 pub use super::presence::{PresencePayload, PresenceResponse, PresenceState};
 
@@ -333,6 +334,8 @@ pub enum Event {
     Pong(PongPayload),
     /// `token.renewed`
     TokenRenewed(TokenRenewedPayload),
+    /// `mls.commit`, `mls.welcome`, `mls.proposal`, `mls.reset` or `mls.lost`
+    Mls(MlsEvent),
     /// A frame type that this version does not recognize. Clients ignore it.
     Unknown(String),
 }
@@ -371,6 +374,11 @@ pub fn parse(text: &str) -> Result<(Envelope<()>, Event), serde_json::Error> {
         "error" => Event::Error(serde_json::from_str(payload)?),
         "pong" => Event::Pong(serde_json::from_str(payload)?),
         "token.renewed" => Event::TokenRenewed(serde_json::from_str(payload)?),
+        "mls.commit" => Event::Mls(MlsEvent::Commit(serde_json::from_str(payload)?)),
+        "mls.welcome" => Event::Mls(MlsEvent::Welcome(serde_json::from_str(payload)?)),
+        "mls.proposal" => Event::Mls(MlsEvent::Proposal(serde_json::from_str(payload)?)),
+        "mls.reset" => Event::Mls(MlsEvent::Reset(serde_json::from_str(payload)?)),
+        "mls.lost" => Event::Mls(MlsEvent::Lost(serde_json::from_str(payload)?)),
         other => Event::Unknown(other.to_owned()),
     };
     let Envelope { id, kind, conversation_id, client_msg_id, re, .. } = raw;

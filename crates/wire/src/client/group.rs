@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use super::mls::Encryption;
 use crate::change::{
     Change, Event, HistoryVisibility, JoinPolicy, MembersChanged, PostPolicy, Role, Setting,
 };
@@ -42,6 +43,9 @@ pub struct GroupPayload {
     /// Pass this as `members_after` to get the next page. Absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub members_next: Option<String>,
+    /// Present if the conversation is end-to-end encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
     /// The group's settings and pins.
     #[serde(flatten)]
     pub settings: SettingsPayload,
@@ -140,6 +144,9 @@ pub struct JoinedPayload {
     pub role: Role,
     /// The first `seq` that can count as unread for the member.
     pub joined_seq: u64,
+    /// Present if the conversation is end-to-end encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
     /// The group's settings and pins.
     #[serde(flatten)]
     pub settings: SettingsPayload,

@@ -9,6 +9,7 @@ pub use super::config::{ConfigResponse, EdgeEntry, IssuerEntry};
 use super::content::{MessageContent, with_content};
 pub use super::edit::EditMessage;
 use super::event::MessagePayload;
+use super::mls::{E2ee, Encryption};
 use super::person::ConversationSettingsPayload;
 use crate::change::{HistoryVisibility, JoinPolicy, PostPolicy, Role, Setting};
 use crate::code::ErrorCode;
@@ -50,6 +51,9 @@ pub struct OpenConversation {
     /// The other user. Must not be the caller.
     #[cfg_attr(feature = "schema", schemars(with = "crate::UserId"))]
     pub user_id: String,
+    /// Opens the end-to-end encrypted conversation of the two users, which has its own id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
 }
 
 /// Request body of `POST /v1/groups`.
@@ -80,6 +84,9 @@ pub struct CreateGroup {
     /// Whether members can see the messages from before they joined. Defaults to `all`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_visibility: Option<HistoryVisibility>,
+    /// Makes the group end-to-end encrypted. Channels cannot be encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
 }
 
 /// Request body of `POST /v1/groups/{id}/members`.
@@ -304,6 +311,9 @@ pub struct InboxEntry {
     pub avatar_media_id: Option<String>,
     /// The user's settings for the conversation.
     pub settings: ConversationSettingsPayload,
+    /// Present if the conversation is end-to-end encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
 }
 
 /// A preview of a conversation's latest message.
@@ -362,6 +372,9 @@ pub struct LimitsResponse {
     /// The reactions that the tenant allows in addition to emoji, each as `:name:`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub custom_reactions: Vec<String>,
+    /// Whether new conversations can or must be end-to-end encrypted.
+    #[serde(default)]
+    pub e2ee: E2ee,
 }
 
 /// Request body of `POST /v1/dev/token`.
@@ -449,4 +462,7 @@ pub struct Problem {
     /// URLs of other edges to try. Sent with `wrong_zone` and `draining`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alternatives: Vec<String>,
+    /// The current MLS epoch. Sent when a commit is rejected with `mls_stale_epoch`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mls_epoch: Option<u64>,
 }

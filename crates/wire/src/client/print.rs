@@ -114,8 +114,9 @@ fn print<T: Serialize>(value: &T) -> String {
 }
 
 fn edit_payload(seq: u64, edit: &Edit) -> EditPayload {
-    let MessageContent { body, mentions, meta, .. } = MessageContent::from_draft(&edit.draft);
+    let MessageContent { body, mentions, meta, ciphertext, require_current_epoch, .. } =
+        MessageContent::from_draft(&edit.draft);
     let mentions = (!edit.keeps_mentions).then_some(mentions);
     let meta = (!edit.keeps_meta).then(|| meta.unwrap_or_else(Meta::null));
-    EditPayload { seq, body, mentions, meta }
+    EditPayload { seq, body, mentions, meta, ciphertext, require_current_epoch }
 }

@@ -10,6 +10,7 @@ use super::content::{MessageContent, Meta};
 use super::edit::into_edit;
 use super::event::{ReceiptKind, TypingState};
 use super::json::check_unique_fields;
+use super::mls::Base64;
 pub use super::presence::{PresenceChoice, PresenceSetPayload, PresenceWatchPayload};
 use crate::code::ErrorCode;
 use crate::command::{Amendment, Draft};
@@ -245,7 +246,8 @@ pub struct EditPayload {
     /// The `seq` of the message.
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub seq: u64,
-    /// The new text, 1 to 16384 bytes of UTF-8.
+    /// The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::BODY_BYTES)))]
     pub body: String,
     /// The new list of mentioned users. If omitted, the list is unchanged.
@@ -257,6 +259,14 @@ pub struct EditPayload {
     /// unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "Meta::present")]
     pub meta: Option<Meta>,
+    /// In an encrypted conversation, the MLS application message that replaces `body`, up to 32768
+    /// bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ciphertext: Option<Base64>,
+    /// In a request with `ciphertext`, rejects the message unless it is encrypted for the current
+    /// MLS epoch and no removal is pending.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub require_current_epoch: bool,
 }
 
 /// Payload of `message.delete`.
@@ -344,8 +354,18 @@ impl RawEnvelope<'_> {
                 Ok(RequestBody::Send { conversation, draft })
             }
             "message.edit" => {
-                let EditPayload { seq, body, mentions, meta } = self.payload()?;
-                let edit = into_edit(self.client_msg_id()?, body, mentions, meta)?;
+                let EditPayload { seq, body, mentions, meta, ciphertext, require_current_epoch } =
+                    self.payload()?;
+                if body.is_empty() && ciphertext.is_none() {
+                    // Reports a missing `body` in the same way as for a send.
+                    self.payload::<MessageContent>()?;
+                }
+                let content = MessageContent {
+                    ciphertext,
+                    require_current_epoch,
+                    ..MessageContent::text(body)
+                };
+                let edit = into_edit(self.client_msg_id()?, content, mentions, meta)?;
                 self.amend(seq, Amendment::Edit(edit))
             }
             "message.delete" => {

@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::change::{
-    HistoryVisibility, Home, Invite, Recorded, Restriction, Role, Setting, Stored, StreamPosition,
+    Handshake, HistoryVisibility, Home, Invite, MlsDevice, MlsGroup, Recorded, Restriction, Role,
+    Setting, Stored, StreamPosition,
 };
-use crate::code::ErrorCode;
 use crate::codec::{self, Unknown, kinds, numbered};
-use crate::ids::{ConversationId, Durability, Epoch, RegionId, UserId};
+use crate::ids::{ConversationId, DeviceId, Durability, Epoch, RegionId, UserId};
 use crate::receipt::MemberReceipts;
 use crate::trace::TraceContext;
 
@@ -384,6 +384,23 @@ pub enum Answer {
         /// before the next step.
         is_waiting: bool,
     },
+    /// Response to [`Query::MlsGroup`](super::Query::MlsGroup).
+    MlsGroup {
+        /// The group.
+        group: MlsGroup,
+        /// The devices that have a leaf or ask for one.
+        devices: Vec<MlsDevice>,
+        /// The `ver` of the latest change.
+        head_ver: u64,
+        /// The epoch of the latest change.
+        head_epoch: Epoch,
+    },
+    /// Response to [`Query::Handshake`](super::Query::Handshake), or `None` if it is not stored.
+    Handshake(Option<Handshake>),
+    /// Response to [`Query::DeviceKeys`](super::Query::DeviceKeys).
+    DeviceKeys(Vec<super::DeviceKeys>),
+    /// Response to [`MlsCommand::Claim`](super::MlsCommand::Claim).
+    Claimed(Vec<(DeviceId, Bytes)>),
     /// A response from a newer owner.
     Unknown(Unknown),
 }
@@ -414,6 +431,10 @@ kinds! {
     123 => People(users),
     200 => Entries { entries, has_more },
     220 => Scrubbed { next, deleted, is_waiting },
+    230 => MlsGroup { group, devices, head_ver, head_epoch },
+    231 => Handshake(handshake),
+    232 => DeviceKeys(devices),
+    233 => Claimed(packages),
 }
 
 numbered!(Answer);
@@ -458,28 +479,6 @@ impl Delivery {
     }
 }
 
-/// The error returned for a rejected request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[serde(remote = "Self")]
-#[error("{code}: {message}")]
-pub struct Refusal {
-    /// The machine-readable error code.
-    #[serde(with = "crate::code::by_name")]
-    pub code: ErrorCode,
-    /// A human-readable description. Never quotes content written by other users.
-    pub message: String,
-    /// Suggested delay before retrying, in milliseconds.
-    pub retry_after_ms: Option<u64>,
-}
-
-impl Refusal {
-    /// Creates an error without a retry delay.
-    #[must_use]
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), retry_after_ms: None }
-    }
-}
-
 crate::record!(InboxPreview, LastMessage);
-crate::record!(Ack, View, MemberView, InboxItem, MessageAnnotations, Reaction, Delivery, Refusal);
+crate::record!(Ack, View, MemberView, InboxItem, MessageAnnotations, Reaction, Delivery);
 crate::record!(PersonView, PrivateData);

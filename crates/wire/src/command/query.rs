@@ -125,6 +125,21 @@ pub enum Query {
         /// Maximum number of results.
         limit: u16,
     },
+    /// The MLS group of an encrypted conversation.
+    MlsGroup,
+    /// A handshake message that is stored separately from its change.
+    Handshake {
+        /// The `ver` of the change.
+        ver: u64,
+        /// The message.
+        part: crate::change::HandshakePart,
+    },
+    /// A user's devices that have published key packages. Anyone in the tenant may send this to
+    /// that user's stream.
+    DeviceKeys {
+        /// The user whose stream is queried.
+        user: UserId,
+    },
     /// Sent by a newer node. The owner rejects it with `unknown_type`.
     Unknown(Unknown),
 }
@@ -168,6 +183,9 @@ kinds! {
     120 => Person { user },
     121 => People { begins, limit },
     200 => Entries { prefix, after, limit },
+    230 => MlsGroup,
+    231 => Handshake { ver, part },
+    232 => DeviceKeys { user },
 }
 
 numbered!(Query);

@@ -115,6 +115,8 @@ pub enum UserCommand {
         /// The settings to change.
         change: ConversationSettingsChange,
     },
+    /// Changes an MLS group or a user's key packages.
+    Mls(super::MlsCommand),
 }
 
 /// A change to an existing message.
@@ -182,6 +184,7 @@ impl UserCommand {
             Self::ChangeProfile(change) => pack_record(120, change, out),
             Self::Block { user, active, since } => pack(121, &(user, active, since), out),
             Self::Configure { conversation, change } => pack(122, &(conversation, change), out),
+            Self::Mls(command) => pack(230, command, out),
         }
     }
 
@@ -245,6 +248,7 @@ impl UserCommand {
                 let (conversation, change) = fields.fields()?;
                 Self::Configure { conversation, change }
             }
+            230 => Self::Mls(fields.fields()?),
             _ => return Ok(None),
         }))
     }

@@ -58,6 +58,9 @@ pub struct ConversationId {
 
 const CONVERSATION_BYTES: usize = 23;
 const CONVERSATION_PREFIX: &str = "cnv_";
+/// Bytes 1 to 6 of [`ConversationId::unique`] in an end-to-end encrypted conversation. Unlike a new
+/// version or kind, this keeps the id readable for older releases.
+const ENCRYPTED_MARKER: [u8; 6] = *b"\xe2MLS\x00\x01";
 
 impl ConversationId {
     /// Derives the unique part of a direct conversation's id. The order of the users does not
@@ -84,6 +87,27 @@ impl ConversationId {
     #[must_use]
     pub fn table_key(tenant: &TenantId, table: &str) -> [u8; 16] {
         derive(&["table", tenant.as_str(), table])
+    }
+
+    /// Returns the id of the end-to-end encrypted counterpart of this group or direct conversation.
+    #[must_use]
+    pub fn encrypted(mut self) -> Self {
+        self.unique[1..7].copy_from_slice(&ENCRYPTED_MARKER);
+        self
+    }
+
+    /// Returns whether the conversation is end-to-end encrypted.
+    #[must_use]
+    pub fn is_encrypted(&self) -> bool {
+        matches!(self.kind, ConversationKind::Group | ConversationKind::Direct)
+            && self.unique[1..7] == ENCRYPTED_MARKER
+    }
+
+    /// Returns whether this is the plain or the encrypted direct conversation of two users.
+    #[must_use]
+    pub fn is_direct_of(&self, tenant: &TenantId, a: &UserId, b: &UserId) -> bool {
+        let plain = Self { unique: Self::direct_key(tenant, a, b), ..*self };
+        self.kind == ConversationKind::Direct && [plain, plain.encrypted()].contains(self)
     }
 
     /// Encodes the id as 23 bytes, starting with version, kind and class. Also used as the key in

@@ -2,7 +2,7 @@
 
 use super::Feature;
 use crate::change::HistoryVisibility;
-use crate::command::{Amendment, Command, MeshCommand, Query, UserCommand};
+use crate::command::{Amendment, Command, Edit, MeshCommand, Query, UserCommand};
 use crate::stream::{FromOwner, NodeRequest, ToOwner};
 
 impl UserCommand {
@@ -10,6 +10,14 @@ impl UserCommand {
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         match self {
+            Self::Mls(_) => Some(Feature::Mls),
+            // An older owner would not check the epoch.
+            Self::Send(draft)
+            | Self::Amend { amendment: Amendment::Edit(Edit { draft, .. }), .. }
+                if draft.body.ciphertext().is_some() =>
+            {
+                Some(Feature::Mls)
+            }
             // An older owner would keep the attachments of a deleted message.
             Self::Send(draft) if !draft.attachments.is_empty() => Some(Feature::Services),
             Self::CreateGroup { .. }
@@ -92,6 +100,7 @@ impl Query {
             | Self::Receipts { .. }
             | Self::Unknown(_) => None,
             Self::Entries { .. } => Some(Feature::Services),
+Self::MlsGroup | Self::Handshake { .. } | Self::DeviceKeys { .. } => Some(Feature::Mls),
             Self::Thread { .. } => Some(Feature::Groups),
             Self::Restrictions { .. } | Self::Invites | Self::MayPost | Self::Membership | Self::InvitePreview { .. } | Self::Reactors { .. } => Some(Feature::Safety),
             Self::Person { .. } | Self::People { .. } => Some(Feature::People),

@@ -42,6 +42,7 @@ fn payload(event: &Event) -> Box<RawValue> {
         Event::Goaway(payload) => json(payload),
         Event::Error(payload) => json(payload),
         Event::Pong(payload) => json(payload),
+        Event::Mls(payload) => json(payload),
         Event::TokenRenewed(payload) => json(payload),
         Event::Unknown(_) => json(&()),
     }

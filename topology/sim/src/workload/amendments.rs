@@ -47,7 +47,14 @@ pub async fn amend(
         let result = if is_own && rng.random_bool(0.7) {
             let body = format!("{marker} {} thinks again", sim_user.user);
             let (client_msg_id, mentions) = (next_id("edit"), None);
-            let edit = EditMessage { client_msg_id, body, mentions, meta: None };
+            let edit = EditMessage {
+                client_msg_id,
+                body,
+                mentions,
+                meta: None,
+                ciphertext: None,
+                require_current_epoch: false,
+            };
             let deletion =
                 ClientMsgId::new(next_id("deletion")).expect("the ID is short and ASCII");
             if rng.random_bool(0.5) {

@@ -6,22 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use client::http::Plain;
 use futures_util::future::{join_all, try_join_all};
-use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use store::simulated::Simulated;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use topology::world::Zone;
 use wire::service::LateJoin;
 use wire::{ConversationId, Durability, TenantId, UserId};
 
 use super::{Phase, Workload};
-use crate::net::SimNet;
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 /// Maximum time that an accepted erasure may be missing after a failover has discarded it.
 const MISSING_MAX: Duration = Duration::from_secs(8);
 /// Time allowed for removing an erased user who was added to a group again.
@@ -200,34 +196,10 @@ impl Erasure {
         Ok(body)
     }
 
-    /// Retries a request at one edge after another until the response is final.
     async fn request(&self, user: &UserId, method: &str, path: &str, body: Value) -> (u16, Value) {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
         let roles = Vec::from_iter((*user == self.admin).then(|| "tenant_admin".to_owned()));
-        loop {
-            for edge in self.workload.edges(&self.tenant) {
-                let token = self.workload.token_with_roles(&self.tenant, user, &roles);
-                let request = http::Request::builder()
-                    .method(method)
-                    .uri(format!("{edge}{path}"))
-                    .header("authorization", format!("Bearer {token}"))
-                    .header("content-type", "application/json");
-                match timeout(REQUEST_TIMEOUT, send(request, body.clone())).await {
-                    Ok(Some((status, body))) if status < 500 && status != 429 => {
-                        return (status, body);
-                    }
-                    Ok(_) | Err(_) => sleep(WRITE_INTERVAL).await,
-                }
-            }
-        }
+        self.workload.request((&self.tenant, user, &roles), method, path, body).await
     }
-}
-
-async fn send(request: http::request::Builder, body: String) -> Option<(u16, Value)> {
-    let client = Plain::new(Arc::new(SimNet));
-    let (head, body) = client.send(request.body(body.into()).ok()?).await.ok()?.into_parts();
-    let body = serde_json::from_slice(&body.collect().await.ok()?.to_bytes());
-    Some((head.status.as_u16(), body.unwrap_or_default()))
 }
 
 fn message(id: ConversationId, sender: &UserId, n: u32) -> Value {

@@ -94,6 +94,7 @@ async fn create_one(
                 .filter(|member| member.tenant == tenant);
             let members: Vec<UserId> = everyone.map(|member| member.user.clone()).collect();
             let request = CreateGroup {
+                encryption: None,
                 history_visibility: None,
                 name: name.clone(),
                 kind: is_channel.then_some(wire::ConversationKind::Channel),

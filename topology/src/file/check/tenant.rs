@@ -60,6 +60,7 @@ pub(super) fn tenant(
         edit_window_s: raw.edit_window_s,
         custom_reactions,
         self_erasure: raw.self_erasure,
+        e2ee: raw.e2ee,
         retention_grace_s: raw.retention_grace_s,
         sweep_s: raw.sweep_s,
     })

@@ -118,6 +118,7 @@ impl Service {
             Frame::Hello(_)
             | Frame::Behind(_)
             | Frame::Pong(_)
+            | Frame::Mls(_)
             | Frame::TokenRenewed(_)
             | Frame::Unknown(_) => {}
         }

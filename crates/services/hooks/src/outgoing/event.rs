@@ -37,6 +37,8 @@ impl EventType {
     pub(super) fn from_change(change: &Change) -> Option<Self> {
         let is_channel = change.conversation.kind == ConversationKind::Channel;
         match &change.event {
+            // A subscriber has no keys.
+            Event::Message(_) | Event::Revised(_) if change.conversation.is_encrypted() => None,
             Event::Message(_) => Some(Self::New),
             Event::Revised(revised) if revised.message.is_deleted() => Some(Self::Deleted),
             Event::Revised(_) => Some(Self::Edited),
@@ -61,6 +63,7 @@ impl EventType {
             | Event::Scrubbed(_)
             | Event::Closed(_)
             | Event::Stored(_)
+            | Event::Mls(_)
             | Event::Unknown(_) => None,
         }
     }

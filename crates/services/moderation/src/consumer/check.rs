@@ -48,6 +48,9 @@ impl Check {
     /// Returns the strictest rule that the message violates.
     async fn violated_rule<'a>(&self, tenant: &Tenant, rules: &'a RuleSet) -> Option<&'a Rule> {
         let Self { conversation, ts_ms, message, earlier_ms, .. } = self;
+        if conversation.is_encrypted() {
+            return None;
+        }
         let text = message.draft.body.text().unwrap_or_default();
         let names = message.draft.attachments.iter().map(|file| file.name.as_str());
         let texts: Vec<&str> = std::iter::once(text).chain(names).collect();

@@ -30,7 +30,7 @@ struct MessageCopy {
     seq: u64,
     sender: UserId,
     ts_ms: u64,
-    /// The text. Empty if the server cannot read it.
+    /// The text. For an end-to-end encrypted message, it is empty unless franking has verified it.
     body: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     reply_to: Option<u64>,

@@ -7,8 +7,10 @@ use service::{ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::ErrorCode;
 use wire::command::{Actor, Answer, Query, Refusal};
+use wire::message::{Draft, Message};
 
 use super::evidence::Evidence;
+use super::franking::Franking;
 use super::{Report, Reports, files};
 use crate::text::check_reason;
 
@@ -34,6 +36,8 @@ pub(crate) struct CreateReport {
     /// Further details for the moderators.
     #[cfg_attr(feature = "schema", schemars(length(max = NOTE_BYTES)))]
     note: Option<String>,
+    /// Reveals the content of an end-to-end encrypted message. Without it, the report has no text.
+    franking: Option<Franking>,
 }
 
 pub(crate) async fn submit(
@@ -42,7 +46,7 @@ pub(crate) async fn submit(
     request: CreateReport,
     per_day: u8,
 ) -> Result<EntryId, Refusal> {
-    let CreateReport { conversation_id, seq, reason, note } = request;
+    let CreateReport { conversation_id, seq, reason, note, franking } = request;
     let Actor { tenant, user, .. } = reporter;
     check_reason(&reason)?;
     if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES) {
@@ -58,6 +62,11 @@ pub(crate) async fn submit(
     let (last, preceding) = messages.split_last().ok_or_else(no_message)?;
     let message = last.event.message().filter(|it| it.seq == seq && !it.is_deleted());
     let message = message.ok_or_else(no_message)?;
+    let revealed = franking.map(|it| it.verify(message)).transpose()?;
+    let revealed = revealed.map(|text| Message {
+        draft: Draft { body: text.into(), ..message.draft.clone() },
+        ..message.clone()
+    });
 
     // An edited message counts as a different message and may be reported again.
     let edited_ms = message.revision.as_ref().map_or(0, |revision| revision.ts_ms);
@@ -72,7 +81,7 @@ pub(crate) async fn submit(
     let by = Some(user.clone());
     let report =
         Report { reporter: by.clone(), ..Report::new(conversation, message, reason, ts_ms) };
-    let evidence = Evidence::new(message, last.ts_ms, preceding, note);
+    let evidence = Evidence::new(revealed.as_ref().unwrap_or(message), last.ts_ms, preceding, note);
     let id =
         Reports::new(context, tenant).insert(&format!("{name}/{user}"), &report, &evidence).await?;
     Box::pin(files::keep(context, tenant, &id, &evidence)).await?;

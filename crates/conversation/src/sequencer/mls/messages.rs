@@ -1,0 +1,114 @@
+//! Decides which ciphertexts are accepted, and which stranded changes survive a fork.
+
+use wire::change::{Change, Event, MlsAction, MlsChanged, MlsRequest};
+use wire::command::{Actor, Refusal};
+use wire::message::Body;
+use wire::mls::ApplicationHeader;
+use wire::{Epoch, ErrorCode};
+
+use super::{is_leaving, mismatch};
+use crate::dedupe::{DedupeEntry, fingerprint_of_message};
+use crate::moving::DecisionContext;
+use crate::sequencer::Conversation;
+
+/// Messages are accepted for the current MLS epoch and the two before it.
+pub(super) const EPOCHS_ACCEPTED: usize = 3;
+
+/// Clears and returns [`Body::requires_current_epoch`], which is not part of the message.
+pub(in crate::sequencer) fn take_epoch_requirement(body: &mut Body) -> bool {
+    let ciphertext = body.ciphertext().filter(|_| body.requires_current_epoch()).cloned();
+    ciphertext.map(|ciphertext| *body = Body::mls(ciphertext, false)).is_some()
+}
+
+impl Conversation {
+    /// Checks that a message is encrypted if and only if the conversation is, and that the members
+    /// still have the keys of its epoch.
+    pub(in crate::sequencer) fn check_encryption(
+        &self,
+        actor: &Actor,
+        body: &Body,
+        require_current_epoch: bool,
+    ) -> Result<(), Refusal> {
+        let bad = |message| Refusal::new(ErrorCode::BadRequest, message);
+        let ciphertext = match (self.id.is_encrypted(), body.ciphertext()) {
+            (false, None) => return Ok(()),
+            (false, Some(_)) => return Err(bad("ciphertext: the conversation is not encrypted")),
+            (true, None) => return Err(bad("body: an encrypted conversation needs a ciphertext")),
+            (true, Some(ciphertext)) => ciphertext,
+        };
+        let header = ApplicationHeader::parse(ciphertext);
+        let header = header.ok_or_else(|| bad("ciphertext: not an MLS application message"))?;
+        let is_current = header.epoch == self.mls.group.epoch;
+        if self.committed_in(&header).is_none() || (require_current_epoch && !is_current) {
+            return Err(self.stale_epoch());
+        }
+        let sender = actor.device.as_ref().and_then(|it| self.mls.device(&actor.user, it));
+        if sender.is_some_and(is_leaving) || (require_current_epoch && self.mls.removals > 0) {
+            return Err(mismatch("the removal of a device must be committed first"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn stale_epoch(&self) -> Refusal {
+        let message = format!("the group is in MLS epoch {}", self.mls.group.epoch);
+        Refusal::new(ErrorCode::MlsStaleEpoch, message)
+    }
+
+    /// Returns the client-visible epoch of the commit that started a message's MLS epoch, or `None`
+    /// if messages of that epoch are not accepted.
+    fn committed_in(&self, header: &ApplicationHeader<'_>) -> Option<Epoch> {
+        let group = &self.mls.group;
+        let age = group.epoch.checked_sub(header.epoch).filter(|_| group.id == header.group_id)?;
+        group.committed_in.get(usize::try_from(age).ok()?).copied()
+    }
+
+    /// Returns whether a stranded message or edit is encrypted for an MLS epoch that does not
+    /// precede the fork or is no longer accepted. Members could not decrypt it.
+    pub(in crate::sequencer) fn is_epoch_lost(&self, stranded: &Change) -> bool {
+        let revised =
+            if let Event::Revised(it) = &stranded.event { Some(&it.message) } else { None };
+        let message = stranded.event.message().or(revised);
+        message.and_then(|it| it.draft.body.ciphertext()).is_some_and(|ciphertext| {
+            let epoch = ApplicationHeader::parse(ciphertext).and_then(|it| self.committed_in(&it));
+            epoch.is_none_or(|epoch| epoch > stranded.epoch)
+        })
+    }
+
+    /// Recovers a stranded MLS change (R7). A commit is never replayed, because the members may have
+    /// moved on with another commit for its epoch.
+    pub(in crate::sequencer) fn recover_mls(
+        &self,
+        context: DecisionContext<'_>,
+        (stranded, changed): (&Event, &MlsChanged),
+        stored: Option<&DedupeEntry>,
+    ) -> Option<Event> {
+        if changed.action != (MlsAction::ProposeRemove { is_deleted: true }) {
+            return self.report_lost(stranded, stored);
+        }
+        let deleted = changed.devices.first()?;
+        self.deletion_events(context, &deleted.user, &deleted.device).pop()
+    }
+
+    /// Returns the event that reports a stranded request as lost, unless it has been retried or
+    /// reported since the fork.
+    pub(in crate::sequencer) fn report_lost(
+        &self,
+        stranded: &Event,
+        stored: Option<&DedupeEntry>,
+    ) -> Option<Event> {
+        let (by, client_msg_id) = stranded.request()?;
+        if self.facts.is_none() || self.dedupe.find(by, client_msg_id).or(stored).is_some() {
+            return None;
+        }
+        let fingerprint = if let Event::Mls(changed) = stranded {
+            changed.request.as_ref()?.fingerprint
+        } else if let Event::Revised(revised) = stranded {
+            revised.fingerprint
+        } else {
+            fingerprint_of_message(stranded.message()?)
+        };
+        let (by, client_msg_id, seq) = (by.clone(), client_msg_id.clone(), MlsRequest::LOST_SEQ);
+        let request = MlsRequest { by, client_msg_id, fingerprint, seq };
+        Some(self.mls.event(MlsAction::Lost, Vec::new(), Some(request)))
+    }
+}

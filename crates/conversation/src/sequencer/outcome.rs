@@ -1,0 +1,71 @@
+//! The kinds of response to a command.
+
+use wire::ConversationId;
+use wire::change::{Change, Event, Home, Invite, MembersChanged, StreamPosition};
+use wire::command::Ack;
+
+/// The kind of response to a command. [`answer`](super::Conversation::answer) builds the response
+/// from the state at the time of that call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// Response to a send or an amendment.
+    Ack(Ack),
+    /// Response to a creation, a membership change or a settings change.
+    View { created: bool },
+    /// Response to a note, or to any other command that returns no data.
+    Noted,
+    /// Response to the creation of an invite link.
+    Invited { expires_at_ms: u64 },
+    /// Response to a profile change.
+    Person,
+    /// Response to blocking or unblocking a user.
+    Blocked(Option<StreamPosition>),
+    /// Response to a change of a user's settings for a conversation.
+    Configured(ConversationId),
+    /// Response to a move.
+    Moving(Home),
+    /// Response to a transfer offer.
+    TransferAccepted,
+}
+
+impl Outcome {
+    fn acked(&Change { epoch, ts_ms, ver, .. }: &Change, seq: u64) -> Self {
+        Self::Ack(Ack { seq, epoch, ts_ms, duplicate: false, ver })
+    }
+
+    /// Returns the outcome of the command that produced `change`.
+    #[must_use]
+    pub fn from_change(change: &Change) -> Self {
+        match &change.event {
+            Event::Message(message) => Self::acked(change, message.seq),
+            Event::Revised(revised) => Self::acked(change, revised.message.seq),
+            Event::Reacted(reacted) => Self::acked(change, reacted.seq),
+            Event::Created(_) => Self::View { created: true },
+            Event::MembersChanged(MembersChanged { restriction: Some(_), .. }) => Self::Noted,
+            Event::MembersChanged(_) | Event::SettingsChanged(_) | Event::Pinned(_) => {
+                Self::View { created: false }
+            }
+            Event::InvitesChanged(changed) => match changed.invites.as_slice() {
+                [Invite { revoked: false, expires_at_ms, .. }] => {
+                    Self::Invited { expires_at_ms: *expires_at_ms }
+                }
+                _ => Self::Noted,
+            },
+            Event::MovedOut(out) => Self::Moving(out.to),
+            Event::MovedIn(_) => Self::TransferAccepted,
+            Event::ProfileChanged(_) => Self::Person,
+            Event::Blocked(blocked) => Self::Blocked(Some(blocked.since)),
+            Event::Configured(configured) => Self::Configured(configured.conversation),
+            Event::Joined(_)
+            | Event::Left(_)
+            | Event::Active(_)
+            | Event::Listed(_)
+            | Event::Scrubbed(_)
+            | Event::Closed(_)
+            | Event::Expired(_)
+            | Event::Stored(_)
+            | Event::Mls(_)
+            | Event::Unknown(_) => Self::Noted,
+        }
+    }
+}

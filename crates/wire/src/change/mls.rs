@@ -1,0 +1,173 @@
+//! Changes to the MLS group of an end-to-end encrypted conversation.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::codec::{Unknown, kinds, numbered};
+use crate::ids::{ClientMsgId, DeviceId, Epoch, UserId};
+use crate::limits::MLS_INLINE_BYTES;
+
+/// See [`Event::Mls`](super::Event::Mls).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct MlsChanged {
+    /// The group after the change.
+    pub group: MlsGroup,
+    /// The new state of each device that the change affects.
+    pub devices: Vec<MlsDevice>,
+    /// The request that caused the change, if its retries are deduplicated.
+    pub request: Option<MlsRequest>,
+    /// The kind of change.
+    pub action: MlsAction,
+}
+
+/// The position of an MLS group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct MlsGroup {
+    /// Number of resets so far.
+    pub generation: u64,
+    /// The MLS epoch, which is the number of commits in this generation.
+    pub epoch: u64,
+    /// The MLS group id. In epoch 0 it is that of the previous generation, if any.
+    pub id: Bytes,
+    /// The `ver` of the commit or reset that started the epoch.
+    pub epoch_ver: u64,
+    /// For each MLS epoch in which messages are accepted, newest first, the client-visible epoch of
+    /// its commit. Salvage uses it to recognize the MLS epochs that precede a fork.
+    pub committed_in: Vec<Epoch>,
+}
+
+/// A device that is, was or asks to be in an MLS group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct MlsDevice {
+    /// The device's user.
+    pub user: UserId,
+    /// The device.
+    pub device: DeviceId,
+    /// The device's leaf in the ratchet tree.
+    pub leaf: Option<MlsLeaf>,
+    /// The key package of a pending request to join.
+    pub key_package: Option<Bytes>,
+}
+
+/// The state of a device that has a leaf.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct MlsLeaf {
+    /// The first MLS epoch that includes the leaf.
+    pub since_epoch: u64,
+    /// The `ver` of the commit that added the leaf, until the device makes a commit itself. The
+    /// Welcome is the next change.
+    pub welcome_ver: Option<u64>,
+    /// When the server proposed the leaf's removal, in Unix milliseconds.
+    pub removal_ts_ms: Option<u64>,
+}
+
+/// Identifies the request behind an [`MlsChanged`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct MlsRequest {
+    /// The requesting user.
+    pub by: UserId,
+    /// The idempotency key.
+    pub client_msg_id: ClientMsgId,
+    /// Hash of the request. A retry has the same fingerprint.
+    pub fingerprint: u64,
+    /// The `seq` of the latest message at the time, or [`MlsRequest::LOST_SEQ`].
+    pub seq: u64,
+}
+
+impl MlsRequest {
+    /// The `seq` of a request that [`MlsAction::Lost`] reports.
+    pub const LOST_SEQ: u64 = u64::MAX;
+}
+
+/// The kind of an [`MlsChanged`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MlsAction {
+    /// A commit started a new epoch.
+    Commit {
+        /// The committing device.
+        device: DeviceId,
+        /// The commit. Empty if it is stored in a row of its own, or was erased.
+        commit: Bytes,
+        /// The GroupInfo of the new epoch. Only the log contains it.
+        group_info: Handshake,
+        /// The [`MlsGroup::epoch_ver`] of the previous epoch.
+        previous_ver: u64,
+    },
+    /// The Welcome for the devices that the preceding change added. Empty if it is stored in a row
+    /// of its own.
+    Welcome(Bytes),
+    /// A device requested to be added.
+    ProposeAdd,
+    /// The server proposed the removal of a device.
+    ProposeRemove {
+        /// Whether the device was deleted. Otherwise its user is no longer a member.
+        is_deleted: bool,
+    },
+    /// The group was discarded, and a new generation starts.
+    Reset,
+    /// The request was acknowledged in a region that was then lost, and cannot be salvaged.
+    Lost,
+    /// A change that clients need not act on, such as a withdrawn request to join.
+    Silent,
+    /// Written by a newer node.
+    Unknown(Unknown),
+}
+
+kinds! { MlsAction:
+    1 => Commit { device, commit, group_info, previous_ver },
+    2 => Welcome(welcome),
+    3 => ProposeAdd,
+    4 => ProposeRemove { is_deleted },
+    5 => Reset,
+    6 => Lost,
+    7 => Silent,
+}
+numbered!(MlsAction);
+
+/// A commit, Welcome or GroupInfo in its `MLSMessage` encoding.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct Handshake {
+    /// The message.
+    pub message: Bytes,
+    /// The ratchet tree, for a GroupInfo that does not contain it.
+    pub tree: Option<Bytes>,
+}
+
+/// Selects one of the handshake messages of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HandshakePart {
+    /// The commit or the Welcome, if it is too large for its change.
+    Message,
+    /// The GroupInfo of a commit.
+    GroupInfo,
+}
+
+crate::record!(MlsChanged, MlsGroup, MlsDevice, MlsLeaf, MlsRequest, Handshake);
+
+impl MlsChanged {
+    /// Returns the change without its large handshake messages, and those messages. They are stored
+    /// separately, so that the feed and pages of changes stay small.
+    #[must_use]
+    pub fn split(&self) -> (Self, Vec<(HandshakePart, Handshake)>) {
+        let (mut bare, mut parts) = (self.clone(), Vec::new());
+        if let MlsAction::Commit { group_info, .. } = &mut bare.action
+            && !group_info.message.is_empty()
+        {
+            parts.push((HandshakePart::GroupInfo, std::mem::take(group_info)));
+        }
+        if let MlsAction::Commit { commit: message, .. } | MlsAction::Welcome(message) =
+            &mut bare.action
+            && message.len() > MLS_INLINE_BYTES
+        {
+            let handshake = Handshake { message: std::mem::take(message), tree: None };
+            parts.push((HandshakePart::Message, handshake));
+        }
+        (bare, parts)
+    }
+}

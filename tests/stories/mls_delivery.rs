@@ -1,0 +1,309 @@
+//! Tests of the MLS delivery service, with clients that share no code with the SDKs.
+
+#[path = "mls_delivery/device.rs"]
+mod device;
+
+use std::collections::BTreeSet;
+
+use data_encoding::BASE64;
+use futures_util::future::join_all;
+use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::socket::Socket;
+use hearth_stories::{eventually, markers};
+use ring::hmac;
+use serde_json::{Value, json};
+
+use self::device::{Commit, Device, decode, decrypt, encode, encrypt};
+use crate::text;
+use crate::user::User;
+
+/// Returns a published phone for each of the users.
+async fn phones<const N: usize>(mesh: &Mesh, names: [&str; N]) -> [Device; N] {
+    let devices = std::array::from_fn(|n| Device::new(mesh, n % 3, names[n], "phone"));
+    join_all(devices.iter().map(Device::publish)).await;
+    devices
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_delivery_service_orders_and_checks_encrypted_conversations() {
+    let world = small_world()
+        + "\n[[tenant]]\nname = \"strict\"\nzone = \"global\"\ndurability = \"region\"\ne2ee = \"required\"\n\n[[tenant]]\nname = \"open\"\nzone = \"global\"\ndurability = \"region\"\ne2ee = \"off\"\n";
+    let mut mesh = Mesh::in_world(&world);
+    tokio::join!(
+        Box::pin(key_packages_are_validated_and_claimed_once(&mesh)),
+        Box::pin(messages_are_checked_against_the_epoch(&mesh)),
+        Box::pin(invalid_commits_leave_no_trace(&mesh)),
+        Box::pin(removed_members_and_deleted_devices_must_leave(&mesh)),
+        Box::pin(devices_rejoin_and_groups_reset(&mesh)),
+        Box::pin(reports_are_verified_by_franking(&mesh)),
+        Box::pin(creation_follows_settings_and_blocks(&mesh)),
+    );
+    Box::pin(one_commit_wins_and_large_ones_survive_a_crash(&mut mesh)).await;
+}
+
+async fn key_packages_are_validated_and_claimed_once(mesh: &Mesh) {
+    let (kim, lee) = (Device::new(mesh, 0, "kim", "phone"), Device::new(mesh, 1, "lee", "phone"));
+    let mut forged = BASE64.decode(text(&kim.key_package()).as_bytes()).unwrap();
+    *forged.last_mut().unwrap() ^= 1;
+    for invalid in [lee.key_package(), BASE64.encode(&forged).into(), "AAEABQ==".into(), "?".into()]
+    {
+        let response = kim.put(json!({"key_packages": [kim.key_package(), invalid]})).await;
+        assert_eq!(response.code(), "bad_request");
+    }
+    assert!(lee.claim(&["kim", "nobody"]).await.is_empty());
+
+    let (packages, last_resort): (Vec<_>, _) =
+        ((0..40).map(|_| kim.key_package()).collect(), kim.key_package());
+    let body = json!({"key_packages": packages, "last_resort": last_resort});
+    assert_eq!(kim.put(body.clone()).await.body["available"], 40);
+    let claims = join_all((0..44).map(|n| [&kim, &lee][n % 2].claim(&["kim"]))).await.concat();
+    let (fallback, once): (Vec<_>, Vec<_>) = claims.iter().partition(|it| **it == last_resort);
+    assert_eq!(
+        (fallback.len(), once.into_iter().map(text).collect::<BTreeSet<_>>().len()),
+        (4, 40)
+    );
+    assert_eq!(kim.put(body).await.body["available"], 0, "claimed packages stay claimed");
+
+    kim.publish().await;
+    let reinstalled = Device::new(mesh, 0, "kim", "phone");
+    let package = reinstalled.key_package();
+    let count = reinstalled.put(json!({"key_packages": [package]})).await.body;
+    assert_eq!(count, json!({"available": 1, "last_resort": false}));
+    assert_eq!(lee.claim(&["kim"]).await, [package]);
+}
+
+async fn messages_are_checked_against_the_epoch(mesh: &Mesh) {
+    let [ann, bob] = phones(mesh, ["ann", "bob"]).await;
+    let mut socket = Socket::session(&bob.user.edge, &bob.user.token).await;
+    let (id, mut group) = ann.create(&["bob"]).await;
+    assert_eq!(socket.next_of("conversation.joined").await["payload"]["encryption"], "mls");
+    let welcome = socket.next_of("mls.welcome").await["payload"].take();
+    assert_eq!(welcome["welcome"], bob.state(&id).await["welcome"]);
+    let mut bobs = bob.join(&id).await;
+
+    assert_eq!(ann.send(&id, encrypt(&mut group, "hello"), true).await.body["seq"], 1);
+    assert_eq!(
+        decrypt(&mut bobs, &socket.next_of("message.new").await["payload"]["ciphertext"]),
+        "hello"
+    );
+    let edit = json!({"client_msg_id": "e", "ciphertext": encrypt(&mut group, "edited")});
+    ann.user.ok("PATCH", &format!("/v1/conversations/{id}/messages/1"), edit).await;
+    let edited = socket.next_of("message.edited").await["payload"]["ciphertext"].take();
+    assert_eq!(decrypt(&mut bobs, &edited), "edited");
+    let history = bob.user.get(&format!("/v1/conversations/{id}/messages")).await;
+    assert_eq!(history["messages"][0]["ciphertext"], edited);
+    let inbox = &bob.user.get("/v1/inbox").await["conversations"][0];
+    assert_eq!([&inbox["encryption"], &inbox["last"]["preview"]], ["mls", ""]);
+
+    socket.send_message(&id, "plain", "plaintext").await.unwrap();
+    assert_eq!(socket.next_of("error").await["payload"]["code"], "bad_request");
+    assert_eq!(bob.send(&id, "AAEAAg==".into(), false).await.code(), "bad_request");
+    let large = encrypt(&mut bobs, &"x".repeat(33 * 1024));
+    assert_eq!(bob.send(&id, large, false).await.code(), "too_large");
+    for expected in ["", "", "mls_stale_epoch"] {
+        group = ann.commit(&id, Commit::new(&group, &[], &[])).await;
+        assert_eq!(bob.send(&id, encrypt(&mut bobs, "late"), true).await.code(), "mls_stale_epoch");
+        assert_eq!(bob.send(&id, encrypt(&mut bobs, "late"), false).await.code(), expected);
+    }
+}
+
+async fn invalid_commits_leave_no_trace(mesh: &Mesh) {
+    let [cat, dan, eve] = phones(mesh, ["cat", "dan", "eve"]).await;
+    let (id, group) = cat.create(&["dan"]).await;
+    let before = cat.state(&id).await;
+    let valid = Commit::new(&group, &[], &[]);
+    let with = |field: &str, value: &Value| {
+        let mut body = valid.body.clone();
+        body[field] = value.clone();
+        body
+    };
+    let mut unsigned = BASE64.decode(text(&valid.body["commit"]).as_bytes()).unwrap();
+    unsigned[100] ^= 1;
+    let impostor = Device::new(mesh, 0, "dan", "tablet").key_package();
+    let mut unwelcome =
+        Commit::new(&group, &[Device::new(mesh, 0, "cat", "tablet").key_package()], &[]).body;
+    unwelcome["welcome"] = Value::Null;
+    for (by, body, code) in [
+        (&cat, with("commit", &BASE64.encode(&unsigned).into()), "bad_request"),
+        (&cat, with("commit", &valid.body["group_info"]), "bad_request"),
+        (&cat, with("group_info", &before["group_info"]), "bad_request"),
+        (&cat, with("group_info", &"A".repeat(1024 * 1024).into()), "too_large"),
+        (&cat, unwelcome, "bad_request"),
+        (&dan, valid.body.clone(), "forbidden"),
+        (&eve, valid.body.clone(), "not_a_member"),
+        (&cat, Commit::new(&group, &[eve.key_package()], &[]).body, "mls_client_mismatch"),
+        (&cat, Commit::new(&group, &[impostor], &[]).body, "mls_client_mismatch"),
+        (&cat, Commit::new(&group, &[], &[&dan]).body, "mls_client_mismatch"),
+    ] {
+        let response = by.post(&id, "", &body).await;
+        assert_eq!(response.code(), code, "{response:?}");
+    }
+    assert_eq!(cat.state(&id).await, before);
+
+    // The server keeps the tree if a GroupInfo omits it.
+    let treeless = with("group_info", &encode(&valid.after.group_info_message(false).unwrap()));
+    let group = cat.commit(&id, Commit { body: treeless, after: valid.after.clone() }).await;
+    cat.commit(&id, Commit::new(&group, &[], &[])).await;
+}
+
+async fn removed_members_and_deleted_devices_must_leave(mesh: &Mesh) {
+    let [fay, gus, hal] = phones(mesh, ["fay", "gus", "hal"]).await;
+    let (id, mut group) = fay.create(&["gus", "hal"]).await;
+    fay.user.ok("PUT", &format!("/v1/groups/{id}/bans/gus"), json!({"kind": "ban"})).await;
+    eventually("the inbox to list the group", || async {
+        hal.user.get("/v1/inbox").await["conversations"].get(0).map(drop)
+    })
+    .await;
+    hal.user.ok("DELETE", "/v1/devices/phone", Value::Null).await;
+    let proposals = fay.events(&id, "mls.proposal").await;
+    let proposed: Vec<_> = proposals.iter().map(|it| [&it["kind"], &it["user_id"]]).collect();
+    assert_eq!(proposed, [["remove", "gus"], ["remove", "hal"]]);
+    assert!(fay.claim(&["hal"]).await.is_empty());
+    assert_eq!(fay.send(&id, encrypt(&mut group, "no"), true).await.code(), "mls_client_mismatch");
+    let partial = Commit::new(&group, &[], &[&gus]).body;
+    assert_eq!(fay.post(&id, "", &partial).await.code(), "mls_client_mismatch");
+
+    let mut group = fay.commit(&id, Commit::new(&group, &[], &[&gus, &hal])).await;
+    assert_eq!(fay.state(&id).await["devices"], json!([{"user_id": "fay", "device_id": "phone"}]));
+    assert_eq!(fay.send(&id, encrypt(&mut group, "yes"), true).await.code(), "");
+    let again = Commit::new(&group, &[hal.key_package()], &[]);
+    assert_eq!(fay.post(&id, "", &again.body).await.code(), "mls_client_mismatch");
+    hal.publish().await;
+    fay.commit(&id, again).await;
+}
+
+async fn devices_rejoin_and_groups_reset(mesh: &Mesh) {
+    let [ida, jon] = phones(mesh, ["ida", "jon"]).await;
+    let (id, group) = ida.create(&["jon"]).await;
+    let wiped = Device::new(mesh, 1, "jon", "phone");
+    let join = json!({"client_msg_id": "join", "key_package": wiped.key_package()});
+    assert_eq!(ida.post(&id, "/join", &join).await.code(), "bad_request");
+    assert_eq!(wiped.post(&id, "/join", &join).await.status, 200);
+    let package = ida.state(&id).await["proposals"][0]["key_package"].take();
+    ida.commit(&id, Commit::new(&group, &[package], &[&jon])).await;
+    assert_eq!(wiped.join(&id).await.current_epoch(), 2);
+
+    let tablet = Device::new(mesh, 2, "jon", "tablet");
+    let (after, commit) =
+        tablet.client.commit_external(decode(&tablet.state(&id).await["group_info"])).unwrap();
+    let group = tablet.commit(&id, Commit::of(&commit, after)).await;
+
+    // The first report is about a commit before the device rejoined, and the last is a retry.
+    for (mls_epoch, generation) in [(1, 0), (3, 1), (3, 1)] {
+        let report = json!({"generation": 0, "mls_epoch": mls_epoch, "device_id": "phone"});
+        assert_eq!(wiped.post(&id, "/unprocessable", &report).await.status, 204);
+        assert_eq!(ida.state(&id).await["generation"], generation);
+    }
+    let late = tablet.post(&id, "", &Commit::new(&group, &[], &[]).body).await;
+    assert_eq!((late.code(), &late.body["mls_epoch"]), ("mls_stale_epoch", &json!(0)));
+    tablet.start(&id, &[]).await;
+    // No device would be left to commit the removal.
+    tablet.user.ok("POST", &format!("/v1/groups/{id}/leave"), json!({})).await;
+    assert_eq!(ida.events(&id, "mls.reset").await.len(), 2);
+}
+
+async fn reports_are_verified_by_franking(mesh: &Mesh) {
+    let [mal, ned] = phones(mesh, ["mal", "ned"]).await;
+    let (id, mut group) = mal.create(&["ned"]).await;
+    let (key, content) = ([9; 32], br#"{"body":"a threat"}"#);
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), content).as_ref().to_vec();
+    let message = group.encrypt_application_message(&[&key[..], content].concat(), tag).unwrap();
+    mal.send(&id, encode(&message), true).await;
+    for (plaintext, status) in [(br#"{"body":"invented"}"#, 400), (content, 201)] {
+        let franking = json!({"plaintext": BASE64.encode(plaintext), "key": BASE64.encode(&key)});
+        let report =
+            json!({"conversation_id": id, "seq": 1, "reason": "abuse", "franking": franking});
+        assert_eq!(ned.user.request("POST", "/v1/reports", report).await.status, status);
+    }
+    let token = mesh.token_with_roles("demo", "mod", &["moderator"]);
+    let reports = User { edge: ned.user.edge, token }.get("/v1/moderation/reports").await;
+    assert_eq!(reports["reports"][0]["message"]["body"], "a threat");
+}
+
+async fn creation_follows_settings_and_blocks(mesh: &Mesh) {
+    let [oli, pam] = phones(mesh, ["oli", "pam"]).await;
+    for (tenant, kind, encryption, code) in [
+        ("demo", "channel", Some("mls"), "unsupported"),
+        ("open", "group", Some("mls"), "unsupported"),
+        ("strict", "group", None, "forbidden"),
+        ("strict", "group", Some("mls"), ""),
+    ] {
+        let user = User { edge: oli.user.edge.clone(), token: mesh.tenant_token(tenant, "oli") };
+        let request = json!({"name": "g", "kind": kind, "encryption": encryption});
+        assert_eq!(user.request("POST", "/v1/groups", request).await.code(), code, "{tenant}");
+    }
+    let direct = |with, encryption: Option<&str>| json!({"kind": "direct", "user_id": with, "encryption": encryption});
+    let plain = oli.user.ok("POST", "/v1/conversations", direct("pam", None)).await;
+    oli.user.ok("PUT", "/v1/blocks/pam", Value::Null).await;
+    let refused = pam.user.request("POST", "/v1/conversations", direct("oli", Some("mls"))).await;
+    assert_eq!(refused.code(), "blocked");
+    let opened = oli.user.ok("POST", "/v1/conversations", direct("pam", Some("mls"))).await;
+    let id = text(&opened["conversation_id"]);
+    assert_ne!(plain["conversation_id"], id);
+    let mut group = pam.start(&id, &["oli"]).await;
+    assert_eq!(pam.send(&id, encrypt(&mut group, "hi"), true).await.code(), "blocked");
+    oli.user.ok("DELETE", "/v1/blocks/pam", Value::Null).await;
+    assert_eq!(pam.send(&id, encrypt(&mut group, "hi"), true).await.code(), "");
+    let misplaced =
+        pam.send(&text(&plain["conversation_id"]), encrypt(&mut group, "hi"), true).await;
+    assert_eq!(misplaced.code(), "bad_request");
+}
+
+async fn one_commit_wins_and_large_ones_survive_a_crash(mesh: &mut Mesh) {
+    let [mut ray, sue] = phones(mesh, ["ray", "sue"]).await;
+    let (id, group) = ray.create(&["sue"]).await;
+    let [rays, sues] = [group, sue.join(&id).await].map(|group| Commit::new(&group, &[], &[]));
+    let (first, second) =
+        tokio::join!(ray.post(&id, "", &rays.body), sue.post(&id, "", &sues.body));
+    let codes = BTreeSet::from([first.code(), second.code()]);
+    assert_eq!(codes, BTreeSet::from(["", "mls_stale_epoch"]));
+    assert_eq!([&first.body["mls_epoch"], &second.body["mls_epoch"]], [2, 2]);
+    let (name, group) = if first.status < 300 { ("ray", rays.after) } else { ("sue", sues.after) };
+
+    let large = Commit::padded(&group, &[], &[], 760 * 1024);
+    ray.user = User::new(mesh, 0, name);
+    let mut ack = ray.post(&id, "", &large.body).await.body;
+    assert_eq!(ray.events(&id, "mls.commit").await[2].get("commit"), None);
+    mesh.kill_9();
+    mesh.start();
+    ray.user = User::new(mesh, 1, name);
+    ack["duplicate"] = true.into();
+    assert_eq!(ray.post(&id, "", &large.body).await.body, ack);
+    let stored = ray.user.get(&format!("/v1/conversations/{id}/mls/commits/{}", ack["ver"])).await;
+    assert!(stored["commit"] == large.body["commit"]);
+    ray.commit(&id, Commit::new(&large.after, &[], &[])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: mls"]
+async fn an_erased_user_is_in_no_handshake_or_key_package() {
+    const ERASED: &str = "leaver-7c3f9a";
+    let mesh = Mesh::in_world(&small_world());
+    let [ann, leaver] = phones(&mesh, ["keptcontrol", ERASED]).await;
+    let (active, mut group) = ann.create(&[ERASED]).await;
+    let own = Commit::padded(&leaver.join(&active).await, &[], &[], 40 * 1024);
+    group.process_incoming_message(decode(&own.body["commit"])).unwrap();
+    leaver.commit(&active, own).await;
+    let (idle, _) = leaver.create(&["keptcontrol"]).await;
+    markers::assert_present(mesh.dir(), &[ERASED]);
+
+    let token = mesh.token_with_roles("demo", "ada", &["tenant_admin"]);
+    let admin = User { edge: ann.user.edge.clone(), token };
+    let erasure = admin.ok("POST", "/v1/erasures", json!({"user_id": ERASED})).await;
+    eventually("the proposal", || async { ann.state(&active).await["proposals"].get(0).map(drop) })
+        .await;
+    let group = ann.commit(&active, Commit::new(&group, &[], &[&leaver])).await;
+    let path = format!("/v1/erasures/{}", text(&erasure["erasure_id"]));
+    let is_hidden = || async { (admin.get(&path).await["state"] == "hidden").then_some(()) };
+    hearth_stories::eventually_within(3 * hearth_stories::HANG_TIMEOUT, "the erasure", is_hidden)
+        .await;
+    assert_eq!(ann.state(&idle).await["generation"], 1);
+    ann.commit(&active, Commit::new(&group, &[], &[])).await;
+    let commits = ann.events(&active, "mls.commit").await;
+    assert_eq!(
+        Vec::from_iter(commits.iter().map(|it| it.get("commit").is_some())),
+        [false, false, true, true]
+    );
+    mesh.purge("global");
+    markers::assert_absent(mesh.dir(), &[ERASED], "keptcontrol");
+}
