@@ -1,9 +1,36 @@
-export default {
-  entry: { index: "src/index.ts", indexeddb: "src/store/indexeddb.ts" },
+import { fileURLToPath } from "node:url";
+import { licenses, patchMls } from "./patch-mls.js";
+
+const shared = {
   format: ["esm", "cjs"],
   platform: "neutral",
   target: "es2022",
   dts: { oxc: true },
   hash: false,
   logLevel: "warn",
+  checks: { pluginTimings: false },
 };
+
+/** Imports the plain client instead of copying it, so that there is only one `HearthError`. */
+const plainClient = {
+  name: "plain-client",
+  resolveId: {
+    order: "pre",
+    handler: (source, importer) =>
+      source === "../index.ts" &&
+      importer.startsWith(fileURLToPath(new URL("src/mls/", import.meta.url)))
+        ? { id: "@hearth/client", external: true }
+        : null,
+  },
+};
+
+export default [
+  { ...shared, entry: { index: "src/index.ts", indexeddb: "src/store/indexeddb.ts" } },
+  {
+    ...shared,
+    entry: { index: "src/mls/index.ts", link: "src/mls/link.ts" },
+    outDir: "dist/mls",
+    deps: { onlyBundle: ["ts-mls", "@hpke/core", "@hpke/common"] },
+    plugins: [plainClient, patchMls(), licenses],
+  },
+];

@@ -9,6 +9,7 @@
 
 export { Client } from "./client.ts";
 export type { Conversation, Page } from "./conversation.ts";
+export type { ClientFrame, ServerFrame } from "./core/frames.ts";
 export type { Cursor } from "./core/order.ts";
 export type { Operation, OutboxEntry } from "./core/outbox.ts";
 export type { Position } from "./core/position.ts";
@@ -17,6 +18,7 @@ export type { ClientEvent, EventOf, Events, State } from "./events.ts";
 export { Http } from "./http.ts";
 export type { Bounds, HttpOptions, Options, TokenSource, Transport } from "./options.ts";
 export { newMessageId, type SendOptions, type Sent } from "./sends.ts";
+export type { Link } from "./session/link.ts";
 export { MemoryStore } from "./store/memory.ts";
 export type { Store } from "./store.ts";
 export type * from "./types.gen.ts";

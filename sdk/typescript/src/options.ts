@@ -2,6 +2,7 @@
 
 import type { Cursor } from "./core/order.ts";
 import type { Position } from "./core/position.ts";
+import type { Link } from "./session/link.ts";
 import type { Store } from "./store.ts";
 
 /**
@@ -94,6 +95,8 @@ export interface Options extends HttpOptions {
     url: string,
     protocols: string[],
   ) => unknown;
+  /** Wraps the transport of each session. `@hearth/client/mls` uses it to encrypt and decrypt. */
+  intercept?(link: Link): Link;
 }
 
 type Defaults = Bounds & Required<Pick<HttpOptions, "fetch" | "now" | "random">>;

@@ -63,7 +63,7 @@ export class Session {
       { heartbeatMs, silenceMaxMs, stallMaxMs: options.stallMaxMs },
       now(),
     );
-    this.#link = connection.link;
+    this.#link = parts.settings.intercept?.(connection.link) ?? connection.link;
     this.#link.onFrame = (frame) => this.#read(frame);
     this.#link.onClose = ({ code, message }) => this.end(code, this.#forbiddenReason ?? message);
     this.#send(options.ticket ? parts.syncs.resume(options.ticket) : parts.syncs.open());

@@ -770,9 +770,137 @@ export interface paths {
         post?: never;
         /**
          * Remove a device
-         * @description Closes the device's sessions with code 4003 in every region and deletes its push registration. Its tokens remain valid. The request is idempotent.
+         * @description Closes the device's sessions with code 4003 in every region, deletes its push registration and key packages, and proposes its removal from MLS groups. Its tokens remain valid. The request is idempotent.
          */
         delete: operations["removeDevice"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/devices/{device_id}/key-packages": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Count key packages
+         * @description A device calls this to find out when to publish more.
+         */
+        get: operations["countKeyPackages"];
+        /**
+         * Publish key packages
+         * @description Adds MLS key packages of one of the caller's devices. Packages with a new signature key replace all earlier ones.
+         */
+        put: operations["publishKeyPackages"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/key-packages/claim": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Claim key packages
+         * @description Takes one key package of each device of the users. Each is handed out once, except for the last-resort package.
+         */
+        post: operations["claimKeyPackages"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/mls": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get the MLS group
+         * @description Returns the current epoch, the pending proposals and the Welcome of the caller's device.
+         */
+        get: operations["readMlsGroup"];
+        put?: never;
+        /**
+         * Append an MLS commit
+         * @description The body may have up to 1 MiB. One commit is accepted for each MLS epoch, and any other gets `mls_stale_epoch`.
+         */
+        post: operations["postMlsCommit"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/mls/commits/{ver}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get a commit and its Welcome
+         * @description For events that omit them because of their size.
+         */
+        get: operations["readMlsCommit"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/mls/join": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Request to be added to the MLS group
+         * @description Produces an `mls.proposal` that any device in the group can commit.
+         */
+        post: operations["joinMlsGroup"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/mls/unprocessable": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Report a commit that cannot be processed
+         * @description Resets the group, unless it was reset or the device has joined again since that commit.
+         */
+        post: operations["reportMlsCommit"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -1536,6 +1664,11 @@ export interface components {
             "conversation.left": components["schemas"]["LeftPayload"];
             "conversation.updated": components["schemas"]["UpdatedPayload"];
             "conversation.settings": components["schemas"]["ConversationSettingsPayload"];
+            "mls.commit": components["schemas"]["MlsCommitPayload"];
+            "mls.welcome": components["schemas"]["MlsWelcomePayload"];
+            "mls.proposal": components["schemas"]["MlsProposalPayload"];
+            "mls.reset": components["schemas"]["MlsResetPayload"];
+            "mls.lost": components["schemas"]["MlsLostPayload"];
             "user.updated": components["schemas"]["MePayload"] | components["schemas"]["UserPayload"];
             "user.blocked": components["schemas"]["BlockedPayload"];
             typing: components["schemas"]["TypingPayload"];
@@ -1584,6 +1717,8 @@ export interface components {
             code: components["schemas"]["ErrorCode"];
             /** @description A human-readable description of this occurrence. */
             detail: string;
+            /** @description The current MLS epoch. Sent when a commit is rejected with `mls_stale_epoch`. */
+            mls_epoch?: number;
             /** @description Suggested delay before retrying, in milliseconds. */
             retry_after_ms?: number;
             /** @description The HTTP status code. */
@@ -1627,11 +1762,20 @@ export interface components {
          *     }
          */
         OpenConversation: {
+            /** @description Opens the end-to-end encrypted conversation of the two users, which has its own id. */
+            encryption?: components["schemas"]["Encryption"] | null;
             /** @description Must be `direct`. */
             kind: components["schemas"]["ConversationKind"];
             /** @description The other user. Must not be the caller. */
             user_id: string;
         };
+        /**
+         * @description The end-to-end encryption of a conversation. It is chosen at creation and never changes.
+         *
+         *     - `mls`: Messaging Layer Security (RFC 9420).
+         * @enum {string}
+         */
+        Encryption: "mls";
         /**
          * @description The kind of a conversation.
          *
@@ -1689,6 +1833,8 @@ export interface components {
             conversation_id: components["schemas"]["ConversationId"];
             /** @description The durability class of its messages. */
             durability: components["schemas"]["Durability"];
+            /** @description Present if the conversation is end-to-end encrypted. */
+            encryption?: components["schemas"]["Encryption"];
             /** @description The epoch of the latest change. Never decreases. */
             epoch: number;
             /** @description The messages before this `seq` have expired under the retention policy. Initially 1. */
@@ -1798,6 +1944,8 @@ export interface components {
         CreateGroup: {
             /** @description Defaults to the tenant's durability class. */
             durability?: components["schemas"]["Durability"] | null;
+            /** @description Makes the group end-to-end encrypted. Channels cannot be encrypted. */
+            encryption?: components["schemas"]["Encryption"] | null;
             /** @description Whether members can see the messages from before they joined. Defaults to `all`. */
             history_visibility?: components["schemas"]["HistoryVisibility"] | null;
             /** @description Name of the home region. Defaults to the nearest region in the tenant's zone. */
@@ -2029,12 +2177,14 @@ export interface components {
         MessagePayload: {
             /** @description Attached files. In a send, each must be ready and readable by the sender. */
             attachments?: components["schemas"]["AttachmentPayload"][];
-            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted. */
+            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`. */
             body: string;
             /** @description Present if the text is unavailable: `sealed`, `opaque` or `unknown`. */
             body_kind?: string;
             /** @description True if the sender is a bot or an incoming webhook. Users cannot set this. */
             bot?: boolean;
+            /** @description In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes. */
+            ciphertext?: string;
             /** @description The sender's idempotency key. Older edges include it only in history. */
             client_msg_id?: string;
             /** @description True if the message was deleted. It then has no content. */
@@ -2059,6 +2209,8 @@ export interface components {
             recovered?: boolean;
             /** @description The `seq` of the message that this one replies to. */
             reply_to?: number;
+            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
+            require_current_epoch?: boolean;
             /** @description The user who sent the message. */
             sender: string;
             /** @description The `seq` of the message. */
@@ -2256,14 +2408,18 @@ export interface components {
          *     }
          */
         EditMessage: {
-            /** @description The new text, 1 to 16384 bytes of UTF-8. */
-            body: string;
+            /** @description The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`. */
+            body?: string;
+            /** @description In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes. */
+            ciphertext?: string | null;
             /** @description The caller's idempotency key for the edit. */
             client_msg_id: string;
             /** @description The new list of mentioned users. If omitted, the list is unchanged. */
             mentions?: string[] | null;
             /** @description The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged. */
             meta?: unknown;
+            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
+            require_current_epoch?: boolean;
         };
         /**
          * @description Payload of `message.ack`, and the HTTP response to a send, edit, deletion or reaction.
@@ -2326,8 +2482,10 @@ export interface components {
         PostMessage: {
             /** @description Attached files. In a send, each must be ready and readable by the sender. */
             attachments?: components["schemas"]["AttachmentPayload"][];
-            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted. */
-            body: string;
+            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`. */
+            body?: string;
+            /** @description In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes. */
+            ciphertext?: string | null;
             /** @description The sender's idempotency key for the message, remembered for 30 days. */
             client_msg_id: string;
             /** @description The conversation id. */
@@ -2338,6 +2496,8 @@ export interface components {
             meta?: unknown;
             /** @description The `seq` of the message that this one replies to. */
             reply_to?: number | null;
+            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
+            require_current_epoch?: boolean;
             /** @description The `seq` of the thread's root message. */
             thread?: number | null;
         };
@@ -2387,6 +2547,8 @@ export interface components {
             conversation_id: components["schemas"]["ConversationId"];
             /** @description The other user in a direct conversation. */
             counterpart?: string;
+            /** @description Present if the conversation is end-to-end encrypted. */
+            encryption?: components["schemas"]["Encryption"];
             /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
             /** @description The kind of conversation. */
@@ -2785,6 +2947,7 @@ export interface components {
          *       "conversations_burst": 50,
          *       "conversations_per_minute": 5,
          *       "conversations_per_user": 10000,
+         *       "e2ee": "allowed",
          *       "frame_bytes": 65536,
          *       "frames_per_second": 50,
          *       "group_members": 10000,
@@ -2811,6 +2974,8 @@ export interface components {
             conversations_per_user: number;
             /** @description The reactions that the tenant allows in addition to emoji, each as `:name:`. */
             custom_reactions?: string[];
+            /** @description Whether new conversations can or must be end-to-end encrypted. */
+            e2ee: components["schemas"]["E2ee"];
             /** @description Maximum size of a client text frame, in bytes. */
             frame_bytes: number;
             /** @description Frames other than messages per second. */
@@ -2838,6 +3003,15 @@ export interface components {
             /** @description Maximum concurrent sessions over all transports and device types. */
             sessions_per_user: number;
         };
+        /**
+         * @description Whether a tenant's new conversations are end-to-end encrypted.
+         *
+         *     - `allowed`: The creator chooses.
+         *     - `required`: Only encrypted conversations can be created.
+         *     - `off`: Only plain conversations can be created.
+         * @enum {string}
+         */
+        E2ee: "allowed" | "required" | "off";
         /**
          * @description Response to `GET /v1/config`: the information that a client needs before it has a token.
          * @example {
@@ -2981,6 +3155,261 @@ export interface components {
             last_seen_ms: number;
             /** @description The region in which the device was seen. */
             region: string;
+        };
+        /**
+         * @description Request body of `PUT /v1/devices/{device_id}/key-packages`.
+         * @example {
+         *       "key_packages": [
+         *         "AAEABQ=="
+         *       ],
+         *       "last_resort": "AAEABQ=="
+         *     }
+         */
+        PutKeyPackages: {
+            /** @description Single-use key packages, which are added to those that the device already has. */
+            key_packages?: string[];
+            /** @description The key package to hand out when no other is left. It replaces the previous one. */
+            last_resort?: string | null;
+        };
+        /**
+         * @description The key packages that a device has left.
+         * @example {
+         *       "available": 50,
+         *       "last_resort": true
+         *     }
+         */
+        KeyPackageCount: {
+            /** @description Number of single-use key packages that can be claimed. */
+            available: number;
+            /** @description Whether the device has a last-resort key package. */
+            last_resort: boolean;
+        };
+        /**
+         * @description Request body of `POST /v1/key-packages/claim`.
+         * @example {
+         *       "user_ids": [
+         *         "bob"
+         *       ]
+         *     }
+         */
+        ClaimKeyPackages: {
+            /** @description The users whose devices will be added to a group. */
+            user_ids: string[];
+        };
+        /**
+         * @description Response to `POST /v1/key-packages/claim`.
+         * @example {
+         *       "key_packages": [
+         *         {
+         *           "device_id": "phone",
+         *           "key_package": "AAEABQ==",
+         *           "user_id": "bob"
+         *         }
+         *       ]
+         *     }
+         */
+        ClaimedKeyPackages: {
+            /** @description One entry for each device that has a key package. */
+            key_packages: components["schemas"]["ClaimedKeyPackage"][];
+        };
+        /**
+         * @description A key package of one device.
+         * @example {
+         *       "device_id": "phone",
+         *       "key_package": "AAEABQ==",
+         *       "user_id": "bob"
+         *     }
+         */
+        ClaimedKeyPackage: {
+            /** @description The device id. */
+            device_id: string;
+            /** @description The key package. */
+            key_package: string;
+            /** @description The user id. */
+            user_id: string;
+        };
+        /**
+         * @description Response to `GET /v1/conversations/{id}/mls`.
+         * @example {
+         *       "devices": [
+         *         {
+         *           "device_id": "phone",
+         *           "user_id": "bob"
+         *         }
+         *       ],
+         *       "generation": 0,
+         *       "group_id": "Z3JvdXA=",
+         *       "group_info": "AAEABA==",
+         *       "mls_epoch": 4,
+         *       "proposals": [],
+         *       "ver": 13,
+         *       "welcome": "AAEAAw==",
+         *       "welcome_ver": 12
+         *     }
+         */
+        MlsGroupResponse: {
+            /** @description The devices that have a leaf in the group. */
+            devices: components["schemas"]["MlsDeviceEntry"][];
+            /** @description Number of resets of the group so far. */
+            generation: number;
+            /** @description The MLS group id. In epoch 0 it is a suggestion. */
+            group_id: string;
+            /** @description The GroupInfo of the current epoch. Absent in epoch 0. */
+            group_info?: string;
+            /** @description The current MLS epoch. In epoch 0, any member may create the group. */
+            mls_epoch: number;
+            /** @description The pending proposals. */
+            proposals: components["schemas"]["MlsProposalPayload"][];
+            /** @description The `ver` of the latest change that the response reflects. */
+            ver: number;
+            /** @description The Welcome that added the caller's device, until that device makes a commit. */
+            welcome?: string;
+            /** @description The `ver` of the commit that `welcome` belongs to. Continue with the changes after it. */
+            welcome_ver?: number;
+        };
+        /**
+         * @description A device in an MLS group.
+         * @example {
+         *       "device_id": "phone",
+         *       "user_id": "bob"
+         *     }
+         */
+        MlsDeviceEntry: {
+            /** @description The device id. */
+            device_id: string;
+            /** @description The user id. */
+            user_id: string;
+        };
+        /**
+         * @description Payload of `mls.proposal`.
+         * @example {
+         *       "device_id": "phone",
+         *       "epoch": 3,
+         *       "generation": 0,
+         *       "kind": "remove",
+         *       "mls_epoch": 4,
+         *       "user_id": "bob",
+         *       "ver": 12
+         *     }
+         */
+        MlsProposalPayload: {
+            /** @description The device id. */
+            device_id: string;
+            /** @description The epoch in which the change was committed. It is unrelated to `mls_epoch`. */
+            epoch: number;
+            /** @description Number of resets of the group so far. */
+            generation: number;
+            /** @description The key package of a device that is to be added. */
+            key_package?: string;
+            /** @description The proposed change. */
+            kind: components["schemas"]["ProposalKind"];
+            /** @description The MLS epoch after the change. */
+            mls_epoch: number;
+            /** @description The user id. */
+            user_id: string;
+            /** @description Position of the change in its conversation. */
+            ver: number;
+        };
+        /**
+         * @description The kind of change that a proposal requests.
+         *
+         *     - `add`: Add the device with its `key_package`, and remove its old leaf if it has one.
+         *     - `remove`: Remove the device.
+         * @enum {string}
+         */
+        ProposalKind: "add" | "remove";
+        /**
+         * @description Request body of `POST /v1/conversations/{id}/mls`.
+         * @example {
+         *       "client_msg_id": "c-4",
+         *       "commit": "AAEAAQ==",
+         *       "group_info": "AAEABA==",
+         *       "welcome": "AAEAAw=="
+         *     }
+         */
+        PostCommit: {
+            /** @description The caller's idempotency key. */
+            client_msg_id: string;
+            /** @description The commit, as a `PublicMessage`. */
+            commit: string;
+            /** @description The GroupInfo of the new epoch. The first of a generation must contain the ratchet tree. */
+            group_info: string;
+            /** @description One Welcome for all added devices. Required if the commit adds any. */
+            welcome?: string | null;
+        };
+        /**
+         * @description Response to `POST /v1/conversations/{id}/mls`.
+         * @example {
+         *       "duplicate": false,
+         *       "durability": "multi-region",
+         *       "epoch": 3,
+         *       "mls_epoch": 4,
+         *       "seq": 7,
+         *       "ts_ms": 1767225600000,
+         *       "ver": 12
+         *     }
+         */
+        CommitAck: {
+            /** @description True if an earlier request with this `client_msg_id` was already committed. */
+            duplicate: boolean;
+            /** @description The durability that the change has reached. */
+            durability: components["schemas"]["Durability"];
+            /** @description The epoch in which the change was committed. Never decreases within a conversation. */
+            epoch: number;
+            /** @description The id of a newly sent message. It is the same for every retry. */
+            message_id?: string;
+            /** @description The MLS epoch that the commit started. */
+            mls_epoch: number;
+            /** @description The `seq` of the message. */
+            seq: number;
+            /** @description When the change was ordered, in Unix milliseconds. */
+            ts_ms: number;
+            /** @description The `ver` of the change. Absent if an older node committed it. */
+            ver?: number;
+        };
+        /**
+         * @description Response to `GET /v1/conversations/{id}/mls/commits/{ver}`.
+         * @example {
+         *       "commit": "AAEAAQ==",
+         *       "welcome": "AAEAAw=="
+         *     }
+         */
+        HandshakeResponse: {
+            /** @description The commit. */
+            commit: string;
+            /** @description The Welcome, if the commit added devices. */
+            welcome?: string;
+        };
+        /**
+         * @description Request body of `POST /v1/conversations/{id}/mls/join`.
+         * @example {
+         *       "client_msg_id": "j-1",
+         *       "key_package": "AAEABQ=="
+         *     }
+         */
+        PostJoin: {
+            /** @description The caller's idempotency key. */
+            client_msg_id: string;
+            /** @description A new key package of the device. */
+            key_package: string;
+        };
+        /**
+         * @description Request body of `POST /v1/conversations/{id}/mls/unprocessable`.
+         * @example {
+         *       "device_id": "phone",
+         *       "generation": 0,
+         *       "mls_epoch": 4
+         *     }
+         */
+        PostUnprocessable: {
+            /** @description Ignored, because the request is idempotent. */
+            client_msg_id?: string | null;
+            /** @description The device that cannot process the commit. */
+            device_id: string;
+            /** @description The generation of the commit. */
+            generation: number;
+            /** @description The MLS epoch that the commit started. */
+            mls_epoch: number;
         };
         /**
          * @description Response to `GET /v1/search`.
@@ -3466,12 +3895,27 @@ export interface components {
          */
         CreateReport: {
             conversation_id: components["schemas"]["ConversationId"];
+            /** @description Reveals the content of an end-to-end encrypted message. Without it, the report has no text. */
+            franking?: components["schemas"]["Franking"] | null;
             /** @description Further details for the moderators. */
             note?: string | null;
             /** @description The reason: one line of at most 256 bytes. */
             reason: string;
             /** @description The `seq` of the reported message. */
             seq: number;
+        };
+        /**
+         * @description The content of an end-to-end encrypted message, as its recipient decrypted it.
+         * @example {
+         *       "key": "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=",
+         *       "plaintext": "eyJib2R5IjoiaGkifQ=="
+         *     }
+         */
+        Franking: {
+            /** @description The 32-byte franking key. */
+            key: string;
+            /** @description The application data after the franking key. */
+            plaintext: string;
         };
         /**
          * @description Response to `POST /v1/reports`.
@@ -3565,7 +4009,7 @@ export interface components {
         MessageCopy: {
             /** @description The files of the reported message. Moderators can read them with `GET /v1/media/{id}` while the report is open. */
             attachments?: components["schemas"]["AttachmentPayload"][];
-            /** @description The text. Empty if the server cannot read it. */
+            /** @description The text. For an end-to-end encrypted message, it is empty unless franking has verified it. */
             body: string;
             /** @description The ids of the attachments. */
             media_ids?: string[];
@@ -4073,10 +4517,12 @@ export interface components {
         EditedPayload: {
             /** @description Attached files. In a send, each must be ready and readable by the sender. */
             attachments?: components["schemas"]["AttachmentPayload"][];
-            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted. */
+            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`. */
             body: string;
             /** @description Present if the text is unavailable: `sealed`, `opaque` or `unknown`. */
             body_kind?: string;
+            /** @description In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes. */
+            ciphertext?: string;
             /** @description The epoch in which the change was committed. */
             epoch: number;
             /** @description Ids of the mentioned users. The reserved id `all:` mentions every member. */
@@ -4085,6 +4531,8 @@ export interface components {
             meta?: unknown;
             /** @description The `seq` of the message that this one replies to. */
             reply_to?: number;
+            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
+            require_current_epoch?: boolean;
             /** @description The user who edited the message. */
             sender: string;
             /** @description The `seq` of the message. */
@@ -4192,6 +4640,8 @@ export interface components {
             conversation_id: components["schemas"]["ConversationId"];
             /** @description The durability class of its messages. */
             durability: components["schemas"]["Durability"];
+            /** @description Present if the conversation is end-to-end encrypted. */
+            encryption?: components["schemas"]["Encryption"];
             /** @description The epoch in which the change was committed. */
             epoch: number;
             /** @description The `seq` of the latest message, or 0 if there is none. */
@@ -4319,6 +4769,111 @@ export interface components {
             role: components["schemas"]["Role"];
             /** @description The user id. */
             user_id: string;
+        };
+        /**
+         * @description Payload of `mls.commit`.
+         * @example {
+         *       "client_msg_id": "c-4",
+         *       "commit": "AAEAAQ==",
+         *       "device_id": "laptop",
+         *       "epoch": 3,
+         *       "generation": 0,
+         *       "mls_epoch": 4,
+         *       "sender": "alice",
+         *       "ver": 12
+         *     }
+         */
+        MlsCommitPayload: {
+            /** @description The sender's idempotency key. */
+            client_msg_id: string;
+            /** @description The commit. If it is absent, get it from `/v1/conversations/{id}/mls/commits/{ver}`. */
+            commit?: string;
+            /** @description The device that made the commit. */
+            device_id: string;
+            /** @description The epoch in which the change was committed. It is unrelated to `mls_epoch`. */
+            epoch: number;
+            /** @description Number of resets of the group so far. */
+            generation: number;
+            /** @description The MLS epoch after the change. */
+            mls_epoch: number;
+            /** @description The user who made the commit. */
+            sender: string;
+            /** @description Position of the change in its conversation. */
+            ver: number;
+        };
+        /**
+         * @description Payload of `mls.welcome`, which directly follows its commit.
+         * @example {
+         *       "devices": [
+         *         {
+         *           "device_id": "phone",
+         *           "user_id": "bob"
+         *         }
+         *       ],
+         *       "epoch": 3,
+         *       "generation": 0,
+         *       "mls_epoch": 4,
+         *       "ver": 12,
+         *       "welcome": "AAEAAw=="
+         *     }
+         */
+        MlsWelcomePayload: {
+            /** @description The devices that the Welcome is for. */
+            devices: components["schemas"]["MlsDeviceEntry"][];
+            /** @description The epoch in which the change was committed. It is unrelated to `mls_epoch`. */
+            epoch: number;
+            /** @description Number of resets of the group so far. */
+            generation: number;
+            /** @description The MLS epoch after the change. */
+            mls_epoch: number;
+            /** @description Position of the change in its conversation. */
+            ver: number;
+            /** @description The Welcome. If it is absent, get it from `/v1/conversations/{id}/mls/commits/{ver}`. */
+            welcome?: string;
+        };
+        /**
+         * @description Payload of `mls.reset`. The group was discarded, and any member may create it again.
+         * @example {
+         *       "epoch": 3,
+         *       "generation": 1,
+         *       "mls_epoch": 0,
+         *       "ver": 20
+         *     }
+         */
+        MlsResetPayload: {
+            /** @description The epoch in which the change was committed. It is unrelated to `mls_epoch`. */
+            epoch: number;
+            /** @description Number of resets of the group so far. */
+            generation: number;
+            /** @description The MLS epoch after the change. */
+            mls_epoch: number;
+            /** @description Position of the change in its conversation. */
+            ver: number;
+        };
+        /**
+         * @description Payload of `mls.lost`. An acknowledged commit or ciphertext was lost with a region.
+         * @example {
+         *       "client_msg_id": "c-5",
+         *       "epoch": 3,
+         *       "generation": 0,
+         *       "mls_epoch": 4,
+         *       "sender": "alice",
+         *       "ver": 12
+         *     }
+         */
+        MlsLostPayload: {
+            /** @description The idempotency key of the request. */
+            client_msg_id: string;
+            /** @description The epoch in which the change was committed. It is unrelated to `mls_epoch`. */
+            epoch: number;
+            /** @description Number of resets of the group so far. */
+            generation: number;
+            /** @description The MLS epoch after the change. */
+            mls_epoch: number;
+            /** @description The user who made the request. */
+            sender: string;
+            /** @description Position of the change in its conversation. */
+            ver: number;
         };
         /**
          * @description Payload of `user.blocked`, sent to the blocking user's own sessions.
@@ -4510,9 +5065,12 @@ export interface components {
          *     - `internal`: The server encountered a bug.
          *     - `unsupported`: The deployment is not configured for this operation.
          *     - `erased`: The user has been erased, and the user id can never be used again.
+         *     - `mls_stale_epoch`: The commit or ciphertext was made for an MLS epoch that the group is not in.
+         *     - `mls_client_mismatch`: The devices in the MLS group would not match the members of the conversation.
+         *     - `mls_lost`: The commit or ciphertext was acknowledged, but its MLS epoch was lost with a region.
          * @enum {string}
          */
-        ErrorCode: "bad_frame" | "unknown_type" | "too_large" | "unauthenticated" | "token_expired" | "forbidden" | "not_a_member" | "blocked" | "not_found" | "bad_request" | "rate_limited" | "quota_exceeded" | "client_msg_id_reused" | "invite_expired" | "invite_used_up" | "conflict" | "resume_invalid" | "cursor_expired" | "home_unavailable" | "residency_denied" | "wrong_zone" | "draining" | "overloaded" | "internal" | "unsupported" | "erased";
+        ErrorCode: "bad_frame" | "unknown_type" | "too_large" | "unauthenticated" | "token_expired" | "forbidden" | "not_a_member" | "blocked" | "not_found" | "bad_request" | "rate_limited" | "quota_exceeded" | "client_msg_id_reused" | "invite_expired" | "invite_used_up" | "conflict" | "resume_invalid" | "cursor_expired" | "home_unavailable" | "residency_denied" | "wrong_zone" | "draining" | "overloaded" | "internal" | "unsupported" | "erased" | "mls_stale_epoch" | "mls_client_mismatch" | "mls_lost";
         /**
          * @description Payload of `pong`.
          * @example {
@@ -4549,14 +5107,18 @@ export interface components {
         MessageContent: {
             /** @description Attached files. In a send, each must be ready and readable by the sender. */
             attachments?: components["schemas"]["AttachmentPayload"][];
-            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted. */
-            body: string;
+            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`. */
+            body?: string;
+            /** @description In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes. */
+            ciphertext?: string;
             /** @description Ids of the mentioned users. The reserved id `all:` mentions every member. */
             mentions?: string[];
             /** @description Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte. */
             meta?: unknown;
             /** @description The `seq` of the message that this one replies to. */
             reply_to?: number;
+            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
+            require_current_epoch?: boolean;
             /** @description The `seq` of the thread's root message. */
             thread?: number;
         };
@@ -4568,12 +5130,16 @@ export interface components {
          *     }
          */
         EditPayload: {
-            /** @description The new text, 1 to 16384 bytes of UTF-8. */
-            body: string;
+            /** @description The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`. */
+            body?: string;
+            /** @description In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes. */
+            ciphertext?: string;
             /** @description The new list of mentioned users. If omitted, the list is unchanged. */
             mentions?: string[];
             /** @description The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged. */
             meta?: unknown;
+            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
+            require_current_epoch?: boolean;
             /** @description The `seq` of the message. */
             seq: number;
         };
@@ -4735,6 +5301,8 @@ export interface components {
         Limit: number;
         /** @description The latest `ver` that the client has seen. The response is at least this recent. */
         AtLeastVer: number;
+        /** @description The device id, used if the token has none. */
+        Device: string;
         /** @description An idempotency key. Retries with the same key are deduplicated. */
         ClientMsgId: string;
         /**
@@ -4742,14 +5310,15 @@ export interface components {
          * @example 👍
          */
         Emoji: string;
-        /** @description The device id, used if the token has none. */
-        Device: string;
         /** @description The presence of this device. Defaults to `online`. */
         Presence: "online" | "away" | "dnd" | "invisible";
         /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. */
         Watch: string;
         /** @description Starts the response with `hello` and a `sync.done` that lists all conversations of the user in `unknown` and `vers`. */
         List: boolean;
+        DeviceId: string;
+        /** @description The `ver` of an `mls.commit` or `mls.welcome` event. */
+        HandshakeVer: number;
     };
     requestBodies: never;
     headers: never;
@@ -4761,6 +5330,7 @@ export type Problem = components['schemas']['Problem'];
 export type StreamTokenRequest = components['schemas']['StreamTokenRequest'];
 export type StreamTokenResponse = components['schemas']['StreamTokenResponse'];
 export type OpenConversation = components['schemas']['OpenConversation'];
+export type Encryption = components['schemas']['Encryption'];
 export type ConversationKind = components['schemas']['ConversationKind'];
 export type GroupPayload = components['schemas']['GroupPayload'];
 export type ConversationId = components['schemas']['ConversationId'];
@@ -4824,6 +5394,7 @@ export type PresenceState = components['schemas']['PresenceState'];
 export type BlocksResponse = components['schemas']['BlocksResponse'];
 export type PollResponse = components['schemas']['PollResponse'];
 export type LimitsResponse = components['schemas']['LimitsResponse'];
+export type E2ee = components['schemas']['E2ee'];
 export type ConfigResponse = components['schemas']['ConfigResponse'];
 export type EdgeEntry = components['schemas']['EdgeEntry'];
 export type IssuerEntry = components['schemas']['IssuerEntry'];
@@ -4831,6 +5402,20 @@ export type DevTokenRequest = components['schemas']['DevTokenRequest'];
 export type DevTokenResponse = components['schemas']['DevTokenResponse'];
 export type DevicesResponse = components['schemas']['DevicesResponse'];
 export type DeviceView = components['schemas']['DeviceView'];
+export type PutKeyPackages = components['schemas']['PutKeyPackages'];
+export type KeyPackageCount = components['schemas']['KeyPackageCount'];
+export type ClaimKeyPackages = components['schemas']['ClaimKeyPackages'];
+export type ClaimedKeyPackages = components['schemas']['ClaimedKeyPackages'];
+export type ClaimedKeyPackage = components['schemas']['ClaimedKeyPackage'];
+export type MlsGroupResponse = components['schemas']['MlsGroupResponse'];
+export type MlsDeviceEntry = components['schemas']['MlsDeviceEntry'];
+export type MlsProposalPayload = components['schemas']['MlsProposalPayload'];
+export type ProposalKind = components['schemas']['ProposalKind'];
+export type PostCommit = components['schemas']['PostCommit'];
+export type CommitAck = components['schemas']['CommitAck'];
+export type HandshakeResponse = components['schemas']['HandshakeResponse'];
+export type PostJoin = components['schemas']['PostJoin'];
+export type PostUnprocessable = components['schemas']['PostUnprocessable'];
 export type SearchResponse = components['schemas']['SearchResponse'];
 export type SearchHit = components['schemas']['SearchHit'];
 export type CreateMedia = components['schemas']['CreateMedia'];
@@ -4857,6 +5442,7 @@ export type LinkPreviewImage = components['schemas']['LinkPreviewImage'];
 export type Bot = components['schemas']['Bot'];
 export type BotList = components['schemas']['BotList'];
 export type CreateReport = components['schemas']['CreateReport'];
+export type Franking = components['schemas']['Franking'];
 export type ReportCreated = components['schemas']['ReportCreated'];
 export type ReportPage = components['schemas']['ReportPage'];
 export type ReportView = components['schemas']['ReportView'];
@@ -4900,6 +5486,10 @@ export type JoinedPayload = components['schemas']['JoinedPayload'];
 export type LeftPayload = components['schemas']['LeftPayload'];
 export type UpdatedPayload = components['schemas']['UpdatedPayload'];
 export type AddedPayload = components['schemas']['AddedPayload'];
+export type MlsCommitPayload = components['schemas']['MlsCommitPayload'];
+export type MlsWelcomePayload = components['schemas']['MlsWelcomePayload'];
+export type MlsResetPayload = components['schemas']['MlsResetPayload'];
+export type MlsLostPayload = components['schemas']['MlsLostPayload'];
 export type BlockedPayload = components['schemas']['BlockedPayload'];
 export type TypingPayload = components['schemas']['TypingPayload'];
 export type ReceiptPayload = components['schemas']['ReceiptPayload'];
@@ -4934,12 +5524,14 @@ export type ParameterInviteCode = components['parameters']['InviteCode'];
 export type ParameterSeq = components['parameters']['Seq'];
 export type ParameterLimit = components['parameters']['Limit'];
 export type ParameterAtLeastVer = components['parameters']['AtLeastVer'];
+export type ParameterDevice = components['parameters']['Device'];
 export type ParameterClientMsgId = components['parameters']['ClientMsgId'];
 export type ParameterEmoji = components['parameters']['Emoji'];
-export type ParameterDevice = components['parameters']['Device'];
 export type ParameterPresence = components['parameters']['Presence'];
 export type ParameterWatch = components['parameters']['Watch'];
 export type ParameterList = components['parameters']['List'];
+export type ParameterDeviceId = components['parameters']['DeviceId'];
+export type ParameterHandshakeVer = components['parameters']['HandshakeVer'];
 export type $defs = Record<string, never>;
 export interface operations {
     createStreamToken: {
@@ -5632,7 +6224,10 @@ export interface operations {
     };
     editMessage: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description The device id, used if the token has none. */
+                device_id?: components["parameters"]["Device"];
+            };
             header?: never;
             path: {
                 id: components["parameters"]["ConversationId"];
@@ -5737,7 +6332,10 @@ export interface operations {
     };
     postMessage: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description The device id, used if the token has none. */
+                device_id?: components["parameters"]["Device"];
+            };
             header?: never;
             path?: never;
             cookie?: never;
@@ -6201,6 +6799,218 @@ export interface operations {
         requestBody?: never;
         responses: {
             /** @description The device has no sessions. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    countKeyPackages: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                device_id: components["parameters"]["DeviceId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The key packages that the device has left. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["KeyPackageCount"];
+                };
+            };
+        };
+    };
+    publishKeyPackages: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                device_id: components["parameters"]["DeviceId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PutKeyPackages"];
+            };
+        };
+        responses: {
+            /** @description The key packages that the device has left. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["KeyPackageCount"];
+                };
+            };
+        };
+    };
+    claimKeyPackages: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ClaimKeyPackages"];
+            };
+        };
+        responses: {
+            /** @description The key packages. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ClaimedKeyPackages"];
+                };
+            };
+        };
+    };
+    readMlsGroup: {
+        parameters: {
+            query?: {
+                /** @description The device id, used if the token has none. */
+                device_id?: components["parameters"]["Device"];
+            };
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The group. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["MlsGroupResponse"];
+                };
+            };
+        };
+    };
+    postMlsCommit: {
+        parameters: {
+            query?: {
+                /** @description The device id, used if the token has none. */
+                device_id?: components["parameters"]["Device"];
+            };
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PostCommit"];
+            };
+        };
+        responses: {
+            /** @description A commit with this `client_msg_id` was already accepted. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CommitAck"];
+                };
+            };
+            /** @description The commit was accepted. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CommitAck"];
+                };
+            };
+        };
+    };
+    readMlsCommit: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                /** @description The `ver` of an `mls.commit` or `mls.welcome` event. */
+                ver: components["parameters"]["HandshakeVer"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The messages. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HandshakeResponse"];
+                };
+            };
+        };
+    };
+    joinMlsGroup: {
+        parameters: {
+            query?: {
+                /** @description The device id, used if the token has none. */
+                device_id?: components["parameters"]["Device"];
+            };
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PostJoin"];
+            };
+        };
+        responses: {
+            /** @description The request is pending. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AckPayload"];
+                };
+            };
+        };
+    };
+    reportMlsCommit: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PostUnprocessable"];
+            };
+        };
+        responses: {
+            /** @description The report was handled. */
             204: {
                 headers: {
                     [name: string]: unknown;

@@ -26,6 +26,17 @@ test.each([
   expect(bytes).toBeLessThanOrEqual(budgetBytes);
 });
 
+test("the MLS code is a separate entry point within its own size budget", () => {
+  const read = (name: string) => readFileSync(new URL(name, DIST), "utf8");
+  const bytes = gzipSync(minifySync("mls.js", read("mls/index.js")).code).length;
+  console.info(`MLS: ${bytes} bytes`);
+  expect(bytes).toBeLessThanOrEqual(50_000);
+  expect(read("index.js")).not.toContain("mls/");
+  expect(read("mls/link.js").match(/from "[^"]+"/g)).toEqual(['from "@hearth/client"']);
+  const { EncryptedClient } = require("@hearth/client/mls");
+  expect(EncryptedClient.prototype).toBeInstanceOf(require("@hearth/client").Client);
+});
+
 test("the CommonJS build has the same exports, and the package has no dependencies", () => {
   expect(Object.keys(require("@hearth/client")).sort()).toEqual(Object.keys(source).sort());
   expect(require("@hearth/client/indexeddb")).toHaveProperty("IndexedDbStore");

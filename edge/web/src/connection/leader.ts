@@ -3,6 +3,7 @@
 
 import { Client, type ClientEvent, type HearthError, type TokenSource } from "@hearth/client";
 import { IndexedDbStore } from "@hearth/client/indexeddb";
+import { type Cipher, withCipher } from "@hearth/client/mls/link";
 import { edgeUrls } from "../identity/config.ts";
 import { readStored, writeStored } from "../storage/local.ts";
 import type { TabMessage } from "./messages.ts";
@@ -21,6 +22,7 @@ export class Leader {
   constructor(
     scope: string,
     token: TokenSource,
+    cipher: Cipher,
     private post: (message: TabMessage) => void,
   ) {
     const store = new IndexedDbStore(`${scope}outbox`);
@@ -33,6 +35,7 @@ export class Leader {
       position: { listed: false, conversations: {}, era: readStored<number>(`${scope}era`) },
       token,
       store,
+      intercept: (link) => withCipher(link, cipher),
     });
     this.client.on("*", (event) => this.post({ kind: "event", event }));
     this.client.on("presence", (event) => this.presence.set(event.payload.user_id, event));

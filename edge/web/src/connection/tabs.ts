@@ -1,6 +1,5 @@
 // Shares one socket among all tabs. A Web Lock elects the leader, and a BroadcastChannel carries
-// the messages between tabs. The model uses only this class and never knows whether its tab is the
-// leader.
+// the messages between tabs. The model uses only this class, and behaves the same in every tab.
 
 import {
   type Client,
@@ -10,6 +9,7 @@ import {
   type Operation,
   type TokenSource,
 } from "@hearth/client";
+import type { Cipher } from "@hearth/client/mls/link";
 import { Leader } from "./leader.ts";
 import type { Method, TabMessage } from "./messages.ts";
 
@@ -20,6 +20,8 @@ export interface Listener {
    */
   elected(): void;
   signedOut(): void;
+  /** Used only while this tab is the leader. */
+  cipher: Cipher;
 }
 
 const UNCONFIRMED_MAX = 64;
@@ -49,6 +51,10 @@ export class Tabs {
     this.post({ kind: "opened" });
     this.startWatchdog();
     this.requestLock();
+  }
+
+  get isLeader(): boolean {
+    return this.leader !== undefined;
   }
 
   call<M extends Method>(method: M, ...args: Parameters<Client[M]>): void {
@@ -90,7 +96,9 @@ export class Tabs {
     this.lockRequest = new AbortController();
     const { signal } = this.lockRequest;
     const lead = () => {
-      this.leader = new Leader(this.scope, this.token, (message) => this.post(message));
+      this.leader = new Leader(this.scope, this.token, this.listener.cipher, (message) =>
+        this.post(message),
+      );
       this.post({ kind: "elected" });
       return new Promise(() => {});
     };

@@ -15,6 +15,9 @@ export function applyChange(message: Message, { type, payload }: Change, me: str
       return {
         ...message,
         body: payload.body,
+        // This device may be able to decrypt only one of the original and the edit.
+        body_kind: payload.body_kind,
+        attachments: payload.body_kind ? undefined : (message.attachments ?? payload.attachments),
         mentions: payload.mentions,
         edited_ts_ms: payload.ts_ms,
       };
@@ -32,7 +35,7 @@ export function applyPending(message: Message, { type, payload }: Operation): Me
   if (type === "message.send" || payload.seq !== message.seq || message.deleted) return message;
   switch (type) {
     case "message.edit":
-      return { ...message, body: payload.body, mentions: payload.mentions };
+      return { ...message, body: payload.body ?? "", mentions: payload.mentions };
     case "message.delete":
       return deleted(message);
     case "reaction.set": {

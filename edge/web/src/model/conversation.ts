@@ -14,6 +14,7 @@ import { cache, http, me, tabs } from "../connection/session.ts";
 import { navigate, openId, paths } from "../route.ts";
 import { Activity, type Position } from "./activity.ts";
 import { applyChange, type Change } from "./changes.ts";
+import { decryptPage, UNAVAILABLE } from "./encryption.ts";
 import * as inbox from "./inbox.ts";
 import { Receipts } from "./receipts.ts";
 import { coalesce, inBackground } from "./schedule.ts";
@@ -163,7 +164,9 @@ export class Conversation {
     if (this.openThread?.thread !== seq) {
       const path = { id: this.id, seq };
       const read = (query: Page) =>
-        http.get("/v1/conversations/{id}/threads/{seq}/messages", { path, query });
+        http
+          .get("/v1/conversations/{id}/threads/{seq}/messages", { path, query })
+          .then((page) => decryptPage(this.id, page));
       this.openThread = new Timeline(read, me, seq);
       inBackground(this.openThread.load());
     }
@@ -275,6 +278,7 @@ export class Conversation {
   private save(): void {
     const window = this.timeline.window.value;
     if (!window || window.hasNewer || !this.cursor || this.unavailable.value) return;
+    if (window.messages.some(({ body_kind }) => body_kind === UNAVAILABLE)) return;
     cache.write(this.id, { window, cursor: this.cursor, group: this.group.value } satisfies Cached);
   }
 
@@ -336,8 +340,9 @@ export class Conversation {
     return messages.find((message) => message.seq === seq);
   }
 
-  history(query: Page & { at_ms?: number }) {
-    return http.get("/v1/conversations/{id}/messages", { path: { id: this.id }, query });
+  async history(query: Page & { at_ms?: number }) {
+    const path = { id: this.id };
+    return decryptPage(this.id, await http.get("/v1/conversations/{id}/messages", { path, query }));
   }
 
   /** Reloads the root of a thread, whose count may or may not reflect a deletion already. */

@@ -115,11 +115,11 @@ export class Draft {
   }
 
   /** Converts a message back to text for the input field. */
-  textOf({ body, mentions }: Pick<Message, "body" | "mentions">): string {
+  textOf({ body = "", mentions }: MessageContent): string {
     return renameMentions(body, bodyNames(mentions), (user) => this.nameFor(user));
   }
 
-  edit(message: Pick<Message, "seq" | "body" | "mentions" | "meta">): void {
+  edit(message: MessageContent & Pick<Message, "seq">): void {
     const { seq, meta } = message;
     this.set({
       text: this.textOf(message),
@@ -136,7 +136,7 @@ export class Draft {
   async attach(files: File[]): Promise<void> {
     if (this.uploads.value.length + files.length > FILES_MAX) throw new Error(t.tooManyFiles);
     const uploads = files.map((file) => {
-      const upload: Upload = new Upload(file, () =>
+      const upload: Upload = new Upload(file, this.conversation, () =>
         toastOnError(this.sendIfReady(this.pendingWith(upload))),
       );
       return upload;

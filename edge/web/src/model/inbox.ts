@@ -12,6 +12,7 @@ import { computed, effect, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
 import { summaryOf } from "../text/files.ts";
 import { foldName } from "../text/names.ts";
+import { isEncrypted, noteConversation } from "./encryption.ts";
 import { mentionsMe } from "./mentions.ts";
 import { blocked, matches, nameOf, profile } from "./people.ts";
 import { coalesce, inBackground } from "./schedule.ts";
@@ -51,9 +52,12 @@ effect(() => {
 export const firstPage = firstPageLoaded.promise;
 
 export const sorted = computed(() =>
-  [...rows.value.values()].sort(
-    (a, b) => Number(b.settings.pinned) - Number(a.settings.pinned) || b.last_ts_ms - a.last_ts_ms,
-  ),
+  [...rows.value.values()]
+    .filter(isShown)
+    .sort(
+      (a, b) =>
+        Number(b.settings.pinned) - Number(a.settings.pinned) || b.last_ts_ms - a.last_ts_ms,
+    ),
 );
 
 /** The unread count shown in the title and on the app icon. */
@@ -66,7 +70,13 @@ export const badge = computed(() =>
 );
 
 export function row(id: string): Row | undefined {
-  return rows.value.get(id);
+  const found = rows.value.get(id);
+  return found && isShown(found) ? found : undefined;
+}
+
+/** Hides the group through which the user's devices exchange their encrypted history. */
+function isShown({ name, conversation_id }: Row): boolean {
+  return name !== "hearth:archive" || !isEncrypted(conversation_id);
 }
 
 export function unread(row: Row): number {
@@ -112,6 +122,7 @@ export async function refresh(): Promise<void> {
     for (const entry of page.conversations) {
       const id = entry.conversation_id;
       missing.delete(id);
+      noteConversation(id);
       const old = next.get(id);
       const { settings } = old && (configuredAt.get(id) ?? 0) > since ? old : entry;
       const justLeft = isFresh(id) && !old;
@@ -255,7 +266,10 @@ function merge(entry: InboxEntry, old: Row | undefined, oldIsFresh: boolean): Ro
   const isMarked = entry.settings.marked_unread || old?.settings.marked_unread;
   if (localReadSeq > entry.read_seq && !isMarked)
     tabs.call("read", row.conversation_id, localReadSeq);
-  return readUpTo(row, Math.max(entry.read_seq, localReadSeq));
+  // The edge has no preview of an encrypted message, so keep one that an event has delivered.
+  const hasPreview = isEncrypted(row.conversation_id) && changedAt.has(row.conversation_id);
+  const last = hasPreview && old?.last?.seq === row.last?.seq ? old?.last : row.last;
+  return readUpTo({ ...row, last }, Math.max(entry.read_seq, localReadSeq));
 }
 
 function put(row: Row): void {

@@ -3,8 +3,13 @@
 
 import { type AttachmentPayload, HearthError } from "@hearth/client";
 import { http } from "../connection/session.ts";
+import { loadEncryption } from "./encryption.ts";
 
 const THUMBNAILS_MAX = 128;
+/** An encrypted picture has no thumbnail. A larger one is not cached. */
+const THUMBNAIL_BYTES_MAX = 1_000_000;
+const PLAYABLE_TYPE = /^(audio|video)\/[\w.+-]+(?=;|$)/;
+const DOWNLOAD_URL_MS = 60_000;
 
 /** Cached thumbnails, for rows that scroll back into view. */
 const thumbnails = new Map<string, Blob>();
@@ -25,19 +30,33 @@ export function readMedia(id: string, signal?: AbortSignal) {
   return http.get("/v1/media/{id}", { path: { id }, query: { proxy: true }, signal });
 }
 
-export async function readThumbnail(id: string, signal: AbortSignal): Promise<Blob> {
-  const blob = thumbnails.get(id) ?? (await readImage(id, signal, "thumbnail_url"));
-  thumbnails.set(id, blob);
+export function isEncryptedFile(file: AttachmentPayload): boolean {
+  return "key" in file;
+}
+
+/** The sender chooses the type, so only types that cannot run as a document are kept. */
+export async function decryptFile(file: AttachmentPayload, signal?: AbortSignal): Promise<Blob> {
+  const { content_type = "" } = file;
+  const [type = "application/octet-stream"] =
+    PICTURE_TYPE.exec(content_type) ?? PLAYABLE_TYPE.exec(content_type) ?? [];
+  return new Blob([await (await loadEncryption()).download(file, signal)], { type });
+}
+
+export async function readThumbnail(file: AttachmentPayload, signal: AbortSignal): Promise<Blob> {
+  const id = `${file.media_id} ${"key" in file ? file.key : ""}`;
+  const blob = thumbnails.get(id) ?? (await readImage(file, signal, "thumbnail_url"));
+  if (!isEncryptedFile(file) || blob.size <= THUMBNAIL_BYTES_MAX) thumbnails.set(id, blob);
   for (const old of [...thumbnails.keys()].slice(0, -THUMBNAILS_MAX)) thumbnails.delete(old);
   return blob;
 }
 
 export async function readImage(
-  id: string,
+  file: AttachmentPayload,
   signal: AbortSignal,
   size: "url" | "thumbnail_url" = "url",
 ): Promise<Blob> {
-  const media = await readMedia(id, signal);
+  if (isEncryptedFile(file)) return decryptFile(file, signal);
+  const media = await readMedia(file.media_id, signal);
   const url = media[size] ?? media.url;
   // Bypass the HTTP cache, so that nothing remains on disk after a sign-out.
   const response = url ? await fetch(url, { signal, cache: "no-store" }) : undefined;
@@ -46,8 +65,14 @@ export async function readImage(
 }
 
 /** Downloads a file. The signed URL is requested only now, because it expires within minutes. */
-export async function download(id: string): Promise<void> {
-  const { url: href, name } = await readMedia(id);
+export async function download(file: AttachmentPayload): Promise<void> {
+  if (isEncryptedFile(file)) {
+    const href = URL.createObjectURL(await decryptFile(file));
+    Object.assign(document.createElement("a"), { href, download: file.name ?? "" }).click();
+    setTimeout(() => URL.revokeObjectURL(href), DOWNLOAD_URL_MS);
+    return;
+  }
+  const { url: href, name } = await readMedia(file.media_id);
   // Open in a new tab, so that a response from another edge can never replace the page.
   Object.assign(document.createElement("a"), { href, download: name, target: "_blank" }).click();
 }

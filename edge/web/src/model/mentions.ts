@@ -7,6 +7,7 @@ import { plainText, splitAtTerms } from "../text/markdown/plain.ts";
 import { bodyNames, EVERYONE, type Names, namesIn, renameMentions } from "../text/mentions.ts";
 import { handleOf } from "../text/names.ts";
 import { emojiNamed } from "./emoji.ts";
+import { isEncrypted } from "./encryption.ts";
 import { ERASED, namedUsers, nameOf, profile } from "./people.ts";
 
 const EXCERPT = /^.{160}(?=.)/u;
@@ -66,14 +67,20 @@ export function emojiText(shortcode: string): string {
 }
 
 /** Converts a search snippet to plain text with names. Its matches are at the odd indices. */
-export function snippetParts(source: string, highlights: number[][]): string[] {
-  const users = guessMentions(source);
+export function snippetParts(
+  source: string,
+  highlights: number[][],
+  mentions?: string[],
+): string[] {
+  const users = mentions ?? guessMentions(source);
   const matched = highlights.map(([from, to]) => source.slice(from, to));
-  const terms = matched.map((term) => (users.includes(term) ? mentionName(term) : plainLine(term)));
-  const plain = plainLine(source);
+  const terms = matched.map((term) =>
+    users.includes(term) ? mentionName(term) : plainLine(term, mentions),
+  );
+  const plain = plainLine(source, mentions);
   // A match can be in a part that formatting hides, such as the address of a link.
   if (terms.every((term) => plain.includes(term))) return splitAtTerms(plain, terms);
-  return splitAtTerms(withNames(source), [...matched, ...terms]);
+  return splitAtTerms(withNames(source, mentions), [...matched, ...terms]);
 }
 
 /** Waits briefly for profiles, for text that cannot be updated later, such as a notification. */
@@ -87,6 +94,16 @@ export async function loadNames(users: string[]): Promise<void> {
   await promise;
   clearTimeout(timer);
   stop();
+}
+
+/**
+ * Returns the `mentions` to display a text with, if its conversation is encrypted. Guessing them
+ * would send words of the text to the server, so only users whose names are loaded count.
+ */
+export function privateMentions(conversation: string, text: string): string[] | undefined {
+  if (!isEncrypted(conversation)) return undefined;
+  const ids = Array.from(text.matchAll(POSSIBLE_MENTION), ([, id = ""]) => id);
+  return ids.slice(0, GUESSES_MAX).filter((id) => namedUsers().includes(id));
 }
 
 /** Inbox previews and search snippets have no `mentions`, so their ids are looked up. */

@@ -46,6 +46,8 @@ const awaitingNames = new Set<string>();
 export function apply(event: ClientEvent): void {
   if (event.type === "message") inBackground(notify(event));
   if (event.type === "deleted") awaitingNames.delete(`${event.conversation}/${event.payload.seq}`);
+  if (event.type === "error" && event.error.code === "mls_lost")
+    toast({ text: errorText(event.error) });
   if (event.type === "rewound") lastNotifiedSeq.set(event.conversation, event.seq);
 }
 

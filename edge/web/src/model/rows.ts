@@ -39,7 +39,7 @@ export function rowsOf(timeline: Timeline, outbox: OutboxEntry[], me: string): R
     rows.push({
       key: entry.id,
       entry,
-      message: { ...unsequenced, ...entry.payload, sender: me, ts_ms: entry.queuedAtMs },
+      message: { ...unsequenced, body: "", ...entry.payload, sender: me, ts_ms: entry.queuedAtMs },
     });
   }
   // A row's height depends on the preceding message, so the first row is hidden until that is

@@ -7,6 +7,7 @@ import type { Account } from "../identity/account.ts";
 import { writeStored } from "../storage/local.ts";
 import { opened } from "./conversation.ts";
 import * as deletion from "./deletion.ts";
+import * as encryption from "./encryption.ts";
 import * as inbox from "./inbox.ts";
 import * as notices from "./notices.ts";
 import * as outbox from "./outbox.ts";
@@ -20,7 +21,8 @@ import * as upgrade from "./upgrade.ts";
 
 /** Starts the model. Resolves once the cache has been read, without waiting for the network. */
 export async function start(account: Account): Promise<void> {
-  openSession(account, { event: (event) => batch(() => dispatch(event)), elected, signedOut });
+  const event = (event: ClientEvent) => batch(() => dispatch(event));
+  openSession(account, { event, elected, signedOut, cipher: encryption.cipher });
   threads.restore();
   await Promise.all([people.restore(), inbox.restore()]);
   push.start();
@@ -35,7 +37,7 @@ function dispatch(event: ClientEvent): void {
     if (event.state.phase === "online" && event.state.edge) http.prefer(event.state.edge);
   }
   if (event.type === "connected") refresh();
-  for (const part of [notices, inbox, outbox, people, push, typing, upgrade, deletion])
+  for (const part of [notices, inbox, outbox, people, push, typing, upgrade, deletion, encryption])
     part.apply(event);
   if ("conversation" in event && event.conversation) opened.get(event.conversation)?.apply(event);
 }

@@ -3,20 +3,22 @@
 import { type AttachmentPayload, FileUpload } from "@hearth/client";
 import { signal } from "@preact/signals";
 import { http } from "../connection/session.ts";
+import { isEncrypted } from "./encryption.ts";
+import { PICTURE_TYPE } from "./media.ts";
 
 export class Upload {
   readonly sentBytes = signal(0);
   readonly error = signal<unknown>(undefined);
   /** Set once the server has accepted the file. */
   readonly attachment = signal<AttachmentPayload | undefined>(undefined);
-  private readonly transfer: FileUpload;
+  private prepared?: Awaited<ReturnType<typeof prepare>>;
   private readonly controller = new AbortController();
 
   constructor(
     readonly file: File,
+    private readonly conversation: string,
     private readonly onReady: () => void,
   ) {
-    this.transfer = new FileUpload(http, file, { proxy: true });
     void this.run();
   }
 
@@ -26,11 +28,14 @@ export class Upload {
       this.sentBytes.value = bytes;
     };
     try {
-      const media = await this.transfer.run({ onProgress, signal: this.controller.signal });
+      this.prepared ??= await prepare(this.file, this.conversation);
+      const { transfer, secret } = this.prepared;
+      const media = await transfer.run({ onProgress, signal: this.controller.signal });
       // The server reads only the id. The other fields render the message while it is in the
       // outbox.
       const { media_id, name, content_type, bytes, width, height, duration_ms } = media;
-      this.attachment.value = { media_id, name, content_type, bytes, width, height, duration_ms };
+      const visible = { media_id, name, content_type, bytes, width, height, duration_ms };
+      this.attachment.value = secret ? { ...secret, media_id } : visible;
       this.onReady();
     } catch (error) {
       this.error.value = error;
@@ -40,4 +45,18 @@ export class Upload {
   cancel(): void {
     this.controller.abort();
   }
+}
+
+/** `secret` describes an encrypted file. It is sent inside the encrypted message. */
+async function prepare(plain: File, conversation: string) {
+  const transferOf = (file: File) => new FileUpload(http, file, { proxy: true });
+  if (!isEncrypted(conversation)) return { transfer: transferOf(plain) };
+  const { file, attachment } = await (await import("./mls.ts")).encryptFile(plain);
+  // The server cannot measure an encrypted picture.
+  const picture = PICTURE_TYPE.test(plain.type)
+    ? await createImageBitmap(plain).catch(() => undefined)
+    : undefined;
+  const secret = { ...attachment, width: picture?.width, height: picture?.height };
+  picture?.close();
+  return { transfer: transferOf(file), secret };
 }

@@ -444,11 +444,84 @@ export const de = {
   releaseHold: "Aufheben",
   releaseWarning: "Die Kopie und ihre Archive werden gelöscht.",
 
+  e2ee: {
+    signOutWarning:
+      "Entwürfe, ungesendete Nachrichten und Schlüssel werden aus diesem Browser entfernt. Ohne Sicherung oder anderes Gerät verlierst du den Zugang zu deinen verschlüsselten Nachrichten.",
+    title: "Ende-zu-Ende-Verschlüsselung",
+    encrypted: "Ende-zu-Ende-verschlüsselt",
+    message: "Verschlüsselte Nachricht",
+    createHint:
+      "Nur die Geräte der Mitglieder können Nachrichten und Dateien lesen. Das lässt sich später nicht ändern.",
+    explanation:
+      "Nur diese Geräte können neue Nachrichten lesen. Der Server sieht weiterhin die Mitglieder, den Namen, Reaktionen und wann Nachrichten gesendet werden.",
+    unavailable:
+      "Die Verschlüsselung funktioniert in diesem Browser gerade nicht. Lade die Seite neu oder aktualisiere den Browser.",
+    joining:
+      "Dieses Gerät ist der verschlüsselten Unterhaltung noch nicht beigetreten. Deine Nachrichten warten so lange.",
+    absent: (name) =>
+      `${name} hat noch kein Gerät mit Verschlüsselung und kann nicht lesen, was du vor dem nächsten Öffnen von Hearth sendest.`,
+    someAbsent:
+      "Einige Mitglieder haben noch kein Gerät mit Verschlüsselung und können nicht lesen, was du sendest, bevor sie Hearth wieder öffnen.",
+    changed: (name) => `${name} hat ein neues Gerät, das diese Unterhaltung lesen kann.`,
+    ownChanged: "Dein Konto hat ein neues Gerät, das diese Unterhaltung lesen kann.",
+    review: "Prüfen",
+    dismiss: "Ausblenden",
+    devices: "Geräte",
+    ownDevices: "Deine Geräte",
+    newDevice: "Neu",
+    verify: (name) => `${name} verifizieren`,
+    compare:
+      "Vergleicht diese Sicherheitsnummer persönlich oder am Telefon. Wenn ihr dieselbe Nummer seht, gibt sich kein anderes Gerät als einer von euch aus.",
+    compareOwn:
+      "Prüfe, ob jedes dieser Geräte dir gehört und diese Sicherheitsnummer zeigt. Trenne alle anderen in den Einstellungen.",
+    markVerified: "Als verifiziert markieren",
+    numberChanged:
+      "Die Geräte haben sich gerade geändert. Öffne diesen Dialog erneut und vergleiche die neue Nummer.",
+    searchLocal: "Verschlüsselte Unterhaltungen durchsuchen",
+    searchHint:
+      "Durchsucht die Nachrichten, die dieses Gerät entschlüsselt hat. Deine Suche bleibt auf diesem Gerät.",
+    forwardHint: "Diese Nachricht lässt sich nur an verschlüsselte Unterhaltungen weiterleiten.",
+    reportHint:
+      "Die Moderation sieht deinen Namen und diese eine Nachricht. Die Meldung legt sie und ihre Dateien auch dem Server offen.",
+    ready:
+      "Dieses Gerät ist bereit für verschlüsselte Unterhaltungen. Beim Abmelden werden seine Schlüssel und seine Kopie der Nachrichten gelöscht.",
+    transfer: "Verlauf an meine Geräte senden",
+    transferHint:
+      "Ein neues Gerät kann frühere Nachrichten erst lesen, wenn du sie von hier sendest. Sie gehen an alle deine Geräte, prüfe also diese zuerst in den Details einer verschlüsselten Unterhaltung.",
+    transferred: "Der Verlauf wurde gesendet.",
+    backup: "Sicherung",
+    backUp: "Sicherung erstellen",
+    backupHint:
+      "Sichert die Nachrichten auf diesem Gerät mit einem Wiederherstellungscode und sendet sie an deine anderen Geräte. Spätere Nachrichten brauchen eine neue Sicherung.",
+    keepCode:
+      "Bewahre diesen Code sicher auf. Er wird nur einmal angezeigt, und niemand kann ihn für dich wiederherstellen.",
+    code: "Wiederherstellungscode einer Sicherung",
+    restore: "Sicherung wiederherstellen",
+    restored: "Die Sicherung wurde wiederhergestellt.",
+    wrongCode: "Zu diesem Code gibt es keine Sicherung.",
+    deviceCount: plural("de", { one: "# Gerät", other: "# Geräte" }),
+    trust: {
+      unverified: "Nicht verifiziert",
+      verified: "Verifiziert",
+      changed: "Neues Gerät",
+    },
+    unreadable: {
+      mls_not_a_recipient:
+        "Diese Nachricht wurde gesendet, bevor dieses Gerät beigetreten ist, und lässt sich hier nicht entschlüsseln.",
+      mls_invalid:
+        "Diese Nachricht ließ sich nicht entschlüsseln oder prüfen. Bitte darum, sie noch einmal zu senden.",
+      mls_unavailable:
+        "Dieser Browser kann gerade keine Nachrichten entschlüsseln. Lade die Seite neu oder aktualisiere den Browser.",
+    },
+  },
+
   errors: {
     blocked: "Diese Person nimmt deine Nachrichten nicht an.",
     forbidden: "Das darfst du hier nicht.",
     invite_expired: "Dieser Link ist abgelaufen. Bitte um einen neuen.",
     invite_used_up: "Dieser Link ist aufgebraucht. Bitte um einen neuen.",
+    mls_lost:
+      "Eine verschlüsselte Nachricht, die du kürzlich gesendet hast, ging bei einem Ausfall verloren. Bitte sende sie erneut.",
     not_a_member: "Du bist nicht in dieser Unterhaltung.",
     not_found: "Das gibt es nicht oder nicht mehr.",
     outbox_full: "Zu viele Nachrichten warten. Versuche es später.",

@@ -1,5 +1,5 @@
 import type { MessageContent } from "@hearth/client";
-import { language } from "./language.ts";
+import { language, t } from "./language.ts";
 
 const UNITS = ["kilobyte", "megabyte", "gigabyte"];
 
@@ -18,7 +18,9 @@ export function duration(ms: number): string {
 }
 
 /** Returns a message's text, or its file names if it has only attachments. */
-export function summaryOf({ body, attachments = [] }: MessageContent): string {
+export function summaryOf(message: MessageContent & { body_kind?: string }): string {
+  const { body, body_kind, attachments = [] } = message;
+  if (body_kind?.startsWith("mls_")) return t.e2ee.message;
   // The extension of a recording depends on the sender's browser, and means nothing to a reader.
   const names = attachments.map(({ name, content_type }) =>
     content_type?.startsWith("audio/") ? name?.replace(/\.\w+$/, "") : name,

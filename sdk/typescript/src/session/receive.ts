@@ -63,8 +63,9 @@ export function receive(parts: ClientParts, frame: ServerFrame, now: number): un
     case "error":
       return onError(parts, frame as ErrorFrame, now);
     default:
-      // These frames concern only the session. Frames from a later protocol version are ignored.
-      return type satisfies "hello" | "goaway" | "pong" | "token.renewed";
+      // These frames concern only the session, or `mls/link`. Frames from a later protocol version
+      // are ignored.
+      return type satisfies "hello" | "goaway" | "pong" | "token.renewed" | `mls.${string}`;
   }
 }
 

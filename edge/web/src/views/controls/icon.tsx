@@ -27,6 +27,7 @@ const PATHS = {
   keyboard: "M3 6h18v12H3zM7 10h.01M12 10h.01M17 10h.01M8 14h8",
   leave: "M10 4H5v16h5M10 12h10m-4-4 4 4-4 4",
   link: "m9 15 6-6M11 6l1-1a5 5 0 0 1 7 7l-1 1M13 18l-1 1a5 5 0 0 1-7-7l1-1",
+  lock: "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3",
   microphone: "M9 6a3 3 0 0 1 6 0v5a3 3 0 0 1-6 0zM5 11a7 7 0 0 0 14 0M12 18v3",
   minus: "M5 12h14",
   more: "M5 11.5v1h1v-1zM11.5 11.5v1h1v-1zM18 11.5v1h1v-1z",

@@ -4,6 +4,7 @@ import type { RefObject } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { addRecent, allEmoji, emojiNamed, emojiPreferences } from "../../model/emoji.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import { NAMED_USERS_MAX } from "../../model/mentions.ts";
 import { ERASED, matches, profile, search } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
@@ -75,7 +76,8 @@ export function mentionable({ conversation, timeline }: PaneState): string[] {
 function useMatchingUsers(pane: PaneState, query: string | undefined): string[] {
   const all = query === undefined ? [] : mentionable(pane);
   useEffect(() => {
-    if (!query || all.length <= NAMED_USERS_MAX) return;
+    // The directory would learn part of an encrypted message.
+    if (!query || all.length <= NAMED_USERS_MAX || isEncrypted(pane.conversation.id)) return;
     const timer = setTimeout(() => inBackground(search(query)), SEARCH_DELAY_MS);
     return () => clearTimeout(timer);
   }, [query]);

@@ -130,7 +130,8 @@ function submit(pane: PaneState): void {
 
 function editLast({ timeline, draft }: PaneState): void {
   const message = timeline.window.value?.messages.findLast(
-    ({ sender, deleted, thread }) => sender === me && !deleted && thread === timeline.thread,
+    ({ sender, deleted, body_kind, thread }) =>
+      sender === me && !deleted && !body_kind && thread === timeline.thread,
   );
   if (message) draft.edit(message);
 }

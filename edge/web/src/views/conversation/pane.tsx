@@ -5,8 +5,9 @@ import { useEffect, useLayoutEffect, useMemo } from "preact/hooks";
 import { me, state, suspension, tabs } from "../../connection/session.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { type Draft, draftOf } from "../../model/draft.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
-import { excerpt } from "../../model/mentions.ts";
+import { excerpt, privateMentions } from "../../model/mentions.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
 import { entries, failures } from "../../model/outbox.ts";
 import { blocked, ERASED, nameOf, presence, setBlocked } from "../../model/people.ts";
@@ -18,6 +19,7 @@ import { typingUsers } from "../../model/typing.ts";
 import { route } from "../../route.ts";
 import { summaryOf } from "../../text/files.ts";
 import { isolate, t } from "../../text/language.ts";
+import { DeviceWarnings } from "../dialogs/lazy.tsx";
 import { Fireplace } from "../fireplace.tsx";
 import { ActivityLines } from "../message/activity.tsx";
 import { OtherRegions } from "../welcome.tsx";
@@ -108,6 +110,7 @@ function Footer({ pane }: { pane: PaneState }) {
   const composer = restriction ? <p class="note">{restriction}</p> : <Composer pane={pane} />;
   return (
     <footer>
+      {!thread && isEncrypted(id) && <DeviceWarnings conversation={pane.conversation} />}
       <div class="failures">
         {failed.map((entry) => (
           <Failure key={entry.id} pane={pane} entry={entry} />
@@ -182,7 +185,7 @@ function Failure({
         <span class="error">
           {entry.type === "message.send" ? t.notSent : t.notChanged}: {errorText(entry.error)}
         </span>
-        <bdi class="clip">{excerpt(body)}</bdi>
+        <bdi class="clip">{excerpt(body, privateMentions(conversation.id, body))}</bdi>
       </p>
       <button type="button" class="chip" onClick={() => tabs.call("retry", entry.id)}>
         {t.retry}

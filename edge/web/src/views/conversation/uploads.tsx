@@ -77,7 +77,8 @@ export function PendingMessages({ draft }: { draft: Draft }) {
   return draft.pending.value.map((pending) => (
     <div key={pending} class="held">
       <p class="hint clip">
-        {t.sendsAfterUpload} <bdi>{excerpt(pending.payload.body)}</bdi>
+        {t.sendsAfterUpload}{" "}
+        <bdi>{excerpt(pending.payload.body ?? "", pending.payload.mentions ?? [])}</bdi>
       </p>
       <Uploads draft={draft} uploads={pending.uploads} />
     </div>

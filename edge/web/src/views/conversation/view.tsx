@@ -5,6 +5,7 @@ import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { type Conversation, open } from "../../model/conversation.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { ERASED, presenceText, profile, watch } from "../../model/people.ts";
@@ -105,6 +106,13 @@ function Header({ conversation, details }: { conversation: Conversation; details
           <bdi class="clip">{description}</bdi>
         </p>
       </div>
+      {isEncrypted(id) && (
+        <IconButton
+          icon="lock"
+          label={t.e2ee.encrypted}
+          onClick={() => navigate(paths.details(id))}
+        />
+      )}
       {group && group.pins.length > 0 && (
         <button
           type="button"
@@ -116,7 +124,7 @@ function Header({ conversation, details }: { conversation: Conversation; details
         </button>
       )}
       <HistoryButtons conversation={conversation} />
-      {hasFeature("search") && (
+      {(hasFeature("search") || isEncrypted(id)) && (
         <IconButton
           icon="search"
           class="narrow-only"

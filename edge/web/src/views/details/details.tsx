@@ -5,6 +5,7 @@ import type { ChangeSettings, GroupPayload, PatchConversationSettings } from "@h
 import { http } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import type { Conversation } from "../../model/conversation.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { blocked, setBlocked } from "../../model/people.ts";
@@ -17,7 +18,7 @@ import { ConversationAvatar } from "../controls/avatar.tsx";
 import { close, confirm, Dialog, show } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
-import { AvatarEditor, Bans, historyActions, showHooks } from "../dialogs/lazy.tsx";
+import { AvatarEditor, Bans, DeviceList, historyActions, showHooks } from "../dialogs/lazy.tsx";
 import { Members } from "./members.tsx";
 
 const HOUR_MS = 3_600_000;
@@ -45,6 +46,7 @@ export function Details({ conversation }: { conversation: Conversation }) {
           <ActionChips actions={historyActions(conversation)} />
         </div>
       </div>
+      {isEncrypted(conversation.id) && <DeviceList id={conversation.id} />}
       {!other && <Members conversation={conversation} group={group} />}
       <OwnSettings row={row} />
       {conversation.canModerate.value && <Rules group={group} />}
@@ -128,7 +130,7 @@ function Rules({ group }: { group: GroupPayload }) {
         {t.bansAndMutes}
         <Icon name="block" />
       </button>
-      {hasFeature("hooks") && (
+      {hasFeature("hooks") && !group.encryption && (
         <button type="button" class="setting" onClick={() => showHooks(group.conversation_id)}>
           {t.hooks}
           <Icon name="link" />

@@ -59,16 +59,12 @@ export function Files({ id }: { id: string }) {
 }
 
 function Row({ hit, file }: { hit: SearchHit; file: AttachmentPayload }) {
-  const { media_id, name = "", bytes = 0 } = file;
+  const { name = "", bytes = 0 } = file;
   return (
     <li>
       <button type="button" class="item" onClick={() => jumpTo(hit)}>
         <span class="picture" aria-hidden="true">
-          {kindOf(file) === "picture" ? (
-            <Thumbnail id={media_id} />
-          ) : (
-            /\.(\w{1,4})$/.exec(name)?.[1]
-          )}
+          {kindOf(file) === "picture" ? <Thumbnail file={file} /> : /\.(\w{1,4})$/.exec(name)?.[1]}
         </span>
         <span class="lines">
           <bdi class="clip">{name}</bdi>
@@ -80,13 +76,13 @@ function Row({ hit, file }: { hit: SearchHit; file: AttachmentPayload }) {
       <IconButton
         icon="download"
         label={`${t.download}: ${name}`}
-        onClick={() => toastOnError(download(media_id))}
+        onClick={() => toastOnError(download(file))}
       />
     </li>
   );
 }
 
-function Thumbnail({ id }: { id: string }) {
-  const { url } = useImage(id, readThumbnail);
+function Thumbnail({ file }: { file: AttachmentPayload }) {
+  const { url } = useImage(file, readThumbnail);
   return url ? <img src={url} alt="" /> : null;
 }

@@ -4,6 +4,7 @@
 import { type MessagePayload as Message, newMessageId } from "@hearth/client";
 import { useRef, useState } from "preact/hooks";
 import { tabs } from "../../connection/session.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { excerpt, withNames } from "../../model/mentions.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
@@ -13,13 +14,18 @@ import { summaryOf } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
 import { Dialog } from "../controls/dialog.tsx";
+import { Icon } from "../controls/icon.tsx";
 
 const SHOWN_MAX = 20;
 
-export function Forward({ message }: { message: Message }) {
+export function Forward({ from, message }: { from: string; message: Message }) {
+  // Encrypted content stays in encrypted conversations, and plain files cannot enter them.
+  const mayReceive = ({ conversation_id: id, counterpart }: inbox.Row) =>
+    counterpart !== ERASED &&
+    (isEncrypted(id) === isEncrypted(from) || (isEncrypted(id) && !message.attachments));
   const [query, setQuery] = useState("");
   // The order is frozen, so that a new message cannot move another recipient under the pointer.
-  const [rows] = useState(() => inbox.sorted.peek().filter((row) => row.counterpart !== ERASED));
+  const [rows] = useState(() => inbox.sorted.peek().filter(mayReceive));
   const [sentAs, setSentAs] = useState<Record<string, string>>({});
   const found = rows.filter((row) => inbox.matchesTitle(row, query)).slice(0, SHOWN_MAX);
   const send = async (conversation: string) => {
@@ -40,6 +46,7 @@ export function Forward({ message }: { message: Message }) {
       <p class="entry" dir="auto">
         {excerpt(summaryOf(message), message.mentions ?? [])}
       </p>
+      {isEncrypted(from) && <p class="hint">{t.e2ee.forwardHint}</p>}
       <input
         type="search"
         autoFocus
@@ -61,6 +68,7 @@ export function Forward({ message }: { message: Message }) {
                   <bdi>{inbox.title(row)}</bdi>
                 </span>
               </span>
+              {isEncrypted(row.conversation_id) && <Icon name="lock" label={t.e2ee.encrypted} />}
               <Progress id={sentAs[row.conversation_id]} />
             </button>
           </li>

@@ -3,6 +3,7 @@
 import type { MessagePayload as Message } from "@hearth/client";
 import { hasFeature } from "../../identity/config.ts";
 import type { Conversation } from "../../model/conversation.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
 import { type Action, show } from "../controls/dialog.tsx";
@@ -44,6 +45,15 @@ export const AvatarEditor = onDemand(
   async () => (await import("../controls/avatar-editor.tsx")).AvatarEditor,
 );
 export const Bans = onDemand(async () => (await import("./bans.tsx")).Bans);
+export const DeviceList = onDemand(
+  async () => (await import("../encryption/devices.tsx")).DeviceList,
+);
+export const DeviceWarnings = onDemand(
+  async () => (await import("../encryption/devices.tsx")).DeviceWarnings,
+);
+export const EncryptionSettings = onDemand(
+  async () => (await import("../encryption/history.tsx")).EncryptionSettings,
+);
 export const Forward = onDemand(async () => (await import("./forward.tsx")).Forward);
 const JumpToDate = onDemand(async () => (await import("./history.tsx")).JumpToDate);
 export const Restrict = onDemand(async () => (await import("./bans.tsx")).Restrict);
@@ -60,11 +70,12 @@ export function historyActions(conversation: Conversation): Action[] {
   const jump = () => show(<JumpToDate conversation={conversation} />);
   const all: (Action | false)[] = [
     hasFeature("threads") && { icon: "thread", label: t.threads, run: threads },
-    hasFeature("search") && {
-      icon: "folder",
-      label: t.sharedFiles,
-      run: () => showFiles(conversation.id),
-    },
+    hasFeature("search") &&
+      !isEncrypted(conversation.id) && {
+        icon: "folder",
+        label: t.sharedFiles,
+        run: () => showFiles(conversation.id),
+      },
     { icon: "calendar", label: t.jumpToDate, run: jump },
   ];
   return all.filter((action) => action !== false);

@@ -127,14 +127,14 @@ function ReportedFile({ file }: { file: AttachmentPayload }) {
       aria-expanded={isExpanded}
       onClick={() => setExpanded(!isExpanded)}
     >
-      <Picture key={isExpanded} id={file.media_id} read={isExpanded ? readImage : readThumbnail} />
+      <Picture key={isExpanded} file={file} read={isExpanded ? readImage : readThumbnail} />
       <bdi class="hint">{file.name}</bdi>
     </button>
   );
 }
 
-function Picture({ id, read }: { id: string; read: typeof readThumbnail }) {
-  const { url, failed } = useImage(id, read);
+function Picture({ file, read }: { file: AttachmentPayload; read: typeof readThumbnail }) {
+  const { url, failed } = useImage(file, read);
   return url ? <img src={url} alt="" /> : <span>{failed ? t.retry : t.loading}</span>;
 }
 

@@ -8,14 +8,20 @@ import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
+import { useFetch } from "../controls/answer.tsx";
 import { close, Dialog } from "../controls/dialog.tsx";
-import { Field, Form, Select } from "../controls/form.tsx";
+import { Field, Form, Select, Switch } from "../controls/form.tsx";
 import { PeoplePicker, useChosenPeople } from "../controls/people-picker.tsx";
 
 const KINDS = ["direct", "group", "channel"] as const;
 
 export function NewConversation() {
   const [kind, setKind] = useState<(typeof KINDS)[number]>("direct");
+  const [wanted, setWanted] = useState(false);
+  const policy = useFetch(() => http.get("/v1/limits")).data?.e2ee;
+  const mayEncrypt = kind !== "channel" && policy !== "off";
+  const encrypted = mayEncrypt && (wanted || policy === "required");
+  const encryption = encrypted ? "mls" : undefined;
   return (
     <Dialog title={t.newConversation}>
       <div class="segments">
@@ -31,16 +37,18 @@ export function NewConversation() {
         ))}
       </div>
       <p class="hint">{t.kindHints[kind]}</p>
+      {mayEncrypt && <Switch label={t.e2ee.title} on={encrypted} onChange={setWanted} />}
+      {encrypted && <p class="hint">{t.e2ee.createHint}</p>}
       {kind === "direct" ? (
-        <PeoplePicker autoFocus onPick={(user) => toastOnError(openDirect(user))} />
+        <PeoplePicker autoFocus onPick={(user) => toastOnError(openDirect(user, encryption))} />
       ) : (
-        <NewGroup kind={kind} />
+        <NewGroup kind={kind} encryption={encryption} />
       )}
     </Dialog>
   );
 }
 
-function NewGroup({ kind }: { kind: "group" | "channel" }) {
+function NewGroup({ kind, encryption }: { kind: "group" | "channel"; encryption?: "mls" }) {
   const people = useChosenPeople();
   const regions = Object.fromEntries(
     config.value?.edges.map(({ region }) => [region, region]) ?? [],
@@ -52,7 +60,13 @@ function NewGroup({ kind }: { kind: "group" | "channel" }) {
     };
     openGroup(
       await http.post("/v1/groups", {
-        body: { kind, name: name.trim(), members: await people.all(person), ...placement },
+        body: {
+          kind,
+          encryption,
+          name: name.trim(),
+          members: await people.all(person),
+          ...placement,
+        },
       }),
     );
   };
@@ -69,8 +83,16 @@ function NewGroup({ kind }: { kind: "group" | "channel" }) {
   );
 }
 
-export async function openDirect(user_id: string): Promise<void> {
-  openGroup(await http.post("/v1/conversations", { body: { kind: "direct", user_id } }));
+/** Opens the plain conversation with a user, unless encryption is requested or required. */
+export async function openDirect(user_id: string, encryption?: "mls"): Promise<void> {
+  const open = (encryption?: "mls") =>
+    http.post("/v1/conversations", { body: { kind: "direct", user_id, encryption } });
+  const group = await open(encryption).catch(async (error) => {
+    const isRefused = !encryption && error.code !== "unreachable";
+    if (isRefused && (await http.get("/v1/limits")).e2ee === "required") return open("mls");
+    throw error;
+  });
+  openGroup(group);
 }
 
 export function openGroup(group: GroupPayload, { replace = false } = {}): void {

@@ -5,6 +5,7 @@ import type { MessagePayload as Message } from "@hearth/client";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { isEncrypted, loadEncryption } from "../../model/encryption.ts";
 import { excerpt } from "../../model/mentions.ts";
 import { blocked, nameOf, setBlocked } from "../../model/people.ts";
 import { summaryOf } from "../../text/files.ts";
@@ -18,8 +19,9 @@ export function Report({ id, message }: { id: string; message: Message }) {
   const [sent, setSent] = useState(false);
   const submit = async ({ reason = "", note }: Record<string, string>) => {
     if (block) await setBlocked(sender, true);
+    const franking = isEncrypted(id) ? await (await loadEncryption()).franking(id, seq) : undefined;
     await http.post("/v1/reports", {
-      body: { conversation_id: id, seq, reason, note: note || undefined },
+      body: { conversation_id: id, seq, reason, note: note || undefined, franking },
     });
     setSent(true);
   };
@@ -39,7 +41,7 @@ export function Report({ id, message }: { id: string; message: Message }) {
             {hasFeature("blocks") && !blocked.value.includes(sender) && (
               <Switch label={t.alsoBlock(isolate(nameOf(sender)))} on={block} onChange={setBlock} />
             )}
-            <p class="hint">{t.reportHint}</p>
+            <p class="hint">{isEncrypted(id) ? t.e2ee.reportHint : t.reportHint}</p>
           </>
         )}
       </Form>

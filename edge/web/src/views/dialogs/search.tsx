@@ -1,10 +1,13 @@
 // Searches messages as the user types. Selecting a hit jumps to it in its conversation.
 
 import type { SearchHit } from "@hearth/client";
-import { signal } from "@preact/signals";
-import { useState } from "preact/hooks";
+import { type Signal, signal } from "@preact/signals";
+import type { ComponentChildren } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { hasFeature } from "../../identity/config.ts";
+import { isEncrypted, usesEncryption } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
-import { snippetParts } from "../../model/mentions.ts";
+import { privateMentions, snippetParts } from "../../model/mentions.ts";
 import { nameOf } from "../../model/people.ts";
 import { openId } from "../../route.ts";
 import { t } from "../../text/language.ts";
@@ -16,13 +19,86 @@ import { Switch } from "../controls/form.tsx";
 import { useSuggestions } from "../controls/suggestions.tsx";
 import { choose, mentionQueries, useResolved } from "./search-filters.ts";
 import { jumpTo, mergeHits, useHits } from "./search-hits.tsx";
+import { useLocalHits } from "./search-local.tsx";
 
 const SUGGESTIONS_MAX = 5;
 
 /** The query outlives the dialog, so that the user can return for the next hit. */
 const query = signal("");
+/** Separate, so that words from an encrypted conversation are never sent to the server. */
+const localQuery = signal("");
 
 export function Search() {
+  const [isLocal, setLocal] = useState(() => isEncrypted(openId() ?? "") || !hasFeature("search"));
+  const source = usesEncryption() && hasFeature("search") && (
+    <Switch label={t.e2ee.searchLocal} on={isLocal} onChange={setLocal} />
+  );
+  return (
+    <Dialog title={t.searchMessages} wide>
+      {isLocal ? <LocalSearch source={source} /> : <ServerSearch source={source} />}
+    </Dialog>
+  );
+}
+
+function LocalSearch({ source }: { source: ComponentChildren }) {
+  const [onlyHere, setOnlyHere] = useState(false);
+  const here = onlyHere ? openId() : undefined;
+  const { hits, error, more, isStale } = useLocalHits(localQuery.value.trim(), here);
+  const count = hits && (hits.length > 0 ? t.hits(hits.length) : t.noHits);
+  return (
+    <search class="stack" onKeyDown={onNavigationKey}>
+      <QueryField query={localQuery} />
+      {source}
+      {isEncrypted(openId() ?? "") && (
+        <Switch label={t.onlyHere} on={onlyHere} onChange={setOnlyHere} />
+      )}
+      <p class={error ? "error" : "hint"} aria-live="polite">
+        {error ?? count ?? t.e2ee.searchHint}
+      </p>
+      <Hits hits={hits} isStale={isStale} />
+      {more}
+    </search>
+  );
+}
+
+function QueryField({
+  query,
+  ...rest
+}: {
+  query: Signal<string>;
+  onKeyDown?(event: KeyboardEvent): void;
+}) {
+  const ref = useRef<HTMLInputElement>(null);
+  // `autofocus` has no effect when the user switches between the two searches.
+  useLayoutEffect(() => ref.current?.focus(), []);
+  return (
+    <input
+      ref={ref}
+      type="search"
+      dir={query.value ? "auto" : undefined}
+      autofocus
+      aria-label={t.searchMessages}
+      value={query}
+      onFocus={({ currentTarget }) => currentTarget.select()}
+      onInput={({ currentTarget }) => {
+        query.value = currentTarget.value;
+      }}
+      {...rest}
+    />
+  );
+}
+
+function Hits({ hits, isStale }: { hits?: SearchHit[]; isStale: boolean }) {
+  return (
+    <ul class="hits" aria-busy={isStale}>
+      {hits?.map((hit) => (
+        <Hit key={`${hit.conversation_id} ${hit.seq}`} {...hit} />
+      ))}
+    </ul>
+  );
+}
+
+function ServerSearch({ source }: { source: ComponentChildren }) {
   const [onlyHere, setOnlyHere] = useState(false);
   const { q, sender, conversation, unresolved, suggestions } = useQuery();
   const conversation_id = conversation ?? (onlyHere ? openId() : undefined);
@@ -39,37 +115,20 @@ export function Search() {
   const problem = unresolved && (unresolved.candidates.length > 0 ? t.chooseSuggestion : t.noHits);
   const count = results && (results.hits.length > 0 ? t.hits(results.hits.length) : t.noHits);
   return (
-    <Dialog title={t.searchMessages} wide>
-      <search class="stack" onKeyDown={onNavigationKey}>
-        <input
-          type="search"
-          dir={query.value ? "auto" : undefined}
-          autofocus
-          aria-label={t.searchMessages}
-          value={query}
-          onFocus={({ currentTarget }) => currentTarget.select()}
-          onInput={({ currentTarget }) => {
-            query.value = currentTarget.value;
-          }}
-          onKeyDown={suggestions.onKey}
-          {...suggestions.aria}
-        />
-        {suggestions.list}
-        {openId() && !conversation && (
-          <Switch label={t.onlyHere} on={onlyHere} onChange={setOnlyHere} />
-        )}
-        <p class={error ? "error" : "hint"} aria-live="polite">
-          {problem ?? error ?? count ?? t.searchHint}
-          {results?.complete === false && ` · ${t.searchIncomplete}`}
-        </p>
-        <ul class="hits" aria-busy={isStale}>
-          {results?.hits.map((hit) => (
-            <Hit key={`${hit.conversation_id} ${hit.seq}`} {...hit} />
-          ))}
-        </ul>
-        {more}
-      </search>
-    </Dialog>
+    <search class="stack" onKeyDown={onNavigationKey}>
+      <QueryField query={query} onKeyDown={suggestions.onKey} {...suggestions.aria} />
+      {suggestions.list}
+      {source}
+      {openId() && !conversation && (
+        <Switch label={t.onlyHere} on={onlyHere} onChange={setOnlyHere} />
+      )}
+      <p class={error ? "error" : "hint"} aria-live="polite">
+        {problem ?? error ?? count ?? t.searchHint}
+        {results?.complete === false && ` · ${t.searchIncomplete}`}
+      </p>
+      <Hits hits={results?.hits} isStale={isStale} />
+      {more}
+    </search>
   );
 }
 
@@ -106,7 +165,11 @@ function conversationRow(id: string) {
 
 function Hit(hit: SearchHit) {
   const { conversation_id, sender, ts_ms, attachments } = hit;
-  const parts = snippetParts(hit.snippet, hit.highlights);
+  const parts = snippetParts(
+    hit.snippet,
+    hit.highlights,
+    privateMentions(conversation_id, hit.snippet),
+  );
   const row = inbox.row(conversation_id);
   return (
     <li>

@@ -6,6 +6,7 @@ import { useEffect, useState } from "preact/hooks";
 import { deviceId } from "../../connection/leader.ts";
 import { http, signOut } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { usesEncryption } from "../../model/encryption.ts";
 import { toastOnError } from "../../model/notices.ts";
 import {
   availability,
@@ -27,10 +28,17 @@ import { LANGUAGES, language, t } from "../../text/language.ts";
 import { formatShort } from "../../text/time.ts";
 import { useFetch } from "../controls/answer.tsx";
 import { Avatar } from "../controls/avatar.tsx";
-import { close, confirm, Dialog } from "../controls/dialog.tsx";
+import { close, confirm, Dialog, show } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
-import { AvatarEditor, showDataProtection, showHooks, showOwnData, showReports } from "./lazy.tsx";
+import {
+  AvatarEditor,
+  EncryptionSettings,
+  showDataProtection,
+  showHooks,
+  showOwnData,
+  showReports,
+} from "./lazy.tsx";
 
 const theme = storedSignal<keyof typeof t.themes>("theme", "system");
 theme.subscribe((name) => document.documentElement.setAttribute("data-theme", name));
@@ -64,6 +72,10 @@ export function Settings() {
             onChange={(on) => toastOnError(allowNotifications(on))}
           />
         )}
+        <button type="button" class="setting" onClick={() => show(<EncryptionSettings />)}>
+          {t.e2ee.title}
+          <Icon name="lock" />
+        </button>
       </section>
       {profile && <Privacy profile={profile} />}
       <Devices />
@@ -82,7 +94,11 @@ export function Settings() {
       <button
         type="button"
         class="button error"
-        onClick={() => confirm(t.signOut, t.signOutWarning, () => disablePush().then(signOut))}
+        onClick={() =>
+          confirm(t.signOut, usesEncryption() ? t.e2ee.signOutWarning : t.signOutWarning, () =>
+            disablePush().then(signOut),
+          )
+        }
       >
         {t.signOut}
       </button>

@@ -1,7 +1,8 @@
 import { me } from "../../connection/session.ts";
 import { savedText } from "../../model/draft.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import { isMuted, type Row, title, unread } from "../../model/inbox.ts";
-import { excerpt } from "../../model/mentions.ts";
+import { excerpt, privateMentions } from "../../model/mentions.ts";
 import { failures } from "../../model/outbox.ts";
 import { distinguishingHandle, isBlocked, nameOf } from "../../model/people.ts";
 import { typingUsers } from "../../model/typing.ts";
@@ -27,6 +28,7 @@ export function InboxRow({ row }: { row: Row }) {
         <span class="lines">
           <span class="line">
             <bdi class="clip name">{title(row)}</bdi>
+            {isEncrypted(id) && <Icon name="lock" label={t.e2ee.encrypted} />}
             {row.settings.pinned && <Icon name="pin" label={t.pinned} />}
             {isMuted(row) && <Icon name="mute" label={t.muted} />}
             <time>{formatShort(row.last_ts_ms)}</time>
@@ -78,7 +80,10 @@ function Preview({ row: { conversation_id: id, last, kind } }: { row: Row }) {
     <>
       {sender && `${isolate(sender)}: `}
       {/* The edge's preview is empty for a deleted message and for files alone. */}
-      <bdi class="clip">{excerpt(last.preview) || t.noText}</bdi>
+      <bdi class="clip">
+        {excerpt(last.preview, privateMentions(id, last.preview)) ||
+          (isEncrypted(id) ? t.e2ee.message : t.noText)}
+      </bdi>
     </>
   );
 }

@@ -2,7 +2,7 @@
 
 import type { AttachmentPayload } from "@hearth/client";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { kindOf, readMedia } from "../../model/media.ts";
+import { decryptFile, isEncryptedFile, kindOf, readMedia } from "../../model/media.ts";
 import { errorText } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
 import "./media.css";
@@ -18,8 +18,13 @@ export function Player({ file }: { file: AttachmentPayload }) {
     if (loadedAt.current === currentTime) return setError(t.cannotPlay);
     loadedAt.current = currentTime;
     try {
-      const { url: src } = await readMedia(file.media_id);
-      if (ref.current) Object.assign(ref.current, { src, currentTime });
+      const source = isEncryptedFile(file)
+        ? await decryptFile(file)
+        : await readMedia(file.media_id);
+      if (!ref.current) return;
+      URL.revokeObjectURL(ref.current.src);
+      const src = source instanceof Blob ? URL.createObjectURL(source) : source.url;
+      Object.assign(ref.current, { src, currentTime });
     } catch (error) {
       setError(errorText(error));
     }
@@ -30,6 +35,7 @@ export function Player({ file }: { file: AttachmentPayload }) {
     element?.focus({ preventScroll: true });
     // A detached element would keep its download open.
     return () => {
+      URL.revokeObjectURL(element?.src ?? "");
       element?.removeAttribute("src");
       element?.load();
     };

@@ -52,7 +52,11 @@ export function Viewer({ pictures, first }: { pictures(): AttachmentPayload[]; f
         )}
         <IconButton icon="minus" label={t.zoomOut} onClick={() => setZoom(zoom / 2)} />
         <IconButton icon="plus" label={t.zoomIn} onClick={() => setZoom(zoom * 2)} />
-        <IconButton icon="download" label={t.download} onClick={() => toastOnError(download(id))} />
+        <IconButton
+          icon="download"
+          label={t.download}
+          onClick={() => toastOnError(download(file))}
+        />
       </div>
     </Dialog>
   );
@@ -68,8 +72,8 @@ interface ViewportProps {
 function Viewport({ file, zoom, onZoom, onSwipe }: ViewportProps) {
   const ref = useRef<HTMLElement>(null);
   const pressedX = useRef(0);
-  const thumbnail = useImage(file.media_id, readThumbnail);
-  const fullSize = useImage(file.media_id, readImage);
+  const thumbnail = useImage(file, readThumbnail);
+  const fullSize = useImage(file, readImage);
   // Zooming keeps the centre of the view in place.
   useLayoutEffect(() => {
     const box = ref.current;

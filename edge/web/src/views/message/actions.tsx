@@ -39,7 +39,7 @@ export function actionsOf(
     const url = `${state.value.edge ?? location.origin}/${paths.message(id, seq)}`;
     toastOnError(navigator.clipboard.writeText(url));
   };
-  const forward = () => show(<Forward message={message} />);
+  const forward = () => show(<Forward from={id} message={message} />);
   const markUnread = () => toastOnError(conversation.markUnread(message.thread ?? seq));
   const remove = () =>
     confirm(t.delete, t.deleteWarning, () =>
@@ -48,7 +48,8 @@ export function actionsOf(
   const reactors = () => showReactors(conversation, message);
   const report = () => show(<Report id={id} message={message} />);
   const mayThread = hasFeature("threads") && mayPost && !timeline.thread;
-  const mayEdit = hasFeature("edits") && mayPost && own;
+  const mayEdit = hasFeature("edits") && mayPost && own && !message.body_kind;
+  const mayReport = hasFeature("moderation") && !own && !message.body_kind?.startsWith("mls_");
   const mayDelete = hasFeature("edits") && (own || conversation.canModerate.value);
   const all: (Action | false)[] = [
     hasFeature("reactions") &&
@@ -63,7 +64,7 @@ export function actionsOf(
     !message.body_kind && { key: "S", icon: "forward", label: t.forward, run: forward },
     { key: "U", icon: "unread", label: t.markUnread, run: markUnread },
     Boolean(message.reactions?.length) && { icon: "group", label: t.whoReacted, run: reactors },
-    hasFeature("moderation") && !own && { key: "F", icon: "flag", label: t.report, run: report },
+    mayReport && { key: "F", icon: "flag", label: t.report, run: report },
     mayDelete && { key: "D", icon: "trash", label: t.delete, run: remove },
   ];
   return all.filter((action) => action !== false);

@@ -62,8 +62,8 @@ function sizeOf({ width = 1, height = 1 }: AttachmentPayload) {
 }
 
 function Picture(props: { file: AttachmentPayload; style?: CSSProperties; onOpen(): void }) {
-  const { media_id, name } = props.file;
-  const { url, failed, retry } = useImage(media_id, readThumbnail);
+  const { name } = props.file;
+  const { url, failed, retry } = useImage(props.file, readThumbnail);
   return (
     <button
       type="button"
@@ -103,9 +103,10 @@ function Playable(file: AttachmentPayload) {
   );
 }
 
-function Download({ media_id, name, bytes = 0 }: AttachmentPayload) {
+function Download(file: AttachmentPayload) {
+  const { name, bytes = 0 } = file;
   return (
-    <button type="button" class="file" onClick={() => toastOnError(download(media_id))}>
+    <button type="button" class="file" onClick={() => toastOnError(download(file))}>
       <Icon name="download" label={t.download} />
       <span class="lines">
         <bdi class="clip">{name}</bdi>
@@ -116,14 +117,14 @@ function Download({ media_id, name, bytes = 0 }: AttachmentPayload) {
 }
 
 /** Loads an image. A failed load is retried when the page is back online. */
-export function useImage(id: string, read: typeof readThumbnail) {
+export function useImage(file: AttachmentPayload, read: typeof readThumbnail) {
   const [{ url, failed }, setState] = useState<{ url?: string; failed?: boolean }>({});
   const [retries, setRetries] = useState(0);
   useEffect(() => {
     if (url) return;
     const controller = new AbortController();
     setState({});
-    read(id, controller.signal).then(
+    read(file, controller.signal).then(
       (blob) => controller.signal.aborted || setState({ url: URL.createObjectURL(blob) }),
       () => controller.signal.aborted || setState({ failed: true }),
     );

@@ -5,6 +5,7 @@ import { memo } from "preact/compat";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import { mentionsMe } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { isBlocked, nameOf } from "../../model/people.ts";
@@ -183,9 +184,12 @@ function Byline({ pane, message: { sender, username, bot } }: Props) {
 }
 
 function Bubble({ pane: { conversation, timeline }, message, entry }: Props) {
-  const { body, mentions, reply_to, seq, ts_ms } = message;
-  const placeholder = message.deleted ? t.deleted : message.body_kind && t.unreadable;
-  const hasLink = !placeholder && /https?:\/\//i.test(body);
+  const { body, body_kind, mentions, reply_to, seq, ts_ms } = message;
+  const explanations: Record<string, string> = t.e2ee.unreadable;
+  const placeholder = message.deleted
+    ? t.deleted
+    : body_kind && (explanations[body_kind] ?? t.unreadable);
+  const hasLink = !placeholder && !isEncrypted(conversation.id) && /https?:\/\//i.test(body);
   return (
     <div class="bubble" data-mentioned={message.sender !== me && mentionsMe(mentions)}>
       {(message.meta as { forwarded?: unknown } | undefined)?.forwarded === true && (

@@ -1,0 +1,1 @@
+import{t as e}from"./preact.js";import{$ as t,G as n}from"./notices.js";import{t as r}from"./jsxRuntime.js";function i({user:i}){let a=n(i);return r(e,{children:[r(`bdi`,{class:`clip`,children:t(i)}),a&&r(`bdi`,{class:`handle clip`,children:[` (`,a,`)`]})]})}export{i as t};

@@ -1,0 +1,67 @@
+/** Encrypted attachments: AES-256-GCM under a fresh key, which travels inside the message. */
+
+import { type AttachmentPayload, HearthError, type Http } from "../index.ts";
+import { type Bytes, concat, fromBase64, randomBytes, sha256, toBase64 } from "./bytes.ts";
+import { type EncryptedAttachment, isEncryptedAttachment } from "./content.ts";
+
+const NONCE_BYTES = 12;
+
+/**
+ * Encrypts a file in memory. Upload `file` with `FileUpload`, and send `attachment` with the
+ * resulting `media_id`. `Encryption.upload` does both steps.
+ */
+export async function encryptFile(
+  plain: File,
+): Promise<{ file: File; attachment: Omit<EncryptedAttachment, "media_id"> }> {
+  const key = randomBytes(32);
+  const sealed = await seal(key, new Uint8Array(await plain.arrayBuffer()));
+  const type = "application/octet-stream";
+  const attachment = {
+    name: plain.name,
+    content_type: plain.type || type,
+    bytes: plain.size,
+    key: toBase64(key),
+    sha256: toBase64(await sha256(sealed)),
+  };
+  return { file: new File([sealed], "file", { type }), attachment };
+}
+
+export async function downloadFile(
+  http: Http,
+  attachment: AttachmentPayload,
+  { proxy, signal }: { proxy?: boolean; signal?: AbortSignal },
+): Promise<Bytes> {
+  const invalid = new HearthError({ code: "rejected", message: "the file cannot be decrypted" });
+  if (!isEncryptedAttachment(attachment)) throw invalid;
+  const path = { id: attachment.media_id };
+  const { url } = await http.get("/v1/media/{id}", { path, query: { proxy }, signal });
+  const response = url ? await fetch(url, { signal, cache: "no-store" }) : undefined;
+  if (!response?.ok) {
+    const code = response && response.status !== 404 ? "unreachable" : "not_found";
+    throw new HearthError({ code, message: "the file could not be downloaded" });
+  }
+  const sealed = new Uint8Array(await response.arrayBuffer());
+  if (toBase64(await sha256(sealed)) !== attachment.sha256) throw invalid;
+  try {
+    return await unseal(fromBase64(attachment.key), sealed);
+  } catch {
+    throw invalid;
+  }
+}
+
+/** Returns a random nonce followed by the output of AES-256-GCM. */
+export async function seal(key: Bytes, data: Bytes): Promise<Bytes> {
+  const iv = randomBytes(NONCE_BYTES);
+  const sealed = await crypto.subtle.encrypt({ name: "AES-GCM", iv }, await aesKey(key), data);
+  return concat(iv, new Uint8Array(sealed));
+}
+
+export async function unseal(key: Bytes, sealed: Bytes): Promise<Bytes> {
+  const algorithm = { name: "AES-GCM", iv: sealed.subarray(0, NONCE_BYTES) };
+  const data = sealed.subarray(NONCE_BYTES);
+  return new Uint8Array(await crypto.subtle.decrypt(algorithm, await aesKey(key), data));
+}
+
+function aesKey(key: Bytes): Promise<CryptoKey> {
+  return crypto.subtle.importKey("raw", key, "AES-GCM", false, ["encrypt", "decrypt"]);
+}

@@ -1,0 +1,72 @@
+/** Stores keys in a browser's IndexedDB. Web Locks make it safe to use from several tabs. */
+
+import type { KeyStore } from "../store.ts";
+
+const TABLE = "values";
+
+export class IndexedDbKeyStore implements KeyStore {
+  readonly #name: string;
+  #database: Promise<IDBDatabase> | undefined;
+
+  /** `account` must be unique per user and tenant. The database is named `hearth-keys:ACCOUNT`. */
+  constructor(account: string) {
+    this.#name = `hearth-keys:${account}`;
+  }
+
+  async get(key: string): Promise<string | undefined> {
+    return (await this.#transact("readonly", (table) => table.get(key))).result;
+  }
+
+  async list(prefix: string): Promise<[string, string][]> {
+    const range = IDBKeyRange.bound(prefix, `${prefix}\uffff`);
+    const { keys, values } = await this.#transact("readonly", (table) => ({
+      keys: table.getAllKeys(range),
+      values: table.getAll(range),
+    }));
+    return keys.result.map((key, index) => [String(key), values.result[index]]);
+  }
+
+  write(changes: ReadonlyMap<string, string | undefined>): Promise<void> {
+    return this.#transact("readwrite", (table) => {
+      for (const [key, value] of changes) {
+        if (value === undefined) table.delete(key);
+        else table.put(value, key);
+      }
+    });
+  }
+
+  async lock<Value>(name: string, work: () => Promise<Value>): Promise<Value> {
+    return await navigator.locks.request(`${this.#name}/${name}`, work);
+  }
+
+  async #transact<Requests>(
+    mode: IDBTransactionMode,
+    makeRequests: (table: IDBObjectStore) => Requests,
+  ): Promise<Requests> {
+    this.#database ??= this.#open();
+    const transaction = (await this.#database).transaction(TABLE, mode, { durability: "strict" });
+    const requests = makeRequests(transaction.objectStore(TABLE));
+    transaction.commit();
+    return new Promise((resolve, reject) => {
+      transaction.oncomplete = () => resolve(requests);
+      transaction.onabort = () => reject(transaction.error);
+    });
+  }
+
+  #open(): Promise<IDBDatabase> {
+    const request = indexedDB.open(this.#name, 1);
+    request.onupgradeneeded = () => request.result.createObjectStore(TABLE);
+    return new Promise((resolve, reject) => {
+      request.onerror = () => {
+        this.#database = undefined;
+        reject(request.error);
+      };
+      request.onsuccess = () => {
+        // The database is not reopened after it was deleted, so that work in progress cannot write
+        // keys or plaintext after a sign-out.
+        request.result.onversionchange = () => request.result.close();
+        resolve(request.result);
+      };
+    });
+  }
+}
