@@ -11,6 +11,8 @@ mod backup;
 mod clients;
 #[path = "services/compliance.rs"]
 mod compliance;
+#[path = "services/e2ee.rs"]
+mod e2ee;
 #[path = "services/export.rs"]
 mod export;
 #[path = "services/history_visibility.rs"]

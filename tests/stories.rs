@@ -35,6 +35,8 @@ mod disk;
 mod doctor;
 #[path = "stories/drills.rs"]
 mod drills;
+#[path = "stories/e2ee.rs"]
+mod e2ee;
 #[path = "stories/fair_shares.rs"]
 mod fair_shares;
 #[path = "stories/faults.rs"]

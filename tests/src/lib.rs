@@ -5,6 +5,7 @@
 //! - [`http`], [`socket`], [`events`] and [`mqtt`] are raw protocol clients. They share no code with
 //!   the SDK, so that they can reveal its bugs.
 //! - [`load`] sends messages through the SDK while faults are injected.
+//! - [`e2ee`] runs SDK devices for end-to-end encrypted conversations.
 //! - [`replay`] replays and verifies real chat logs.
 //! - [`terminal`] runs a program in a pseudo-terminal.
 //! - [`cut`] kills a process between two file system modifications.
@@ -27,6 +28,7 @@ mod chat_logs;
 pub mod cut;
 pub mod deployment;
 pub mod doctor;
+pub mod e2ee;
 pub mod erasure;
 pub mod events;
 pub mod http;

@@ -19,6 +19,7 @@
 //! | `consumers` | throughput with all services, against none |
 //! | `erasure` | throughput during the erasure of 100,000 messages, against before and after |
 //! | `encryption` | throughput with encryption at rest, against without |
+//! | `mls` | adding a member to encrypted groups of 10, 200 and 1,000, against plain groups |
 //! | `traces` | throughput of unsampled messages with tracing, against without |
 //! | `mqtt` | send to ack and memory per idle session over MQTT, against WebSocket |
 //! | `channel` | a channel with 100,000 members, against one with only the connected members |
@@ -50,6 +51,7 @@ mod handshakes;
 mod inbox;
 mod media;
 mod memory;
+mod mls;
 mod mqtt;
 mod people;
 mod presence;
@@ -80,6 +82,7 @@ const BENCHMARKS: &[(&str, Benchmark)] = &[
     ("consumers", |_| consumers::run()),
     ("erasure", erasure::run),
     ("encryption", encryption::run),
+    ("mls", mls::run),
     ("traces", |_| traces::run()),
     ("mqtt", |_| mqtt::run()),
     ("channel", |_| channel::run()),

@@ -5,6 +5,8 @@
 //! instead: updates of the same conversation are merged, and only the latest connection state is
 //! kept.
 
+mod stream;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +19,12 @@ use wire::client::event::{
     MessagePayload, PresencePayload, ReactionPayload, ReceiptPayload, TypingPayload,
     UpdatedPayload,
 };
+use wire::client::mls::MlsEvent;
 use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload, UserPayload};
 use wire::{ConversationId, Era};
 
+pub use self::stream::Events;
 use crate::Position;
-use crate::handle::Shared;
 
 /// An event delivered to the application.
 #[derive(Clone, Debug, PartialEq)]
@@ -153,6 +156,31 @@ pub enum Event {
         /// The user who removed them, which may be the same user. Empty after a restore.
         by: String,
     },
+    /// The devices with which a member reads an encrypted conversation have changed, and with them
+    /// the safety number. Only the process that applies the change receives this event; see also
+    /// [`Participant::has_changed`](crate::e2ee::Participant::has_changed).
+    DevicesChanged {
+        /// The encrypted conversation.
+        conversation: ConversationId,
+        /// The member, who may be this user.
+        user: String,
+    },
+    /// Encrypted history has arrived from another device of the user. Reload any displayed history.
+    Imported {
+        /// The number of messages that this device did not have.
+        messages: usize,
+    },
+    /// An acknowledged encrypted message of this user was lost with a single-region conversation's
+    /// home, and cannot be recovered. It may be sent again with the same id.
+    Lost {
+        /// The encrypted conversation.
+        conversation: ConversationId,
+        /// The id with which the message was sent.
+        client_msg_id: String,
+    },
+    /// An MLS event on its way to the device. Applications never receive it.
+    #[doc(hidden)]
+    Handshake { conversation: ConversationId, handshake: Box<MlsEvent> },
     /// The user exceeded the tenant's rate limit. No messages are lost: they stay in the outbox,
     /// and the client sends them in order after the delay.
     RateLimited {
@@ -231,6 +259,8 @@ impl Queue {
             | Event::Typing { .. }
             | Event::Receipt { .. }
             | Event::Settings { .. }
+            | Event::DevicesChanged { .. }
+            | Event::Handshake { .. }
             | Event::Me(_)
             | Event::User(_)
             | Event::Blocked(_) => {
@@ -392,54 +422,6 @@ fn merged(old: UpdatedPayload, new: UpdatedPayload) -> UpdatedPayload {
         }
     }
     update
-}
-
-/// A client's event stream, for a single reader. After it is dropped, the client discards all
-/// events.
-#[derive(Debug)]
-pub struct Events {
-    pub(crate) queue: Arc<Queue>,
-    /// Keeps the client running while the stream exists.
-    pub(crate) _shared: Arc<Shared>,
-}
-
-impl Events {
-    /// Waits for the next event. Returns `None` once the client has stopped and all events have
-    /// been read. Cancel safe.
-    pub async fn next(&mut self) -> Option<Event> {
-        loop {
-            if let Some(event) = self.queue.pop() {
-                return Some(event);
-            }
-            if self.queue.inner.lock().ended {
-                return None;
-            }
-            self.queue.readable.notified().await;
-        }
-    }
-
-    /// Returns the position after the events that have been read. To handle every message at least
-    /// once across restarts, store it after handling a message and after [`Event::Listed`].
-    #[must_use]
-    pub fn position(&self) -> Position {
-        self.queue.checkpoint()
-    }
-
-    /// Returns the next event if one is available, without waiting.
-    pub fn try_next(&mut self) -> Option<Event> {
-        self.queue.pop()
-    }
-}
-
-impl Drop for Events {
-    fn drop(&mut self) {
-        let mut inner = self.queue.inner.lock();
-        inner.reader_gone = true;
-        inner.events.clear();
-        inner.messages = 0;
-        drop(inner);
-        self.queue.room.notify_one();
-    }
 }
 
 #[cfg(test)]

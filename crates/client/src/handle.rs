@@ -14,6 +14,7 @@ use wire::client::event::ReceiptKind;
 use wire::client::request::PresenceChoice;
 use wire::{ClientMsgId, ConversationId, ErrorCode, UserId};
 
+use crate::e2ee::Device;
 use crate::events::Queue;
 use crate::presence::Presences;
 use crate::service::{Draft, Follows, Inputs, Receipts, Service, State, Typing};
@@ -46,6 +47,7 @@ pub enum SendError {
 pub struct Client {
     shared: Arc<Shared>,
     http: Http,
+    device: Option<Device>,
 }
 
 #[derive(Debug)]
@@ -72,7 +74,7 @@ impl Client {
     /// Starts a client. It connects in the background and keeps retrying until it is closed or
     /// permanently rejected. Messages can be sent immediately.
     #[must_use]
-    pub fn connect(options: Options) -> (Self, Events) {
+    pub fn connect(mut options: Options) -> (Self, Events) {
         let mut rng = rng(options.seed);
         let queue = Queue::new(options.event_messages);
         let http = Http::new(&options);
@@ -95,6 +97,10 @@ impl Client {
             presences: presences.clone(),
             cancel: cancel.clone(),
         };
+        let device = options.keys.clone().map(|keys| {
+            options.device = Some(keys.device().clone());
+            Device::start(keys, http.clone(), queue.clone(), options.http_timeout, cancel.clone())
+        });
         let service =
             Service::new(options, http.clone(), queue.clone(), inputs, state_tx, service_rng);
         let guard = done.clone().drop_guard();
@@ -115,7 +121,9 @@ impl Client {
             rng: Mutex::new(rng),
             done,
         });
-        (Self { shared: shared.clone(), http }, Events { queue, _shared: shared })
+        let http = http.with_encryption(device.clone().map(|device| Arc::new(device) as _));
+        let events = Events::new(queue, device.clone(), shared.clone());
+        (Self { shared, http, device }, events)
     }
 
     /// Sends a text message and waits until it is durable. If the outbox is full, first waits for
@@ -177,10 +185,23 @@ impl Client {
         payload: MessageContent,
         permit: OwnedSemaphorePermit,
     ) -> Result<Pending, SendError> {
+        let device = self.device.as_ref().filter(|_| conversation.is_encrypted());
+        if conversation.is_encrypted() && device.is_none() && payload.ciphertext.is_none() {
+            let message = crate::http::NO_KEYS.to_owned();
+            return Err(SendError::Refused { code: ErrorCode::BadRequest, message });
+        }
+        let to_encrypt = device.map(|device| (device, client_msg_id.clone(), payload.clone()));
         let draft = payload
             .into_draft(client_msg_id)
             .map_err(|(code, message)| SendError::Refused { code, message })?;
         let (reply, reply_rx) = oneshot::channel();
+        if let Some((device, client_msg_id, payload)) = to_encrypt {
+            device.enqueue(conversation, client_msg_id, payload, move |outcome| {
+                drop(permit);
+                _ = reply.send(outcome);
+            });
+            return Ok(Pending(reply_rx));
+        }
         let draft = Draft { conversation, draft: Box::new(draft), permit, reply };
         match self.shared.drafts.try_send(draft) {
             Ok(()) => Ok(Pending(reply_rx)),
@@ -288,6 +309,12 @@ impl Client {
     #[must_use]
     pub fn http(&self) -> &Http {
         &self.http
+    }
+
+    /// Returns the operations for encrypted conversations, if [`Options::keys`] was set.
+    #[must_use]
+    pub fn device(&self) -> Option<&Device> {
+        self.device.as_ref()
     }
 
     /// Stops the client within a second, closing any open session gracefully. Unacknowledged

@@ -6,9 +6,11 @@
 //! response to [`Http::create_group`] is lost, a second, empty group may be left behind. The same
 //! applies to hooks, bots and uploads.
 
+mod encryption;
 mod groups;
 mod hooks;
 mod media;
+mod mls;
 mod moderation;
 mod people;
 mod push;
@@ -36,6 +38,7 @@ use wire::{ClientMsgId, ConversationId, ErrorCode};
 
 use crate::rotation::Rotation;
 use crate::{Ack, Endpoints, Options, Tokens, Trust};
+pub(crate) use encryption::{Encryption, NO_KEYS};
 pub use hooks::{Bot, DeliveryError, Hook, Subscription, SubscriptionTest};
 pub use media::TransferError;
 pub use moderation::{Evidence, Report, ReportAction, ReportPage};
@@ -84,6 +87,7 @@ pub struct Http {
     tokens: Arc<dyn Tokens>,
     timeout: Duration,
     backoff_max: Duration,
+    encryption: Option<Arc<dyn Encryption>>,
 }
 
 impl std::fmt::Debug for Http {
@@ -110,6 +114,7 @@ impl Http {
             tokens: options.tokens.clone(),
             timeout: options.http_timeout,
             backoff_max: options.backoff_max,
+            encryption: None,
         }
     }
 
@@ -133,7 +138,7 @@ impl Http {
         limit: u16,
     ) -> Result<HistoryResponse, HttpError> {
         let path = format!("/v1/conversations/{conversation}/threads/{root}/messages");
-        self.get(&page_path(path, before, after, limit)).await
+        self.page(conversation, &page_path(path, before, after, limit)).await
     }
 
     /// Fetches a page of messages, oldest first. Without `before` or `after`, fetches the newest
@@ -149,7 +154,7 @@ impl Http {
         limit: u16,
     ) -> Result<HistoryResponse, HttpError> {
         let path = format!("/v1/conversations/{conversation}/messages");
-        self.get(&page_path(path, before, after, limit)).await
+        self.page(conversation, &page_path(path, before, after, limit)).await
     }
 
     /// Fetches the members' receipts. In a conversation with more than 200 members, returns only
@@ -174,6 +179,15 @@ impl Http {
         seq: u64,
         edit: &EditMessage,
     ) -> Result<Ack, HttpError> {
+        if conversation.is_encrypted() && edit.ciphertext.is_none() {
+            let no_keys =
+                HttpError::Refused { code: ErrorCode::BadRequest, detail: NO_KEYS.into() };
+            return self
+                .encryption_of(conversation)
+                .ok_or(no_keys)?
+                .edit(conversation, seq, edit)
+                .await;
+        }
         let path = format!("/v1/conversations/{conversation}/messages/{seq}");
         self.request(Method::PATCH, &path, Some(json_body(edit))).await
     }

@@ -25,6 +25,7 @@
 //! | [`Position`] | how far the application has read each conversation, for use after a restart |
 //! | `events` | [`Events`], the stream that the application reads |
 //! | [`http`](mod@http) | groups, members, history, inbox, push, search, files, hooks and reports |
+//! | [`e2ee`] | end-to-end encrypted conversations |
 //!
 //! ```no_run
 //! # use hearth_client as client;
@@ -51,6 +52,7 @@
 
 mod changes;
 mod dial;
+pub mod e2ee;
 pub mod endpoint;
 mod events;
 mod handle;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use wire::{ConversationId, DeviceId};
 
+use crate::e2ee::Keys;
 use crate::{Endpoints, Position, Tokens, Trust};
 
 /// Selects the frames that a client processes.
@@ -32,6 +33,9 @@ pub struct Options {
     /// The device id to use if the token does not contain one. If set, the client fetches a stream
     /// token first, which costs one extra request per connection.
     pub device: Option<DeviceId>,
+    /// The device's keys, which enable [end-to-end encryption](crate::e2ee). Their device id
+    /// replaces `device`, and a token must not name another one.
+    pub keys: Option<Keys>,
     /// The last known `seq` of each conversation. Delivery resumes after it.
     pub cursors: BTreeMap<ConversationId, u64>,
     /// The position that an earlier client of this user has reached. Every later message is
@@ -84,6 +88,7 @@ impl Options {
             endpoints,
             tokens,
             device: None,
+            keys: None,
             cursors: BTreeMap::new(),
             position: Position::default(),
             read: Read::Everything,

@@ -2,6 +2,7 @@
 //! tasks, which return an [`Outcome`].
 
 mod amendments;
+mod encryption;
 mod files;
 mod groups;
 mod hooks;
@@ -21,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use wire::client::MessageContent;
 use wire::client::event::GroupPayload;
-use wire::client::http::{ChangeMembers, CreateGroup};
+use wire::client::http::ChangeMembers;
 use wire::{ConversationId, ConversationKind, UserId};
 
 use self::files::Transfer;
@@ -62,6 +63,8 @@ pub(super) struct Controller {
     initial_room: Option<String>,
     /// The conversation and seq of each result of the last search.
     hits: Vec<(ConversationId, u64)>,
+    /// The groups that carry the user's encrypted archives.
+    hidden: BTreeSet<ConversationId>,
     /// Progress of the current file transfer. Only the latest value matters.
     progress: (watch::Sender<String>, watch::Receiver<String>),
     /// Error messages of the operations that failed.
@@ -101,6 +104,7 @@ impl Controller {
             watched: BTreeSet::new(),
             initial_room,
             hits: Vec::new(),
+            hidden: BTreeSet::new(),
             progress: watch::channel(String::new()),
             failures: Vec::new(),
             exits_on_failure: false,
@@ -228,13 +232,8 @@ impl Controller {
             Input::Message(text) => self.send_text(text),
             Input::Edit(_) | Input::Delete(_) | Input::React { .. } => self.amend(input),
             Input::Reply(_) | Input::ThreadReply(_) | Input::Thread(_) => self.reply(input),
-            Input::New { kind, name, members } => self.spawn_open(move |http| async move {
-                let new = CreateGroup { kind: Some(kind), name, members, ..CreateGroup::default() };
-                http.create_group(&new).await
-            }),
-            Input::Direct(user) => {
-                self.spawn_open(move |http| async move { http.open_direct(&user).await })
-            }
+            Input::New { kind, name, members } => self.create_room(kind, name, members),
+            Input::Direct(user) => self.open_direct(user),
             Input::Add(add) => {
                 self.change_members(ChangeMembers { add, ..ChangeMembers::default() })
             }
@@ -266,6 +265,7 @@ impl Controller {
             Input::Save(name) => self.save(&name),
             Input::Report { reason, text } => self.report(reason, &text),
             Input::Hooks(command) => self.hooks(command),
+            Input::Keys(command) => self.key_command(command),
             Input::Bell(is_on) => self.model.set_bell(is_on),
             Input::History => self.load_older(),
             Input::Rooms => self.list_rooms(),
@@ -301,6 +301,9 @@ impl Controller {
     }
 
     fn send_to(&mut self, id: ConversationId, content: MessageContent) {
+        if !self.may_write_to(id) {
+            return;
+        }
         let client_msg_id = self.client.new_message_id();
         let mentions = self.model.find_mentions(&content.body);
         let body = with_files(&content.body, &content.attachments);
@@ -362,6 +365,7 @@ impl Controller {
         let room = &mut self.model.rooms[n];
         let id = room.id;
         if !std::mem::replace(&mut room.opened, true) {
+            self.enter_encrypted(id);
             self.spawn_request(move |http| async move { Outcome::Details(http.group(id).await) });
             self.spawn_request(move |http| async move {
                 Outcome::Newest(id, http.history(id, None, None, PAGE).await)
@@ -381,6 +385,7 @@ impl Controller {
 
     /// Handles an event from the edge.
     pub(super) fn on_event(&mut self, event: Event) -> Flow {
+        let Some(event) = self.on_encryption_event(event) else { return Flow::Continue };
         match event {
             Event::Connected(hello) => self.model.on_connected(&hello.region),
             Event::Disconnected { why: reason } => self.model.on_disconnected(&reason),

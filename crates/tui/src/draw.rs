@@ -91,7 +91,7 @@ fn draw_header(frame: &mut Frame<'_>, area: Rect, model: &Model) {
     ];
     if let Some(room) = model.room().filter(|room| !room.acting_region.is_empty()) {
         let details =
-            format!("   {} is served in {}, {}", room.title, room.acting_region, room.durability);
+            format!("   {} is served in {}, {}", room.label(), room.acting_region, room.durability);
         spans.push(Span::styled(details, dim()));
     }
     frame.render_widget(Paragraph::new(Line::from(spans)), area);
@@ -105,7 +105,7 @@ fn draw_rooms(frame: &mut Frame<'_>, area: Rect, model: &Model) {
             (false, true) => Style::new().add_modifier(Modifier::BOLD),
             (false, false) => Style::new(),
         };
-        Line::styled(format!("{} {}{unread}", n + 1, room.title), style)
+        Line::styled(format!("{} {}{unread}", n + 1, room.label()), style)
     };
     let height = usize::from(area.height.saturating_sub(1));
     let skip = model.current.map_or(0, |n| (n + 1).saturating_sub(height));

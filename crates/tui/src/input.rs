@@ -82,6 +82,7 @@ pub(super) enum Input {
         text: String,
     },
     Hooks(Hooks),
+    Keys(KeyCommand),
     /// Enables or disables the terminal bell.
     Bell(bool),
     /// Loads older messages.
@@ -104,6 +105,36 @@ pub(super) enum Hooks {
     Add(String),
     /// Removes the webhook with this ID.
     Remove(String),
+}
+
+/// Commands that use the device's encryption keys.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum KeyCommand {
+    Devices,
+    /// Confirms a user's safety number, or shows it if `number` is empty.
+    Verify {
+        user: String,
+        number: String,
+    },
+    Transfer,
+    Backup,
+    /// Imports the backup with this recovery code.
+    Restore(String),
+}
+
+impl KeyCommand {
+    fn parse(verb: &str, rest: &[String]) -> Option<Self> {
+        Some(match (verb, rest) {
+            ("devices", []) => Self::Devices,
+            ("verify", [user, number @ ..]) => {
+                Self::Verify { user: strip_at(user), number: number.join(" ") }
+            }
+            ("transfer", []) => Self::Transfer,
+            ("backup", []) => Self::Backup,
+            ("restore", [_, ..]) => Self::Restore(rest.concat()),
+            _ => return None,
+        })
+    }
 }
 
 /// The lines that `/help` prints.
@@ -141,6 +172,11 @@ pub(super) const HELP: &[&str] = &[
     "/report WHY [TEXT] report the last message from another user, or the last one \
      containing TEXT",
     "/hooks             list incoming webhooks; /hooks add NAME; /hooks remove ID",
+    "/devices           list the devices that can read this encrypted room",
+    "/verify USER [N]   show your safety number with USER, or confirm that it is N",
+    "/transfer          send your encrypted history to your other devices",
+    "/backup            back up your encrypted history under a new recovery code",
+    "/restore CODE      import the backup with this recovery code",
     "/bell on|off       ring the bell for direct messages and mentions",
     "/name NAME         set your display name",
     "/whois USER        show a user's profile",
@@ -231,6 +267,9 @@ impl Input {
                 Self::Hooks(Hooks::Add(rest[1..].join(" ")))
             }
             ("hooks", [action, id]) if action == "remove" => Self::Hooks(Hooks::Remove(id.clone())),
+            (verb, rest) if let Some(command) = KeyCommand::parse(verb, rest) => {
+                Self::Keys(command)
+            }
             ("bell", [state]) if state == "on" || state == "off" => Self::Bell(state == "on"),
             ("history", []) => Self::History,
             ("rooms" | "inbox", []) => Self::Rooms,

@@ -35,7 +35,7 @@ use wire::client::event::{MemberPayload, PresenceState};
 use wire::{ConversationId, Durability, TenantId, UserId};
 
 pub(super) use self::files::with_files;
-pub(super) use self::messages::{Delivery, DisplayedMessage, Pending};
+pub(super) use self::messages::{Delivery, DisplayedMessage, Pending, explain};
 pub(super) use self::receipts::{ReadState, ReceiptStatus};
 
 /// Maximum number of status lines kept per room, and outside any room.
@@ -45,6 +45,8 @@ pub(super) struct Model {
     pub(super) me: UserId,
     pub(super) tenant: TenantId,
     offset: UtcOffset,
+    /// Whether a name means the encrypted room if both kinds exist, and new rooms are encrypted.
+    pub(super) prefers_encrypted: bool,
     pub(super) link: Link,
     /// The user's rooms, in the order in which they appeared.
     pub(super) rooms: Vec<Room>,
@@ -117,6 +119,7 @@ impl Model {
             me,
             tenant,
             offset,
+            prefers_encrypted: false,
             link: Link::Connecting,
             rooms: Vec::new(),
             current: None,
@@ -153,7 +156,11 @@ impl Model {
         let named = |room: &Room| {
             room.title == name || room.title[1..] == *name || room.id.to_string() == name
         };
-        by_number.or_else(|| self.rooms.iter().position(named))
+        let preferred =
+            |room: &Room| named(room) && room.id.is_encrypted() == self.prefers_encrypted;
+        by_number
+            .or_else(|| self.rooms.iter().position(preferred))
+            .or_else(|| self.rooms.iter().position(named))
     }
 
     pub(super) fn on_connected(&mut self, region: &str) {
@@ -210,6 +217,12 @@ impl Model {
 }
 
 impl Room {
+    /// Returns the title, after a lock if the room is encrypted. A name cannot imitate the lock,
+    /// because titles start with `#` or `@`.
+    pub(super) fn label(&self) -> String {
+        format!("{}{}", if self.id.is_encrypted() { "🔒" } else { "" }, self.title)
+    }
+
     fn show_status(&mut self, text: String) {
         let after = self.last_seq().unwrap_or_default();
         push_bounded(&mut self.status_lines, (after, text), STATUS_LINES_MAX);

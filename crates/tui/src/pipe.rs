@@ -76,6 +76,7 @@ impl Pipe {
         controller: &mut Controller,
         events: &mut Events,
     ) -> anyhow::Result<()> {
+        let mut is_first = true;
         loop {
             self.wait_for_ack(controller, events).await?;
             let line = tokio::select! {
@@ -88,7 +89,12 @@ impl Pipe {
             };
             match line {
                 Some(line) if line.trim().is_empty() => {}
-                Some(line) => controller.send_text(line),
+                Some(line) => {
+                    if std::mem::take(&mut is_first) {
+                        controller.await_recipients().await?;
+                    }
+                    controller.send_text(line);
+                }
                 None => {
                     return finish(controller, events)
                         .await
@@ -185,17 +191,17 @@ fn progress() -> ProgressBar {
 }
 
 /// Reads lines incrementally from a stream.
-struct Lines<R> {
+pub(super) struct Lines<R> {
     reader: BufReader<R>,
     /// The bytes of the next line that have been read so far.
     partial: Vec<u8>,
     /// Number of lines read.
-    number: u64,
+    pub(super) number: u64,
     bytes: u64,
 }
 
 impl<R: AsyncRead + Unpin> Lines<R> {
-    fn new(reader: R) -> Self {
+    pub(super) fn new(reader: R) -> Self {
         Self { reader: BufReader::new(reader), partial: Vec::new(), number: 0, bytes: 0 }
     }
 
@@ -204,7 +210,7 @@ impl<R: AsyncRead + Unpin> Lines<R> {
     ///
     /// # Errors
     /// Fails if stdin cannot be read, or the line is not UTF-8 or exceeds the message size limit.
-    async fn next(&mut self) -> anyhow::Result<Option<String>> {
+    pub(super) async fn next(&mut self) -> anyhow::Result<Option<String>> {
         // A byte order mark and the line terminator do not count towards the message size.
         const LINE_MAX: usize = limits::BODY_BYTES + "\u{feff}\r\n".len();
         let capacity = (LINE_MAX + 1).saturating_sub(self.partial.len()) as u64;

@@ -5,6 +5,7 @@ use wire::client::event::{GroupPayload, MemberPayload};
 use wire::client::http::{
     ChangeMembers, ChangeSettings, CreateGroup, CreateInvite, InviteResponse, OpenConversation,
 };
+use wire::client::mls::Encryption;
 use wire::{ConversationId, ConversationKind, ErrorCode};
 
 use super::{Http, HttpError, encode, json_body};
@@ -16,7 +17,8 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn create_group(&self, request: &CreateGroup) -> Result<GroupPayload, HttpError> {
-        self.post("/v1/groups", request).await
+        let group = self.post("/v1/groups", request).await?;
+        self.with_members(group, request.encryption.is_some()).await
     }
 
     /// Returns the direct conversation with another user, creating it if necessary.
@@ -32,6 +34,18 @@ impl Http {
         self.post("/v1/conversations", &request).await
     }
 
+    /// Returns the encrypted direct conversation with another user, creating it if necessary. It
+    /// exists beside the one of [`Http::open_direct`].
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn open_encrypted_direct(&self, user: &str) -> Result<GroupPayload, HttpError> {
+        let (kind, encryption) = (ConversationKind::Direct, Some(Encryption::Mls));
+        let request = OpenConversation { kind, user_id: user.to_owned(), encryption };
+        let group = self.post("/v1/conversations", &request).await?;
+        self.with_members(group, true).await
+    }
+
     /// Atomically adds members, removes members and changes roles. A change that is already in
     /// effect is not an error.
     ///
@@ -42,7 +56,8 @@ impl Http {
         conversation: ConversationId,
         change: &ChangeMembers,
     ) -> Result<GroupPayload, HttpError> {
-        self.post(&format!("/v1/groups/{conversation}/members"), change).await
+        let group = self.post(&format!("/v1/groups/{conversation}/members"), change).await?;
+        self.with_members(group, false).await
     }
 
     /// Fetches a conversation with the first page of its members.
@@ -127,7 +142,9 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn join(&self, code: &str) -> Result<GroupPayload, HttpError> {
-        self.request(Method::POST, &format!("/v1/invites/{}", encode(code)), None).await
+        let path = format!("/v1/invites/{}", encode(code));
+        let group = self.request(Method::POST, &path, None).await?;
+        self.with_members(group, false).await
     }
 
     /// Revokes an invite link.

@@ -64,7 +64,8 @@ pub enum ReportAction {
 }
 
 impl Http {
-    /// Reports a message and returns the report's id.
+    /// Reports a message and returns the report's id. The report of an encrypted message reveals
+    /// its text to the server, with a proof that it was sent.
     ///
     /// # Errors
     /// See [`HttpError`].
@@ -79,8 +80,13 @@ impl Http {
         struct Created {
             report_id: String,
         }
-        let body =
+        let mut body =
             json!({"conversation_id": conversation, "seq": seq, "reason": reason, "note": note});
+        if let Some(proof) =
+            self.encryption_of(conversation).and_then(|it| it.franking(conversation, seq))
+        {
+            body["franking"] = proof;
+        }
         Ok(self.post::<Created>("/v1/reports", &body).await?.report_id)
     }
 

@@ -10,6 +10,9 @@ impl Controller {
         match input {
             Input::Edit(body) => self.with_room(|controller, id| {
                 let Some(seq) = controller.find_message("", true) else { return };
+                if !controller.may_write_to(id) {
+                    return;
+                }
                 let edit = EditMessage {
                     ciphertext: None,
                     require_current_epoch: false,

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use cli_io::text::sanitize;
 use client::Http;
+use client::e2ee::{Device, FILE_BYTES_MAX};
 use tokio::fs::{self, File};
+use tokio::io::AsyncWriteExt as _;
 use wire::ConversationId;
 use wire::client::{AttachmentPayload, MessageContent};
 
@@ -23,9 +25,13 @@ impl Controller {
         let path = parse_path(typed);
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         self.with_room(|controller, id| {
+            if !controller.may_write_to(id) {
+                return;
+            }
+            let device = controller.device_for(id);
             let progress = controller.begin_transfer(format!("uploading {}", sanitize(&name)));
             controller.spawn_request(move |http| async move {
-                let file = upload(&http, &path, &name, progress).await;
+                let file = upload(&http, device, &path, &name, progress).await;
                 let file = file.with_context(|| format!("{} was not sent", path.display()));
                 Outcome::Transfer(Transfer::Uploaded(id, file))
             });
@@ -33,13 +39,21 @@ impl Controller {
     }
 
     pub(super) fn save(&mut self, text: &str) {
-        let Some(file) = self.model.room().and_then(|room| room.last_file(text)).cloned() else {
+        let found = self.model.room().and_then(|room| Some((room.id, room.last_file(text)?)));
+        let Some((id, (seq, file))) = found else {
             return self.fail("no matching file in the loaded history".into());
         };
         let name = local_name(file.name.as_deref().unwrap_or_default());
+        let device = self.device_for(id);
         let progress = self.begin_transfer(format!("saving {name}"));
         self.spawn_request(move |http| async move {
-            let saved = save(&http, &file.media_id, &name, progress).await;
+            let saved = match device {
+                Some(device) => {
+                    let bytes = device.download(id, seq, &file.media_id, progress).await;
+                    async { save_bytes(&bytes?, &name).await }.await
+                }
+                None => save(&http, &file.media_id, &name, progress).await,
+            };
             let saved = saved.with_context(|| format!("{name} was not saved"));
             Outcome::Transfer(Transfer::Saved(saved.map(|()| name)))
         });
@@ -78,11 +92,18 @@ impl Controller {
 
 async fn upload(
     http: &Http,
+    device: Option<Device>,
     path: &Path,
     name: &str,
     progress: impl FnMut(u64, u64),
 ) -> anyhow::Result<AttachmentPayload> {
-    ensure!(fs::metadata(path).await?.is_file(), "not a regular file");
+    let metadata = fs::metadata(path).await?;
+    ensure!(metadata.is_file(), "not a regular file");
+    if let Some(device) = device {
+        ensure!(metadata.len() <= FILE_BYTES_MAX, "too large for an encrypted conversation");
+        let bytes = fs::read(path).await?;
+        return Ok(device.upload(name, "application/octet-stream", bytes, progress).await?);
+    }
     let media = http.upload(name, File::open(path).await?, progress).await?;
     let (name, bytes) = (Some(media.name), Some(media.bytes));
     Ok(AttachmentPayload { name, bytes, ..AttachmentPayload::new(media.media_id) })
@@ -101,6 +122,12 @@ async fn save(
         fs::remove_file(name).await?;
     }
     Ok(saved?)
+}
+
+async fn save_bytes(bytes: &[u8], name: &str) -> anyhow::Result<()> {
+    let mut file = File::create_new(name).await?;
+    file.write_all(bytes).await?;
+    Ok(file.flush().await?)
 }
 
 /// Removes the quotes that terminals put around a dropped file, and expands `~`, since no shell is

@@ -1,15 +1,24 @@
-//! Lists the user's rooms and opens the initial one.
+//! Lists, creates and opens the user's rooms.
 
-use wire::client::http::InboxEntry;
+use wire::client::http::{CreateGroup, InboxEntry};
+use wire::client::mls::Encryption;
 use wire::{ConversationId, ConversationKind};
 
 use super::{Controller, Outcome};
+use crate::encrypted;
 
 impl Controller {
     /// Requests the inbox, after which the initial room is opened.
     pub(super) fn load_inbox(&mut self) {
         self.opening += 1;
+        let device = self.client.device().cloned();
         self.spawn_request(|http| async move {
+            // Even a short run must leave key packages, so that others can add this device.
+            if let Some(device) = device
+                && let Err(error) = Box::pin(device.publish_key_packages()).await
+            {
+                return Outcome::Inbox(Err(error.into()), Vec::new());
+            }
             let (inbox, blocks) = tokio::join!(Box::pin(http.inbox()), Box::pin(http.blocks()));
             // Without the list, messages are not folded.
             Outcome::Inbox(inbox, blocks.unwrap_or_default())
@@ -34,7 +43,7 @@ impl Controller {
             let room = &self.model.rooms[n];
             let unread =
                 if room.unread > 0 { format!(", {} unread", room.unread) } else { String::new() };
-            let line = format!("{}. {}{unread}  {}", n + 1, room.title, room.id);
+            let line = format!("{}. {}{unread}  {}", n + 1, room.label(), room.id);
             self.model.show_status(line);
         }
     }
@@ -42,6 +51,9 @@ impl Controller {
     pub(super) fn on_inbox(&mut self, entries: &[InboxEntry]) {
         for entry in entries.iter().filter(|entry| entry.kind != ConversationKind::User) {
             let id = entry.conversation_id;
+            if self.hides(id, entry.name.as_deref()) {
+                continue;
+            }
             self.model.on_inbox_entry(entry);
             // Following guarantees that no later message is missed, even across reconnects. It
             // fails only if the client has closed, which is reported as an event.
@@ -54,13 +66,37 @@ impl Controller {
         }
     }
 
+    pub(super) fn create_room(
+        &mut self,
+        kind: ConversationKind,
+        name: String,
+        members: Vec<String>,
+    ) {
+        let encryption = self.model.prefers_encrypted.then_some(Encryption::Mls);
+        let new = CreateGroup { kind: Some(kind), name, members, encryption, ..Default::default() };
+        self.spawn_open(move |http| async move { http.create_group(&new).await });
+    }
+
+    pub(super) fn open_direct(&mut self, user: String) {
+        if self.model.prefers_encrypted {
+            self.spawn_open(move |http| async move { http.open_encrypted_direct(&user).await });
+        } else {
+            self.spawn_open(move |http| async move { http.open_direct(&user).await });
+        }
+    }
+
     pub(super) fn open_initial_room(&mut self) {
         let Some(target) = self.initial_room.take() else { return self.list_rooms() };
-        if let Some(n) = self.model.find(&target).filter(|_| target.parse::<usize>().is_err()) {
+        // `@user` names the plain conversation, even if only the encrypted one exists so far.
+        let is_other_direct =
+            |n: usize| target.starts_with('@') && self.model.rooms[n].id.is_encrypted();
+        let found = self.model.find(&target).filter(|_| target.parse::<usize>().is_err());
+        if self.model.prefers_encrypted {
+            self.spawn_open(move |http| encrypted::open(http, target));
+        } else if let Some(n) = found.filter(|n| !is_other_direct(*n)) {
             self.switch_room(n);
         } else if let Some(user) = target.strip_prefix('@') {
-            let user = user.to_owned();
-            self.spawn_open(move |http| async move { http.open_direct(&user).await });
+            self.open_direct(user.to_owned());
         } else if let Ok(id) = target.parse::<ConversationId>() {
             self.spawn_open(move |http| async move { http.group(id).await });
         } else {

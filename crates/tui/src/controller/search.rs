@@ -26,6 +26,17 @@ impl Controller {
     pub(super) fn search(&mut self, text: String) {
         self.opening += 1;
         self.hits.clear();
+        // The server cannot search encrypted rooms, and must not learn the words either.
+        if let Some(device) = self.model.room().and_then(|room| self.device_for(room.id)) {
+            return self.spawn_request(|_| async move {
+                let hits = device.search(&text, HITS_MAX.into()).await.map_err(HttpError::from);
+                Outcome::SearchResults(hits.map(|hits| SearchPage {
+                    hits,
+                    next: None,
+                    complete: true,
+                }))
+            });
+        }
         let search = Search { text, limit: Some(HITS_MAX), ..Search::default() };
         self.spawn_request(
             |http| async move { Outcome::SearchResults(http.search(&search).await) },

@@ -9,7 +9,8 @@ use wire::client::event::{
     DeletedPayload, EditedPayload, MessagePayload, ReactionPayload, TypingPayload, TypingState,
 };
 
-use super::{Model, OutputLine, with_files};
+use super::messages::text_of;
+use super::{Model, OutputLine};
 
 /// Maximum number of distinct reactions shown per message.
 const REACTIONS_SHOWN: usize = 8;
@@ -57,7 +58,11 @@ impl Model {
     /// Applies an edit.
     pub(in super::super) fn on_edit(&mut self, id: ConversationId, edit: &EditedPayload) {
         let shown = self.room_mut(id).and_then(|room| room.messages.get(&edit.seq));
-        let body = with_files(&edit.content.body, shown.map_or(&[], |shown| &shown.files));
+        let body = text_of(
+            &edit.content,
+            edit.body_kind.as_deref(),
+            shown.map_or(&[], |shown| &shown.files),
+        );
         let user = sanitize(&edit.sender);
         let text = if self.folds(id, &edit.sender) { super::blocks::FOLDED } else { body.as_str() };
         self.amend(id, edit.seq, format!("{user} edited message {}: {text}", edit.seq), |shown| {

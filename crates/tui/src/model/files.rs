@@ -14,11 +14,13 @@ impl Model {
 }
 
 impl Room {
-    /// Returns the last attachment whose name contains `text`.
-    pub(in super::super) fn last_file(&self, text: &str) -> Option<&AttachmentPayload> {
-        let undeleted = self.messages.values().filter(|shown| !shown.amendments.is_deleted());
-        let mut files = undeleted.flat_map(|shown| &shown.files);
-        files.rfind(|file| file.name.as_deref().unwrap_or_default().contains(text))
+    /// Returns the last attachment whose name contains `text`, with the seq of its message.
+    pub(in super::super) fn last_file(&self, text: &str) -> Option<(u64, AttachmentPayload)> {
+        let undeleted = self.messages.iter().filter(|(_, shown)| !shown.amendments.is_deleted());
+        let mut files = undeleted.flat_map(|(seq, shown)| shown.files.iter().map(|it| (*seq, it)));
+        let found =
+            files.rfind(|(_, file)| file.name.as_deref().unwrap_or_default().contains(text));
+        found.map(|(seq, file)| (seq, file.clone()))
     }
 }
 

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use cli_io::text::{sanitize, sanitize_lines};
 use client::Ack;
-use wire::client::AttachmentPayload;
+use client::e2ee::Undecryptable;
 use wire::client::event::MessagePayload;
 use wire::client::http::HistoryResponse;
+use wire::client::{AttachmentPayload, MessageContent};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Durability, MessageId};
 
 use super::amendments::Amendments;
@@ -76,6 +77,7 @@ impl Model {
             if !live {
                 (shown.body, shown.amendments) =
                     (body_of(message), Amendments::from_message(message));
+                shown.files.clone_from(&message.content.attachments);
             }
             return view_is_stale;
         }
@@ -115,7 +117,7 @@ impl Model {
                     durability: room.durability,
                 },
                 None => OutputLine::Message {
-                    room: (!is_current).then(|| room.title.clone()),
+                    room: (!is_current).then(|| room.label()),
                     time,
                     sender,
                     body,
@@ -217,8 +219,27 @@ pub(super) fn sender_of(message: &MessagePayload) -> String {
 }
 
 pub(super) fn body_of(message: &MessagePayload) -> String {
-    match &message.body_kind {
-        Some(kind) => format!("({} message)", sanitize(kind)),
-        None => with_files(&message.content.body, &message.content.attachments),
+    text_of(&message.content, message.body_kind.as_deref(), &message.content.attachments)
+}
+
+pub(super) fn text_of(
+    content: &MessageContent,
+    body_kind: Option<&str>,
+    files: &[AttachmentPayload],
+) -> String {
+    match body_kind {
+        _ if content.ciphertext.is_some() => {
+            "(encrypted message; use --encrypted to read it)".into()
+        }
+        Some(kind) => format!("({})", explain(kind)),
+        None => with_files(&content.body, files),
+    }
+}
+
+/// Describes a message that has a `body_kind` instead of text.
+pub(in super::super) fn explain(kind: &str) -> String {
+    match Undecryptable::from_kind(kind) {
+        Some(reason) => format!("cannot be decrypted: {reason}"),
+        None => format!("{} message", sanitize(kind)),
     }
 }

@@ -48,7 +48,7 @@ pub(super) struct Deliveries {
     source: Source,
     pub(super) subscriptions: Subscriptions,
     unsettled: VecDeque<Unsettled>,
-    /// How many more deliveries may be unacknowledged.
+    /// The free slots of the window of unacknowledged deliveries.
     quota: u16,
     last_packet_id: u16,
     packet_bytes_max: u32,
@@ -64,7 +64,7 @@ struct Unsettled {
     receipt: Option<(ConversationId, u64)>,
 }
 
-/// How an event advances the cursor.
+/// The effect of an event on the cursor.
 enum Step {
     Change(ConversationId, ChangeAt),
     CaughtUp(Era),

@@ -83,6 +83,12 @@ impl Service {
                     reaction,
                 });
             }
+            Frame::Mls(event) => {
+                let ((ver, epoch), handshake) = (event.position(), Box::new(event));
+                self.on_change(&envelope, ChangeVersion { epoch, ver }, |conversation| {
+                    Event::Handshake { conversation, handshake }
+                });
+            }
             Frame::Typing(typing) => {
                 self.emit_for(&envelope, |conversation| Event::Typing { conversation, typing });
             }
@@ -118,7 +124,6 @@ impl Service {
             Frame::Hello(_)
             | Frame::Behind(_)
             | Frame::Pong(_)
-            | Frame::Mls(_)
             | Frame::TokenRenewed(_)
             | Frame::Unknown(_) => {}
         }

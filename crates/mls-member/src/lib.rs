@@ -1,0 +1,38 @@
+//! One member's side of an MLS group ([RFC 9420](https://www.rfc-editor.org/rfc/rfc9420)), with
+//! Hearth's parameters: cipher suite 1, basic credentials, public handshakes, and the ratchet tree
+//! in every Welcome and GroupInfo.
+//!
+//! This is a wrapper of mls-rs that takes and returns encoded messages and performs no I/O. It is
+//! separate from the SDK so that the generic code of mls-rs is compiled once, in parallel with the
+//! crates that the SDK depends on.
+
+#![warn(missing_docs)]
+
+mod group;
+mod identity;
+
+pub use group::{Commit, Decrypted, Group, Leaf};
+pub use identity::{Identity, KeyPackage};
+
+/// A failed MLS operation. The text contains no secrets.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(String);
+
+impl Error {
+    fn new(cause: impl ToString) -> Self {
+        Self(cause.to_string())
+    }
+}
+
+impl From<mls_rs::error::MlsError> for Error {
+    fn from(cause: mls_rs::error::MlsError) -> Self {
+        Self::new(cause)
+    }
+}
+
+impl From<mls_rs::mls_rs_codec::Error> for Error {
+    fn from(cause: mls_rs::mls_rs_codec::Error) -> Self {
+        Self::new(cause)
+    }
+}
