@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
 
 use crate::HANG_TIMEOUT;
 
@@ -194,7 +193,7 @@ fn text(bytes: &mut &[u8]) -> String {
 
 /// A connection over TCP.
 pub struct Mqtt {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<net::Stream>,
     pub version: u8,
     last_id: u16,
     /// Packets that arrived while another kind was awaited.
@@ -204,8 +203,7 @@ pub struct Mqtt {
 impl Mqtt {
     /// Connects without sending anything.
     pub async fn dial(address: &str, version: u8) -> Self {
-        let stream = TcpStream::connect(address).await.unwrap();
-        stream.set_nodelay(true).unwrap();
+        let stream = net::Net::connect(&net::OsNet, address.parse().unwrap()).await.unwrap();
         Self { stream: BufReader::new(stream), version, last_id: 0, skipped: VecDeque::new() }
     }
 

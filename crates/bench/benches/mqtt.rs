@@ -5,9 +5,11 @@ use std::any::Any;
 use std::time::{Duration, Instant};
 
 use hearth_bench::samples::Samples;
+use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::mqtt::{Connect, Mqtt};
 use hearth_stories::socket::Socket;
+use serde_json::json;
 
 use crate::people;
 
@@ -41,7 +43,12 @@ fn start() -> (Mesh, String, String) {
 async fn latency() {
     let (mesh, edge, address) = start();
     let [ann, bob] = ["ann", "bob"].map(|user| people::token(mesh.dir(), user));
-    let [by_websocket, by_mqtt] = [&ann, &bob].map(|token| people::group(&edge, token, &[]));
+    let group = async |token| {
+        let created =
+            http::post(&edge, "/v1/groups", token, json!({"name": "load", "members": []}));
+        created.await.body["conversation_id"].as_str().unwrap().to_owned()
+    };
+    let (by_websocket, by_mqtt) = (group(&ann).await, group(&bob).await);
     let mut socket = Socket::session(&edge, &ann).await;
     let (mut client, _) = Mqtt::session(&address, &Connect::new(5, "sensor", &bob)).await;
     let (topic, body) = (format!("c/{by_mqtt}"), "x".repeat(256));

@@ -117,7 +117,10 @@ impl Output {
             Event::Message { conversation, message } if conversation == self.id => {
                 let (sender, seq, body) = (&message.sender, message.seq, &message.content.body);
                 if !message.deleted {
-                    let line = json!({"sender": sender, "seq": seq, "body": body});
+                    let mut line = json!({"sender": sender, "seq": seq, "body": body});
+                    if !message.content.attachments.is_empty() {
+                        line["attachments"] = json!(message.content.attachments);
+                    }
                     self.print(&line, message.body_kind.as_deref())?;
                 }
                 self.save(seq)?;

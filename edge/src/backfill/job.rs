@@ -207,6 +207,8 @@ impl Job {
 
 #[cfg(test)]
 mod tests {
+    use wire::limits::SYNC_CHANGES;
+
     use super::*;
 
     fn job(step: Step, position: ChangePosition) -> Job {
@@ -219,6 +221,7 @@ mod tests {
             overflowed: false,
             probed: false,
             is_verified: false,
+            changes_max: SYNC_CHANGES,
             started_at: Instant::now(),
         }
     }

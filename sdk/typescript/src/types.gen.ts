@@ -41,6 +41,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/mqtt": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Upgrade to MQTT over WebSocket
+         * @description The client must offer the subprotocol `mqtt`. The token is the password of the CONNECT packet.
+         */
+        get: operations["openMqtt"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/conversations": {
         parameters: {
             query?: never;
@@ -5574,6 +5594,27 @@ export interface operations {
         requestBody?: never;
         responses: {
             /** @description The connection was upgraded, and the first frame is `hello`. If the client offered subprotocols, `hearth.v1` is selected. */
+            101: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    openMqtt: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @example mqtt */
+                "Sec-WebSocket-Protocol"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The connection was upgraded. */
             101: {
                 headers: {
                     [name: string]: unknown;

@@ -34,7 +34,7 @@ pub struct Race {
     pub home: RegionId,
 }
 
-/// What the server has acknowledged and rejected, by `client_msg_id`.
+/// The requests that the server has acknowledged and rejected, by `client_msg_id`.
 #[derive(Default)]
 struct Answers {
     accepted: BTreeSet<String>,
