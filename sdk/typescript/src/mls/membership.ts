@@ -219,7 +219,7 @@ async function claim(replica: Replica, claims: Claims, users: string[]): Promise
 async function joinExternally(replica: Replica, view: View): Promise<Commit | undefined> {
   const { saved, context } = replica;
   if (!view.group_info) return undefined;
-  saved.addsOwnDevices = !view.devices.some(({ user_id }) => user_id === context.identity.user);
+  saved.addsOwnDevices ||= !view.devices.some(({ user_id }) => user_id === context.identity.user);
   return Group.joinExternally(view.group_info, context.identity).catch(() => undefined);
 }
 
