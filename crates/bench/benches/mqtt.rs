@@ -20,15 +20,24 @@ const WARM_UP_SESSIONS: usize = 1_000;
 /// The time for the allocator to return freed memory.
 const SETTLE: Duration = Duration::from_secs(5);
 
+/// The kind of an MQTT session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// Without a client ID, nothing is written to the store.
+    Anonymous,
+    Clean,
+    Persistent,
+}
+
 pub(crate) fn run() {
     println!("mqtt: {SENDS} sends and {SESSIONS} idle sessions; {}", crate::machine());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(latency());
     let websocket = runtime.block_on(memory(None));
     println!("  WebSocket: {websocket:.1} KiB per idle session");
-    for (name, is_persistent) in [("clean", false), ("persistent", true)] {
-        let mqtt = runtime.block_on(memory(Some(is_persistent)));
-        println!("  MQTT, {name}: {mqtt:.1} KiB per idle session, ratio {:.2}", mqtt / websocket);
+    for kind in [Kind::Anonymous, Kind::Clean, Kind::Persistent] {
+        let mqtt = runtime.block_on(memory(Some(kind)));
+        println!("  MQTT, {kind:?}: {mqtt:.1} KiB per idle session, ratio {:.2}", mqtt / websocket);
     }
 }
 
@@ -72,8 +81,8 @@ async fn latency() {
 }
 
 /// Returns the growth of a fresh mesh in KiB per session, including its core and store. `mqtt` is
-/// `None` for WebSocket, and otherwise whether the sessions are persistent.
-async fn memory(mqtt: Option<bool>) -> f64 {
+/// `None` for WebSocket.
+async fn memory(mqtt: Option<Kind>) -> f64 {
     let (mesh, edge, address) = start();
     let (mut sessions, mut before) = (Vec::<Box<dyn Any>>::new(), 0);
     for n in 0..WARM_UP_SESSIONS + SESSIONS {
@@ -82,11 +91,13 @@ async fn memory(mqtt: Option<bool>) -> f64 {
             before = mesh.memory_bytes();
         }
         let token = people::token(mesh.dir(), &format!("user-{}", n % WARM_UP_SESSIONS));
-        let Some(is_persistent) = mqtt else {
+        let Some(kind) = mqtt else {
             sessions.push(Box::new(Socket::session(&edge, &token).await));
             continue;
         };
-        let connect = Connect { is_persistent, ..Connect::new(5, &format!("d{n}"), &token) };
+        let client_id = if kind == Kind::Anonymous { String::new() } else { format!("d{n}") };
+        let is_persistent = kind == Kind::Persistent;
+        let connect = Connect { is_persistent, ..Connect::new(5, &client_id, &token) };
         let (mut client, _) = Mqtt::session(&address, &connect).await;
         client.subscribe(&[("c/+", 1)]).await;
         sessions.push(Box::new(client));
