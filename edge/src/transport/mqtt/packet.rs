@@ -67,7 +67,7 @@ pub(crate) struct Connect {
     pub(super) token: String,
     pub(super) auth_method: Option<String>,
     pub(super) clean_start: bool,
-    /// How long the session outlives the connection.
+    /// The time for which the session is kept after a disconnect.
     pub(super) expiry_s: u32,
     pub(super) keep_alive_s: u16,
     pub(super) will: Option<Will>,

@@ -30,7 +30,7 @@ use crate::transport::reader::Position;
 /// The longest time for which a session outlives its connection.
 pub(super) const EXPIRY_MAX_S: u32 = 30 * 24 * 3_600;
 const SESSION_PREFIX: &str = "mqtt/session/";
-/// How long a new connection waits for the previous one to store its final position.
+/// The timeout for the previous connection to store its final position.
 const HANDOVER_WAIT: Duration = Duration::from_secs(2);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 /// Every checkpoint is a commit, so a busy session makes one per interval after an initial burst.
