@@ -75,6 +75,8 @@ pub(crate) struct Session {
     pub(crate) history_access: HistoryAccess,
     pub(crate) mqtt: mqtt::MqttState,
     pub(crate) backfill: BackfillQueue,
+    /// See [`Self::sync_changes_max`].
+    pub(crate) has_unlimited_sync: AtomicBool,
     pub(crate) eras: Mutex<eras::Eras>,
     /// Sends that wait for the media service, or are queued behind one that does.
     pub(crate) send_queues: SendQueues,
@@ -127,6 +129,7 @@ impl Session {
             history_access: HistoryAccess::default(),
             mqtt: mqtt::MqttState::default(),
             backfill: BackfillQueue::default(),
+            has_unlimited_sync: AtomicBool::new(false),
             eras: Mutex::default(),
             send_queues: SendQueues::default(),
             typing: Mutex::default(),
@@ -341,10 +344,10 @@ impl Session {
         self.stalled_ms.store(0, Ordering::Relaxed);
     }
 
-    /// Returns the number of missed changes beyond which a `sync` sends `sync.reset` instead. An MQTT
-    /// client has no other way to read them.
+    /// Returns the number of missed changes beyond which a `sync` sends `sync.reset` instead.
     pub(crate) fn sync_changes_max(&self) -> u64 {
-        if self.mqtt.is_used() { u64::MAX } else { wire::limits::SYNC_CHANGES }
+        let is_unlimited = self.has_unlimited_sync.load(Ordering::Relaxed);
+        if is_unlimited { u64::MAX } else { wire::limits::SYNC_CHANGES }
     }
 
     /// Sends a ping or closes the session when a deadline has passed. Called about once a second.

@@ -13,7 +13,7 @@ use http::{HeaderValue, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use wire::client::json::check_unique_fields;
-use wire::client::request::{is_deeper_than, truncate_middle};
+use wire::client::request::{DEPTH_MAX, is_deeper_than, truncate_middle};
 use wire::command::Actor;
 use wire::{ConversationId, ErrorCode, UserId, limits};
 
@@ -27,8 +27,6 @@ use authenticate::authenticate;
 
 /// The length of a conversation ID after its prefix.
 const ID_CHARS: usize = 37;
-/// Maximum nesting depth of a JSON body.
-const DEPTH_MAX: usize = 32;
 /// An oversized body is read and discarded up to this size, so that a client that is still writing
 /// gets the response instead of a TCP reset.
 const DRAIN_BYTES: usize = 8 * 1024 * 1024;

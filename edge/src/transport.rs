@@ -2,6 +2,7 @@
 //! passes inbound frames to [`requests`](crate::session::requests) and writes out the
 //! [outbox](crate::outbox). It contains no protocol logic.
 
+mod closing;
 mod flood;
 mod http;
 pub(crate) mod mqtt;

@@ -264,7 +264,7 @@ fn edges_only(role: NodeRole, message: &str) -> Result<(), Refusal> {
 
 /// Edges keep MQTT sessions in the user's own stream, and may access no other table entries.
 fn is_mqtt_entry(conversation: &ConversationId, key: &str) -> bool {
-    conversation.kind == ConversationKind::User && key.starts_with("mqtt/")
+    conversation.kind == ConversationKind::User && wire::mqtt::owns_key(key)
 }
 
 fn reject_edges(role: NodeRole) -> Result<(), Refusal> {

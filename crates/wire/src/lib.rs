@@ -10,6 +10,7 @@
 //! | [`client`] | JSON envelopes and HTTP bodies | clients and edges |
 //! | [`message`] | drafts and committed messages | all components |
 //! | [`mls`] | credentials and message headers of end-to-end encryption | all components |
+//! | [`mqtt`] | the table keys of MQTT sessions | edges and cores |
 //! | [`receipt`] | read and delivery positions | edges, cores and the log |
 //! | [`person`] | profiles and user settings | all components |
 //! | [`command`] | commands, queries and their responses | edges and cores |
@@ -34,6 +35,7 @@ pub mod ids;
 pub mod limits;
 pub mod message;
 pub mod mls;
+pub mod mqtt;
 pub mod person;
 pub mod presence;
 pub mod receipt;

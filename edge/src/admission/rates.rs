@@ -4,10 +4,10 @@
 //! The tenant's [`TenantLimits`] set the bucket sizes. Full buckets are evicted. Usage at the
 //! region's other edges is counted asynchronously by [`regional`].
 
+mod bucket;
 mod devices;
 mod quotas;
 pub(crate) mod regional;
-mod tenant;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash, RandomState};
@@ -28,10 +28,10 @@ use wire::command::{Actor, Refusal};
 use wire::{ErrorCode, TenantId, UserId};
 
 use crate::admission::shedding;
+pub(crate) use bucket::TokenBucket;
 pub(crate) use devices::{DeviceGroup, device_type};
 use quotas::{Quotas, as_durations, non_zero};
 use regional::{RegionalRates, Usage};
-use tenant::TenantRate;
 
 /// Minimum retry delay. With less, a retry could interleave with frames that the client has already
 /// sent, and reorder its messages.
@@ -58,7 +58,7 @@ pub(crate) struct RateLimits {
 struct TenantBuckets {
     people: Buckets,
     bots: Buckets,
-    all_sends: Option<TenantRate>,
+    all_sends: Option<TokenBucket>,
 }
 
 /// The buckets of a class of users that share the same limits.
@@ -92,7 +92,7 @@ pub(super) fn keyed<K: Hash + Eq + Clone>(quota: Quota) -> KeyedLimiter<K> {
 impl TenantBuckets {
     fn new(limits: &TenantLimits) -> Self {
         let (people, bots) = (Buckets::new(limits), Buckets::new(&limits.for_bots()));
-        Self { all_sends: people.quotas.all_sends.map(TenantRate::new), people, bots }
+        Self { all_sends: people.quotas.all_sends.map(TokenBucket::new), people, bots }
     }
 
     fn for_user(&self, user: Option<&UserId>) -> &Buckets {

@@ -7,10 +7,9 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use wire::change::Stored;
+use wire::mqtt::CLAIM_KEY;
 
 use super::{RESUMED_ELSEWHERE, Session};
-
-pub(crate) const CLAIM_KEY: &str = "mqtt/claim";
 
 #[derive(Default)]
 pub(crate) struct MqttState {
@@ -24,11 +23,6 @@ impl MqttState {
     /// Closes the session if the client is silent for one and a half times `keep_alive_s`.
     pub(crate) fn set_keep_alive(&self, keep_alive_s: u16) {
         self.timeout_ms.store(u32::from(keep_alive_s) * 1_500, Ordering::Relaxed);
-    }
-
-    /// Returns whether the session's transport is MQTT.
-    pub(crate) fn is_used(&self) -> bool {
-        self.timeout_ms().is_some()
     }
 
     pub(super) fn timeout_ms(&self) -> Option<u64> {

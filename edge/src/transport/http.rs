@@ -40,7 +40,13 @@ impl Reader {
         if let Some(choice) = presence {
             open.shared.presences.set(&open.session, choice.into());
         }
-        let scope = Scope { includes: &|_| true, changed_max: 2 * LISTED_MAX, list };
+        let scope = Scope {
+            includes: &|_| true,
+            changed_max: 2 * LISTED_MAX,
+            list,
+            is_sync_unlimited: false,
+            waits_for_homes: false,
+        };
         Self::start(open, attached, from, scope).await
     }
 

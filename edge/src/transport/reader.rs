@@ -8,6 +8,7 @@ mod missing;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conversation::delivery::Settling;
@@ -58,6 +59,8 @@ pub(super) struct Reader {
     /// Conversations that this request does not deliver. The cursor does not advance past their
     /// events.
     excluded: BTreeSet<ConversationId>,
+    /// See [`Scope::waits_for_homes`].
+    waits_for_homes: bool,
 }
 
 /// Ends the session on drop, unless it was parked.
@@ -83,6 +86,11 @@ pub(super) struct Scope<'a> {
     pub(super) changed_max: usize,
     /// Whether a `sync.done` that lists all conversations follows `hello`.
     pub(super) list: bool,
+    /// Whether any number of missed changes is sent, for a client that cannot read history.
+    pub(super) is_sync_unlimited: bool,
+    /// Whether a session that is missing a conversation stays open until its home responds, for a
+    /// client that treats a disconnect as an error.
+    pub(super) waits_for_homes: bool,
 }
 
 impl OpenSession {
@@ -144,9 +152,15 @@ pub(super) enum Next {
         kind: String,
         /// The complete envelope.
         json: String,
-        /// The position of the event, if it is a change of a conversation.
-        change: Option<(ConversationId, ChangeAt)>,
     },
+}
+
+/// The effect of a frame on the cursor.
+pub(super) enum Advance {
+    /// See [`Next::CaughtUp`].
+    CaughtUp,
+    /// An event, with its position if it is a change of a conversation.
+    Event(Option<(ConversationId, ChangeAt)>),
 }
 
 /// The fields of an event that determine its position.
@@ -159,12 +173,12 @@ struct EventHead<'a> {
 }
 
 #[derive(Deserialize)]
-struct Payload {
-    ver: Option<u64>,
-    epoch: Option<u64>,
-    ts_ms: Option<u64>,
-    code: Option<ErrorCode>,
-    listing: Option<IgnoredAny>,
+pub(super) struct Payload {
+    pub(super) ver: Option<u64>,
+    pub(super) epoch: Option<u64>,
+    pub(super) ts_ms: Option<u64>,
+    pub(super) code: Option<ErrorCode>,
+    pub(super) listing: Option<IgnoredAny>,
 }
 
 /// The version at which the user joined a conversation, and the conversation's head if its home has
@@ -183,6 +197,7 @@ impl Reader {
         from: Option<Position>,
         scope: Scope<'_>,
     ) -> Result<Self, Refused> {
+        open.session.has_unlimited_sync.store(scope.is_sync_unlimited, Ordering::Relaxed);
         let (from, era) = from.unzip();
         let era = era.unwrap_or_else(|| open.era());
         let since_ms =
@@ -205,6 +220,7 @@ impl Reader {
             is_behind: false,
             is_removal_reported: false,
             excluded,
+            waits_for_homes: scope.waits_for_homes,
         };
         for (id, leave) in left {
             match leave {
@@ -267,14 +283,14 @@ impl Reader {
         Ok(())
     }
 
-    /// Closes the session after [`INCOMPLETE_TIMEOUT`]. A disconnect is an error to an MQTT client, so
-    /// its session stays open until the home of an excluded conversation responds.
+    /// Closes the session after [`INCOMPLETE_TIMEOUT`], or later with [`Scope::waits_for_homes`].
     fn close_soon(&self) {
         let (shared, session) = (self.open.shared.clone(), self.open.session.clone());
+        let waits_for_homes = self.waits_for_homes;
         let probed: Vec<_> = self.excluded.iter().copied().take(PROBES_MAX).collect();
         self.open.shared.env.tasks.spawn_until_stop("incomplete session", async move {
             tokio::time::sleep(INCOMPLETE_TIMEOUT).await;
-            while session.mqtt.is_used() && !session.outbox.is_closed() {
+            while waits_for_homes && !session.outbox.is_closed() {
                 let probes = probed.iter().map(|id| Box::pin(missing::changes(&shared, *id, 0, 1)));
                 if !select_all(probes).await.0.is_err_and(|refusal| refusal.code.is_retryable()) {
                     break;
@@ -301,7 +317,19 @@ impl Reader {
                 return None;
             }
         };
-        let Payload { ver, epoch, ts_ms, code, listing } = payload;
+        Some(match self.advance(&kind, conversation_id, payload)? {
+            Advance::CaughtUp => Next::CaughtUp,
+            Advance::Event(_) => Next::Event { kind: kind.into_owned(), json: text.to_owned() },
+        })
+    }
+
+    /// Like [`Self::process_frame`], for a frame that the caller has parsed.
+    pub(super) fn advance(
+        &mut self,
+        kind: &str,
+        conversation_id: Option<ConversationId>,
+        Payload { ver, epoch, ts_ms, code, listing }: Payload,
+    ) -> Option<Advance> {
         let mut position = None;
         if let Some(conversation) = conversation_id {
             if self.excluded.contains(&conversation) {
@@ -331,9 +359,9 @@ impl Reader {
                 self.tracker.caught_up();
                 self.era = self.era.max(self.open.era());
             }
-            return Some(Next::CaughtUp);
+            return Some(Advance::CaughtUp);
         }
-        Some(Next::Event { kind: kind.into_owned(), json: text.to_owned(), change: position })
+        Some(Advance::Event(position))
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::closing;
 use crate::admission::pacing::{LARGE_FRAME_BYTES, Paced};
 use crate::client::Session;
 use crate::session::Starting;
@@ -19,8 +20,6 @@ use socket::Socket;
 
 /// The timeout of the closing handshake.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The close timeout when the edge stops.
-const CLOSE_TIMEOUT_AT_STOP: Duration = Duration::from_millis(300);
 
 /// Runs a session until it ends.
 #[expect(
@@ -69,14 +68,9 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(
         let pace = |bytes| shared.admission.pace(&session.actor, Paced::FrameBytes, charged(bytes));
         socket.linger(pace).await
     };
-    let stop = async {
-        shared.env.stop.cancelled().await;
-        tokio::time::sleep(CLOSE_TIMEOUT_AT_STOP).await;
-    };
     // Drop the connection if the client does not complete the close.
     tokio::select! {
         _ = closed => {}
-        () = tokio::time::sleep(CLOSE_TIMEOUT) => {}
-        () = stop => {}
+        () = closing::deadline(&shared.env, CLOSE_TIMEOUT) => {}
     }
 }

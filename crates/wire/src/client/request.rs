@@ -18,8 +18,9 @@ use crate::ids::{ClientMsgId, ConversationId, UserId};
 use crate::limits;
 use crate::trace::TraceParent;
 
-/// Maximum nesting depth of a frame. The protocol needs only a few levels; the rest is for `meta`.
-const DEPTH_MAX: usize = 32;
+/// Maximum nesting depth of a client's JSON. The protocol needs only a few levels; the rest is for
+/// `meta`.
+pub const DEPTH_MAX: usize = 32;
 
 /// Number of characters kept at the start and at the end of a long parser error. The end lists the
 /// expected fields.

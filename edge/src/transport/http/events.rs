@@ -75,7 +75,7 @@ fn encode(next: Next, reader: &Reader) -> Option<Event> {
     match next {
         Next::Ping => Some(Event::default().comment("still here")),
         Next::CaughtUp => None,
-        Next::Event { kind, json, .. } => {
+        Next::Event { kind, json } => {
             // A carriage return can only be whitespace in a message's `meta`, and would end the SSE
             // line.
             let json = if json.contains('\r') { json.replace('\r', " ") } else { json };

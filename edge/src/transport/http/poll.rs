@@ -138,13 +138,13 @@ async fn collect_events(
         let next = timeout_at(deadline, std::future::poll_fn(|cx| reader.poll_next(cx))).await;
         match next {
             // Every new session gets a presence snapshot, which ends the poll only if it differs.
-            Ok(Some(Next::Event { kind, json, .. })) if kind == "presence" => {
+            Ok(Some(Next::Event { kind, json })) if kind == "presence" => {
                 if states.record(&json) {
                     deadline = deadline.min(Instant::now() + BATCH_WINDOW);
                 }
                 presence_events.push(json);
             }
-            Ok(Some(Next::Event { kind, json, .. }))
+            Ok(Some(Next::Event { kind, json }))
                 if (with_hello || kind != "hello") && !missed.contains(&json) =>
             {
                 bytes += json.len();

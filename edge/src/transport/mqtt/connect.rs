@@ -148,7 +148,7 @@ async fn open(
         .map_err(|refused| Rejection(Reason::ClientIdentifierNotValid, refused))?;
     let (open, attached) = OpenSession::begin(shared.clone(), claims).await?;
     let keep_alive_s = Some(connect.keep_alive_s).filter(|it| (1..=KEEP_ALIVE_MAX_S).contains(it));
-    // This marks the session as MQTT before its catch-up starts. The client's interval applies later.
+    // The client's interval applies only once it has its CONNACK.
     open.session.mqtt.set_keep_alive(KEEP_ALIVE_MAX_S);
     let (state, is_resumed) = start(open, attached, connect).await?;
     let session = &state.deliveries.open().session;
@@ -246,7 +246,13 @@ async fn start(
         None => Default::default(),
     };
     let includes = |id: &_| subscriptions.of_conversation(*id).is_some();
-    let scope = Scope { includes: &includes, changed_max: usize::MAX, list: false };
+    let scope = Scope {
+        includes: &includes,
+        changed_max: usize::MAX,
+        list: false,
+        is_sync_unlimited: true,
+        waits_for_homes: true,
+    };
     let source = Source::persistent(Reader::start(open, attached, from, scope).await?);
     let deliveries = Deliveries::new(source, subscriptions, window);
     let mut checkpoints = Box::new(Checkpoints::new(entry, connect.expiry_s));

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use conversation::delivery::cursor::{ChangeAt, Tracker};
 use mqtt_protocol_core::mqtt::packet::{ContentType, CorrelationData};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use wire::client::event::ReceiptKind;
 use wire::command::Actor;
@@ -18,7 +19,7 @@ use super::packet::Version;
 use super::packet::encode::Properties;
 use super::topics::{Options, Subscriptions, Topic};
 use crate::outbox::encoded::Encoded;
-use crate::transport::reader::{Next, OpenSession, Position, Reader};
+use crate::transport::reader::{Advance, OpenSession, Payload, Position, Reader};
 
 /// Maximum number of unacknowledged deliveries, unless the client asks for fewer.
 const WINDOW: u16 = 64;
@@ -92,6 +93,15 @@ impl Fields<'_> {
         Some(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))
     }
 
+    fn parse<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
+        serde_json::from_str::<Option<T>>(self.0.get(name)?.get()).ok()?
+    }
+
+    fn position(&self) -> Payload {
+        let [ver, epoch, ts_ms] = ["ver", "epoch", "ts_ms"].map(|name| self.parse(name));
+        Payload { ver, epoch, ts_ms, code: self.parse("code"), listing: self.parse("listing") }
+    }
+
     fn is(&self, name: &str, value: &str) -> bool {
         self.text(name).is_some_and(|text| text == value)
     }
@@ -133,33 +143,39 @@ impl Deliveries {
 
     /// Returns the PUBLISH for an event, unless the client does not get it.
     pub(super) fn deliver(&mut self, version: Version, frame: &Encoded) -> Option<Vec<u8>> {
+        let json = frame.json();
+        let frame: Frame<'_> = serde_json::from_slice(&json).ok()?;
+        let fields = Fields(serde_json::from_str(frame.payload.get()).ok()?);
         let step = match &mut self.source {
             Source::Live(_) => None,
-            Source::Persistent(cursors) => match cursors.reader.process_frame(frame)? {
-                Next::Event { change, .. } => change.map(|(id, at)| Step::Change(id, at)),
-                Next::CaughtUp if cursors.reader.is_complete() => {
-                    Some(Step::CaughtUp(cursors.reader.era))
+            Source::Persistent(cursors) => {
+                let reader = &mut cursors.reader;
+                match reader.advance(&frame.kind, frame.conversation_id, fields.position())? {
+                    Advance::Event(change) => change.map(|(id, at)| Step::Change(id, at)),
+                    Advance::CaughtUp => reader.is_complete().then_some(Step::CaughtUp(reader.era)),
                 }
-                Next::CaughtUp | Next::Ping => None,
-            },
+            }
         };
         let mut event = Unsettled { packet_id: None, step, is_published: false, receipt: None };
-        let packet = self.publish(version, &frame.json(), &mut event);
+        let packet = self.publish(version, (&json, &frame, &fields), &mut event);
         if event.packet_id.is_some() || event.step.is_some() {
             self.unsettled.push_back(event);
         }
         packet
     }
 
-    fn publish(&mut self, version: Version, json: &[u8], event: &mut Unsettled) -> Option<Vec<u8>> {
-        let frame: Frame<'_> = serde_json::from_slice(json).ok()?;
-        let fields = Fields(serde_json::from_str(frame.payload.get()).ok()?);
-        let (topic, options) = self.route(&frame, &fields)?;
+    fn publish(
+        &mut self,
+        version: Version,
+        (json, frame, fields): (&[u8], &Frame<'_>, &Fields<'_>),
+        event: &mut Unsettled,
+    ) -> Option<Vec<u8>> {
+        let (topic, options) = self.route(frame, fields)?;
         let packet_id = options.is_acknowledged.then(|| self.next_packet_id());
         let packet = match version {
             Version::V3 => version.publish((&topic, packet_id), json, Properties::default()),
             Version::V5 => {
-                let (body, properties) = describe(&frame.kind, &fields);
+                let (body, properties) = describe(&frame.kind, fields);
                 let payload = body.as_ref().map_or(json, String::as_bytes);
                 version.publish((&topic, packet_id), payload, properties)
             }
@@ -171,7 +187,7 @@ impl Deliveries {
         (event.packet_id, event.is_published) = (packet_id, true);
         self.quota -= u16::from(packet_id.is_some());
         if frame.kind == "message.new" {
-            let seq = fields.text("seq").and_then(|seq| seq.parse().ok());
+            let seq = fields.parse("seq");
             event.receipt = frame.conversation_id.zip(seq).filter(|_| packet_id.is_some());
         }
         Some(packet)

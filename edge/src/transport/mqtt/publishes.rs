@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 use wire::client::Request;
 use wire::client::content::MessageContent;
 use wire::client::event::AckPayload;
-use wire::client::request::{RequestBody, is_deeper_than, truncate_middle};
+use wire::client::request::{DEPTH_MAX, RequestBody, is_deeper_than, truncate_middle};
 use wire::command::Refusal;
 use wire::trace::TraceParent;
 use wire::{ClientMsgId, ErrorCode};
@@ -24,9 +24,6 @@ use super::packet::encode::Properties;
 use super::packet::{Publish, Version};
 use super::topics::Topic;
 use crate::admission::rates::RETRY_MIN;
-
-/// Maximum nesting depth of a JSON payload.
-const DEPTH_MAX: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Publishes {

@@ -3,6 +3,7 @@
 //!
 //! A connection writes its entry by compare-and-swap, which fences the connection that it replaces.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -10,18 +11,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use governor::Quota;
 use serde::{Deserialize, Serialize};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::change::Stored;
 use wire::command::{Actor, Answer, Query, Refusal, TableWrite};
+use wire::mqtt::{CLAIM_KEY, SESSION_PREFIX, session_key};
 use wire::{ConversationId, ErrorCode, codec};
 
 use super::publishes::DerivedIds;
 use super::topics::Subscriptions;
+use crate::admission::rates::TokenBucket;
 use crate::client::Session;
-use crate::client::mqtt::CLAIM_KEY;
 use crate::problem::internal;
 use crate::route::OwnerRequest;
 use crate::shared::Shared;
@@ -29,13 +32,12 @@ use crate::transport::reader::Position;
 
 /// The longest time for which a session outlives its connection.
 pub(super) const EXPIRY_MAX_S: u32 = 30 * 24 * 3_600;
-const SESSION_PREFIX: &str = "mqtt/session/";
 /// The timeout for the previous connection to store its final position.
 const HANDOVER_WAIT: Duration = Duration::from_secs(2);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
-/// Every checkpoint is a commit, so a busy session makes one per interval after an initial burst.
-const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
-const CHECKPOINT_BURST: Duration = Duration::from_secs(16);
+/// Every checkpoint is a commit, so a busy session makes one per second after an initial burst.
+const CHECKPOINT_RATE: Quota =
+    Quota::per_second(NonZeroU32::MIN).allow_burst(NonZeroU32::new(16).expect("16 is not 0"));
 
 /// A stored session.
 #[derive(Serialize, Deserialize)]
@@ -166,7 +168,7 @@ impl Entry {
     }
 
     fn key(&self) -> String {
-        format!("{SESSION_PREFIX}{}", self.client_id())
+        session_key(self.client_id())
     }
 
     async fn read(
@@ -209,14 +211,21 @@ pub(super) struct Checkpoints {
     is_urgent: bool,
     writing: Option<BoxFuture<'static, Result<Entry, Refusal>>>,
     delay: Option<BoxFuture<'static, ()>>,
-    /// The theoretical arrival time of the rate limit (GCRA).
-    due: Instant,
+    rate: TokenBucket,
 }
 
 impl Checkpoints {
     pub(super) fn new(entry: Entry, expiry_s: u32) -> Self {
-        let (expiry_s, due) = (expiry_s.min(EXPIRY_MAX_S), Instant::now());
-        Self { entry, expiry_s, is_dirty: false, is_urgent: false, writing: None, delay: None, due }
+        let (expiry_s, rate) = (expiry_s.min(EXPIRY_MAX_S), TokenBucket::new(CHECKPOINT_RATE));
+        Self {
+            entry,
+            expiry_s,
+            is_dirty: false,
+            is_urgent: false,
+            writing: None,
+            delay: None,
+            rate,
+        }
     }
 
     pub(super) fn set_expiry(&mut self, expiry_s: u32) {
@@ -259,13 +268,13 @@ impl Checkpoints {
             if !self.is_dirty {
                 return Poll::Ready(Ok(()));
             }
-            let wait = self.due.duration_since(Instant::now()).saturating_sub(CHECKPOINT_BURST);
-            if !self.is_urgent && !wait.is_zero() {
-                let delay = self.delay.get_or_insert_with(|| tokio::time::sleep(wait).boxed());
-                ready!(delay.poll_unpin(cx));
-            }
             if !self.is_urgent {
-                self.due = self.due.max(Instant::now()) + CHECKPOINT_INTERVAL;
+                let now = Instant::now().into_std();
+                if let Err(wait) = self.rate.check(1, now) {
+                    let delay = self.delay.get_or_insert_with(|| tokio::time::sleep(wait).boxed());
+                    ready!(delay.poll_unpin(cx));
+                }
+                self.rate.charge(now);
             }
             (self.delay, self.is_dirty, self.is_urgent) = (None, false, false);
             let (mut entry, record) = (self.entry.clone(), record(self));

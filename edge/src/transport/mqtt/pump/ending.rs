@@ -1,7 +1,5 @@
 //! Ends a session: stores its final position, and sends the reason to a version 5 client.
 
-use std::time::Duration;
-
 use mqtt_protocol_core::mqtt::packet::ServerReference;
 use mqtt_protocol_core::mqtt::result_code::DisconnectReasonCode as Reason;
 use wire::ErrorCode;
@@ -12,10 +10,8 @@ use super::{CLOSE_TIMEOUT, InputEnd, Pump, State, record};
 use crate::admission::residency;
 use crate::client::RESUMED_ELSEWHERE;
 use crate::outbox::Close;
+use crate::transport::closing;
 use crate::transport::mqtt::packet::encode::Properties;
-
-/// The close timeout when the edge stops.
-const CLOSE_TIMEOUT_AT_STOP: Duration = Duration::from_millis(300);
 
 /// Why a session ended.
 pub(super) enum End {
@@ -51,14 +47,9 @@ impl Pump {
             }
         };
         let closed = async move { link.close(out).await };
-        let stop = async {
-            shared.env.stop.cancelled().await;
-            tokio::time::sleep(CLOSE_TIMEOUT_AT_STOP).await;
-        };
         tokio::select! {
             _ = async { tokio::join!(saved, closed) } => {}
-            () = tokio::time::sleep(CLOSE_TIMEOUT) => {}
-            () = stop => {}
+            () = closing::deadline(&shared.env, CLOSE_TIMEOUT) => {}
         }
     }
 

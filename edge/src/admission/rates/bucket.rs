@@ -1,7 +1,7 @@
-//! The send rate of a whole tenant: a token bucket (GCRA) that can go into debt.
+//! A token bucket (GCRA) that can go into debt.
 //!
-//! An edge cannot verify the URL of an incoming webhook. It therefore checks the bucket before it
-//! forwards a post and charges it only on success, so that invalid posts cost the tenant nothing.
+//! An edge cannot verify the URL of an incoming webhook. It therefore checks the tenant's bucket
+//! before it forwards a post and charges it only on success, so that invalid posts cost nothing.
 //! `governor` supports neither step.
 
 use std::time::{Duration, Instant};
@@ -9,21 +9,21 @@ use std::time::{Duration, Instant};
 use governor::Quota;
 use parking_lot::Mutex;
 
-pub(super) struct TenantRate {
+pub(crate) struct TokenBucket {
     interval: Duration,
     burst: u32,
     /// When the bucket is full again.
     full_at: Mutex<Instant>,
 }
 
-impl TenantRate {
-    pub(super) fn new(quota: Quota) -> Self {
+impl TokenBucket {
+    pub(crate) fn new(quota: Quota) -> Self {
         let (interval, burst) = (quota.replenish_interval(), quota.burst_size().get());
         Self { interval, burst, full_at: Mutex::new(Instant::now()) }
     }
 
     /// Takes a token, or returns the time until there is one.
-    pub(super) fn acquire(&self, now: Instant) -> Result<(), Duration> {
+    pub(crate) fn acquire(&self, now: Instant) -> Result<(), Duration> {
         let mut full_at = self.full_at.lock();
         self.shortfall(*full_at, 1, now)?;
         *full_at = now.max(*full_at) + self.interval;
@@ -31,12 +31,12 @@ impl TenantRate {
     }
 
     /// Checks for `count` tokens without taking them.
-    pub(super) fn check(&self, count: u32, now: Instant) -> Result<(), Duration> {
+    pub(crate) fn check(&self, count: u32, now: Instant) -> Result<(), Duration> {
         self.shortfall(*self.full_at.lock(), count, now)
     }
 
     /// Takes a token even if there is none.
-    pub(super) fn charge(&self, now: Instant) {
+    pub(crate) fn charge(&self, now: Instant) {
         let mut full_at = self.full_at.lock();
         *full_at = now.max(*full_at) + self.interval;
     }
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_debt_is_repaid_before_the_next_send() {
-        let rate = TenantRate::new(Quota::per_second(NonZeroU32::new(5).unwrap()));
+        let rate = TokenBucket::new(Quota::per_second(NonZeroU32::new(5).unwrap()));
         let now = Instant::now();
         assert!(rate.check(5, now).is_ok() && rate.check(6, now).is_err());
         assert_eq!((0..9).filter(|_| rate.acquire(now).is_ok()).count(), 5);
