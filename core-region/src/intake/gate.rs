@@ -149,6 +149,11 @@ fn unknown_type(request_kind: &str, unknown: &Unknown) -> Refusal {
     Refusal::new(ErrorCode::UnknownType, message)
 }
 
+fn reads_inbox(query: &Query) -> bool {
+    use Query::{ConversationCount, Inbox, Leaves, Recent};
+    matches!(query, Inbox { .. } | Recent { .. } | ConversationCount | Leaves { .. })
+}
+
 fn check_query(
     world: &World,
     shard: &ShardId,
@@ -159,12 +164,10 @@ fn check_query(
     let is_user_stream = conversation.kind == ConversationKind::User;
     match (query, actor) {
         (Query::Unknown(unknown), _) => return Err(unknown_type("a query", unknown)),
-        (Query::Inbox { .. } | Query::Recent { .. } | Query::ConversationCount, None) => {
+        (_, None) if reads_inbox(query) => {
             return Err(refuse(ErrorCode::BadRequest, "an inbox can only be read by its user"));
         }
-        (Query::Inbox { .. } | Query::Recent { .. } | Query::ConversationCount, Some(_))
-            if !is_user_stream =>
-        {
+        (_, Some(_)) if reads_inbox(query) && !is_user_stream => {
             return Err(refuse(ErrorCode::BadRequest, "an inbox query must target a user stream"));
         }
         // The zone's table belongs to no tenant.
@@ -178,6 +181,7 @@ fn check_query(
             Query::Inbox { .. }
             | Query::Recent { .. }
             | Query::ConversationCount
+            | Query::Leaves { .. }
             | Query::Receipts { .. }
             | Query::History { .. }
             | Query::Thread { .. }

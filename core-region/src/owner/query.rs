@@ -119,10 +119,9 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
             let (stream, blocked) = (conversation, entry.conversation.person().blocked());
             Read::Recent(Box::new(Recent { stream, actor, blocked, receipts, search, now_ms }))
         }
-        Query::ConversationCount => {
-            let count = entry.conversation.inbox().count();
-            let count = u32::try_from(count).unwrap_or(u32::MAX);
-            return Plan::Reply(Ok(Answer::ConversationCount(count)));
+        Query::ConversationCount => return Plan::Reply(Ok(conversation_count(entry))),
+        Query::Leaves { after_ms, until_ms } => {
+            return Plan::Reply(Ok(entry.conversation.inbox().leaves(after_ms, until_ms)));
         }
         Query::Receipts { seq } => {
             let Some(actor) = actor else { return Plan::Reply(Err(inbox_needs_user())) };
@@ -181,6 +180,11 @@ fn receipts(state: &Conversation, reader: UserId, seq: Option<u64>) -> Read {
         return Read::Receipts { conversation, members: vec![reader.clone()], reader, seq: None };
     }
     Read::Receipts { conversation, reader, members: state.members().keys().cloned().collect(), seq }
+}
+
+fn conversation_count(entry: &Entry) -> Answer {
+    let count = entry.conversation.inbox().count();
+    Answer::ConversationCount(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
 fn membership(entry: &Entry, actor: Option<&Actor>) -> Answer {

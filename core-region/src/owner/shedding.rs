@@ -125,6 +125,7 @@ fn is_read(request: &OwnerRequest) -> bool {
         Query::View { .. }
         | Query::Inbox { .. }
         | Query::ConversationCount
+        | Query::Leaves { .. }
         | Query::Membership
         | Query::Person { .. }
         | Query::Entries { .. }

@@ -222,6 +222,7 @@ impl Replica {
             Query::View { .. }
             | Query::Inbox { .. }
             | Query::ConversationCount
+            | Query::Leaves { .. }
             | Query::Receipts { .. }
             | Query::Person { .. }
             | Query::People { .. }

@@ -8,12 +8,15 @@
 pub mod activity;
 pub mod search;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use smol_str::SmolStr;
 use wire::ConversationId;
 use wire::change::{Activity, Configured, Joined, Left, StreamPosition};
+use wire::command::Answer;
+use wire::limits::SYNC_CHANGES;
 use wire::person::ConversationSettings;
 
 use crate::projection::{ActivityRow, ConfiguredRow, InboxRow};
@@ -30,8 +33,8 @@ pub struct Join {
     pub name: Option<SmolStr>,
     /// First seq that counts as unread for the user.
     pub joined_seq: u64,
-    /// Time at which the user stream recorded the join, in milliseconds since the Unix epoch. 0 if
-    /// written by an older version.
+    /// Time at which the user stream recorded the join or leave, in milliseconds since the Unix
+    /// epoch. 0 if written by an older version.
     pub joined_ms: u64,
     /// The latest message known from activity notes, if any.
     pub last: Option<NotedMessage>,
@@ -70,14 +73,14 @@ impl Join {
 
     /// Returns the state after the user has left.
     #[must_use]
-    pub fn left(left: &Left) -> Self {
+    pub fn left(left: &Left, left_ms: u64) -> Self {
         Self {
             at_ver: left.at_ver,
             since: left.since,
             joined: false,
             name: None,
             joined_seq: 0,
-            joined_ms: 0,
+            joined_ms: left_ms,
             last: None,
         }
     }
@@ -228,6 +231,17 @@ impl Inbox {
     #[must_use]
     pub fn joins(&self) -> &BTreeMap<ConversationId, Join> {
         &self.joins
+    }
+
+    /// Handles [`Query::Leaves`](wire::command::Query::Leaves).
+    #[must_use]
+    pub fn leaves(&self, after_ms: u64, until_ms: u64) -> Answer {
+        let left = self.joins.iter().filter(|(_, it)| !it.joined);
+        let left = left.filter(|(_, it)| after_ms < it.joined_ms && it.joined_ms <= until_ms);
+        let mut leaves: Vec<_> = left.map(|(id, it)| (*id, it.at_ver, it.joined_ms)).collect();
+        leaves.sort_by_key(|(.., left_ms)| Reverse(*left_ms));
+        leaves.truncate(SYNC_CHANGES as usize);
+        Answer::Leaves(leaves)
     }
 
     /// Returns the number of conversations that the user belongs to.

@@ -202,7 +202,7 @@ impl RowBuilder {
                 self.put(&row, at);
                 self.activity(conversation, note_on_joining(joined, change.ts_ms), at);
             }
-            Event::Left(left) => self.put(&InboxRow::left(conversation, left, at), at),
+            Event::Left(left) => self.put(&InboxRow::left(change, left, at), at),
             Event::Active(active) => {
                 for last in &active.conversations {
                     self.activity(conversation, last.clone(), at);

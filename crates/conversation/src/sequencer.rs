@@ -301,7 +301,8 @@ impl Conversation {
                 Arc::make_mut(&mut self.inbox).put(joined.conversation, join);
             }
             Event::Left(left) => {
-                Arc::make_mut(&mut self.inbox).put(left.conversation, Join::left(left));
+                Arc::make_mut(&mut self.inbox)
+                    .put(left.conversation, Join::left(left, change.ts_ms));
             }
             Event::Active(active) => {
                 let inbox = Arc::make_mut(&mut self.inbox);

@@ -71,6 +71,7 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::TransferAccepted { .. }
         | Answer::Recent { .. }
         | Answer::ConversationCount(_)
+        | Answer::Leaves(_)
         | Answer::Receipts { .. }
         | Answer::Invited { .. }
         | Answer::Restrictions { .. }

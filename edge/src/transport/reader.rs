@@ -202,8 +202,7 @@ impl Reader {
         let era = era.unwrap_or_else(|| open.era());
         let since_ms =
             from.as_ref().map_or(started_ms.saturating_sub(CLOCK_SKEW_MS), Cursor::since_ms);
-        let left =
-            left::since(&open.shared, &open.session.actor.user, user_stream, since_ms).await?;
+        let left = left::since(&open.shared, &open.session.actor, user_stream, since_ms).await?;
         let leave_positions = left.iter().filter_map(|(id, leave)| Some((*id, leave.as_ref()?.0)));
         let heads = memberships.iter().filter_map(|(id, it)| Some((*id, it.head?)));
         let tracker =

@@ -457,6 +457,7 @@ impl Homes {
             | Query::MlsGroup
             | Query::Handshake { .. }
             | Query::DeviceKeys { .. }
+            | Query::Leaves { .. }
             | Query::Restrictions { .. }
             | Query::Invites
             | Query::InvitePreview { .. }

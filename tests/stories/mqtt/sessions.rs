@@ -4,8 +4,10 @@ use futures_util::{StreamExt as _, stream};
 use hearth_stories::eventually;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::mqtt::{self, Connect, Mqtt, PUBACK, VERSIONS};
+use serde_json::json;
 
 use super::{Chat, address};
+use crate::user::User;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_persistent_session_continues_at_any_edge_with_what_was_not_acknowledged() {
@@ -176,4 +178,43 @@ async fn stored_sessions_expire_and_are_bounded() {
     }
     assert!(visit("kept-1", &[]).await);
     assert!(!visit("kept-0", &[]).await, "the session that expires first has made room");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_checkpoints_of_another_device_do_not_hide_a_leave() {
+    let mut mesh = Mesh::for_load_with("one-region", &["--no-services"]);
+    let (left, kept) = (Chat::new(&mesh).await, Chat::new(&mesh).await);
+    let open = async |mesh: &Mesh, client_id: &str| {
+        let connect = Connect::new(4, client_id, &kept.bob).persistent();
+        let (mut client, _) = Mqtt::session(&address(mesh, 0), &connect).await;
+        client.subscribe(&[("c/+", 1)]).await;
+        client
+    };
+    for client_id in ["before-restart", "after-restart"] {
+        open(&mesh, client_id).await.disconnect().await;
+    }
+    let members = format!("/v1/groups/{}/members", left.id);
+    left.ann.ok("POST", &members, json!({"remove": ["bob"]})).await;
+    let bob = User::new(&mesh, 0, "bob");
+    let is_listed = || async { bob.get("/v1/inbox").await.to_string().contains(&left.id) };
+    eventually("the leave", || async { (!is_listed().await).then_some(()) }).await;
+    // Each SUBSCRIBE stores a checkpoint. An edge searches about 1,000 changes of a user's stream.
+    let store_checkpoints = async |n| {
+        let mut busy = open(&mesh, &format!("busy-{n}")).await;
+        for _ in 0..60 {
+            busy.subscribe(&[("u", 1)]).await;
+        }
+    };
+    stream::iter(0..20).for_each_concurrent(None, store_checkpoints).await;
+    kept.post("later").await;
+
+    let first_event = async |mesh: &Mesh, client_id: &str| {
+        let event = open(mesh, client_id).await.next_of(mqtt::PUBLISH).await;
+        (event.event().0, event.topic)
+    };
+    let expected = ("conversation.left".to_owned(), left.topic);
+    assert_eq!(first_event(&mesh, "before-restart").await, expected);
+    mesh.stop();
+    mesh.start();
+    assert_eq!(first_event(&mesh, "after-restart").await, expected);
 }

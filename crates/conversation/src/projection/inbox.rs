@@ -1,6 +1,6 @@
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
-use wire::change::{Left, StreamPosition};
+use wire::change::{Change, Left, StreamPosition};
 use wire::{ConversationId, Position};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
@@ -22,8 +22,8 @@ pub struct InboxRow {
     pub left: bool,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
-    /// Time at which the user stream recorded the join, in milliseconds since the Unix epoch. 0 in
-    /// rows written by older versions.
+    /// Time at which the user stream recorded the join or leave, in milliseconds since the Unix
+    /// epoch. 0 in rows written by older versions.
     #[serde(default)]
     pub joined_ms: u64,
     /// See [`Joined::since`](wire::change::Joined::since).
@@ -32,9 +32,9 @@ pub struct InboxRow {
 }
 
 impl InboxRow {
-    pub(super) fn left(stream: ConversationId, left: &Left, at: Position) -> Self {
+    pub(super) fn left(change: &Change, left: &Left, at: Position) -> Self {
         let Left { conversation, at_ver, since } = *left;
-        let (name, joined_seq, joined_ms) = (None, 0, 0);
+        let (stream, name, joined_seq, joined_ms) = (change.conversation, None, 0, change.ts_ms);
         Self { stream, conversation, name, joined_seq, at_ver, left: true, at, joined_ms, since }
     }
 }

@@ -307,6 +307,9 @@ pub enum Answer {
     },
     /// Response to [`Query::ConversationCount`](super::Query::ConversationCount).
     ConversationCount(u32),
+    /// Response to [`Query::Leaves`](super::Query::Leaves): each conversation with the `ver` and
+    /// the time of the leave. At most the latest [`SYNC_CHANGES`](crate::limits::SYNC_CHANGES).
+    Leaves(Vec<(ConversationId, u64, u64)>),
     /// Response to [`Query::Receipts`](super::Query::Receipts).
     Receipts {
         /// Ordered by user id.
@@ -418,6 +421,7 @@ kinds! {
     9 => TransferAccepted { everywhere },
     16 => Recent { lines, next },
     17 => ConversationCount(count),
+    18 => Leaves(leaves),
     100 => Receipts { members, read_count },
     110 => Invited { expires_at_ms },
     111 => Restrictions { restrictions, next },

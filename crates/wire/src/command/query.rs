@@ -52,6 +52,14 @@ pub enum Query {
     },
     /// The number of conversations that the actor is in. Sent to the actor's user stream.
     ConversationCount,
+    /// The conversations that the actor left in a period and has not joined again. Sent to the
+    /// actor's user stream.
+    Leaves {
+        /// Exclusive lower bound, in Unix milliseconds.
+        after_ms: u64,
+        /// Inclusive upper bound.
+        until_ms: u64,
+    },
     /// The members' read and delivery positions. A large conversation returns only the actor's,
     /// plus the read count of one message.
     Receipts {
@@ -171,6 +179,7 @@ kinds! {
     4 => Inbox { after, limit },
     16 => Recent { after, limit; read },
     17 => ConversationCount,
+    18 => Leaves { after_ms, until_ms },
     100 => Receipts { seq },
     110 => Thread { root, before, after, limit },
     111 => Restrictions { after, limit },

@@ -96,11 +96,12 @@ impl Query {
             // An older owner rejects these, and the edge falls back.
             | Self::Recent { .. }
             | Self::ConversationCount
+            | Self::Leaves { .. }
             | Self::MayAdd { .. }
             | Self::Receipts { .. }
             | Self::Unknown(_) => None,
             Self::Entries { .. } => Some(Feature::Services),
-Self::MlsGroup | Self::Handshake { .. } | Self::DeviceKeys { .. } => Some(Feature::Mls),
+            Self::MlsGroup | Self::Handshake { .. } | Self::DeviceKeys { .. } => Some(Feature::Mls),
             Self::Thread { .. } => Some(Feature::Groups),
             Self::Restrictions { .. } | Self::Invites | Self::MayPost | Self::Membership | Self::InvitePreview { .. } | Self::Reactors { .. } => Some(Feature::Safety),
             Self::Person { .. } | Self::People { .. } => Some(Feature::People),

@@ -9,13 +9,14 @@ use conversation::delivery::cursor::{ChangeAt, ReceivedUpTo};
 use futures_util::future::join_all;
 use wire::change::Event;
 use wire::client::event::LeftPayload;
-use wire::command::{Delivery, Refusal};
+use wire::command::{Actor, Answer, Delivery, Query, Refusal};
 use wire::limits::{HISTORY_PAGE_MAX, SYNC_CHANGES};
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, ErrorCode, UserId};
 
 use super::missing::{changes, search};
 use crate::outbox::encoded::Encoded;
 use crate::outbox::frame;
+use crate::problem::internal;
 use crate::shared::Shared;
 
 /// A `conversation.left` event and its position, or `None` if the home did not respond.
@@ -25,13 +26,28 @@ pub(super) type Leave = Option<(ChangeAt, Encoded)>;
 /// join.
 pub(super) async fn since(
     shared: &Arc<Shared>,
-    user: &UserId,
+    actor: &Actor,
     (stream, head_ver): (ConversationId, u64),
     since_ms: u64,
 ) -> Result<Vec<(ConversationId, Leave)>, Refusal> {
     let received = ReceivedUpTo::Until { ts_ms: since_ms };
     let mut ver = search(shared, stream, head_ver, received, SYNC_CHANGES).await?;
     let mut leaves = BTreeMap::new();
+    // The search has given up, for example among the checkpoints of a busy MQTT session.
+    if head_ver - ver > SYNC_CHANGES
+        && let Some(first) = changes(shared, stream, ver, 1).await?.pop()
+    {
+        let query = Query::Leaves { after_ms: since_ms, until_ms: first.change.ts_ms };
+        match shared.route.query(stream, Some(actor.clone()), query).await {
+            Ok(Answer::Leaves(earlier)) => {
+                leaves.extend(earlier.into_iter().map(|(id, ver, ts_ms)| (id, (ver, ts_ms))));
+            }
+            Ok(_) => return Err(internal()),
+            // The user's home runs an older release.
+            Err(refusal) if refusal.code == ErrorCode::UnknownType => {}
+            Err(refusal) => return Err(refusal),
+        }
+    }
     while ver < head_ver {
         let page = changes(shared, stream, ver, HISTORY_PAGE_MAX).await?;
         ver = page.last().map_or(head_ver, |last| last.change.ver);
@@ -43,6 +59,7 @@ pub(super) async fn since(
             }
         }
     }
+    let user = &actor.user;
     let read = |(id, (ver, ts_ms)): (ConversationId, (u64, u64))| async move {
         let query = changes(shared, id, ver.saturating_sub(1), 1);
         let Ok(Ok(mut page)) = tokio::time::timeout(shared.env.limits.hello_wait, query).await
