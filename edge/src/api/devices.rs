@@ -18,8 +18,10 @@ use wire::limits::HTTP_BODY_BYTES;
 use wire::service::{CallHead, Caller, DEVICES_HEADER};
 use wire::{DeviceId, ErrorCode, UserId};
 
+use crate::client::mqtt::table_write;
 use crate::extract::{PathParams, User};
 use crate::problem::Refused;
+use crate::route::OwnerRequest;
 use crate::session::devices;
 use crate::shared::Shared;
 
@@ -83,9 +85,9 @@ async fn known_devices(shared: &Shared, actor: &Actor) -> Result<Vec<Device>, Re
     Ok(devices)
 }
 
-/// Ends the device's sessions in every region, deletes its push registration and key packages, and
-/// proposes its removal from MLS groups. Its token remains valid. An error may leave the removal
-/// incomplete; retrying is safe.
+/// Ends the device's sessions in every region, deletes its push registration, key packages and stored
+/// MQTT session, and proposes its removal from MLS groups. Its token remains valid. An error may
+/// leave the removal incomplete; retrying is safe.
 pub(crate) async fn remove(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
@@ -101,7 +103,23 @@ pub(crate) async fn remove(
     left?;
     unregistered?;
     removed?;
+    // A connection that is still open would store its session again.
+    delete_mqtt_session(&shared, actor, &device).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+async fn delete_mqtt_session(
+    shared: &Shared,
+    actor: Actor,
+    device: &DeviceId,
+) -> Result<(), Refused> {
+    let write = table_write(&wire::mqtt::session_key(device.as_str()), None, None);
+    let stream = super::people::own_stream(shared, &actor)?;
+    match shared.route.call(stream, OwnerRequest::Write(actor, write)).await {
+        // `forbidden` comes from a home that runs a release without MQTT.
+        Err(refusal) if refusal.code != ErrorCode::Forbidden => Err(refusal.into()),
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 /// Calls the push service and returns the response body, or `None` if no node runs the service.

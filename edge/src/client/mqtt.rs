@@ -6,7 +6,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+use bytes::Bytes;
 use wire::change::Stored;
+use wire::command::TableWrite;
 use wire::mqtt::CLAIM_KEY;
 
 use super::{RESUMED_ELSEWHERE, Session};
@@ -48,4 +50,10 @@ impl Session {
             self.outbox.close(RESUMED_ELSEWHERE);
         }
     }
+}
+
+/// Returns a write to the table of a user's own stream, with a new etag.
+pub(crate) fn table_write(key: &str, value: Option<Bytes>, if_match: Option<u64>) -> TableWrite {
+    let etag = rand::random::<u64>() | 1;
+    TableWrite { table: "".into(), key: key.into(), value, etag, if_match }
 }

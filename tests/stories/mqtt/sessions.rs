@@ -4,7 +4,7 @@ use futures_util::{StreamExt as _, stream};
 use hearth_stories::eventually;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::mqtt::{self, Connect, Mqtt, PUBACK, VERSIONS};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Chat, address};
 use crate::user::User;
@@ -217,4 +217,21 @@ async fn the_checkpoints_of_another_device_do_not_hide_a_leave() {
     mesh.stop();
     mesh.start();
     assert_eq!(first_event(&mesh, "after-restart").await, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_a_device_deletes_its_stored_session() {
+    let mesh = Mesh::for_load_with("one-region", &["--no-services"]);
+    let (address, bob) = (address(&mesh, 0), User::new(&mesh, 0, "bob"));
+    let open = async |client_id| {
+        Mqtt::session(&address, &Connect::new(5, client_id, &bob.token).persistent()).await
+    };
+    open("offline").await.0.disconnect().await;
+    open("offline-2").await.0.disconnect().await;
+    let _online = open("online").await;
+    for device in ["offline", "online"] {
+        bob.ok("DELETE", &format!("/v1/devices/{device}"), Value::Null).await;
+        assert!(!open(device).await.1.is_resumed, "{device}");
+    }
+    assert!(open("offline-2").await.1.is_resumed);
 }

@@ -25,6 +25,7 @@ use super::publishes::DerivedIds;
 use super::topics::Subscriptions;
 use crate::admission::rates::TokenBucket;
 use crate::client::Session;
+use crate::client::mqtt::table_write;
 use crate::problem::internal;
 use crate::route::OwnerRequest;
 use crate::shared::Shared;
@@ -88,7 +89,7 @@ impl Entry {
         let stream = shared.env.world.user_stream_id(tenant, user).ok_or_else(internal)?;
         let mut entry = Self { shared: shared.clone(), session: session.clone(), stream, etag: 0 };
         let client_id = Bytes::copy_from_slice(entry.client_id().as_bytes());
-        let claim = write(CLAIM_KEY, Some(client_id), None);
+        let claim = table_write(CLAIM_KEY, Some(client_id), None);
         entry.send(TableWrite { etag: session.claim_etag(), ..claim }).await?;
         let (deadline, mut backoff) = (Instant::now() + HANDOVER_WAIT, BACKOFF);
         loop {
@@ -112,7 +113,7 @@ impl Entry {
     /// connection is overwritten, so the later of two racing connections always survives.
     pub(super) async fn store(&mut self, record: Option<&Record>) -> Result<(), Refusal> {
         loop {
-            let write = write(&self.key(), record.map(Record::encode), Some(self.etag));
+            let write = table_write(&self.key(), record.map(Record::encode), Some(self.etag));
             let etag = if record.is_some() { write.etag } else { 0 };
             let Err(refusal) = self.send(write).await else {
                 self.etag = etag;
@@ -155,7 +156,7 @@ impl Entry {
             if rank.is_some() && index >= surplus {
                 break;
             }
-            match self.send(write(&key, None, Some(etag))).await {
+            match self.send(table_write(&key, None, Some(etag))).await {
                 Err(refusal) if refusal.code != ErrorCode::Conflict => return Err(refusal),
                 Ok(()) | Err(_) => {}
             }
@@ -195,11 +196,6 @@ impl Entry {
             }
         }
     }
-}
-
-fn write(key: &str, value: Option<Bytes>, if_match: Option<u64>) -> TableWrite {
-    let etag = rand::random::<u64>() | 1;
-    TableWrite { table: "".into(), key: key.into(), value, etag, if_match }
 }
 
 /// Writes the state of an open session whenever it has changed, one write at a time.

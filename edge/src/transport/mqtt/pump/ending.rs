@@ -8,7 +8,7 @@ use wire::command::Refusal;
 
 use super::{CLOSE_TIMEOUT, InputEnd, Pump, State, record};
 use crate::admission::residency;
-use crate::client::RESUMED_ELSEWHERE;
+use crate::client::{DEVICE_REMOVED, RESUMED_ELSEWHERE};
 use crate::outbox::Close;
 use crate::transport::closing;
 use crate::transport::mqtt::packet::encode::Properties;
@@ -33,6 +33,12 @@ impl Pump {
         };
         metrics::counter!("hearth_disconnects_total", "reason" => label).increment(1);
         tracing::debug!(session = self.session.number, reason = label, "session ended");
+        // An edge that was cut off during the removal may have stored the session again.
+        if let Some(checkpoints) = &mut self.state.checkpoints
+            && self.session.outbox.closing() == Some(DEVICE_REMOVED)
+        {
+            checkpoints.set_expiry(0);
+        }
         if let Some((reason, properties)) = self.disconnect(end) {
             self.out.extend(self.decoder.version().disconnect(reason, properties));
         }
