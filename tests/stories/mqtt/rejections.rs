@@ -70,7 +70,13 @@ async fn rejected_messages_and_subscriptions_have_reason_codes() {
 
         let publish =
             |flags, body: &[u8]| mqtt::publish((version, flags, 1), &chat.topic, &[], body);
+        let publish_to = |topic| mqtt::publish((version, 0x02, 1), topic, &[], b"invalid topic");
         let fatal = [
+            (publish(0x08, b"DUP at QoS 0"), 0x81),
+            (publish_to("c/\0"), 0x81),
+            (publish_to("c/+"), 0x82),
+            (publish_to("#"), 0x82),
+            (publish_to(""), 0x82),
             (publish(0x04, b"QoS 2"), 0x9b),
             (publish(0x06, b"QoS 3"), 0x81),
             (publish(0x02, &[b'x'; 16_385]), 0x95),
@@ -144,4 +150,22 @@ async fn a_token_can_be_given_and_renewed_by_enhanced_authentication() {
     assert_eq!(bob.next_of(AUTH).await.reason, 0);
     bob.write(&renewal("eve")).await;
     assert_eq!(bob.disconnect_reason().await, Some(0x87));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn responses_omit_properties_that_exceed_the_maximum_packet_size() {
+    let mesh = Mesh::for_load_with("one-region", &["--no-services"]);
+    let open = async |token: &str| {
+        let properties = vec![0x27, 0, 0, 0, 32];
+        Mqtt::open(&address(&mesh, 0), &Connect { properties, ..Connect::new(5, "d", token) }).await
+    };
+    let chat = Chat::new(&mesh).await;
+    let (mut bob, _) = open(&chat.bob).await;
+    let puback = bob.send(&chat.topic, &[], b"accepted").await;
+    bob.publish(&chat.topic, &[], &[b'x'; 16_385]).await;
+    let responses = [open("wrong").await.1, puback, bob.next_of(DISCONNECT).await];
+    assert_eq!(
+        responses.map(|it| (it.reason, it.properties.len())),
+        [(0x87, 0), (0, 0), (0x95, 0)]
+    );
 }

@@ -85,6 +85,7 @@ pub(super) async fn accept(shared: Arc<Shared>, mut link: Link, client: Client) 
     let Ok(Some(first)) = first else { return };
     connection.wait_for_priority().await;
     let (timer, version) = (MQTT.start("connect"), decoder.version());
+    let bytes_max = if let Packet::Connect(it) = &first { it.packet_bytes_max } else { None };
     let opened = match first {
         Packet::Connect(connect) => tokio::select! {
             opened = timeout(shared.env.limits.home_deadline, open(&shared, version, &connect, client)) => {
@@ -106,7 +107,8 @@ pub(super) async fn accept(shared: Arc<Shared>, mut link: Link, client: Client) 
             if let Some(reference) = link.reference(&refused.alternatives) {
                 properties.add(property::ServerReference::new(reference));
             }
-            let closed = link.close(version.connack(reason, false, properties));
+            let build = |properties| version.connack(reason, false, properties);
+            let closed = link.close(properties.fit(bytes_max.unwrap_or(u32::MAX), build));
             tokio::select! {
                 _ = timeout(CLOSE_TIMEOUT, closed) => {}
                 () = connection.evicted() => {}

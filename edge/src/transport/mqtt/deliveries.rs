@@ -52,7 +52,8 @@ pub(super) struct Deliveries {
     /// The free slots of the window of unacknowledged deliveries.
     quota: u16,
     last_packet_id: u16,
-    packet_bytes_max: u32,
+    /// The client's Maximum Packet Size.
+    pub(super) packet_bytes_max: u32,
 }
 
 /// An event that the stored cursor has not passed yet.

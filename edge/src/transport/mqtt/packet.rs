@@ -287,9 +287,17 @@ fn decode(version: Version, raw: &RawPacket) -> Result<Packet, MqttError> {
 
 fn decode_publish(version: Version, raw: &RawPacket) -> Result<Publish, MqttError> {
     let PacketData::Publish(data) = &raw.data else { return Err(MqttError::MalformedPacket) };
-    let new = |qos, id, is_retry, topic: &str, payload: &ArcPayload| {
+    let new = |qos, id, is_retry: bool, topic: &str, payload: &ArcPayload| {
         if qos == Qos::ExactlyOnce {
             return Err(MqttError::QosNotSupported);
+        }
+        // Sections 3.3.1.1 and 1.5.4.
+        if (is_retry && qos == Qos::AtMostOnce) || topic.contains('\0') {
+            return Err(MqttError::MalformedPacket);
+        }
+        // Sections 3.3.2.1 and 4.7.3.
+        if topic.is_empty() || topic.contains(['#', '+']) {
+            return Err(MqttError::ProtocolError);
         }
         let (topic, payload) = (topic.to_owned(), payload.clone());
         Ok(Publish { id, is_retry, topic, payload, client_msg_id: None, traceparent: None })
@@ -299,13 +307,15 @@ fn decode_publish(version: Version, raw: &RawPacket) -> Result<Publish, MqttErro
         return new(it.qos(), it.packet_id(), it.dup(), it.topic_name(), it.payload());
     }
     let (it, _) = v5::Publish::parse(raw.flags(), data.clone())?;
+    if it.props().iter().any(|it| matches!(it, Property::TopicAlias(_))) {
+        return Err(MqttError::TopicAliasInvalid);
+    }
     let mut publish = new(it.qos(), it.packet_id(), it.dup(), it.topic_name(), it.payload())?;
     if it.retain() {
         return Err(MqttError::RetainNotSupported);
     }
     for property in it.props() {
         match property {
-            Property::TopicAlias(_) => return Err(MqttError::TopicAliasInvalid),
             Property::CorrelationData(it) => publish.client_msg_id = Some(text(it.val())),
             Property::UserProperty(it) if it.key() == "cmid" => {
                 publish.client_msg_id.get_or_insert_with(|| it.val().to_owned());

@@ -174,10 +174,10 @@ impl Publishes {
         None
     }
 
-    /// Appends the acknowledgements that are due. `is_terse` omits their properties.
+    /// Appends the acknowledgements that are due. One that would exceed `bytes_max` has no properties.
     pub(super) fn acknowledge(
         &mut self,
-        (version, is_terse): (Version, bool),
+        (version, bytes_max): (Version, u32),
         out: &mut Vec<u8>,
     ) -> Result<(), Fatal> {
         while let Some(result) = self.pending.front_mut().and_then(|first| first.result.take()) {
@@ -187,10 +187,9 @@ impl Publishes {
                 Ok(ack) => (PubackReasonCode::Success, ack_properties(&ack)),
                 Err(refusal) => reject(version, refusal)?,
             };
-            let properties = if is_terse { Properties::default() } else { properties };
-            out.extend(
-                packet_id.map(|id| version.puback(id, reason, properties)).unwrap_or_default(),
-            );
+            if let Some(id) = packet_id {
+                out.extend(properties.fit(bytes_max, |it| version.puback(id, reason, it)));
+            }
         }
         if self.pending.is_empty() {
             // An idle session holds no memory.

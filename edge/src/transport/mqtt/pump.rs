@@ -190,7 +190,9 @@ impl Pump {
                 self.early_events.push_back(response);
             }
         }
-        let style = (self.decoder.version(), self.state.is_terse);
+        let bytes_max =
+            if self.state.is_terse { 0 } else { self.state.deliveries.packet_bytes_max };
+        let style = (self.decoder.version(), bytes_max);
         let acknowledged = self.state.publishes.acknowledge(style, &mut self.out);
         acknowledged.map_err(|(reason, refusal)| End::Rejected(reason, Some(refusal)))
     }

@@ -28,6 +28,12 @@ impl Properties {
         self.add(packet::UserProperty::new(key, printable(value).as_str()));
     }
 
+    /// Builds a packet with these properties, or without them if it would exceed `bytes_max`.
+    pub(crate) fn fit(self, bytes_max: u32, build: impl Fn(Self) -> Vec<u8>) -> Vec<u8> {
+        let packet = build(self);
+        if packet.len() <= bytes_max as usize { packet } else { build(Self::default()) }
+    }
+
     /// Returns the properties that explain an error.
     pub(crate) fn error(code: Option<wire::ErrorCode>, reason: &str) -> Self {
         let mut properties = Self::default();

@@ -40,7 +40,8 @@ impl Pump {
             checkpoints.set_expiry(0);
         }
         if let Some((reason, properties)) = self.disconnect(end) {
-            self.out.extend(self.decoder.version().disconnect(reason, properties));
+            let build = |properties| self.decoder.version().disconnect(reason, properties);
+            self.out.extend(properties.fit(self.state.deliveries.packet_bytes_max, build));
         }
         let Self { shared, mut link, state, out, .. } = self;
         let State { deliveries, publishes, checkpoints, .. } = state;
