@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use data_encoding::BASE64;
 use futures_util::future::join_all;
-use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::mesh::{Mesh, load_world, small_world};
 use hearth_stories::socket::Socket;
-use hearth_stories::{eventually, markers};
+use hearth_stories::{eventually, http, markers};
 use ring::hmac;
 use serde_json::{Value, json};
 
@@ -70,6 +70,29 @@ async fn key_packages_are_validated_and_claimed_once(mesh: &Mesh) {
     let count = reinstalled.put(json!({"key_packages": [package]})).await.body;
     assert_eq!(count, json!({"available": 1, "last_resort": false}));
     assert_eq!(lee.claim(&["kim"]).await, [package]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn claims_are_limited_for_each_claimer_and_target() {
+    let world = load_world("one-region").replace("members_added_per_hour = 65535\n", "");
+    let mesh = Mesh::in_world(&world);
+    let [kim, lee, max] = ["kim", "lee", "max"].map(|name| Device::new(&mesh, 0, name, "phone"));
+    let publish = async |device: &Device| {
+        device.put(json!({"key_packages": [], "last_resort": device.key_package()})).await;
+    };
+    tokio::join!(publish(&kim), publish(&lee));
+    let body = json!({"user_ids": ["kim", "lee", "max"]});
+    let mut admitted = 0;
+    let User { edge, token, .. } = &lee.user;
+    while http::post(edge, "/v1/key-packages/claim", token, body.clone()).await.status != 429 {
+        admitted += 1;
+        // On a slow machine the limit may have admitted a few more.
+        assert!(admitted < 220);
+    }
+    assert!(admitted >= 200, "{admitted}");
+    publish(&max).await;
+    assert_eq!(lee.claim(&["lee", "max"]).await.len(), 2, "own and empty claims are free");
+    assert_eq!(max.claim(&["kim"]).await.len(), 1);
 }
 
 async fn messages_are_checked_against_the_epoch(mesh: &Mesh) {

@@ -5,6 +5,7 @@
 //! region's other edges is counted asynchronously by [`regional`].
 
 mod bucket;
+mod claims;
 mod devices;
 mod quotas;
 pub(crate) mod regional;
@@ -29,6 +30,7 @@ use wire::{ErrorCode, TenantId, UserId};
 
 use crate::admission::shedding;
 pub(crate) use bucket::TokenBucket;
+use claims::Claims;
 pub(crate) use devices::{DeviceGroup, device_type};
 use quotas::{Quotas, as_durations, non_zero};
 use regional::{RegionalRates, Usage};
@@ -51,6 +53,7 @@ pub(crate) struct RateLimits {
     pub(crate) regional: RegionalRates,
     /// The webhook posts in flight, by URL. The slots of their requests bound them.
     posts: Pool<TenantId, String>,
+    claims: Claims,
     /// See [`RateLimits::set_shedding`].
     is_shedding: AtomicBool,
 }
@@ -165,7 +168,8 @@ impl RateLimits {
     pub(crate) fn new(world: &World) -> Self {
         let (tenants, regional) = (RwLock::default(), RegionalRates::default());
         let posts = Pool::reserving(Capacity::new(usize::MAX));
-        let rates = Self { tenants, regional, posts, is_shedding: AtomicBool::new(false) };
+        let (claims, is_shedding) = (Claims::new(), AtomicBool::new(false));
+        let rates = Self { tenants, regional, posts, claims, is_shedding };
         rates.set_tenant_limits(world);
         rates
     }
@@ -292,6 +296,17 @@ impl RateLimits {
         }
     }
 
+    /// Checks that the actor may claim the key packages of `target`.
+    pub(crate) fn check_claim(&self, actor: &Actor, target: &UserId) -> Result<(), Refusal> {
+        let wait = self.claims.charge((actor, target), 0, &self.limits(&actor.tenant));
+        let resource = "key package claims for one user";
+        wait.map_or(Ok(()), |wait| Err(rate_limited(wait.max(RETRY_MIN), MEMBERS, resource)))
+    }
+
+    pub(crate) fn charge_claim(&self, actor: &Actor, target: &UserId) {
+        self.claims.charge((actor, target), 1, &self.limits(&actor.tenant));
+    }
+
     /// Charges frames that achieved nothing to their user. Returns the user's send rate per second,
     /// or `None` if the user's sessions together waste too many.
     pub(crate) fn charge_wasted(&self, actor: &Actor, frames: u32) -> Option<u32> {
@@ -312,6 +327,7 @@ impl RateLimits {
 
     /// Evicts the buckets that have refilled completely.
     pub(crate) fn evict_expired(&self) {
+        self.claims.evict_expired();
         let tenants = self.tenants.read();
         let all: Vec<_> = tenants.values().cloned().collect();
         drop(tenants);

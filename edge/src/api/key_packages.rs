@@ -124,6 +124,7 @@ pub(crate) async fn claim(
     let users: BTreeSet<UserId> = user_ids(&request.user_ids)?.into_iter().collect();
     let count = u32::try_from(users.len()).unwrap_or(u32::MAX);
     shared.admission.rates.acquire(&actor, RequestKind::Members(count))?;
+    users.iter().try_for_each(|user| shared.admission.rates.check_claim(&actor, user))?;
     let claims: Vec<_> = users.into_iter().map(|user| claim_one(&shared, &actor, user)).collect();
     let key_packages = stream::iter(claims).buffered(CONCURRENT_REQUESTS).try_concat().await?;
     Ok(JsonResponse(ClaimedKeyPackages { key_packages }))
@@ -140,6 +141,10 @@ async fn claim_one(
     else {
         return Err(internal().into());
     };
+    // Clients keep trying to add a member who has no keys yet.
+    if !packages.is_empty() {
+        shared.admission.rates.charge_claim(actor, &user);
+    }
     let entry = |(device, package): (DeviceId, Bytes)| ClaimedKeyPackage {
         user_id: user.to_string(),
         device_id: device.to_string(),
