@@ -32,6 +32,20 @@ const commands = {
     await retry(() => client.encryption.sync(id));
   },
 
+  async safetyNumber({ conversation, user }) {
+    await client.encryption.sync(conversation);
+    const members = await client.encryption.members(conversation);
+    return { number: members.find((it) => it.user === user).safetyNumber };
+  },
+
+  async backUp() {
+    return { code: await client.encryption.backUp() };
+  },
+
+  async restore({ code }) {
+    await client.encryption.restoreBackup(code);
+  },
+
   async read({ conversation, after = 0 }) {
     const messages = [];
     for (let hasMore = true; hasMore; ) {

@@ -1,4 +1,4 @@
-//! Tests with a malicious member, and with the loss of a region.
+//! Tests with a malicious member, the loss of a region, and moves.
 
 use data_encoding::BASE64;
 use futures_util::FutureExt as _;
@@ -136,5 +136,45 @@ async fn devices_recover_when_their_history_is_lost_with_a_region() {
     for member in [&ann, &bob] {
         let salvaged = || async { member.read(kept).await.get(3).cloned() };
         assert_eq!(eventually("the salvage", salvaged).boxed().await, "stranded");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_encrypted_group_keeps_its_epoch_and_welcomes_through_moves() {
+    let mesh = Mesh::in_world(&small_world());
+    let (ann, bob) = (Online::new(&mesh, "ann").await, Online::new(&mesh, "bob").await);
+    for durability in [Durability::MultiRegion, Durability::Region] {
+        let late = format!("late-{durability}");
+        let offline = Online::new(&mesh, &late).await.close().await;
+        let (home_region, durability) = (Some("eu-west".to_owned()), Some(durability));
+        let members = vec!["bob".into()];
+        let id = ann
+            .create(CreateGroup { members, home_region, durability, ..Default::default() })
+            .await;
+        let state = async || {
+            let path = format!("/v1/conversations/{id}/mls");
+            let view = http::get(&ann.offline.edges[0], &path, &ann.offline.token).await.body;
+            ["generation", "mls_epoch", "group_info", "devices"].map(|name| view[name].clone())
+        };
+        let move_to = async |region| {
+            let before = state().await;
+            mesh.run_ok(&["conversation", "move", &id.to_string(), "--to", region]);
+            assert_eq!(ann.http().group(id).await.unwrap().home_region, region);
+            assert_eq!(state().await, before);
+        };
+        bob.send(id, "in eu-west").await;
+        move_to("us-east").await;
+        ann.change_members(id, &[&late], &[]).await;
+        ann.prepare(id).await;
+        bob.send(id, "in us-east").await;
+        move_to("ap-south").await;
+        ann.change_members(id, &[], &["bob"]).await;
+        ann.send(id, "in ap-south").await;
+
+        assert_eq!(ann.read(id).await, ["in eu-west", "in us-east", "in ap-south"]);
+        let read = offline.connect().await.read(id).await;
+        assert_eq!(read, [super::NOT_FOR_DEVICE, "in us-east", "in ap-south"]);
+        let [generation, .., devices] = state().await;
+        assert_eq!((generation, devices.as_array().map(Vec::len)), (json!(0), Some(2)));
     }
 }

@@ -32,16 +32,48 @@ const ADMINS: [&str; 2] = ["rust-0", "ts-0"];
 const GUESTS: [&str; 6] = ["rust-1", "rust-2", "rust-3", "ts-1", "ts-2", "openmls"];
 
 #[tokio::test(flavor = "multi_thread")]
+async fn both_sdks_compute_the_same_safety_number_and_restore_each_others_backups() {
+    if !has_node() {
+        return;
+    }
+    let mesh = Mesh::for_load("one-region");
+    let (ann, mut bob) =
+        (Online::new(&mesh, "ann").await, Driver::typescript(&Offline::new(&mesh, "bob")).await);
+    let id = ann.group(&["bob"]).await;
+    let bodies = ["from \"Rust\" 🦀", "from\nTypeScript"];
+    ann.send(id, bodies[0]).await;
+    bob.ok(json!({"do": "send", "conversation": id, "body": bodies[1]})).await;
+    let anns_code = ann.device().back_up().await.unwrap();
+    let bobs_code = text(&bob.ok(json!({"do": "backUp"})).await["code"]);
+
+    // Each user gets a second device with the other SDK.
+    let (mut new_ann, new_bob) =
+        (Driver::typescript(&ann.offline).await, Online::new(&mesh, "bob").await);
+    assert_eq!(new_bob.device().restore(&bobs_code).boxed().await.unwrap(), 2);
+    assert_eq!(new_bob.read(id).await, bodies);
+    new_ann.ok(json!({"do": "restore", "code": anns_code})).await;
+    let read = new_ann.ok(json!({"do": "read", "conversation": id})).await;
+    assert_eq!([0, 1].map(|n| &read["messages"][n]["body"]), bodies);
+
+    new_bob.prepare(id).await;
+    new_ann.ok(json!({"do": "send", "conversation": id, "body": "joined"})).await;
+    let participants = ann.device().participants(id).await.unwrap();
+    assert_eq!([0, 1].map(|n| participants[n].devices.len()), [2, 2]);
+    let bobs = bob.ok(json!({"do": "safetyNumber", "conversation": id, "user": "ann"})).await;
+    assert_eq!(bobs["number"], participants[1].safety_number);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: mls"]
 async fn three_implementations_agree_through_200_joins_and_leaves_and_two_region_kills() {
     let Some(openmls) = std::env::var_os("HEARTH_OPENMLS_BIN").filter(|_| has_node()) else {
         return test_cluster::skip("the MLS interoperability test needs `tests/soak mls`");
     };
-    let (mesh, dir) = (Mesh::in_world(&small_world()), tempfile::tempdir().unwrap());
+    let mesh = Mesh::in_world(&small_world());
     let mut rng = SmallRng::seed_from_u64(seed());
     let mut devices = BTreeMap::new();
     for user in ADMINS.into_iter().chain(GUESTS) {
-        let device = Device::start(Offline::new(&mesh, user), dir.path(), openmls.as_ref());
+        let device = Device::start(Offline::new(&mesh, user), openmls.as_ref());
         devices.insert(user, device.boxed().await);
     }
     let id = create(&mesh, &devices).await;
@@ -177,7 +209,7 @@ enum Device {
 }
 
 impl Device {
-    async fn start(user: Offline, dir: &Path, openmls: &Path) -> Self {
+    async fn start(user: Offline, openmls: &Path) -> Self {
         if user.user.starts_with("rust") {
             let Online { client, mut events, offline } = user.connect().await;
             tokio::spawn(async move {
@@ -187,12 +219,7 @@ impl Device {
             return Self::Rust(client);
         }
         if user.user.starts_with("ts") {
-            let script = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/drivers/mls.js");
-            let mut driver =
-                Driver::start(Command::new("node").arg(script).arg(dir.join(&user.user)));
-            let Offline { user, token, edges, .. } = &user;
-            driver.ok(json!({"do": "connect", "user": user, "token": token, "edges": edges})).await;
-            return Self::TypeScript(Mutex::new(driver));
+            return Self::TypeScript(Mutex::new(Driver::typescript(&user).await));
         }
         let driver = Driver::start(Command::new(openmls).args([&user.user, "d"]));
         let (ver, is_member, texts) = Default::default();
@@ -282,6 +309,14 @@ impl Driver {
             .spawn()
             .unwrap();
         Self { answers: BufReader::new(process.stdout.take().unwrap()).lines(), process }
+    }
+
+    /// Connects a new device that uses the TypeScript SDK.
+    async fn typescript(Offline { user, token, edges, .. }: &Offline) -> Self {
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/drivers/mls.js");
+        let mut driver = Self::start(Command::new("node").arg(script));
+        driver.ok(json!({"do": "connect", "user": user, "token": token, "edges": edges})).await;
+        driver
     }
 
     async fn ask(&mut self, command: &Value) -> Value {
