@@ -67,6 +67,19 @@ fn the_latency_benchmark_covers_every_route_with_a_matching_control() {
     );
     assert_eq!((&local["bench"], &local["world"]), (&json!("latency"), &json!("three-regions")));
     assert!(has_warning(&local, "too few samples"), "{local}");
+    let notes = local["notes"].to_string();
+    assert!(notes.contains("emulated") && notes.contains("us-east to ap-south 190 ms"), "{notes}");
+    let summary = |what: &str, key: &str| -> Vec<f64> {
+        let rows = local["summary"].as_array().unwrap().iter();
+        let rows = rows.filter(|row| row["what"] == what && row["durability"] != "region");
+        rows.map(|row| number(row, key).round()).collect()
+    };
+    assert_eq!(summary("delivery", "routes"), [27.0]);
+    assert_eq!(summary("delivery", "network_ms"), [114.0]);
+    assert_eq!(summary("ack at the home", "network_ms"), [68.0, 68.0, 124.0]);
+    assert_eq!(summary("first send", "n"), [9.0]);
+    assert_eq!(summary("inbox", "items"), [6.0; 3]);
+    assert_eq!(summary("history page", "items").iter().filter(|items| **items > 0.0).count(), 9);
     let page = std::fs::read_to_string(page).unwrap();
     assert_eq!(page.matches("<table class=matrix>").count(), 6);
     assert!(page.contains("<svg") && !page.contains("<script") && !page.contains("src="));
@@ -83,9 +96,9 @@ fn the_latency_benchmark_covers_every_route_with_a_matching_control() {
         let is_route =
             |row: &&Value| json!([row["from"], row["home"], row["to"], row["durability"]]) == route;
         let row = rows(&result).iter().find(is_route).unwrap();
-        // Sum of the world's delays: to the home region, two round trips to its nearest neighbour,
-        // and on to the receiver.
-        let min_ms = 62.0 + 4.0 * 34.0 + 34.0;
+        // The world's delays to the home region and on to the receiver, whose region completes the
+        // majority.
+        let min_ms = 62.0 + 34.0;
         assert!(
             number(row, "p50_ms") >= min_ms && number(row, "control_p50_ms") > min_ms * 0.8,
             "{row}"

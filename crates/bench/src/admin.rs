@@ -1,7 +1,5 @@
-//! Reads round-trip times, counters and events from the mesh's admin listeners. A listener that
-//! does not respond is skipped.
+//! Reads counters and events from the mesh's admin listeners.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,31 +57,10 @@ impl AdminClient {
         Self { http: Plain::new(Arc::new(net::OsNet)), urls }
     }
 
-    /// Returns the round-trip time in milliseconds for each pair of regions, and within each
-    /// region. Each value is the QUIC estimate for the fastest link.
-    pub(super) async fn round_trips(&self) -> BTreeMap<(String, String), f64> {
-        #[derive(Deserialize)]
-        struct Status {
-            region: String,
-            peers_up: Vec<Peer>,
-        }
-        #[derive(Deserialize)]
-        struct Peer {
-            node: String,
-            rtt_ms: Option<f64>,
-        }
-        let mut trips = BTreeMap::new();
-        for url in &self.urls {
-            let text = self.get(url, "/status").await.unwrap_or_default();
-            let Ok(Status { region, peers_up }) = serde_json::from_str(&text) else { continue };
-            for Peer { node, rtt_ms } in peers_up {
-                let Some(((other, _), ms)) = node.split_once('/').zip(rtt_ms) else { continue };
-                for pair in [(region.clone(), other.into()), (other.into(), region.clone())] {
-                    trips.entry(pair).and_modify(|known| *known = ms.min(*known)).or_insert(ms);
-                }
-            }
-        }
-        trips
+    /// Returns whether any listener responds.
+    pub(super) async fn is_reachable(&self) -> bool {
+        let statuses = self.urls.iter().map(|url| self.get(url, "/status"));
+        futures_util::future::join_all(statuses).await.iter().any(Option::is_some)
     }
 
     pub(super) async fn traffic(&self) -> Option<Traffic> {

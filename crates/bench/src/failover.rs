@@ -40,7 +40,8 @@ const COLUMNS: &[Column] = &[
     ("pause_ms", "pause ms"),
     ("detection_ms", "detection"),
     ("claim_ms", "claim"),
-    ("edge_ms", "claim to ack"),
+    ("claim_to_ack_ms", "claim to ack"),
+    ("extra_round_trips", "extra round trips"),
     ("ratio_p50", "ratio"),
     ("p50_ms", "p50 after"),
     ("control_p50_ms", "p50 before"),
@@ -181,8 +182,10 @@ pub(super) async fn run(
         FailureMode::Drain | FailureMode::Move => Phases::default(),
     };
     report.check("failover", &outcome);
+    let round_trip_ms =
+        (options.how != FailureMode::Kill).then(|| local.distances.quorum_round_trip(home));
     for &from in &others {
-        row(report, tenant, (from, home), &acked, phases, outcome.incomplete);
+        row(report, tenant, (from, home), &acked, phases, round_trip_ms, outcome.incomplete);
     }
     add_notes(report);
     timeline(report, &acked, phases, &mode);
@@ -286,6 +289,7 @@ fn row(
     (from, home): (usize, usize),
     acked: &[Acked],
     Phases { detected, claimed }: Phases,
+    round_trip_ms: Option<f64>,
     lost: usize,
 ) {
     let region_acks = || acked.iter().filter(|ack| ack.from == from);
@@ -297,6 +301,8 @@ fn row(
     let warning = warnings::check_sample_count(before.len().min(after.len()));
     report.warn(warning.map(|warning| format!("before or after the pause, {warning}")));
     let pause_ms = longest.map(|ack| ack.latency.as_secs_f64() * 1e3);
+    let usual_ms = before.p50().zip(after.p50()).map(|(before, after)| before.max(after));
+    let extra_ms = pause_ms.zip(usual_ms).map(|(pause, usual)| pause - usual);
     // The claim is recorded up to one polling interval after it happened, which may be after the
     // ack.
     let claimed = claimed.map(|ms| ms.min(resumed_s * 1e3));
@@ -305,7 +311,8 @@ fn row(
         "durability": Durability::MultiRegion, "n": region_acks().count(), "lost": lost,
         "pause_ms": pause_ms, "detection_ms": detected,
         "claim_ms": claimed.map(|ms| (ms - detected.unwrap_or(0.0)).max(0.0)),
-        "edge_ms": claimed.filter(|_| longest.is_some()).map(|ms| resumed_s * 1e3 - ms),
+        "claim_to_ack_ms": claimed.filter(|_| longest.is_some()).map(|ms| resumed_s * 1e3 - ms),
+        "extra_round_trips": ratio(extra_ms, round_trip_ms),
         "p50_ms": after.p50(), "control_p50_ms": before.p50(),
         "ratio_p50": ratio(after.p50(), before.p50()),
     });
@@ -316,7 +323,12 @@ fn add_notes(report: &mut Report) {
     report.note(
         "The pause is the longest wait for an ack. Its phases end when the successor declares \
      the region's cores dead (detection), when the last shard is claimed (100 ms \
-     resolution), and when the ack arrives.",
+     resolution), and when the new owner has loaded the conversation, checked for a \
+     duplicate, committed and acknowledged.",
+    );
+    report.note(
+        "For a drain or a move, the extra round trips are the pause minus the higher p50, \
+         divided by one round trip from the old home to its nearest majority.",
     );
     report.note(
         "The ratio is p50 after the pause divided by p50 before it. It reflects that the \

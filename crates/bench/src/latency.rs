@@ -5,6 +5,8 @@
 //! every region send to all groups in turn, in a single open loop, so every route is measured under
 //! the same load and noise.
 
+mod reads;
+
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
@@ -31,6 +33,8 @@ const SECONDS: f64 = 30.0;
 const WARM_UP: Duration = Duration::from_secs(3);
 /// Number of sends before the shuffled order repeats.
 const SHUFFLED: usize = 8_192;
+/// First sends per second: slow enough that they do not wait for each other.
+const FIRST_SEND_RATE: f64 = 40.0;
 
 const COLUMNS: &[Column] = &[
     ("fence", "fence"),
@@ -49,6 +53,21 @@ const COLUMNS: &[Column] = &[
     ("ack_p99_ms", "ack p99"),
 ];
 
+const SUMMARY_COLUMNS: &[Column] = &[
+    ("what", "what"),
+    ("fence", "fence"),
+    ("durability", "durability"),
+    ("home", "home"),
+    ("from", "from"),
+    ("ratio_p50", "ratio"),
+    ("control_p50_ms", "control"),
+    ("network_ms", "network"),
+    ("p50_ms", "p50"),
+    ("routes", "routes"),
+    ("items", "items"),
+    ("n", "n"),
+];
+
 /// The route from a sender's region to a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Route {
@@ -58,7 +77,10 @@ struct Route {
     from: usize,
 }
 
+#[derive(Default)]
 struct Times {
+    /// The ack of a sender's first message since the group was created or loaded.
+    first_ack: Samples,
     ack: Samples,
     /// Delivery times, indexed by the receiver's region.
     deliver: Vec<Samples>,
@@ -110,8 +132,9 @@ pub(super) async fn run(
         .await
         .context("the control measurement got no response")?;
 
-    let empty = || Times { ack: Samples::default(), deliver: vec![Samples::default(); regions] };
+    let empty = || Times { deliver: vec![Samples::default(); regions], ..Times::default() };
     let mut times: BTreeMap<_, _> = workload.routes.iter().map(|route| (*route, empty())).collect();
+    workload.send_first(run, &mut sessions, &mut times, report).await;
     let (pace, traffic) = (Pace::Open { rate }, target.admins.traffic().await);
     let load = Load { name: "latency", flows: &workload.flows, pace, warm_up: WARM_UP, duration };
     let outcome = load.run(run, &mut sessions, |sample| {
@@ -130,28 +153,43 @@ pub(super) async fn run(
     report.warn(
         times.values().map(|times| times.ack.len()).min().and_then(warnings::check_sample_count),
     );
-    report.note(probe.note());
-    if first.strongest() == Durability::Region {
+    let path = after.map_or(before.clone(), |after| before.min(&after));
+    add_notes(report, first, traffic);
+    report.note(probe.note(&path));
+    add_rows(report, target, &path, &times);
+    add_summary(report, target, &path, &times);
+    add_plots(report, target, &times);
+
+    run.progress.step("reading inboxes and history");
+    let strongest = workload.groups.iter().skip((first.durabilities().len() - 1) * regions);
+    let groups: Vec<_> = strongest.take(regions).map(|(id, _)| *id).collect();
+    let rows = run.stop.run_until_cancelled(reads::measure(first, &groups, &path)).await;
+    for row in rows.transpose().context("a read failed")?.unwrap_or_default() {
+        report.add_summary(SUMMARY_COLUMNS, row);
+    }
+    Ok(())
+}
+
+fn add_notes(report: &mut Report, tenant: &Tenant, traffic: Option<Traffic>) {
+    if tenant.strongest() == Durability::Region {
         report.note(
             "There are no multi-region rows, because they require edges in three regions of \
              one zone.",
         );
     }
     report.note(
-        "Times are in milliseconds. The ratio is p50 divided by the control, which is the \
-     route's network time plus one commit. In a row with fewer than 1,000 samples, p99.9 is \
-     the maximum.",
+        "Times are in milliseconds. The ratio is p50 divided by the control. The control's \
+         network time is the physical minimum: from the sender to the home, and on to the \
+         receiver, for multi-region by way of a majority of the regions. A summary of several \
+         routes is the mean of their p50. With fewer than 1,000 samples, p99.9 is the maximum.",
     );
     if let Some(Traffic { crossings, .. }) = traffic {
-        let least = regions - 1;
+        let least = tenant.regions.len() - 1;
         report.note(format!(
             "The feed made {crossings:.2} cross-region transfers per message; the minimum \
              is {least}."
         ));
     }
-    add_rows(report, target, &after.map_or(before.clone(), |after| before.min(&after)), &times);
-    add_plots(report, target, &times);
-    Ok(())
 }
 
 impl Workload {
@@ -218,6 +256,31 @@ impl Workload {
         futures_util::future::try_join_all(moves).await.map(drop)
     }
 
+    /// Sends the first round of the shuffled flows, which has one message for each route.
+    async fn send_first(
+        &self,
+        run: &Run<'_>,
+        sessions: &mut Sessions,
+        times: &mut BTreeMap<Route, Times>,
+        report: &mut Report,
+    ) {
+        let load = Load {
+            name: "first sends",
+            flows: &self.flows,
+            pace: Pace::Open { rate: FIRST_SEND_RATE },
+            warm_up: Duration::ZERO,
+            // Ends between the last send of this round and the first of the next.
+            duration: Duration::from_secs_f64((times.len() as f64 - 0.5) / FIRST_SEND_RATE),
+        };
+        let outcome = load.run(run, sessions, |sample| {
+            let times = times.get_mut(&self.routes[sample.flow]).expect("every route has an entry");
+            if sample.receiver.is_none() {
+                times.first_ack.record(sample.latency);
+            }
+        });
+        report.warn(warnings::check_delivery(load.name, &outcome.await));
+    }
+
     /// Repeats the flows in a different order each round. With a fixed order, some routes would
     /// always reach their shard just after another route's commit started, and others never would.
     fn shuffle(&mut self) {
@@ -236,11 +299,10 @@ impl Workload {
 
 fn add_rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<Route, Times>) {
     let mut matrices = BTreeMap::new();
-    for (&Route { tenant: index, durability, home, from }, Times { ack, deliver }) in times {
+    for (&Route { tenant: index, durability, home, from }, Times { ack, deliver, .. }) in times {
         let tenant = &target.tenants[index];
         let name = |region: usize| tenant.regions[region].name.as_str();
-        let commit = path.commit(home, durability, tenant.is_leased);
-        let control = |to| Some(path.one_way(from, home, to) + commit);
+        let control = |to| Some(path.floor([from, home, to], durability));
         let matrix = matrices.entry((index, durability, home)).or_insert_with(|| {
             let title = format!("home {}, {durability}, fence {}", name(home), tenant.fence());
             Matrix::new(title, tenant)
@@ -251,6 +313,7 @@ fn add_rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<
                 "from": name(from), "to": name(to), "home": name(home),
                 "durability": durability, "fence": tenant.fence(), "n": deliver.len(),
                 "p50_ms": deliver.p50(), "p99_ms": deliver.p99(), "p999_ms": deliver.quantile(0.999),
+                "network_ms": path.distances.floor([from, home, to], durability),
                 "control_p50_ms": control(to), "ratio_p50": ratio(deliver.p50(), control(to)),
                 "ack_p50_ms": ack.p50(), "ack_p99_ms": ack.p99(), "ack_p999_ms": ack.quantile(0.999),
                 "ack_control_p50_ms": control(from), "ack_ratio_p50": ratio(ack.p50(), control(from)),
@@ -259,6 +322,43 @@ fn add_rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<
         }
     }
     report.matrices.extend(matrices.into_values());
+}
+
+/// Adds the means over all routes, and the ack at each home.
+fn add_summary(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<Route, Times>) {
+    let mut rows = BTreeMap::<_, Vec<_>>::new();
+    for (&Route { tenant, durability, home, from }, times) in times {
+        let mut add = |what, region: Option<usize>, to, samples| {
+            let routes = rows.entry((tenant, durability, region, what)).or_default();
+            routes.push(([from, home, to], samples));
+        };
+        for (to, samples) in times.deliver.iter().enumerate() {
+            add("delivery", None, to, samples);
+        }
+        add("ack", None, from, &times.ack);
+        add("first send", None, from, &times.first_ack);
+        if from == home {
+            add("ack at the home", Some(home), home, &times.ack);
+        }
+    }
+    for ((tenant, durability, region, what), routes) in rows {
+        let tenant = &target.tenants[tenant];
+        let mean = |figure: &dyn Fn([usize; 3], &Samples) -> Option<f64>| {
+            let figures = routes.iter().map(|(route, samples)| figure(*route, samples));
+            Some(figures.sum::<Option<f64>>()? / routes.len() as f64)
+        };
+        let p50 = mean(&|_, samples| samples.p50());
+        let control = mean(&|route, _| Some(path.floor(route, durability)));
+        let region = region.map(|region| &tenant.regions[region].name);
+        let row = json!({
+            "what": what, "fence": tenant.fence(), "durability": durability,
+            "home": region, "from": region, "routes": routes.len(),
+            "n": routes.iter().map(|(_, samples)| samples.len()).sum::<u64>(),
+            "network_ms": mean(&|route, _| Some(path.distances.floor(route, durability))),
+            "p50_ms": p50, "control_p50_ms": control, "ratio_p50": ratio(p50, control),
+        });
+        report.add_summary(SUMMARY_COLUMNS, row);
+    }
 }
 
 /// Plots the percentiles for each durability and fence mode, across all routes.

@@ -5,7 +5,7 @@
 //! | [`options`] | what to measure, and where |
 //! | [`target`] | the mesh: the local one, a deployment, or one that is started for this run |
 //! | [`sessions`], [`pacer`], [`load`] | the generator: bare WebSockets, in an open or a closed loop |
-//! | [`control`], [`path`] | the controls: a bare server, and the round trips of the route |
+//! | [`control`], [`path`], [`distances`] | the controls: a bare server, and the round trips of the route |
 //! | [`latency`], [`throughput`], [`fanout`], [`idle`], [`storm`], [`presence`], [`failover`], [`history`] | the benchmarks |
 //! | [`controls`] | each part of the route alone, without a mesh |
 //! | [`population`] | the many sessions of `idle` and `storm` |
@@ -22,6 +22,7 @@ mod admin;
 pub mod capacity;
 mod control;
 mod controls;
+mod distances;
 mod failover;
 mod fanout;
 mod history;

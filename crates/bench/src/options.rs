@@ -138,7 +138,7 @@ pub(super) struct Deployment {
     /// tokens allow a higher rate
     #[arg(long, value_name = "FILE", requires = "edge")]
     pub(super) token_file: Option<PathBuf>,
-    /// Admin endpoints, at least one per region, used to read round-trip times and byte counts
+    /// Admin endpoints, at least one per region, used to read byte counts
     #[arg(long, value_name = "URL", num_args = 1.., value_parser = base_url, requires = "edge")]
     pub(super) admin: Vec<String>,
     /// CA certificate for verifying the edges [default: the system trust store]

@@ -1,5 +1,5 @@
-//! The control for latency benchmarks: the time that a route takes without Hearth's overhead. It is
-//! computed from raw round trips and a raw `fdatasync`, measured before and after the load.
+//! The control for latency benchmarks: the least time that the network and the disk allow for a
+//! route. It does not depend on Hearth's commit protocol or on the nodes' round-trip estimates.
 
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use wire::{ConversationId, Durability};
 
 use super::Run;
+use super::distances::Distances;
 use super::load::{BODY, Flow, Load, Pace, Sends};
 use super::samples::{Samples, median};
 use super::sessions::Sessions;
@@ -25,8 +26,7 @@ const READS: usize = 5;
 pub(super) struct Path {
     /// Round-trip time from the load generator to an edge in each region.
     edge: Vec<f64>,
-    /// Round-trip time between two regions, or between two nodes in one region.
-    link: Vec<Vec<f64>>,
+    pub(super) distances: Distances,
     /// Time of one `fdatasync` on the mesh's disk. Zero for a deployment, whose disks are remote.
     sync: f64,
 }
@@ -35,9 +35,8 @@ pub(super) struct Path {
 pub(super) struct PathProbe<'a> {
     target: &'a Target,
     pings: Vec<Flow>,
-    /// One group homed in each region, used to estimate round-trip times when no admin listener
-    /// reports them.
-    groups: Option<Vec<ConversationId>>,
+    /// For a deployment, one group homed in each region, with which distances are probed.
+    groups: Vec<ConversationId>,
 }
 
 impl<'a> PathProbe<'a> {
@@ -48,29 +47,27 @@ impl<'a> PathProbe<'a> {
     ) -> anyhow::Result<Self> {
         let tenant = target.tenant();
         let pings = sessions.map(|session| Flow { session, sends: Sends::Pings, receivers: 0 });
-        let mut groups = None;
-        if target.local.is_none() && reported_links(target).await.is_none() {
+        let mut groups = Vec::new();
+        if target.local.is_none() {
             let homes = 0..tenant.regions.len();
             let group =
                 |home| Group { home, durability: Durability::Region, owner: 0, members: 0..1 };
-            groups = Some(tenant.create_groups(&homes.map(group).collect::<Vec<_>>()).await?);
+            groups = tenant.create_groups(&homes.map(group).collect::<Vec<_>>()).await?;
         }
         Ok(Self { target, pings: pings.take(tenant.regions.len()).collect(), groups })
     }
 
     /// Returns a note for the report that explains how this control was measured.
-    pub(super) fn note(&self) -> &'static str {
-        match (&self.groups, &self.target.local) {
-            (Some(_), _) => {
-                "Without --admin, round-trip times between regions are estimated from \
-                 Hearth's own reads. The control excludes the store's disk time."
-            }
-            (None, None) => "The control excludes the store's disk time.",
-            (None, Some(_)) => {
-                "The control combines pings to the edges, QUIC's round-trip estimates \
-                 between regions, and a raw fdatasync on the same disk."
-            }
+    pub(super) fn note(&self, path: &Path) -> String {
+        if self.target.local.is_some() {
+            return "The control adds a ping to the edges and one raw fdatasync to the network time.".into();
         }
+        format!(
+            "The control adds a ping to the edges to the network time, and excludes the store's \
+             disks. Round trips between regions are the fastest remote read from memory minus \
+             the fastest local one: {}.",
+            path.distances.describe(&self.target.tenant().region_names())
+        )
     }
 
     /// Measures the path. Returns `None` if the run is stopped or part of the mesh does not
@@ -86,48 +83,25 @@ impl<'a> PathProbe<'a> {
         };
         load.run(run, sessions, |sample| pongs[sample.flow].record(sample.latency)).await;
         let edge = pongs.iter().map(Samples::p50).collect::<Option<Vec<_>>>()?;
-        let link = match &self.groups {
-            Some(groups) => estimate_links(self.target.tenant(), groups).await?,
-            None => reported_links(self.target).await?,
+        let (distances, sync) = match &self.target.local {
+            Some(local) => (local.distances.clone(), measure_fdatasync(&local.dir).await?),
+            None => (probe_distances(self.target.tenant(), &self.groups).await?, 0.0),
         };
-        let sync = match &self.target.local {
-            Some(local) => measure_fdatasync(&local.dir).await?,
-            None => 0.0,
-        };
-        Some(Path { edge, link, sync })
+        Some(Path { edge, distances, sync })
     }
 }
 
 impl Path {
-    /// Returns the one-way time between two clients through region `via`. For an ack, `to` is the
-    /// sender's region.
-    pub(super) fn one_way(&self, from: usize, via: usize, to: usize) -> f64 {
-        (self.edge[from] + self.link[from][via] + self.link[via][to] + self.edge[to]) / 2.0
+    /// Returns [`Distances::floor`] plus the clients' hops to their edges and one disk sync.
+    pub(super) fn floor(&self, route @ [from, _, to]: [usize; 3], durability: Durability) -> f64 {
+        self.distances.floor(route, durability)
+            + (self.edge[from] + self.edge[to]) / 2.0
+            + self.sync
     }
 
     /// Returns the one-way time between two clients, directly from edge to edge.
     pub(super) fn direct(&self, from: usize, to: usize) -> f64 {
-        let between = if from == to { 0.0 } else { self.link[from][to] };
-        (self.edge[from] + between + self.edge[to]) / 2.0
-    }
-
-    pub(super) fn round_trip(&self, from: usize, to: usize) -> f64 {
-        self.link[from][to]
-    }
-
-    /// Returns the time of a commit: an append to the quorum that `durability` requires, plus a
-    /// fence read from that quorum unless the owner holds a lease.
-    pub(super) fn commit(&self, home: usize, durability: Durability, is_leased: bool) -> f64 {
-        let quorum = match durability {
-            Durability::Region => 0.0,
-            Durability::MultiRegion => {
-                let mut round_trips = self.link[home].clone();
-                round_trips[home] = 0.0;
-                round_trips.sort_by(f64::total_cmp);
-                round_trips[round_trips.len() / 2]
-            }
-        };
-        self.sync + quorum * if is_leased { 1.0 } else { 2.0 }
+        (self.edge[from] + self.distances.round_trip(from, to) + self.edge[to]) / 2.0
     }
 
     /// Returns the lower of two measurements for each component, so that noise can only make a
@@ -137,7 +111,9 @@ impl Path {
             |(a, b): (&Vec<f64>, &Vec<f64>)| a.iter().zip(b).map(|(a, b)| a.min(*b)).collect();
         Self {
             edge: lower((&self.edge, &other.edge)),
-            link: self.link.iter().zip(&other.link).map(lower).collect(),
+            distances: Distances(
+                self.distances.0.iter().zip(&other.distances.0).map(lower).collect(),
+            ),
             sync: self.sync.min(other.sync),
         }
     }
@@ -149,24 +125,17 @@ impl Path {
         let mean = |path: &Self| {
             let regions = 0..path.edge.len();
             let routes = regions.clone().flat_map(|a| regions.clone().map(move |b| (a, b)));
-            let total: f64 = routes.map(|(from, to)| path.one_way(from, to, from)).sum();
-            total / path.edge.len().pow(2) as f64 + path.sync
+            let total: f64 =
+                routes.map(|(from, to)| path.floor([from, to, from], Durability::Region)).sum();
+            total / path.edge.len().pow(2) as f64
         };
         (mean(self) - mean(other)).abs() / mean(self).max(2.0)
     }
 }
 
-async fn reported_links(target: &Target) -> Option<Vec<Vec<f64>>> {
-    let (round_trips, regions) = (target.admins.round_trips().await, &target.tenant().regions);
-    let from = |a: &String| {
-        regions.iter().map(|b| round_trips.get(&(a.clone(), b.name.clone())).copied()).collect()
-    };
-    regions.iter().map(|a| from(&a.name)).collect()
-}
-
 /// Estimates round-trip times from how much longer an edge takes to read a group in another region
 /// than a group in its own.
-async fn estimate_links(tenant: &Tenant, groups: &[ConversationId]) -> Option<Vec<Vec<f64>>> {
+async fn probe_distances(tenant: &Tenant, groups: &[ConversationId]) -> Option<Distances> {
     let mut links = Vec::new();
     for from in 0..groups.len() {
         let (http, mut fastest) = (tenant.http(0, from), vec![f64::INFINITY; groups.len()]);
@@ -179,7 +148,7 @@ async fn estimate_links(tenant: &Tenant, groups: &[ConversationId]) -> Option<Ve
         }
         links.push(fastest.iter().map(|ms| (ms - fastest[from]).max(0.0)).collect());
     }
-    Some(links)
+    Some(Distances(links))
 }
 
 async fn measure_fdatasync(dir: &std::path::Path) -> Option<f64> {
@@ -199,21 +168,14 @@ mod tests {
     use super::*;
 
     fn three_regions() -> Path {
-        let link = vec![vec![2.0, 68.0, 124.0], vec![68.0, 2.0, 190.0], vec![124.0, 190.0, 2.0]];
-        Path { edge: vec![4.0, 6.0, 8.0], link, sync: 1.0 }
+        let links = vec![vec![0.0, 68.0, 124.0], vec![68.0, 0.0, 190.0], vec![124.0, 190.0, 0.0]];
+        Path { edge: vec![4.0, 6.0, 8.0], distances: Distances(links), sync: 1.0 }
     }
 
     #[test]
-    fn a_commit_waits_for_the_nearest_majority_twice_or_with_a_lease_once() {
-        let path = three_regions();
-        assert_eq!(path.commit(2, Durability::MultiRegion, false), 1.0 + 2.0 * 124.0);
-        assert_eq!(path.commit(1, Durability::MultiRegion, true), 1.0 + 68.0);
-        assert_eq!(path.commit(1, Durability::Region, false), 1.0);
-    }
-
-    #[test]
-    fn one_way_time_is_half_of_each_round_trip_on_the_route() {
-        assert_eq!(three_regions().one_way(2, 0, 1), 4.0 + 62.0 + 34.0 + 3.0);
+    fn the_floor_is_half_of_each_round_trip_on_the_route_and_one_sync() {
+        let floor = three_regions().floor([2, 0, 1], Durability::MultiRegion);
+        assert_eq!(floor, 4.0 + 62.0 + 34.0 + 3.0 + 1.0);
     }
 
     #[test]

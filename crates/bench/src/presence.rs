@@ -120,7 +120,7 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
             "from": tenant.regions[from].name, "to": tenant.regions[to].name, "n": times.len(),
             "p50_ms": times.p50(), "p99_ms": times.p99(), "p999_ms": times.quantile(0.999),
             "control_p50_ms": control, "ratio_p50": ratio(times.p50(), control),
-            "budget_p99_ms": path.round_trip(from, to) + BUDGET_MS,
+            "budget_p99_ms": path.distances.round_trip(from, to) + BUDGET_MS,
         });
         report.add_row(COLUMNS, row);
     }

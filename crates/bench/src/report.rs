@@ -24,7 +24,10 @@ pub(super) type Column = (&'static str, &'static str);
 pub(super) struct Report {
     bench: &'static str,
     world: String,
-    rows: Vec<Value>,
+    rows: Table,
+    /// Aggregates and other results that do not have the fields of `rows`.
+    #[serde(skip_serializing_if = "Table::is_empty")]
+    summary: Table,
     trusted: bool,
     /// The reasons that the run is unreliable.
     why: Vec<String>,
@@ -36,6 +39,12 @@ pub(super) struct Report {
     pub(super) plots: Vec<Plot>,
     #[serde(skip)]
     pub(super) matrices: Vec<Matrix>,
+}
+
+#[derive(Default, Serialize)]
+#[serde(transparent)]
+struct Table {
+    rows: Vec<Value>,
     #[serde(skip)]
     columns: &'static [Column],
 }
@@ -54,6 +63,16 @@ impl Report {
         self.world.clone_from(&target.world);
         self.environment.entry("mesh").or_insert_with(|| target.description.clone());
         self.environment.extend(common.own.server_cpus.clone().map(|cpus| ("server CPUs", cpus)));
+        let names = target.tenant().region_names();
+        if let Some(local) = target.local.as_ref().filter(|_| names.len() > 1) {
+            self.note(match local.distances.is_zero() {
+                true => "All regions run on this machine, with no delay between them.".into(),
+                false => format!(
+                    "Distances are emulated on this machine. Round trips: {}.",
+                    local.distances.describe(&names)
+                ),
+            });
+        }
     }
 
     pub(super) fn set_load(&mut self, load: Value) {
@@ -61,8 +80,11 @@ impl Report {
     }
 
     pub(super) fn add_row(&mut self, columns: &'static [Column], row: Value) {
-        self.columns = columns;
-        self.rows.push(rounded(row));
+        self.rows.add(columns, row);
+    }
+
+    pub(super) fn add_summary(&mut self, columns: &'static [Column], row: Value) {
+        self.summary.add(columns, row);
     }
 
     pub(super) fn note(&mut self, note: impl Into<String>) {
@@ -98,22 +120,11 @@ impl Report {
 
     /// Renders the report as text for a terminal.
     pub(super) fn text(&self) -> String {
-        let headings = self.columns.iter().map(|(_, heading)| (*heading).to_owned()).collect();
-        let lines: Vec<Vec<_>> = std::iter::once(headings).chain(self.cells()).collect();
-        let width = |column: usize| {
-            lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0)
-        };
         let mut text =
             format!("hearth bench {}, {}: {}\n\n", self.bench, self.world, self.settings());
-        for line in &lines {
-            for (column, cell) in line.iter().enumerate() {
-                let (gap, width) = (if column == 0 { "" } else { "  " }, width(column));
-                let _ = match self.is_text(column) {
-                    true => write!(text, "{gap}{cell:width$}"),
-                    false => write!(text, "{gap}{cell:>width$}"),
-                };
-            }
-            text.push('\n');
+        text += &self.rows.text();
+        if !self.summary.is_empty() {
+            text += &format!("\n{}", self.summary.text());
         }
         self.notes.iter().for_each(|note| text += &format!("\n{note}"));
         text +=
@@ -137,6 +148,37 @@ impl Report {
             format!("{} {value}", key.replace('_', " "))
         });
         pairs.collect::<Vec<_>>().join(", ")
+    }
+}
+
+impl Table {
+    fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    fn add(&mut self, columns: &'static [Column], row: Value) {
+        self.columns = columns;
+        self.rows.push(rounded(row));
+    }
+
+    fn text(&self) -> String {
+        let headings = self.columns.iter().map(|(_, heading)| (*heading).to_owned()).collect();
+        let lines: Vec<Vec<_>> = std::iter::once(headings).chain(self.cells()).collect();
+        let width = |column: usize| {
+            lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0)
+        };
+        let mut text = String::new();
+        for line in &lines {
+            for (column, cell) in line.iter().enumerate() {
+                let (gap, width) = (if column == 0 { "" } else { "  " }, width(column));
+                let _ = match self.is_text(column) {
+                    true => write!(text, "{gap}{cell:width$}"),
+                    false => write!(text, "{gap}{cell:>width$}"),
+                };
+            }
+            text.push('\n');
+        }
+        text
     }
 
     fn cells(&self) -> impl Iterator<Item = Vec<String>> {

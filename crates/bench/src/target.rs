@@ -17,6 +17,7 @@ use self::temporary::TemporaryMesh;
 use self::tenant::Users;
 pub(super) use self::tenant::{Group, Tenant};
 use super::admin::AdminClient;
+use super::distances::Distances;
 use super::options::{Common, MeshDefaults, TemporaryMeshOptions};
 use super::sessions::{self, Login};
 
@@ -52,6 +53,7 @@ pub(super) struct Target {
 pub(super) struct Local {
     pub(super) dir: PathBuf,
     pub(super) pid: u32,
+    pub(super) distances: Distances,
 }
 
 /// A region of a tenant's zone.
@@ -173,12 +175,16 @@ async fn local(dir: &Path, names: &[String]) -> anyhow::Result<Target> {
         tenants
             .push(Tenant::new(regions.collect(), is_leased, access::trust(&mesh)?, users).await?);
     }
+    let ids = tenants[0].regions.iter().map(|it| Some(world.region_by_name(&it.name)?.id));
+    let ids: Vec<_> =
+        ids.collect::<Option<_>>().context("the world file lacks a running region")?;
+    let distances = Distances::of_world(&world, &ids, mesh.wan);
     Ok(Target {
         world: world.name,
         description: "the local mesh, on the embedded store".into(),
         tenants,
         admins: AdminClient::new(mesh.regions.iter().map(|it| it.admin.clone()).collect()),
-        local: Some(Local { dir: dir.to_owned(), pid: mesh.pid }),
+        local: Some(Local { dir: dir.to_owned(), pid: mesh.pid, distances }),
         temporary: None,
     })
 }
@@ -215,7 +221,7 @@ async fn deployment(common: &Common) -> anyhow::Result<Target> {
     let is_leased = common.fence.as_deref() == Some("lease");
     let admins = AdminClient::new(options.admin.clone());
     ensure!(
-        options.admin.is_empty() || !admins.round_trips().await.is_empty(),
+        options.admin.is_empty() || admins.is_reachable().await,
         "none of the --admin endpoints responded"
     );
     Ok(Target {

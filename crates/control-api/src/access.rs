@@ -207,6 +207,7 @@ mod tests {
             regions,
             tenants: vec![],
             ca: None,
+            wan: false,
         };
         let zone_regions = ["a", "c", "d"].map(str::to_owned);
         assert_eq!(

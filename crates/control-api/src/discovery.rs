@@ -59,6 +59,9 @@ pub struct LocalMesh {
     /// Path of the CA certificate that signed the edges' certificate, if they use TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
+    /// Whether the mesh emulates the distances between the regions of its world.
+    #[serde(default)]
+    pub wan: bool,
 }
 
 /// A region of the running mesh. Also part of the [`Ready`] line.
@@ -250,7 +253,7 @@ mod tests {
         };
         let (control, control_token) = ("http://c".into(), "t".into());
         let (regions, tenants) = (vec![region], vec![tenant]);
-        LocalMesh { pid, control, control_token, regions, tenants, ca: None }
+        LocalMesh { pid, control, control_token, regions, tenants, ca: None, wan: false }
     }
 
     #[test]

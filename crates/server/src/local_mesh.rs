@@ -254,6 +254,7 @@ async fn serve(
         ca: mesh.resources.certificates.as_ref().map(|certificates| certificates.ca.clone()),
         regions: mesh.regions.iter().map(|region| region.info.clone()).collect(),
         tenants: mesh.tenants(),
+        wan: options.wan,
     };
     local
         .publish(data.dir())

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::super::samples::ratio;
 use super::super::target::Tenant;
 use super::plot::{COLOURS, Plot};
-use super::{Report, number};
+use super::{Report, Table, number};
 
 const STYLE: &str = include_str!("page.css");
 /// Ratios at which the heat map changes colour. The first is the latency budget.
@@ -78,6 +78,9 @@ pub(super) fn render(report: &Report) -> anyhow::Result<String> {
              class=cards>{all}</div>"
         )?;
     }
+    if !report.summary.is_empty() {
+        write!(page, "<h2>Summary</h2>{}", table(&report.summary))?;
+    }
     let plots = report.plots.iter().filter(|plot| !plot.lines.is_empty()).map(figure);
     let plots = plots.collect::<anyhow::Result<String>>()?;
     if !plots.is_empty() {
@@ -88,7 +91,7 @@ pub(super) fn render(report: &Report) -> anyhow::Result<String> {
     write!(
         page,
         "<h2>All rows</h2>{}<h2>Environment</h2><dl>{entries}</dl></main></html>",
-        table(report)
+        table(&report.rows)
     )?;
     Ok(page)
 }
@@ -102,12 +105,12 @@ fn figure(plot: &Plot) -> anyhow::Result<String> {
     Ok(format!("<figure><figcaption>{title}</figcaption>{svg}<p class=lines>{legend}</p></figure>"))
 }
 
-fn table(report: &Report) -> String {
-    let class = |index: usize| if report.is_text(index) { " class=text" } else { "" };
-    let headers = concat_map(report.columns.iter().enumerate(), |(index, (_, heading))| {
+fn table(table: &Table) -> String {
+    let class = |index: usize| if table.is_text(index) { " class=text" } else { "" };
+    let headers = concat_map(table.columns.iter().enumerate(), |(index, (_, heading))| {
         format!("<th scope=col{}>{heading}</th>", class(index))
     });
-    let rows = concat_map(report.cells(), |cells| {
+    let rows = concat_map(table.cells(), |cells| {
         let cell =
             |(index, cell): (_, &String)| format!("<td{}>{}</td>", class(index), escape(cell));
         format!("<tr>{}</tr>", concat_map(cells.iter().enumerate(), cell))

@@ -29,7 +29,7 @@ pub(crate) struct Tenant {
     /// The regions of the tenant's zone.
     pub(crate) regions: Vec<Region>,
     /// Whether shard owners rely on a timed lease instead of reading the fence before each ack.
-    pub(crate) is_leased: bool,
+    is_leased: bool,
     pub(crate) trust: Trust,
     users: Users,
     /// Usable send rate per user.
@@ -93,6 +93,10 @@ impl Tenant {
             sessions_max: limits.sessions_per_device_type.min(limits.sessions_per_user) as usize,
             ..tenant
         })
+    }
+
+    pub(crate) fn region_names(&self) -> Vec<&str> {
+        self.regions.iter().map(|region| region.name.as_str()).collect()
     }
 
     pub(crate) fn fence(&self) -> &'static str {
