@@ -4,6 +4,7 @@
 pub(crate) mod addresses;
 pub(crate) mod connections;
 pub(crate) mod counted_stream;
+mod credits;
 pub(crate) mod handshakes;
 pub(crate) mod min_rate;
 pub(crate) mod pacing;

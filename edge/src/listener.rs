@@ -164,11 +164,13 @@ pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, p
         let accepted = Accepted { stream, from: from.ip(), proxy, check };
         let task = serve(listener.clone(), protocol.clone(), connection, accepted);
         listener.env.tasks.spawn_until_stop("connection", task);
-        accepts_before_yield = if accepts_before_yield == 0 {
-            yield_to_sessions().await
-        } else {
-            accepts_before_yield - 1
-        };
+        // Spend the credit in either case, so that the two allowances do not add up.
+        let has_credit = connections.accept_credits.spend();
+        if accepts_before_yield > 0 {
+            accepts_before_yield -= 1;
+        } else if !has_credit {
+            accepts_before_yield = yield_to_sessions().await;
+        }
     }
 }
 

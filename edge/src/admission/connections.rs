@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use wire::{TenantId, UserId};
 
 use super::addresses::Unauthenticated;
+use super::credits::Credits;
 
 /// Maximum number of requests on a connection that never authenticates.
 const UNAUTHENTICATED_REQUESTS_MAX: u32 = 32;
@@ -34,6 +35,10 @@ pub(crate) struct Connections {
     freed: Notify,
     /// Serializes the requests of unauthenticated and throttled connections.
     low_priority: Semaphore,
+    /// Spent to bypass `low_priority`.
+    request_credits: Credits,
+    /// Spent to accept another connection without yielding.
+    pub(crate) accept_credits: Credits,
 }
 
 #[derive(Default)]
@@ -98,8 +103,14 @@ pub(crate) struct Protection(Arc<Connection>);
 impl Connections {
     pub(crate) fn new(max: usize) -> Arc<Self> {
         let low_priority = Semaphore::new(1);
-        let connections =
-            Arc::new(Self { max, state: Mutex::default(), freed: Notify::new(), low_priority });
+        let connections = Arc::new(Self {
+            max,
+            state: Mutex::default(),
+            freed: Notify::new(),
+            low_priority,
+            request_credits: Credits::default(),
+            accept_credits: Credits::default(),
+        });
         instruments::queue::track("edge_connections", &connections, |it| {
             (it.state.lock().slots.len(), it.max)
         });
@@ -257,10 +268,20 @@ impl Connection {
         self.throttled.store(is_throttled, Ordering::Relaxed);
     }
 
+    /// Records an upgrade, which earns [`Credits`] if it was authenticated.
+    pub(crate) fn mark_upgraded(&self) {
+        if self.is_authenticated() {
+            self.connections.request_credits.earn();
+            self.connections.accept_credits.earn();
+        }
+    }
+
     /// Waits until a request may be handled. Requests of unauthenticated and throttled connections
-    /// pass one at a time, and all other ready tasks run between two of them. Cancel safe.
+    /// pass one at a time, and all other ready tasks run between two of them, unless an
+    /// unauthenticated one can spend one of the [`Credits`]. Cancel safe.
     pub(crate) async fn wait_for_priority(&self) {
-        if !self.is_authenticated() || self.throttled.load(Ordering::Relaxed) {
+        let may_bypass = || self.is_authenticated() || self.connections.request_credits.spend();
+        if self.throttled.load(Ordering::Relaxed) || !may_bypass() {
             // The semaphore is never closed.
             let _permit = self.connections.low_priority.acquire().await;
             tokio::task::yield_now().await;
@@ -392,6 +413,21 @@ mod tests {
         let new = [(); 3].map(|()| connections.try_acquire().unwrap());
         assert_eq!(idle.iter().filter(|connection| is_evicted(connection)).count(), 2);
         assert_eq!(new.each_ref().map(|connection| is_evicted(connection)), [true, false, false]);
+    }
+
+    #[tokio::test]
+    async fn each_admitted_session_lets_one_new_connection_bypass_the_queue() {
+        let connections = Connections::new(3);
+        let [session, throttled, new] = [(); 3].map(|()| connections.try_acquire().unwrap());
+        let bypasses = |connection: &Connection| {
+            (0..5).filter_map(|_| connection.wait_for_priority().now_or_never()).count()
+        };
+        throttled.set_throttled(true);
+        session.mark_upgraded();
+        assert_eq!(bypasses(&new), 0, "an upgrade without a token earns nothing");
+        session.mark_authenticated();
+        session.mark_upgraded();
+        assert_eq!((bypasses(&throttled), bypasses(&new)), (0, 1));
     }
 
     #[tokio::test]

@@ -136,6 +136,9 @@ impl hyper::service::Service<Request<Incoming>> for RequestService {
                 .set_throttled(!is_shared && response.status() == StatusCode::TOO_MANY_REQUESTS);
             let is_exhausted = connection.is_exhausted();
             let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+            if is_upgrade {
+                connection.mark_upgraded();
+            }
             let is_leaving = !keep_alive.load(Ordering::Relaxed);
             if is_leaving && let Some(unsent) = &unsent {
                 unsent.go_away.notify_one();
