@@ -11,7 +11,10 @@
 //! | `statements` | all statements, prepared when a handle is opened |
 //! | `routing` | consistency level and coordinators of an operation, by durability |
 //! | `outages` | tracks replicas that have stopped confirming writes |
-//! | `call` | one request: admission, retries and classification of driver errors |
+//! | `admission` | bounds the requests in each lane, so that commits never wait for projections |
+//! | `speculation` | when a request is also sent to a second coordinator |
+//! | `call` | one request: retries and classification of driver errors |
+//! | `batch` | several writes in one request |
 //! | `stamp` | encodes a [`Position`](wire::Position) as the write timestamp of a cell |
 //! | `lease` | the conditional writes |
 //! | `rows` | statements for projection rows |
@@ -39,6 +42,8 @@ pub mod datacenters;
 pub mod schema;
 pub mod scratch;
 
+mod admission;
+mod batch;
 mod bulk;
 mod call;
 mod cores;
@@ -52,6 +57,7 @@ mod refused;
 mod routing;
 mod rows;
 mod senders;
+mod speculation;
 mod stamp;
 mod statements;
 
@@ -68,7 +74,7 @@ use wire::{Durability, RegionId, ZoneId};
 use crate::contract::Store;
 
 use access::{Access, AccessError, Credentials};
-use call::Admission;
+use admission::Admission;
 use datacenters::Datacenters;
 use handle::Handle;
 use outages::Outages;
@@ -118,9 +124,11 @@ pub struct ScyllaOptions {
     pub prefix: SmolStr,
     /// Credentials and TLS settings.
     pub access: Access,
-    /// Maximum number of requests in flight. Further requests wait.
+    /// Maximum number of requests in flight in each lane. Further requests wait. Commits and
+    /// projection rows each have a lane within the region, and one across regions that allows four
+    /// times as many.
     pub in_flight_max: usize,
-    /// Maximum number of waiting requests. Further requests fail with
+    /// Maximum number of waiting requests in each lane. Further requests fail with
     /// [`StoreError::Unavailable`](crate::StoreError::Unavailable) without being sent, so a slow
     /// cluster causes backpressure instead of unbounded memory use.
     pub waiting_max: usize,
@@ -236,6 +244,7 @@ pub struct Scylla {
     credentials: Arc<Credentials>,
     profiles: Arc<Profiles>,
     admission: Arc<Admission>,
+    open_batches: Arc<batch::OpenBatches>,
     outages: Arc<Outages>,
     sender_budgets: Arc<senders::Budgets>,
 }
@@ -262,6 +271,7 @@ impl Scylla {
             credentials,
             profiles: Arc::new(profiles),
             admission: Arc::new(admission),
+            open_batches: Arc::default(),
             outages: Arc::default(),
             sender_budgets: Arc::default(),
         })

@@ -153,9 +153,9 @@ section! {
         /// File that lists the KMS keys of encrypted zones. It is read whenever a data key is
         /// wrapped or unwrapped, and is not needed if no zone of this region is encrypted.
         kms_file: PathBuf = default(r#""kms.toml""#),
-        /// Maximum number of concurrent requests.
+        /// Maximum number of concurrent requests per lane, times 4 for lanes that cross regions.
         in_flight_max: NonZeroUsize = default("256"),
-        /// Maximum number of queued requests. Further requests fail immediately without being sent.
+        /// Maximum number of queued requests per lane. Further requests fail without being sent.
         waiting_max: NonZeroUsize = default("4096"),
         /// Whether to verify keyspaces, tables and server settings at startup, and exit if they are
         /// wrong.

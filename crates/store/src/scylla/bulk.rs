@@ -132,6 +132,7 @@ impl ZoneTables {
         let Scylla { options, profiles, .. } = &self.handle.scylla;
         let any = ShardId { zone: self.zone, home: options.region, durability, n: 0 };
         routing::for_shard(options, profiles, (any, durability), options.region)
+            .map(Routing::for_rows)
     }
 
     fn table(&self, index: u8) -> Result<&[PreparedStatement; 2], StoreError> {

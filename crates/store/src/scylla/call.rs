@@ -1,20 +1,20 @@
 //! Executes one request: admission, retries and classification of the driver's errors.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use instruments::queue;
 use scylla::deserialize::row::DeserializeRow;
 use scylla::errors::{DbError, ExecutionError, RequestAttemptError};
 use scylla::response::{PagingState, PagingStateResponse};
+use scylla::serialize::row::SerializeRow;
 use scylla::statement::bound::BoundStatement;
-use tokio::sync::{Semaphore, SemaphorePermit, TryAcquireError};
+use scylla::statement::prepared::PreparedStatement;
 use tokio::time::{Instant, sleep};
 
 use super::Scylla;
-use super::routing::{Routing, SPECULATION_AFTER};
+use super::routing::Routing;
+use super::speculation;
 use crate::contract::StoreError;
 
 /// Maximum number of attempts of an unconditional request, including the first.
@@ -23,56 +23,6 @@ const ATTEMPTS_MAX: u32 = 3;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Delay between attempts. Connection errors occur immediately, but reconnecting takes a moment.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-
-/// Bounds the number of in-flight and waiting requests.
-pub(super) struct Admission {
-    running: Semaphore,
-    /// One permit per request that is in flight or waiting.
-    admitted: Arc<Semaphore>,
-    /// See [`Scylla::requests`].
-    requests: AtomicU64,
-}
-
-impl Admission {
-    pub(super) fn new(in_flight_max: usize, waiting_max: usize) -> Self {
-        let running = in_flight_max.clamp(1, Semaphore::MAX_PERMITS / 2);
-        let waiting = waiting_max.min(Semaphore::MAX_PERMITS / 2);
-        Self {
-            running: Semaphore::new(running),
-            admitted: queue::semaphore("store_requests", running + waiting),
-            requests: AtomicU64::new(0),
-        }
-    }
-
-    pub(super) fn close(&self) {
-        self.admitted.close();
-        self.running.close();
-    }
-
-    /// Waits for a permit to send a request.
-    pub(super) async fn acquire(
-        &self,
-        routing: &Routing,
-    ) -> Result<AdmissionPermit<'_>, StoreError> {
-        let admitted = match self.admitted.try_acquire() {
-            Ok(admitted) => admitted,
-            Err(TryAcquireError::Closed) => return Err(StoreError::Closed),
-            Err(TryAcquireError::NoPermits) => {
-                queue::dropped("store_requests");
-                return Err(unavailable(routing, 0));
-            }
-        };
-        let running = self.running.acquire().await.map_err(|_| StoreError::Closed)?;
-        self.requests.fetch_add(1, Ordering::Relaxed);
-        Ok(AdmissionPermit { _admitted: admitted, _running: running })
-    }
-}
-
-/// A request's permit. Dropping it releases the permit.
-pub(super) struct AdmissionPermit<'a> {
-    _admitted: SemaphorePermit<'a>,
-    _running: SemaphorePermit<'a>,
-}
 
 /// The effect of a failed request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,7 +89,7 @@ pub(super) fn classify(error: &ExecutionError) -> Failure {
 /// execution. The driver reports only one of the errors.
 fn classify_speculative(started: Instant, error: &ExecutionError) -> Failure {
     match classify(error) {
-        Failure::NotApplied { answering } if started.elapsed() >= SPECULATION_AFTER => {
+        Failure::NotApplied { answering } if started.elapsed() >= speculation::DELAY_MIN => {
             Failure::InDoubt { answering }
         }
         failure => failure,
@@ -152,6 +102,19 @@ impl Scylla {
     #[must_use]
     pub fn requests(&self) -> u64 {
         self.admission.requests.load(Ordering::Relaxed)
+    }
+
+    /// Binds values to a statement. Both are defined in this crate, so a mismatch means that the
+    /// table has a different schema.
+    pub(super) fn bind(
+        &self,
+        statement: &PreparedStatement,
+        values: &impl SerializeRow,
+    ) -> Result<BoundStatement, StoreError> {
+        statement.clone().bind(values).map_err(|error| StoreError::Corrupt {
+            region: self.options.region,
+            detail: format!("a table does not match this version's schema: {error}"),
+        })
     }
 
     /// Executes an unconditional write, retrying it unchanged until it is confirmed or
@@ -184,7 +147,10 @@ impl Scylla {
         loop {
             attempt += 1;
             let attempt_started = Instant::now();
-            let Err(error) = request().await else { return Ok(()) };
+            let Err(error) = request().await else {
+                routing.record_success(attempt_started);
+                return Ok(());
+            };
             let failure = classify_speculative(attempt_started, &error);
             tracing::debug!(%error, ?failure, attempt, "write attempt failed");
             outcome_unknown |= matches!(failure, Failure::InDoubt { .. });
@@ -249,8 +215,12 @@ impl Scylla {
         let mut attempt = 0;
         loop {
             attempt += 1;
+            let attempt_started = Instant::now();
             let error = match self.session.execute_bound_single_page(bound, state.clone()).await {
-                Ok(page) => return Ok(page),
+                Ok(page) => {
+                    routing.record_success(attempt_started);
+                    return Ok(page);
+                }
                 Err(error) => error,
             };
             let failure = classify(&error);
@@ -313,7 +283,7 @@ mod tests {
         let error = ExecutionError::EmptyPlan;
         let started = Instant::now();
         assert_eq!(classify_speculative(started, &error), Failure::NotApplied { answering: 0 });
-        tokio::time::advance(SPECULATION_AFTER).await;
+        tokio::time::advance(speculation::DELAY_MIN).await;
         assert_eq!(classify_speculative(started, &error), Failure::InDoubt { answering: 0 });
     }
 }

@@ -10,12 +10,14 @@ use conversation::log::LogRow;
 use scylla::serialize::row::SerializeRow;
 use scylla::statement::bound::BoundStatement;
 use scylla::statement::prepared::PreparedStatement;
+use scylla::value::CqlValue;
 use smol_str::SmolStr;
 use tokio::try_join;
 use wire::limits::SLOTS_PER_CHUNK;
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 use super::Scylla;
+use super::batch::{Combine, Writes};
 use super::outages::ReplicaSet;
 use super::routing::{self, Routing};
 use super::stamp::write_time;
@@ -47,6 +49,11 @@ pub(super) fn shard_key(shard: ShardId) -> (i32, i8, i32) {
     (shard.home.0.into(), class, shard.n.into())
 }
 
+fn shard_values(shard: ShardId) -> [CqlValue; 3] {
+    let (home, class, n) = shard_key(shard);
+    [CqlValue::Int(home), CqlValue::TinyInt(class), CqlValue::Int(n)]
+}
+
 fn unsigned(n: i64) -> u64 {
     u64::try_from(n).unwrap_or(0)
 }
@@ -70,16 +77,12 @@ impl Handle {
         Ok((routing, self.statements(shard.zone)?))
     }
 
-    /// Binds values to a statement. Both are defined in this crate, so a mismatch means that the
-    /// table has a different schema.
     pub(super) fn bind(
         &self,
         statement: &PreparedStatement,
         values: &impl SerializeRow,
     ) -> Result<BoundStatement, StoreError> {
-        let schema_mismatch =
-            |error| self.corrupt(format!("a table does not match this version's schema: {error}"));
-        statement.clone().bind(values).map_err(schema_mismatch)
+        self.scylla.bind(statement, values)
     }
 
     /// Converts a number to `i64`, because CQL has no unsigned integers.
@@ -105,10 +108,9 @@ impl Handle {
     async fn write_tracked(
         &self,
         shard: ShardId,
-        routing: &Routing,
-        write: BoundStatement,
+        write: impl Future<Output = Result<(), StoreError>>,
     ) -> Result<(), StoreError> {
-        let outcome = self.scylla.write(routing, write).await;
+        let outcome = write.await;
         self.scylla.outages.record(self.replica_set(shard), &outcome, Instant::now());
         outcome
     }
@@ -196,7 +198,8 @@ impl Log for Handle {
         // The write timestamp is the epoch, so the highest epoch wins regardless of arrival order.
         let epoch = self.signed(epoch.0)?;
         let values = (epoch, epoch, home, class, group, n);
-        self.write_tracked(shard, &routing, self.bind(&statements.write_fence, &values)?).await
+        let write = self.bind(&statements.write_fence, &values)?;
+        self.write_tracked(shard, self.scylla.write(&routing, write)).await
     }
 
     async fn fence(&self, shard: ShardId) -> Result<Epoch, StoreError> {
@@ -217,18 +220,15 @@ impl Log for Handle {
         frame: Bytes,
     ) -> Result<(), StoreError> {
         let (routing, statements) = self.routing(shard)?;
-        let (home, class, n) = shard_key(shard);
-        let chunk = self.signed(position.slot.0 / SLOTS_PER_CHUNK)?;
-        let values = (
-            frame,
-            home,
-            class,
-            n,
-            chunk,
-            self.signed(position.slot.0)?,
-            self.signed(position.epoch.0)?,
-        );
-        self.write_tracked(shard, &routing, self.bind(&statements.append, &values)?).await
+        let (chunk, bytes) = (position.slot.0 / SLOTS_PER_CHUNK, frame.len());
+        let mut row = vec![CqlValue::Blob(frame.into())];
+        row.extend(shard_values(shard));
+        for number in [chunk, position.slot.0, position.epoch.0] {
+            row.push(CqlValue::BigInt(self.signed(number)?));
+        }
+        let write = Writes::one(&statements.append, row, bytes);
+        let combine = Combine::Chunk(shard, chunk);
+        self.write_tracked(shard, self.scylla.write_combined(&routing, combine, shard, write)).await
     }
 
     async fn read_log(
@@ -283,20 +283,14 @@ impl Marks for Handle {
         position: Position,
     ) -> Result<(), StoreError> {
         let (routing, statements) = self.routing(shard)?;
-        let (home, class, n) = shard_key(shard);
         let (kind, id) = mark_key(mark);
-        let time = self.write_time(position)?;
-        let values = (
-            time,
-            self.signed(position.epoch.0)?,
-            self.signed(position.slot.0)?,
-            home,
-            class,
-            n,
-            kind,
-            id,
-        );
-        self.scylla.write(&routing, self.bind(&statements.write_mark, &values)?).await
+        let (epoch, slot) = (self.signed(position.epoch.0)?, self.signed(position.slot.0)?);
+        let mut row = [self.write_time(position)?, epoch, slot].map(CqlValue::BigInt).to_vec();
+        let bytes = id.len() + size_of::<Position>();
+        row.extend(shard_values(shard));
+        row.extend([CqlValue::TinyInt(kind), CqlValue::Text(id)]);
+        let write = Writes::one(&statements.write_mark, row, bytes);
+        self.scylla.write_combined(&routing, Combine::Marks, shard, write).await
     }
 
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError> {

@@ -4,19 +4,20 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use scylla::client::execution_profile::{ExecutionProfile, ExecutionProfileHandle};
+use scylla::client::execution_profile::{
+    ExecutionProfile, ExecutionProfileBuilder, ExecutionProfileHandle,
+};
 use scylla::policies::load_balancing::DefaultPolicy;
 use scylla::policies::retry::FallthroughRetryPolicy;
-use scylla::policies::speculative_execution::SimpleSpeculativeExecutionPolicy;
 use scylla::statement::{Consistency, SerialConsistency};
+use tokio::time::Instant;
 use wire::{Durability, RegionId, ShardId, ZoneId};
 
 use super::ScyllaOptions;
+use super::admission::{Lane, Traffic};
+use super::speculation::Speculation;
 use crate::contract::StoreError;
 
-/// If a coordinator has not responded after this time, the request is also sent to another
-/// coordinator.
-pub(super) const SPECULATION_AFTER: Duration = Duration::from_millis(150);
 /// Client-side timeout of one request. The servers time out after 2 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of schema changes, which wait for every server.
@@ -26,14 +27,17 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct Profiles {
     /// For schema operations. This is the session's default.
     pub(super) admin: ExecutionProfileHandle,
-    quorum: ExecutionProfileHandle,
+    quorum: Speculative,
     /// For single-region shards, by the region that stores the shard.
-    local: HashMap<RegionId, ExecutionProfileHandle>,
+    local: HashMap<RegionId, Speculative>,
     /// For conditional writes.
     pub(super) conditional: ExecutionProfileHandle,
     /// For the serial reads that resolve conditional writes.
     pub(super) serial: ExecutionProfileHandle,
 }
+
+/// A profile with its own speculative execution policy.
+type Speculative = (ExecutionProfileHandle, Arc<Speculation>);
 
 impl Profiles {
     pub(super) fn new(options: &ScyllaOptions) -> Self {
@@ -53,19 +57,16 @@ impl Profiles {
                 .retry_policy(Arc::new(FallthroughRetryPolicy::new()))
                 .request_timeout(Some(REQUEST_TIMEOUT))
         };
-        let speculation = Arc::new(SimpleSpeculativeExecutionPolicy {
-            max_retry_count: 1,
-            retry_interval: SPECULATION_AFTER,
-        });
         let labeled = |label: &str, profile: ExecutionProfile| {
             profile.into_handle_with_label(label.to_owned())
         };
-        let quorum = builder(local_dc, true, Consistency::Quorum)
-            .speculative_execution_policy(Some(speculation.clone()));
+        let speculative = |label: &str, builder: ExecutionProfileBuilder| {
+            let speculation = Arc::<Speculation>::default();
+            let builder = builder.speculative_execution_policy(Some(speculation.clone()));
+            (labeled(label, builder.build()), speculation)
+        };
         let local = options.datacenters.iter().map(|(region, datacenter)| {
-            let local = builder(datacenter, false, Consistency::LocalQuorum)
-                .speculative_execution_policy(Some(speculation.clone()));
-            (*region, labeled("local", local.build()))
+            (*region, speculative("local", builder(datacenter, false, Consistency::LocalQuorum)))
         });
         Self {
             admin: labeled(
@@ -74,7 +75,7 @@ impl Profiles {
                     .request_timeout(Some(ADMIN_TIMEOUT))
                     .build(),
             ),
-            quorum: labeled("quorum", quorum.build()),
+            quorum: speculative("quorum", builder(local_dc, true, Consistency::Quorum)),
             local: local.collect(),
             conditional: labeled(
                 "conditional",
@@ -92,6 +93,25 @@ pub(super) struct Routing {
     pub(super) zone: ZoneId,
     /// Number of replicas that must respond.
     pub(super) needed: usize,
+    /// The region of those replicas, or `None` for a quorum of the whole zone.
+    pub(super) region: Option<RegionId>,
+    pub(super) lane: Lane,
+    /// `None` if the profile has no speculative execution.
+    pub(super) speculation: Option<Arc<Speculation>>,
+}
+
+impl Routing {
+    /// Moves the request to the lane for projection rows.
+    pub(super) fn for_rows(mut self) -> Self {
+        self.lane.traffic = Traffic::Rows;
+        self
+    }
+
+    pub(super) fn record_success(&self, started: Instant) {
+        if let Some(speculation) = &self.speculation {
+            speculation.record(started);
+        }
+    }
 }
 
 /// Returns the routing for a shard at the quorum of `durability`. That is the shard's own
@@ -109,7 +129,7 @@ pub(super) fn for_shard(
 ) -> Result<Routing, StoreError> {
     let zone = shard.zone;
     let regions = regions_of_zone(options, zone, shard.home)?;
-    let (profile, copies) = match durability {
+    let ((profile, speculation), copies) = match durability {
         Durability::MultiRegion => (&profiles.quorum, regions.len() * options.copies),
         Durability::Region if regions.contains(&target_region) => (
             profiles.local.get(&target_region).expect("the options were validated"),
@@ -117,7 +137,15 @@ pub(super) fn for_shard(
         ),
         Durability::Region => return Err(StoreError::NotInZone { region: target_region, zone }),
     };
-    Ok(Routing { profile: profile.clone(), zone, needed: copies / 2 + 1 })
+    let region = (durability == Durability::Region).then_some(target_region);
+    Ok(Routing {
+        profile: profile.clone(),
+        zone,
+        needed: copies / 2 + 1,
+        region,
+        lane: Lane { traffic: Traffic::Commit, crosses_regions: region != Some(options.region) },
+        speculation: Some(Arc::clone(speculation)),
+    })
 }
 
 /// Returns the routing for a conditional write that refers to the region `data_region`, regardless
@@ -132,7 +160,14 @@ pub(super) fn conditional(
     data_region: RegionId,
 ) -> Result<Routing, StoreError> {
     let copies = regions_of_zone(options, zone, data_region)?.len() * options.copies;
-    Ok(Routing { profile: profiles.conditional.clone(), zone, needed: copies / 2 + 1 })
+    Ok(Routing {
+        profile: profiles.conditional.clone(),
+        zone,
+        needed: copies / 2 + 1,
+        region: None,
+        lane: Lane { traffic: Traffic::Commit, crosses_regions: true },
+        speculation: None,
+    })
 }
 
 /// Returns the regions of the zone, after checking that they include the handle's region and the

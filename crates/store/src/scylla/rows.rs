@@ -4,8 +4,8 @@
 //! timestamp is the row's stamp. A frame's rows with the same partition key are sent as one
 //! unlogged batch, which is a single request and, in Cassandra, a single mutation. A message writes
 //! to three partitions: one for the message and its change; one for the head, last message and read
-//! cursor; and one for its `client_msg_id`. A few small partitions share a batch, so a short
-//! message costs one request. Writes are not atomic across partition keys and need not be, because
+//! cursor; and one for its `client_msg_id`. Small partitions share a batch, so about three short
+//! messages cost one request. Writes are not atomic across partition keys and need not be, because
 //! a frame is projected again until all of its rows are stored.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,13 +15,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, DedupeRow, Kind, Partition, RowId, StampedRow};
 use futures_util::stream::{StreamExt, TryStreamExt};
-use scylla::statement::batch::{Batch, BatchStatement, BatchType};
 use scylla::statement::bound::BoundStatement;
-use scylla::statement::prepared::PreparedStatement;
 use scylla::value::CqlValue;
 use tokio::time::Instant;
 use wire::{ConversationId, RegionId, ShardId, UserId};
 
+use super::batch::{Writes, merge_small};
 use super::handle::{Handle, limit_value};
 use super::routing::Routing;
 use super::senders::{OVERFLOW_PART, PARTS, overflow_name, part_of};
@@ -29,17 +28,11 @@ use super::statements::{RowStatements, Statements};
 use crate::contract::StoreError;
 use crate::rows::Rows;
 
-/// Maximum number of concurrent requests for one frame.
-const CONCURRENT_WRITES_MAX: usize = 16;
-/// Limits of a batch, far below the servers' warning thresholds.
-const BATCH_ROWS_MAX: usize = 64;
-const BATCH_BYTES_MAX: usize = 32 * 1024;
-/// Estimated size of a row's key and timestamp.
-const ROW_OVERHEAD_BYTES: usize = 64;
-/// Limits of a batch that spans partitions. Its coordinator must forward each partition, and
-/// Cassandra logs a warning above 10 partitions or 5 KiB.
-const MIXED_PARTITIONS_MAX: usize = 4;
-const MIXED_BYTES_MAX: usize = 4 * 1024;
+/// Number of concurrent requests of one projection.
+const CONCURRENT_WRITES: usize = 16;
+/// Across regions, a projection uses the free capacity of its lane up to this limit, so that it
+/// takes one round trip. Using more than is free would let a backlog overflow the lane's queue.
+const CROSS_REGION_WRITES_MAX: usize = 256;
 
 fn blob(id: ConversationId) -> CqlValue {
     CqlValue::Blob(id.to_bytes().to_vec())
@@ -48,37 +41,6 @@ fn blob(id: ConversationId) -> CqlValue {
 fn kind_value(kind: Kind) -> CqlValue {
     // Kind codes stay far below 128, so they are never negative.
     CqlValue::TinyInt(i8::from_be_bytes([kind.code()]))
-}
-
-/// The rows of one request.
-#[derive(Default)]
-struct Group<'a> {
-    /// One statement per row.
-    statements: Vec<&'a PreparedStatement>,
-    rows: Vec<Vec<CqlValue>>,
-    bytes: usize,
-}
-
-/// Merges small groups, each of which has one partition.
-fn merge_small(groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
-    let mut merged = Vec::new();
-    let (mut mixed, mut partitions) = (Group::default(), 0);
-    for group in groups {
-        if group.bytes > MIXED_BYTES_MAX {
-            merged.push(group);
-            continue;
-        }
-        if partitions == MIXED_PARTITIONS_MAX || mixed.bytes + group.bytes > MIXED_BYTES_MAX {
-            merged.push(std::mem::take(&mut mixed));
-            partitions = 0;
-        }
-        mixed.statements.extend(group.statements);
-        mixed.rows.extend(group.rows);
-        mixed.bytes += group.bytes;
-        partitions += 1;
-    }
-    merged.extend((partitions > 0).then_some(mixed));
-    merged
 }
 
 impl Statements {
@@ -92,6 +54,10 @@ impl Statements {
 }
 
 impl Handle {
+    fn row_routing(&self, shard: ShardId) -> Result<(Routing, &Statements), StoreError> {
+        self.routing(shard).map(|(routing, statements)| (routing.for_rows(), statements))
+    }
+
     /// Returns the column values of a partition key.
     fn partition_values(
         &self,
@@ -110,12 +76,12 @@ impl Handle {
         })
     }
 
-    fn group<'a>(
+    fn group(
         &self,
-        statements: &'a Statements,
+        statements: &Statements,
         rows: Vec<StampedRow>,
-    ) -> Result<Vec<Group<'a>>, StoreError> {
-        let mut open: BTreeMap<(Partition, i8), Group<'a>> = BTreeMap::new();
+    ) -> Result<Vec<Writes>, StoreError> {
+        let mut open: BTreeMap<(Partition, i8), Writes> = BTreeMap::new();
         let (mut full, mut marked, now) = (Vec::new(), BTreeSet::new(), Instant::now());
         for StampedRow { id: RowId { partition, kind, key }, stamp, mut value } in rows {
             let (mut key, mut part) = (key.to_bytes(), 0);
@@ -123,11 +89,12 @@ impl Handle {
             let (layout, is_removal) = (statements.for_layout(&partition), value.is_empty());
             let statement = if is_removal { &layout.remove } else { &layout.write };
             let row = |value: Bytes, place: Vec<CqlValue>, key: Vec<u8>| {
+                let bytes = value.len() + key.len();
                 let mut values = vec![CqlValue::BigInt(time)];
                 values.extend((!is_removal).then(|| CqlValue::Blob(value.into())));
                 values.extend(place);
                 values.extend([kind_value(kind), CqlValue::Blob(key)]);
-                values
+                Writes::one(statement, values, bytes)
             };
             if let Partition::Sender(id, sender) = &partition
                 && key != DedupeRow::OVERFLOW_MARKER
@@ -139,9 +106,7 @@ impl Handle {
                 if overflows || is_removal {
                     let name = CqlValue::Text(overflow_name(sender, &key));
                     let place = vec![blob(*id), name, CqlValue::TinyInt(OVERFLOW_PART)];
-                    let bytes = value.len() + ROW_OVERHEAD_BYTES;
-                    let rows = vec![row(value.clone(), place, key.clone())];
-                    full.push(Group { statements: vec![statement], rows, bytes });
+                    full.push(row(value.clone(), place, key.clone()));
                 }
                 if overflows {
                     if !marked.insert((*id, sender.clone())) {
@@ -152,34 +117,15 @@ impl Handle {
                         (DedupeRow::OVERFLOW_MARKER.to_vec(), 0, Bytes::from_static(&[1]));
                 }
             }
-            let bytes = value.len() + ROW_OVERHEAD_BYTES;
-            let values = row(value, self.partition_values(&partition, part)?, key);
+            let write = row(value, self.partition_values(&partition, part)?, key);
             let group = open.entry((partition, part)).or_default();
-            if group.rows.len() == BATCH_ROWS_MAX
-                || (group.bytes + bytes > BATCH_BYTES_MAX && !group.rows.is_empty())
-            {
+            if !group.has_room(&write, 1) {
                 full.push(std::mem::take(group));
             }
-            group.statements.push(statement);
-            group.rows.push(values);
-            group.bytes += bytes;
+            group.add(write);
         }
         full.extend(open.into_values());
         Ok(merge_small(full))
-    }
-
-    async fn write_group(&self, routing: &Routing, group: Group<'_>) -> Result<(), StoreError> {
-        if let ([statement], [row]) = (&group.statements[..], &group.rows[..]) {
-            return self.scylla.write(routing, self.bind(statement, row)?).await;
-        }
-        let statements =
-            group.statements.into_iter().cloned().map(BatchStatement::PreparedStatement).collect();
-        let mut batch = Batch::new_with_statements(BatchType::Unlogged, statements);
-        batch.set_execution_profile_handle(Some(routing.profile.clone()));
-        batch.set_is_idempotent(true);
-        self.scylla
-            .retry_idempotent(routing, || Box::pin(self.scylla.session.batch(&batch, &group.rows)))
-            .await
     }
 
     /// Runs a statement that selects `kind, value`.
@@ -203,7 +149,7 @@ impl Handle {
         kind: Kind,
         key: Vec<u8>,
     ) -> Result<Option<Bytes>, StoreError> {
-        let (routing, statements) = self.routing(id.shard)?;
+        let (routing, statements) = self.row_routing(id.shard)?;
         let places =
             [(sender.to_string(), part_of(&key)), (overflow_name(sender, &key), OVERFLOW_PART)];
         let names = places.iter().map(|(name, _)| CqlValue::Text(name.clone())).collect();
@@ -232,7 +178,7 @@ impl Handle {
         keys: [Vec<u8>; 2],
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, StoreError> {
-        let (routing, statements) = self.routing(bucket.conversation().shard)?;
+        let (routing, statements) = self.row_routing(bucket.conversation().shard)?;
         let mut values = self.partition_values(bucket, 0)?;
         values.push(kind_value(kind));
         values.extend(keys.map(CqlValue::Blob));
@@ -249,15 +195,18 @@ impl Rows for Handle {
     }
 
     async fn write_rows(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError> {
-        let (routing, statements) = self.routing(shard)?;
+        let (routing, statements) = self.row_routing(shard)?;
         let groups = self.group(statements, rows)?;
-        let several = groups.len() > 1 || groups.iter().any(|group| group.rows.len() > 1);
-        // Collect the futures first: a closure over borrowed groups is not general enough for a
-        // `Send` future.
-        let writes: Vec<_> =
-            groups.into_iter().map(|group| self.write_group(&routing, group)).collect();
-        let written = futures_util::stream::iter(writes)
-            .buffer_unordered(CONCURRENT_WRITES_MAX)
+        let several = groups.len() > 1 || groups.iter().any(|group| group.len() > 1);
+        let concurrency = if routing.lane.crosses_regions {
+            let available = self.scylla.admission.available(routing.lane);
+            available.clamp(CONCURRENT_WRITES, CROSS_REGION_WRITES_MAX)
+        } else {
+            CONCURRENT_WRITES
+        };
+        let written = futures_util::stream::iter(groups)
+            .map(|group| self.scylla.write_batch(&routing, group))
+            .buffer_unordered(concurrency)
             .try_collect::<()>()
             .await;
         written.map_err(|error| match error {
@@ -272,7 +221,7 @@ impl Rows for Handle {
         if let Partition::Sender(conversation, sender) = &id.partition {
             return self.row_of_sender((*conversation, sender), id.kind, key).await;
         }
-        let (routing, statements) = self.routing(id.partition.conversation().shard)?;
+        let (routing, statements) = self.row_routing(id.partition.conversation().shard)?;
         let mut values = self.partition_values(&id.partition, 0)?;
         values.extend([kind_value(id.kind), CqlValue::Blob(key)]);
         let statement = self.bind(&statements.for_layout(&id.partition).row, &values)?;
@@ -285,7 +234,7 @@ impl Rows for Handle {
         partition: &Partition,
         keys: &[(Kind, ClusteringKey)],
     ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
-        let (routing, statements) = self.routing(partition.conversation().shard)?;
+        let (routing, statements) = self.row_routing(partition.conversation().shard)?;
         let tuple = |(kind, key): &(Kind, ClusteringKey)| {
             CqlValue::Tuple(vec![Some(kind_value(*kind)), Some(CqlValue::Blob(key.to_bytes()))])
         };
@@ -300,7 +249,7 @@ impl Rows for Handle {
         id: ConversationId,
         kinds: &[Kind],
     ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
-        let (routing, statements) = self.routing(id.shard)?;
+        let (routing, statements) = self.row_routing(id.shard)?;
         let kinds = CqlValue::List(kinds.iter().copied().map(kind_value).collect());
         let statement = self.bind(&statements.rows_by_kind, &vec![blob(id), kinds])?;
         self.rows_with_kinds(&routing, statement).await
@@ -342,7 +291,7 @@ impl Rows for Handle {
         limit: usize,
     ) -> Result<Option<Vec<Vec<u8>>>, StoreError> {
         let Partition::Sender(id, sender) = sender else { return Ok(None) };
-        let (routing, statements) = self.routing(id.shard)?;
+        let (routing, statements) = self.row_routing(id.shard)?;
         let values = vec![
             blob(*id),
             CqlValue::Text(sender.to_string()),
@@ -364,7 +313,7 @@ impl Rows for Handle {
         after: Option<ConversationId>,
         limit: usize,
     ) -> Result<Vec<ConversationId>, StoreError> {
-        let (routing, statements) = self.routing(shard)?;
+        let (routing, statements) = self.row_routing(shard)?;
         let statement = match after {
             Some(after) => {
                 self.bind(&statements.scan_after, &(after.to_bytes(), limit_value(limit)))?
