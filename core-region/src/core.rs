@@ -84,7 +84,7 @@ impl Core {
     #[must_use]
     pub fn start(options: CoreOptions) -> Self {
         let CoreOptions { node, world, mesh, store, limits, consumers } = options;
-        let limits = Arc::new(limits);
+        let limits = Arc::new(Limits { marks_origin: tokio::time::Instant::now(), ..limits });
         let tasks = Tasks::new("core");
         let shard_client = ShardClient::new(world.clone(), mesh.clone(), tasks.clone());
         let (draining, draining_rx) = watch::channel(false);

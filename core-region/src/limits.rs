@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use conversation::shard::{ClockError, Timing};
+use tokio::time::Instant;
 
 const COUNT: RangeInclusive<u32> = 1..=u32::MAX;
 
@@ -68,6 +69,9 @@ config::section! {
         checkpoint_every: Duration = Duration::from_millis(500),
         /// Maximum interval at which the committed mark advances.
         committed_every: Duration = Duration::from_millis(200),
+        /// The time from which those intervals are counted, which a core sets when it starts. All
+        /// shards then write their progress marks together, and the store can batch them.
+        marks_origin: Instant = Instant::now(),
         /// Interval at which an idle owner reads the fence to detect that it has been replaced.
         idle_fence_every: Duration = Duration::from_secs(1),
         /// How long a stream waits for a shard that is being claimed before it is turned away.

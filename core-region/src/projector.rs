@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer::Projected;
+use consumer::log_tail::mark_interval;
 use conversation::log::LogFrame;
 use conversation::projection::{self, StampedRow};
 use futures_util::stream::{FuturesOrdered, StreamExt};
@@ -88,7 +89,8 @@ impl Projector {
             projected: projected_tx,
             wanted: wanted_rx,
         };
-        let intervals = (limits.checkpoint_every, limits.committed_every);
+        let intervals = [limits.checkpoint_every, limits.committed_every]
+            .map(|period| mark_interval(limits.marks_origin, period));
         tasks.spawn("projector", task.run(frames_rx));
         tasks.spawn("marks", marks.run(committed_rx, projected.clone(), finish_rx, intervals));
         Self { frames, committed, projected, finish: Some(finish) }

@@ -74,13 +74,14 @@ impl OwnerTask {
             limits,
         );
         let projected = projector.projected();
-        let (publisher, log) = Publisher::start(
+        let (publisher, mut log) = Publisher::start(
             store.clone(),
             *shard,
             (term.starts.clone(), term.epoch),
             projector.committed(),
             projected,
         );
+        log.marks_origin = limits.marks_origin;
         let term_id = (*shard, term.epoch);
         let announcer = options.heads.announcer.begin_term(term_id, projector.projected().watch());
         let watermark = ReplicationWatermark::start(tasks, &log, region, &options.zone);

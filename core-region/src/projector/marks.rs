@@ -2,10 +2,10 @@
 //! and projected.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use store::{Mark, Store, StoreError};
 use tokio::sync::{oneshot, watch};
+use tokio::time::Interval;
 use wire::{Epoch, Position, RegionId, ShardId, Slot};
 
 use super::{Projected, RETRY_DELAY};
@@ -28,12 +28,8 @@ impl Marks {
         committed: watch::Receiver<Slot>,
         mut projected: Projected,
         mut finish: oneshot::Receiver<oneshot::Sender<()>>,
-        (checkpoint_every, committed_every): (Duration, Duration),
+        [mut checkpoint_tick, mut committed_tick]: [Interval; 2],
     ) {
-        let mut checkpoint_tick = tokio::time::interval(checkpoint_every);
-        let mut committed_tick = tokio::time::interval(committed_every);
-        checkpoint_tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        committed_tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
@@ -77,10 +73,15 @@ impl Marks {
             Some(slot) => self.store.write_mark(self.shard, &mark, position(slot)).await,
             None => Ok(()),
         };
-        tokio::try_join!(write(Mark::Committed, committed), write(Mark::Checkpoint, checkpoint))?;
-        if let Some(local_region) = self.local_region {
-            write(Mark::Follower(local_region), checkpoint).await?;
-        }
+        let follower = async {
+            let Some(region) = self.local_region else { return Ok(()) };
+            write(Mark::Follower(region), checkpoint).await
+        };
+        tokio::try_join!(
+            write(Mark::Committed, committed),
+            write(Mark::Checkpoint, checkpoint),
+            follower
+        )?;
         self.committed = committed.or(self.committed);
         self.checkpoint = checkpoint.or(self.checkpoint);
         Ok(())

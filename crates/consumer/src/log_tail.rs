@@ -35,6 +35,15 @@ const GAP_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay before retrying a read that found corrupt data.
 const CORRUPT_BACKOFF: Duration = Duration::from_secs(10);
 
+/// Returns a timer for writing progress marks. It ticks immediately, and then at multiples of
+/// `period` after `origin`, so that timers with the same origin tick together.
+#[must_use]
+pub fn mark_interval(origin: Instant, period: Duration) -> Interval {
+    let mut interval = tokio::time::interval_at(origin, period);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    interval
+}
+
 /// The committed log of one shard during one term. Cheap to clone.
 #[derive(Clone)]
 pub struct CommittedLog {
@@ -48,6 +57,8 @@ pub struct CommittedLog {
     /// Cancelled when the term ends.
     pub term_ended: CancellationToken,
     pub store: Arc<dyn Store>,
+    /// The origin of the readers' [`mark_interval`].
+    pub marks_origin: Instant,
     /// Whether another node serves the shard, in which case all frames come from the store and none
     /// from the ring buffer.
     pub(super) is_stored: bool,
@@ -88,6 +99,7 @@ impl Publisher {
             projected,
             term_ended: term_ended.clone(),
             store,
+            marks_origin: Instant::now(),
             is_stored: false,
             pages: Arc::default(),
             ring: ring.downgrade(),
@@ -154,8 +166,7 @@ impl LogTail {
 
     /// Opens a reader at a cursor that the caller persists. It reads only from the store.
     pub(super) fn at_cursor(log: CommittedLog, cursor: Option<Position>) -> Self {
-        let mut tick = tokio::time::interval(CURSOR_INTERVAL);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let tick = mark_interval(log.marks_origin, CURSOR_INTERVAL);
         let consumer = Consumer::new(None);
         let mut tail = Self {
             log,
