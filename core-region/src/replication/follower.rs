@@ -19,7 +19,8 @@ use conversation::consumer::{ConsumeStatus, Consumer};
 use conversation::log::{LogFrame, LogFrameError};
 use conversation::rebuild::Gap;
 use conversation::shard::{Lease, Starts};
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures_util::future::try_join_all;
+use futures_util::stream::{self, StreamExt as _};
 use mesh::Mesh;
 use store::{Mark, Store, StoreError};
 use tasks::{Tasks, clock};
@@ -42,7 +43,12 @@ const SOURCE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const FETCH_AFTER: Duration = Duration::from_secs(5);
 const CONCURRENT_SHARDS_MAX: usize = 8;
 const ROWS_PER_READ: usize = 256;
-const CONCURRENT_APPENDS_MAX: usize = 16;
+/// Maximum number of pages that one step fetches or projects. Each round of steps waits for the
+/// lease reads of all shards, which can take seconds on a busy store. At one page per round, a
+/// follower would fall further behind.
+const PAGES_PER_STEP: usize = 16;
+/// Number of fetched rows that are written together, which lets the store batch them.
+const ROWS_PER_WRITE: usize = 64;
 
 /// Returns the slot before which a region that does not serve the shard has its complete log and
 /// projections.
@@ -205,7 +211,7 @@ impl FollowerContext {
         assigned.collect()
     }
 
-    /// Processes at most one page of replicated rows. Also returns whether more are available.
+    /// Processes at most [`PAGES_PER_STEP`] pages. Also returns whether more are available.
     async fn step(
         &self,
         shard: ShardId,
@@ -245,7 +251,14 @@ impl FollowerContext {
             return self.rebuild(source, rebuild, follower).await;
         }
         let fresh = source_mark.map(|source_mark| (source_mark, polled_ms));
-        self.project_page(shard, follower, committed, fresh).await
+        for _ in 0..PAGES_PER_STEP {
+            let more;
+            (follower, more) = self.project_page(shard, follower, committed, fresh).await?;
+            if !more || follower.rebuild.is_some() {
+                return Ok((follower, more));
+            }
+        }
+        Ok((follower, true))
     }
 
     /// Projects the next page of the log. `fresh` is the committed mark that was just read from the
@@ -364,12 +377,13 @@ impl FollowerContext {
             .unwrap_or_default();
         let mut reader = Consumer::new(Some(Position { epoch: before, slot: from }));
         let taken = reader.consume(&rows, rows.len() < ROWS_PER_READ, &lease.starts, committed);
-        let writes: Vec<_> = taken
-            .rows
-            .iter()
-            .map(|row| self.store.append(shard, row.at, row.frame.clone()))
-            .collect();
-        stream::iter(writes).buffer_unordered(CONCURRENT_APPENDS_MAX).try_collect::<()>().await?;
+        for rows in taken.rows.chunks(ROWS_PER_WRITE) {
+            let writes: Vec<_> = rows
+                .iter()
+                .map(|row| self.store.append(shard, row.at, row.frame.clone()))
+                .collect();
+            try_join_all(writes).await?;
+        }
         metrics::counter!("hearth_follower_fetched_rows_total").increment(taken.rows.len() as u64);
         if !taken.rows.is_empty() {
             tracing::info!(

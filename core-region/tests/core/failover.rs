@@ -1,5 +1,7 @@
 //! Tests for single-region shards whose region is lost, is failed over and returns.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use conversation::log::LogFrame;
@@ -16,6 +18,7 @@ use wire::{
 use super::edge::{Edge, ack, actor, newest, send, user, vers};
 use super::harness::{DEADLINE, Harness, THREE, eventually, node};
 use super::moves::{recv_redirect, redirect_for};
+use super::store_shim::StoreShim;
 
 const HOME: RegionId = RegionId(1);
 const AWAY: RegionId = RegionId(2);
@@ -377,6 +380,24 @@ async fn followers_project_exactly_the_acknowledged_rows_that_were_replicated() 
         (end, end, None),
         "no row is processed twice"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_returning_follower_does_not_wait_for_a_lease_read_after_every_page() {
+    let (mut harness, shard) = start_three_regions().await;
+    let edge = harness.edge(&node("r1/edge/1"));
+    let (ann, id) = (actor("local", "ann"), edge.group_in(shard));
+    edge.create(&ann, id, &[]).await;
+    harness.kill(&node("r3/core/1"));
+    for n in 0..1_100 {
+        edge.send(&ann, id, &format!("m-{n}"), "x").await;
+    }
+    let end = harness.status(&node("r1/core/1"), &shard).committed;
+    let reads = Arc::<AtomicUsize>::default();
+    let store = StoreShim::slow_lease(harness.store(FAR), shard, reads.clone());
+    harness.add_with(&node("r3/core/1"), store, limits());
+    assert_eq!(wait_for_follower(&harness, "r3/core/1", shard, end).await.slot, Slot(end));
+    assert_eq!(reads.load(Ordering::SeqCst), 2, "one read at startup, and one for five pages");
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use conversation::dedupe::DedupeEntry;
+use conversation::shard::Lease;
 use store::{InboxLine, Layer, Layered, Mark, Store, StoreError};
 use tokio::sync::watch;
 use wire::change::Recorded;
@@ -21,6 +22,8 @@ pub(crate) struct StoreShim {
     heads: Arc<AtomicUsize>,
     /// The number of individual deduplication lookups.
     lookups: Arc<AtomicUsize>,
+    /// A shard whose lease is slow to read, and the number of those reads.
+    slow_lease: Option<(ShardId, Arc<AtomicUsize>)>,
 }
 
 #[derive(Clone)]
@@ -67,9 +70,26 @@ impl StoreShim {
         Arc::new(Layered(Self { lookups, ..Self::new(store) }))
     }
 
+    /// Counts the reads of a shard's lease, and delays each by three seconds.
+    pub(crate) fn slow_lease(
+        store: Arc<dyn Store>,
+        shard: ShardId,
+        reads: Arc<AtomicUsize>,
+    ) -> Arc<dyn Store> {
+        Arc::new(Layered(Self { slow_lease: Some((shard, reads)), ..Self::new(store) }))
+    }
+
     fn new(store: Arc<dyn Store>) -> Self {
         let (heads, lookups) = (Arc::default(), Arc::default());
-        Self { store, gate: None, messages_open: None, hides_cursors: false, heads, lookups }
+        Self {
+            store,
+            gate: None,
+            messages_open: None,
+            hides_cursors: false,
+            heads,
+            lookups,
+            slow_lease: None,
+        }
     }
 }
 
@@ -89,6 +109,14 @@ impl Layer for StoreShim {
             let _ = gate.open.clone().wait_for(|open| *open).await;
         }
         self.store.fence(shard).await
+    }
+
+    async fn lease(&self, shard: ShardId) -> Result<Lease, StoreError> {
+        if let Some((_, reads)) = self.slow_lease.as_ref().filter(|(slow, _)| *slow == shard) {
+            tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+            reads.fetch_add(1, Ordering::SeqCst);
+        }
+        self.store.lease(shard).await
     }
 
     async fn inbox_lines(
