@@ -27,7 +27,7 @@ const MIXED_PARTITIONS_MAX: usize = 10;
 const MIXED_BYTES_MAX: usize = 4 * 1024;
 /// Estimated size of a row without its variable-length columns.
 const ROW_OVERHEAD_BYTES: usize = 64;
-/// How long a progress mark waits for the others that the same timer tick causes.
+/// Delay of a progress mark, so that all marks of one timer tick share a batch.
 const MARK_LINGER: Duration = Duration::from_millis(2);
 
 /// The writes of one request.
@@ -122,17 +122,17 @@ impl Scylla {
     pub(super) async fn write_batch(
         &self,
         routing: &Routing,
-        Writes { statements, rows, .. }: Writes,
+        Writes { statements, rows, .. }: &Writes,
     ) -> Result<(), StoreError> {
         if let ([BatchStatement::PreparedStatement(statement)], [row]) =
             (&statements[..], &rows[..])
         {
             return self.write(routing, self.bind(statement, row)?).await;
         }
-        let mut batch = Batch::new_with_statements(BatchType::Unlogged, statements);
+        let mut batch = Batch::new_with_statements(BatchType::Unlogged, statements.clone());
         batch.set_execution_profile_handle(Some(routing.profile.clone()));
         batch.set_is_idempotent(true);
-        self.retry_idempotent(routing, || Box::pin(self.session.batch(&batch, &rows))).await
+        self.retry_idempotent(routing, || Box::pin(self.session.batch(&batch, rows))).await
     }
 
     /// Like [`Scylla::write`], but may share the request and its outcome with concurrent calls.
@@ -179,7 +179,7 @@ impl Scylla {
         let request = async move {
             let Content { writes, shards } = unsent.lock().take().expect("a batch is sent once");
             drop(unsent);
-            match scylla.write_batch(&routing, writes).await {
+            match scylla.write_batch(&routing, &writes).await {
                 Err(StoreError::Unavailable { .. }) if shards.len() > 1 => Err(StoreError::Unknown),
                 outcome => outcome,
             }

@@ -14,7 +14,7 @@ use std::ops::RangeInclusive;
 use async_trait::async_trait;
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, DedupeRow, Kind, Partition, RowId, StampedRow};
-use futures_util::stream::{StreamExt, TryStreamExt};
+use futures_util::stream::{self, StreamExt};
 use scylla::statement::bound::BoundStatement;
 use scylla::value::CqlValue;
 use tokio::time::Instant;
@@ -30,8 +30,7 @@ use crate::rows::Rows;
 
 /// Number of concurrent requests of one projection.
 const CONCURRENT_WRITES: usize = 16;
-/// Across regions, a projection uses the free capacity of its lane up to this limit, so that it
-/// takes one round trip. Using more than is free would let a backlog overflow the lane's queue.
+/// Upper limit of that number for a distant quorum.
 const CROSS_REGION_WRITES_MAX: usize = 256;
 
 fn blob(id: ConversationId) -> CqlValue {
@@ -128,6 +127,37 @@ impl Handle {
         Ok(merge_small(full))
     }
 
+    /// Returns how many requests a projection sends at once. Across regions that is one for each
+    /// millisecond of the round trip, so that distance does not lower the rate. It uses only the
+    /// lane's free capacity for this, because a backlog would otherwise overflow the queue.
+    fn write_concurrency(&self, routing: &Routing) -> usize {
+        let speculation = routing.speculation.as_ref().filter(|_| routing.lane.crosses_regions);
+        let round_trip_ms = speculation.map_or(0, |it| it.round_trip().as_millis());
+        usize::try_from(round_trip_ms)
+            .unwrap_or(usize::MAX)
+            .min(self.scylla.admission.available(routing.lane))
+            .clamp(CONCURRENT_WRITES, CROSS_REGION_WRITES_MAX)
+    }
+
+    /// Writes the batches whose indexes are in `unconfirmed`, and removes each index on success.
+    /// Stops at the first error.
+    async fn write_batches(
+        &self,
+        routing: &Routing,
+        batches: &[Writes],
+        unconfirmed: &mut BTreeSet<usize>,
+        concurrency: usize,
+    ) -> Result<(), StoreError> {
+        let write = |n: usize| async move {
+            self.scylla.write_batch(routing, &batches[n]).await.map(|()| n)
+        };
+        let mut writes = stream::iter(unconfirmed.clone()).map(write).buffer_unordered(concurrency);
+        while let Some(written) = writes.next().await {
+            unconfirmed.remove(&written?);
+        }
+        Ok(())
+    }
+
     /// Runs a statement that selects `kind, value`.
     async fn rows_with_kinds(
         &self,
@@ -198,17 +228,14 @@ impl Rows for Handle {
         let (routing, statements) = self.row_routing(shard)?;
         let groups = self.group(statements, rows)?;
         let several = groups.len() > 1 || groups.iter().any(|group| group.len() > 1);
-        let concurrency = if routing.lane.crosses_regions {
-            let available = self.scylla.admission.available(routing.lane);
-            available.clamp(CONCURRENT_WRITES, CROSS_REGION_WRITES_MAX)
-        } else {
-            CONCURRENT_WRITES
-        };
-        let written = futures_util::stream::iter(groups)
-            .map(|group| self.scylla.write_batch(&routing, group))
-            .buffer_unordered(concurrency)
-            .try_collect::<()>()
-            .await;
+        let concurrency = self.write_concurrency(&routing);
+        let unconfirmed = &mut (0..groups.len()).collect();
+        let mut written = self.write_batches(&routing, &groups, unconfirmed, concurrency).await;
+        // The servers may be overloaded rather than distant. The caller would then repeat the same
+        // burst and never succeed.
+        if written.is_err() && concurrency.min(groups.len()) > CONCURRENT_WRITES {
+            written = self.write_batches(&routing, &groups, unconfirmed, CONCURRENT_WRITES).await;
+        }
         written.map_err(|error| match error {
             // Other partitions may have been written.
             StoreError::Unavailable { .. } if several => StoreError::Unknown,

@@ -42,9 +42,13 @@ impl Speculation {
         minima.current = minima.current.min(latency);
     }
 
+    /// Returns the shortest recent latency, or zero before the first response.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.0.lock().as_ref().map_or(Duration::ZERO, |it| it.previous.min(it.current))
+    }
+
     fn delay(&self) -> Duration {
-        let round_trip = self.0.lock().as_ref().map(|it| it.previous.min(it.current));
-        (round_trip.unwrap_or_default() * 3 / 2).clamp(DELAY_MIN, DELAY_MAX)
+        (self.round_trip() * 3 / 2).clamp(DELAY_MIN, DELAY_MAX)
     }
 }
 
