@@ -23,6 +23,8 @@ mod losses;
 mod processes;
 #[path = "deployed/regions.rs"]
 mod regions;
+#[path = "deployed/returning.rs"]
+mod returning;
 #[path = "deployed/upgrade.rs"]
 mod upgrade;
 #[path = "deployed/workers.rs"]

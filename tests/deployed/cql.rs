@@ -2,6 +2,8 @@
 
 #[path = "cql/requests.rs"]
 mod requests;
+#[path = "cql/traffic.rs"]
+mod traffic;
 
 use std::future::Future;
 use std::path::Path;
@@ -44,7 +46,7 @@ fn on_cluster<F: Future<Output = ()>>(body: impl FnOnce(Arc<Cluster>) -> F) {
 }
 
 /// Returns options for a separate set of keyspaces, whose names start with `prefix`.
-fn options(cluster: &Cluster, region: RegionId, prefix: &str) -> ScyllaOptions {
+pub(crate) fn options(cluster: &Cluster, region: RegionId, prefix: &str) -> ScyllaOptions {
     let contact_points = cluster.nodes.iter().map(|node| node.address.to_string()).collect();
     let datacenters = REGIONS
         .iter()

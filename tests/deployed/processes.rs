@@ -17,7 +17,7 @@ use wire::version::Feature;
 use crate::losses::Survivors;
 
 /// Maximum time for a region to replicate the changes it missed, even on a busy machine.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
+pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
 
 fn ids<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
     nodes.into_iter().map(|node| node.name.clone()).collect()
@@ -49,7 +49,7 @@ fn print_pauses(
 
 /// Returns a deployment whose store servers may be killed and paused. Returns `None` and reports a
 /// skipped test on an external cluster.
-async fn with_managed_servers() -> Option<DeploymentGuard> {
+pub(crate) async fn with_managed_servers() -> Option<DeploymentGuard> {
     let deployment = Deployment::healthy().await?;
     if !deployment.cluster.nodes[0].is_managed() {
         test_cluster::skip("cannot kill or pause the servers in HEARTH_CQL");

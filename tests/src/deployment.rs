@@ -8,6 +8,7 @@
 
 mod growth;
 mod node;
+mod proxied;
 mod servers;
 mod trace;
 mod workers;
@@ -148,12 +149,12 @@ impl Deployment {
         let hosts = Arc::new(Hosts::loopback(REGIONS.len(), reaper.clone()));
         let cluster = Arc::new(Cluster::start_for_maintenance(&hosts, &reaper));
         let world = world.replacen("\nshards = 2", "\nshards = 1", 1);
-        Self::start_on(Servers { cluster, hosts, reaper }, &world, Some(services))
+        Self::start_on(Servers { cluster, hosts, reaper, proxies: None }, &world, Some(services))
     }
 
     fn start_on(servers: Servers, world: &str, services: Option<&str>) -> Self {
         let prefix = fresh_prefix();
-        let Servers { cluster, hosts, reaper } = servers.clone();
+        let Servers { cluster, hosts, reaper, .. } = servers.clone();
         let dir = tempfile::Builder::new()
             .prefix("hearth-deployment-")
             .tempdir()
@@ -166,7 +167,8 @@ impl Deployment {
         }
         let mut deployment = Self { nodes: Vec::new(), cluster, hosts, servers, dir, prefix };
         deployment.set_world(world);
-        deployment.prepare(&reaper, if services.is_some() { 1 } else { CORES });
+        let is_small = services.is_some() || deployment.hosts.regions() == 1;
+        deployment.prepare(&reaper, if is_small { 1 } else { CORES });
         if let Some(services) = services {
             fs::write(deployment.file("services.toml"), services)
                 .expect("the directory is writable");
@@ -194,7 +196,7 @@ impl Deployment {
         }
         self.admin(1, &["ca", "init", "--dir", "ca"]);
         self.admin(1, &["keys", "init", "--dev", "--dir", "keys"]);
-        for region in 1..=REGIONS.len() {
+        for region in 1..=REGIONS.len().min(self.hosts.regions()) {
             for n in 1..=cores {
                 self.nodes.push(Node::new(
                     &self.dir,
@@ -244,12 +246,12 @@ impl Deployment {
     }
 
     fn store_section(&self, region: usize) -> String {
-        let mut points: Vec<String> = self
-            .cluster
-            .nodes
-            .iter()
-            .map(|server| format!("{:?}", server.address.to_string()))
-            .collect();
+        let is_proxied = self.servers.proxies.is_some();
+        let points = self.cluster.nodes.iter().map(|server| {
+            let port = if is_proxied { test_cluster::proxy::PORT } else { server.address.port() };
+            format!("\"{}\"", std::net::SocketAddr::new(server.address.ip(), port))
+        });
+        let mut points: Vec<String> = points.collect();
         // List the server in the node's own region first.
         points.rotate_left(region - 1);
         let datacenters = REGIONS.iter().zip(&self.cluster.nodes);
@@ -258,12 +260,11 @@ impl Deployment {
             .collect();
         let prefix = &self.prefix;
         let access = self.cluster.access.as_ref().map(|access| {
-            let [password, ca, cert, key] =
-                ["password", "ca.pem", "client.pem", "client.key.pem"].map(|name| access.file(name));
-            format!(
-                "user = {:?}\npassword_file = {password:?}\ntls_ca = {ca:?}\ntls_cert = {cert:?}\ntls_key = {key:?}\n",
-                access.user()
-            )
+            let [password, ca, cert, key] = ["password", "ca.pem", "client.pem", "client.key.pem"]
+                .map(|name| access.file(name));
+            let login = format!("user = {:?}\npassword_file = {password:?}\n", access.user());
+            let tls = format!("tls_ca = {ca:?}\ntls_cert = {cert:?}\ntls_key = {key:?}\n");
+            if is_proxied { login } else { login + &tls }
         });
         format!(
             "[store]\nkms_file = '../kms.toml'\ncontact_points = [{}]\ndatacenters = {{ {} }}\ncopies = 1\nprefix = {prefix:?}\n{}",

@@ -94,7 +94,7 @@ impl Default for Pace {
 
 impl Pace {
     /// Returns whether `HEARTH_SATURATE=1` selects a rate at which three Cassandra servers saturate
-    /// two cores. At that rate a returning region catches up very slowly, which is a known defect.
+    /// two cores.
     #[must_use]
     pub fn is_saturating() -> bool {
         std::env::var("HEARTH_SATURATE").is_ok_and(|value| value == "1")

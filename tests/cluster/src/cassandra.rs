@@ -36,7 +36,7 @@ const TLS_PORT: u16 = 9142;
 const TOKENS: [&str; 4] =
     ["-9223372036854775808", "-3074457345618258603", "3074457345618258602", "0"];
 
-/// A running cluster of three or four datacenters.
+/// A running cluster of one, three or four datacenters.
 #[derive(Debug)]
 pub struct Cluster {
     /// One node per datacenter, in region order.
@@ -82,6 +82,12 @@ impl Cluster {
         if let Ok(hosts) = std::env::var("HEARTH_CQL") {
             return Some(Self::connect(&hosts));
         }
+        Self::try_start(hosts, reaper)
+    }
+
+    /// Like [`Cluster::connect_or_start`], but ignores `HEARTH_CQL`.
+    #[must_use]
+    pub fn try_start(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>) -> Option<Self> {
         for program in ["java", "mvn"] {
             if !is_installed(program) {
                 crate::skip(&format!(
@@ -201,8 +207,9 @@ impl Cluster {
         const ON_ALL: &str = "SELECT parent_id FROM system_distributed.parent_repair_history \
                               WHERE parent_id = 00000000-0000-1000-8000-000000000000";
         let access = self.access.as_ref();
+        let level = if self.nodes.len() == 1 { Cql::ONE } else { Cql::ALL };
         self.retry_on_each_node("reading from all datacenters", |node| {
-            Cql::connect(node.address, access)?.query(ON_ALL, Cql::ALL).map(drop)
+            Cql::connect(node.address, access)?.query(ON_ALL, level).map(drop)
         });
     }
 

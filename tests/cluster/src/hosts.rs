@@ -70,6 +70,13 @@ impl Hosts {
         Self { regions, slot, has_namespaces: false, reaper }
     }
 
+    /// Returns one region on loopback, whose addresses differ from those of [`Hosts::loopback`].
+    #[must_use]
+    pub fn single(reaper: Arc<Reaper>) -> Self {
+        let hosts = Self::loopback(1, reaper);
+        Self { slot: (hosts.slot + SLOTS / 2) % SLOTS, ..hosts }
+    }
+
     /// Returns the number of regions.
     #[must_use]
     pub fn regions(&self) -> usize {

@@ -6,6 +6,7 @@
 //! | [`hosts`] | the hosts of each region, and the networks between them, which can be partitioned |
 //! | [`cassandra`] | one datacenter per region |
 //! | [`access`] | the password and certificates that the servers require |
+//! | [`proxy`] | counts CQL requests, and delays those that cross regions |
 //! | [`maven`] | fetches a server's jars |
 //! | [`redis`] | Redis servers on loopback |
 //! | `cql` | readiness checks for Cassandra |
@@ -31,12 +32,14 @@ pub mod cassandra;
 mod cql;
 pub mod hosts;
 pub mod maven;
+pub mod proxy;
 pub mod reaper;
 pub mod redis;
 
 pub use access::Access;
 pub use cassandra::Cluster;
 pub use hosts::{Hosts, Network};
+pub use proxy::Proxy;
 pub use reaper::Reaper;
 pub use redis::Redis;
 

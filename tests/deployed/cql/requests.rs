@@ -21,13 +21,13 @@ fn client_msg_id(seq: u64) -> ClientMsgId {
     ClientMsgId::new(format!("m-{seq}")).unwrap()
 }
 
-fn group(n: u8) -> ConversationId {
+pub(super) fn group(n: u8) -> ConversationId {
     let shard = shard(Durability::MultiRegion, 1, 31);
     ConversationId { kind: ConversationKind::Group, shard, unique: [n; 16] }
 }
 
 /// Returns a frame with the given changes of a group. Change 1 creates it, and Ann sends the rest.
-fn frame(conversation: ConversationId, vers: std::ops::RangeInclusive<u64>) -> LogFrame {
+pub(super) fn frame(conversation: ConversationId, vers: std::ops::RangeInclusive<u64>) -> LogFrame {
     let (epoch, slot) = (Epoch(1), Slot(*vers.start()));
     let event = |ver: u64| match ver - 1 {
         0 => Event::Created(Created {

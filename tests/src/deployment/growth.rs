@@ -15,7 +15,11 @@ impl Deployment {
         let reaper = Arc::new(Reaper::start());
         let hosts = Arc::new(Hosts::loopback(4, reaper.clone()));
         let cluster = Arc::new(Cluster::start_for_maintenance(&hosts, &reaper));
-        let deployment = Self::start_on(Servers { cluster, hosts, reaper }, world, Some(services));
+        let deployment = Self::start_on(
+            Servers { cluster, hosts, reaper, proxies: None },
+            world,
+            Some(services),
+        );
         for core in deployment.nodes_with(NodeRole::Core) {
             core.kill();
             deployment.configure_core(core, &deployment.store_section(core.region));

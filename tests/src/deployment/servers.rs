@@ -5,6 +5,7 @@ use test_cluster::{Cluster, Hosts, Network, Reaper};
 use tokio::sync::{Mutex, MutexGuard, OnceCell};
 
 use super::REGIONS;
+use super::proxied::Proxies;
 
 /// The shared Cassandra cluster, and the networks that it runs in.
 #[derive(Clone, Debug)]
@@ -12,6 +13,8 @@ pub struct Servers {
     pub(super) cluster: Arc<Cluster>,
     pub(super) hosts: Arc<Hosts>,
     pub(super) reaper: Arc<Reaper>,
+    /// `None` if the cores connect to the servers directly.
+    pub(super) proxies: Option<Arc<Proxies>>,
 }
 
 /// Exclusive access to the cluster, for one test.
@@ -45,7 +48,8 @@ impl Servers {
         let reaper = Arc::new(Reaper::start());
         let hosts = Arc::new(Hosts::allocate(REGIONS.len(), &reaper));
         let cluster = Arc::new(Cluster::connect_or_start(&hosts, &reaper)?);
-        Some(Self { cluster, hosts, reaper })
+        let proxies = Proxies::from_env(&cluster, &hosts);
+        Some(Self { cluster, hosts, reaper, proxies })
     }
 
     /// Heals all partitions, restarts dead servers and resumes paused ones. Blocks the thread.
