@@ -26,6 +26,7 @@ use crate::replication::follower::Followers;
 use crate::replication::replica::Replica;
 use crate::replication::watermark;
 use crate::status::CoreStatus;
+use crate::votes::Standby;
 use consumer::Consumers;
 use shard_client::{Response, ShardClient};
 
@@ -84,7 +85,7 @@ impl Core {
     #[must_use]
     pub fn start(options: CoreOptions) -> Self {
         let CoreOptions { node, world, mesh, store, limits, consumers } = options;
-        let limits = Arc::new(Limits { marks_origin: tokio::time::Instant::now(), ..limits });
+        let limits = Arc::new(Limits { marks_origin: Some(tokio::time::Instant::now()), ..limits });
         let tasks = Tasks::new("core");
         let shard_client = ShardClient::new(world.clone(), mesh.clone(), tasks.clone());
         let (draining, draining_rx) = watch::channel(false);
@@ -102,6 +103,7 @@ impl Core {
             mesh.wall_clock(),
             limits.reads_at_once,
         );
+        let standby = Standby::default();
         let ownership_options = OwnershipOptions {
             node: node.clone(),
             world: world.clone(),
@@ -113,6 +115,7 @@ impl Core {
             consumers,
             heads: heads.clone(),
             lease_renewers,
+            standby: standby.clone(),
             restores: Restores::new(&world, node.region),
             failed_over: failover.subscribe(),
         };
@@ -122,6 +125,8 @@ impl Core {
             mesh: mesh.clone(),
             shard_table: shards.shard_table.clone(),
             handoffs: shards.handoffs.clone(),
+            store: store.clone(),
+            standby,
             replica,
             announcer: heads.announcer,
             relays: Relays::new(mesh.clone(), limits.clone(), tasks.clone()),

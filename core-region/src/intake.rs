@@ -11,10 +11,12 @@ pub(crate) mod control;
 pub(crate) mod gate;
 mod replica;
 mod stream;
+mod voter;
 
 use std::sync::Arc;
 
 use mesh::Mesh;
+use store::Store;
 use tasks::Tasks;
 use tokio::sync::watch;
 use topology::World;
@@ -27,12 +29,15 @@ use crate::heads::announcer::Announcer;
 use crate::limits::Limits;
 use crate::replication::replica::Replica;
 use crate::shard_table::{HandoffSenders, ShardTable};
+use crate::votes::Standby;
 
 /// State shared by all intake tasks.
 pub(crate) struct Intake {
     pub(crate) world: Arc<World>,
     pub(crate) mesh: Mesh,
     pub(crate) shard_table: Arc<ShardTable>,
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) standby: Standby,
     pub(crate) relays: Relays,
     pub(crate) handoffs: HandoffSenders,
     pub(crate) replica: Replica,
@@ -61,6 +66,11 @@ pub(crate) async fn run(intake: Arc<Intake>) {
                 let stream_kind = StreamKind::FeedBatch { shard, owner };
                 let run = stream::run(intake, stream_kind, peer, channel);
                 tasks.spawn("feed", run.instrument(span));
+            }
+            Purpose::Votes { shard, voters } => {
+                let span = tracing::debug_span!("voter", %shard, %peer);
+                let run = voter::run(intake, (shard, voters), peer, channel);
+                tasks.spawn_until_stop("voter", run.instrument(span));
             }
             // The mesh rejects unknown purposes. Cores do not serve the others, and dropping a
             // channel closes it.

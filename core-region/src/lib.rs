@@ -8,6 +8,7 @@
 //! | `intake` | accepts mesh streams and authorizes their requests |
 //! | `ownership` | claims and hands over shards, in agreement with the other cores |
 //! | `owner` | one task per shard and term: decides, commits in batches, acknowledges |
+//! | `votes` | collects the votes of regions for multi-region commits and takeovers |
 //! | `feed` | delivers committed changes to subscribed streams, encoded once |
 //! | `inbox_notifier` | the log consumer that updates users' inboxes |
 //! | `heads` | exchanges the heads of conversations between cores, so that reads can stay in the region |
@@ -40,6 +41,7 @@ mod reads;
 mod replication;
 mod shard_table;
 mod status;
+mod votes;
 
 pub use crate::core::{Core, CoreOptions};
 pub use inbox_notifier::InboxNotifier;

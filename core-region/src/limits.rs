@@ -71,7 +71,7 @@ config::section! {
         committed_every: Duration = Duration::from_millis(200),
         /// The time from which those intervals are counted, which a core sets when it starts. All
         /// shards then write their progress marks together, and the store can batch them.
-        marks_origin: Instant = Instant::now(),
+        marks_origin: Option<Instant> = None,
         /// Interval at which an idle owner reads the fence to detect that it has been replaced.
         idle_fence_every: Duration = Duration::from_secs(1),
         /// How long a stream waits for a shard that is being claimed before it is turned away.

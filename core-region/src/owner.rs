@@ -8,6 +8,8 @@
 //!    same frame in the same slot.
 //! 2. Confirm ownership. Depending on the zone and the durability class, read the fence (the read
 //!    must start after the append succeeded), check the clock against the timed lease, or both.
+//!    By default, a multi-region shard instead collects the [votes](crate::votes) of the regions
+//!    during step 1.
 //! 3. If there is no newer epoch and the lease is valid, acknowledge the frame, publish it to the
 //!    feed and project it. Otherwise stop and acknowledge nothing.
 //!
@@ -19,6 +21,7 @@
 //! |---|---|
 //! | [`task`] | The select loop, which accepts requests and drives commits and projections |
 //! | [`backlog`] | Requests that are queued while the owner is at capacity |
+//! | [`held_reads`] | Reads that wait for messages which a voter may have delivered |
 //! | [`requests`] | The ordered request queue of each conversation |
 //! | [`cache`], [`entry`] | The in-memory conversations, bounded by count and bytes |
 //! | [`load`], [`dedupe_lookup`], [`message_lookup`], [`conflict_lookup`] | Store reads that requests wait for |
@@ -42,6 +45,7 @@ mod dedupe_preload;
 mod depths;
 mod dispatch;
 mod entry;
+mod held_reads;
 mod load;
 mod message_lookup;
 mod moves;
@@ -60,6 +64,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::shard::owner::Stopped;
+use futures_util::future::BoxFuture;
 use mesh::WallClock;
 use store::Store;
 use tasks::Tasks;
@@ -74,6 +79,7 @@ use crate::lease_renewal::TimedLease;
 use crate::limits::Limits;
 use crate::outbox::Outbox;
 use crate::status::Progress;
+use crate::votes::VoteCollector;
 use consumer::Consumers;
 use shard_client::ShardClient;
 
@@ -100,16 +106,22 @@ pub(crate) struct OwnerOptions {
     pub(crate) wall_clock: WallClock,
     /// The timed lease of this process, or `None` if it holds none in this zone.
     pub(crate) timed_lease: Option<tokio_watch::Receiver<TimedLease>>,
+    /// `None` unless the term commits by votes.
+    pub(crate) collector: Option<Arc<VoteCollector>>,
 }
 
 /// The way in which a term ended.
 pub(crate) enum TermEnd {
     /// Another owner has taken over. This owner acknowledges none of its pending changes.
     Fenced(Stopped),
-    /// The term ended on request. All decided changes are committed and projected, and the
-    /// checkpoint is written. Every acknowledged change is before this slot, and this owner
+    /// The term ended on request. All decided changes are committed, and this owner
     /// acknowledges nothing more.
-    Drained(Option<Slot>),
+    Drained {
+        /// Every acknowledged change is before this slot.
+        end: Option<Slot>,
+        /// Projects the last frames and writes the checkpoint.
+        flush: BoxFuture<'static, ()>,
+    },
 }
 
 /// The streams that must still be notified that the term has ended.

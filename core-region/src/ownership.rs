@@ -4,6 +4,8 @@
 //! actual one.
 
 mod claim;
+mod fast_claim;
+mod fence_mode;
 mod handover;
 mod isolation;
 mod restores;
@@ -28,6 +30,7 @@ use crate::limits::Limits;
 use crate::shard_table::HandoffSenders;
 use crate::shard_table::{ShardState, ShardTable};
 use crate::status::{Progress, Stage};
+use crate::votes::Standby;
 use consumer::Consumers;
 use shard_client::ShardClient;
 use store::Store;
@@ -57,6 +60,7 @@ pub(crate) struct OwnershipOptions {
     pub(crate) shard_client: ShardClient,
     pub(crate) consumers: Consumers,
     pub(crate) heads: Heads,
+    pub(crate) standby: Standby,
     pub(crate) restores: Restores,
     pub(crate) lease_renewers: LeaseRenewers,
     pub(crate) failed_over: watch::Receiver<FailedOver>,

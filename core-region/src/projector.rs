@@ -90,7 +90,7 @@ impl Projector {
             wanted: wanted_rx,
         };
         let intervals = [limits.checkpoint_every, limits.committed_every]
-            .map(|period| mark_interval(limits.marks_origin, period));
+            .map(|period| mark_interval(limits.marks_origin.unwrap_or_else(Instant::now), period));
         tasks.spawn("projector", task.run(frames_rx));
         tasks.spawn("marks", marks.run(committed_rx, projected.clone(), finish_rx, intervals));
         Self { frames, committed, projected, finish: Some(finish) }

@@ -30,4 +30,5 @@ mod core {
     mod stored_log;
     mod takeover;
     mod trims;
+    mod votes;
 }

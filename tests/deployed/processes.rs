@@ -312,7 +312,7 @@ async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
             deployment.until_healthy().await;
         }
     };
-    deployment.set_world(&world().replacen("# fence = \"read\"", "fence = \"lease\"", 1));
+    deployment.set_world(&world().replacen("# fence = \"votes\"", "fence = \"lease\"", 1));
     restart_cores().await;
     until_all_acked(&load, Instant::now()).await;
     let shard = load.groups[0].shard();

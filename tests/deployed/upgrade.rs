@@ -68,9 +68,19 @@ async fn the_release_and_this_build_open_each_others_data_directory() {
     let mut mesh = Mesh::up_with_program(&release);
     let mut diary = Diary::create(&mesh.edge(REGIONS[0]), mesh.token("ann")).await;
     diary.write(&mesh.edge(REGIONS[0])).await;
+    let world = tempfile::NamedTempFile::with_suffix(".toml").unwrap();
+    let default_world = include_str!("../../topology/worlds/three-regions.toml");
+    fs::write(&world, default_world).unwrap();
+    mesh.kill_9();
+    mesh.start_adding(&["--world", world.path().to_str().unwrap()]);
+    // The upgrade guide requires a run without votes before a rollback.
+    let without_votes = default_world.replace("# fence = \"votes\"", "fence = \"read\"");
     for stop in [Mesh::kill_9, Mesh::stop] {
-        for program in [hearth(), release.as_path()] {
+        for (program, text) in
+            [(hearth(), default_world), (hearth(), &without_votes), (&release, default_world)]
+        {
             stop(&mut mesh);
+            fs::write(&world, text).unwrap();
             mesh.start_program(program);
             for region in REGIONS {
                 diary.write(&mesh.edge(region)).await;

@@ -136,11 +136,26 @@ pub enum Transit {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Fence {
+    /// Each region writes the frame and then reads its own fence, so a commit takes one round trip.
+    /// This does not depend on clocks.
+    Votes,
     /// The owner reads the fence at quorum after every append. This does not depend on clocks.
     Read,
-    /// The owner checks its process's timed lease, which saves one round trip per commit. This
+    /// The owner checks its process's timed lease, which needs fewer store requests. This
     /// assumes that clock drift stays within the stated bound.
     Lease,
+}
+
+impl Fence {
+    /// Returns the name that the world file uses.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Votes => "votes",
+            Self::Read => "read",
+            Self::Lease => "lease",
+        }
+    }
 }
 
 /// An isolated set of users and conversations.

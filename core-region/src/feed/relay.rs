@@ -5,8 +5,11 @@
 //! A relay forwards only changes after the current head and stores nothing. An edge requests
 //! missing changes from the owner directly. When the stream to the owner ends, the edges' streams
 //! end too, and the edges watch at the owner again.
+//!
+//! This core's voter often learns that a message is committed before the owner does, and passes it
+//! to the relay. The relay forwards whichever copy arrives first.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,7 +18,7 @@ use mesh::{Mesh, Receiver, Sender};
 use parking_lot::Mutex;
 use tasks::Tasks;
 use tokio::sync::mpsc;
-use wire::command::{Answer, Refusal};
+use wire::command::{Answer, Delivery, Refusal};
 use wire::stream::{FromOwner, Purpose, ToOwner};
 use wire::{ConversationId, ErrorCode, NodeId, RegionId, ShardId};
 
@@ -30,13 +33,21 @@ use crate::outbox::Outbox;
 const FRAMES_MAX: usize = 1_024;
 /// Maximum number of frames passed to the transport in one batch.
 const FRAMES_PER_FLUSH: usize = 256;
+/// Maximum number of queued frames from the voter, and of its messages that wait for an earlier
+/// change. Further ones are dropped, and arrive from the owner instead.
+const EARLY_MAX: usize = 256;
 
 /// The relays running on this core, one per shard and owner.
 pub(crate) struct Relays {
     mesh: Mesh,
     limits: Arc<Limits>,
     tasks: Tasks,
-    running: Mutex<HashMap<(ShardId, NodeId), TermHandle>>,
+    running: Mutex<HashMap<(ShardId, NodeId), Running>>,
+}
+
+struct Running {
+    term: TermHandle,
+    early: mpsc::Sender<Vec<Delivery>>,
 }
 
 impl Relays {
@@ -48,16 +59,30 @@ impl Relays {
     /// connects and stops when the last one disconnects.
     pub(crate) fn term(&self, shard: ShardId, owner: &NodeId) -> TermHandle {
         let mut running = self.running.lock();
-        running.retain(|_, term| !term.inputs.is_closed());
+        running.retain(|_, relay| !relay.term.inputs.is_closed());
         let start = || {
             let (inputs, edges) = queue::channel("core_feed_relay", self.limits.inputs_per_shard);
+            let (early, voted) = queue::channel("core_feed_relay", EARLY_MAX);
             let relay = Relay::new(self.mesh.node().region, self.limits.deliveries_behind_replay);
             let purpose = Purpose::Feed { shard, owner: owner.clone() };
-            let run = run(relay, self.mesh.clone(), owner.clone(), purpose, edges);
+            let run = run(relay, self.mesh.clone(), owner.clone(), purpose, edges, voted);
             self.tasks.spawn_until_stop("feed-relay", run);
-            TermHandle { inputs }
+            Running { term: TermHandle { inputs }, early }
         };
-        running.entry((shard, owner.clone())).or_insert_with(start).clone()
+        running.entry((shard, owner.clone())).or_insert_with(start).term.clone()
+    }
+
+    /// Passes committed messages to the relay for this shard and owner, if one is running.
+    pub(crate) fn publish_early(
+        &self,
+        shard: ShardId,
+        owner: &NodeId,
+        messages: impl FnOnce() -> Vec<Delivery>,
+    ) {
+        let early = self.running.lock().get(&(shard, owner.clone())).map(|it| it.early.clone());
+        if let Some(Ok(permit)) = early.map(mpsc::Sender::try_reserve_owned) {
+            permit.send(messages());
+        }
     }
 }
 
@@ -69,6 +94,7 @@ async fn run(
     owner: NodeId,
     purpose: Purpose,
     mut edges: mpsc::Receiver<Input>,
+    voted: mpsc::Receiver<Vec<Delivery>>,
 ) {
     let opened = mesh.open(&owner, purpose).await;
     let opened = opened.inspect_err(
@@ -79,7 +105,7 @@ async fn run(
     let (frames, unsent) = mpsc::channel(FRAMES_PER_FLUSH);
     tokio::select! {
         () = write(sender, unsent) => {}
-        () = relay.serve(&mut edges, receiver, frames) => {}
+        () = relay.serve(&mut edges, voted, receiver, frames) => {}
     }
 }
 
@@ -99,6 +125,8 @@ struct Relay {
     /// Watch requests that await the owner's response, by request ID.
     pending_watches: HashMap<u64, ConversationId>,
     last_rid: u64,
+    /// Messages from the voter that wait for an earlier change, by conversation and `ver`.
+    early: BTreeMap<(ConversationId, u64), Delivery>,
     /// Frames queued for the owner.
     frames: VecDeque<ToOwner>,
 }
@@ -121,6 +149,7 @@ impl Relay {
             watched: HashMap::new(),
             pending_watches: HashMap::new(),
             last_rid: 0,
+            early: BTreeMap::new(),
             frames: VecDeque::new(),
         }
     }
@@ -128,6 +157,7 @@ impl Relay {
     async fn serve(
         &mut self,
         edges: &mut mpsc::Receiver<Input>,
+        mut voted: mpsc::Receiver<Vec<Delivery>>,
         mut owner: Receiver,
         frames: mpsc::Sender<Bytes>,
     ) {
@@ -144,6 +174,7 @@ impl Relay {
                         return;
                     }
                 }
+                Some(messages) = voted.recv() => messages.into_iter().for_each(|it| self.on_early(it)),
                 received = owner.recv() => {
                     let Ok(Some(bytes)) = received else { return };
                     match FromOwner::from_bytes(&bytes) {
@@ -208,8 +239,41 @@ impl Relay {
     fn unwatch_unused(&mut self, conversation: ConversationId) {
         let Some(watched) = self.watched.get(&conversation) else { return };
         if watched.after_ver.is_some() && !self.feed.has_watches(&conversation) {
-            self.watched.remove(&conversation);
+            self.remove(conversation);
             self.frames.push_back(ToOwner::Unwatch { conversation });
+        }
+    }
+
+    fn remove(&mut self, conversation: ConversationId) {
+        self.watched.remove(&conversation);
+        self.early.retain(|(id, _), _| *id != conversation);
+    }
+
+    /// Handles a committed message from this region's voter.
+    fn on_early(&mut self, delivery: Delivery) {
+        let (conversation, ver) = (delivery.change.conversation, delivery.change.ver);
+        let Some(after_ver) = self.watched.get(&conversation).and_then(|it| it.after_ver) else {
+            return;
+        };
+        if ver == after_ver + 1 {
+            self.forward(delivery);
+        } else if ver > after_ver && self.early.len() < EARLY_MAX {
+            self.early.insert((conversation, ver), delivery);
+        }
+    }
+
+    /// Forwards a change unless it is a repeat, followed by the messages that were waiting for it.
+    fn forward(&mut self, delivery: Delivery) {
+        let conversation = delivery.change.conversation;
+        let watched = self.watched.get_mut(&conversation);
+        let Some(after_ver) = watched.and_then(|watched| watched.after_ver.as_mut()) else {
+            return;
+        };
+        let mut next = Some(delivery).filter(|delivery| delivery.change.ver > *after_ver);
+        while let Some(Delivery { change, view, trace }) = next {
+            *after_ver = change.ver;
+            self.feed.publish(&change, &view, trace);
+            next = self.early.remove(&(conversation, change.ver + 1));
         }
     }
 
@@ -217,15 +281,7 @@ impl Relay {
     fn on_owner_frame(&mut self, frame: FromOwner) {
         match frame {
             FromOwner::Feed { deliveries } => {
-                for delivery in deliveries {
-                    let change = &delivery.change;
-                    let watched = self.watched.get_mut(&change.conversation);
-                    if let Some(after_ver) = watched.and_then(|watched| watched.after_ver.as_mut())
-                    {
-                        *after_ver = change.ver.max(*after_ver);
-                        self.feed.publish(change, &delivery.view, delivery.trace);
-                    }
-                }
+                deliveries.into_iter().for_each(|delivery| self.forward(delivery));
             }
             FromOwner::Signal(signal) => self.feed.signal(signal),
             FromOwner::Reply { rid, result: Ok(Answer::Watching { head_ver, .. }) } => {
@@ -241,7 +297,7 @@ impl Relay {
             }
             FromOwner::Moved { rid: None, conversation, .. }
             | FromOwner::Lagged { conversation } => {
-                self.watched.remove(&conversation);
+                self.remove(conversation);
                 self.feed.drop_all_lagged(conversation);
             }
             FromOwner::Unsupported { .. } | FromOwner::Unknown(_) => {
@@ -383,6 +439,21 @@ mod tests {
         answer(&mut relay, 2, 5);
         send(&mut relay, 6);
         assert_eq!(delivered(&second).await, (vec![6], vec![5], 0));
+    }
+
+    #[tokio::test]
+    async fn messages_from_the_voter_are_forwarded_once_and_never_across_a_gap() {
+        let mut relay = relay();
+        let edge = attach(&mut relay);
+        watch(&mut relay, &edge);
+        answer(&mut relay, 1, 4);
+        for ver in [4, 5, 7, 8] {
+            relay.on_early(Delivery { change: change(ver), view: None, trace: None });
+        }
+        assert_eq!(delivered(&edge).await.0, [5]);
+        (5..=7).for_each(|ver| send(&mut relay, ver));
+        assert_eq!(delivered(&edge).await.0, [6, 7, 8]);
+        assert!(relay.early.is_empty());
     }
 
     #[tokio::test]

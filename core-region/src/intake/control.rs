@@ -8,7 +8,7 @@ use instruments::requests::{CORE, Outcome};
 use mesh::Channel;
 use wire::command::Refusal;
 use wire::stream::{NodeReply, NodeRequest};
-use wire::{ErrorCode, NodeId, NodeRole, ShardId};
+use wire::{ErrorCode, NodeId, NodeRole, Position, ShardId};
 
 use super::Intake;
 
@@ -18,9 +18,9 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     let stopping = intake.tasks.stopping();
     while let Some(Ok(Some(bytes))) = stopping.run_until_cancelled(receiver.recv()).await {
         let reply = match NodeRequest::from_bytes(&bytes) {
-            Ok(NodeRequest::Handover { rid, shard }) => {
+            Ok(NodeRequest::Handover { rid, shard, committed }) => {
                 let timer = CORE.start("handover");
-                let result = handover(&intake, &peer, shard);
+                let result = handover(&intake, &peer, shard, committed);
                 timer.finish(Outcome::of(&result));
                 NodeReply::Done { rid, result }
             }
@@ -46,7 +46,12 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     }
 }
 
-fn handover(intake: &Intake, peer: &NodeId, shard: ShardId) -> Result<(), Refusal> {
+fn handover(
+    intake: &Intake,
+    peer: &NodeId,
+    shard: ShardId,
+    committed: Option<Position>,
+) -> Result<(), Refusal> {
     let in_zone =
         intake.world.zone(shard.zone).is_some_and(|zone| zone.regions.contains(&peer.region));
     let refused = || {
@@ -62,6 +67,7 @@ fn handover(intake: &Intake, peer: &NodeId, shard: ShardId) -> Result<(), Refusa
         return Err(Refusal::new(ErrorCode::Draining, "this core is draining"));
     }
     let handoff = intake.handoffs.get(&shard).ok_or_else(refused)?;
+    intake.standby.raise_committed(shard, committed.unwrap_or_default());
     // If the queue is full, a handover is already pending.
     let _ = handoff.try_send(peer.clone());
     Ok(())

@@ -11,10 +11,10 @@ use limits::overload::Work;
 use mesh::WallClock;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-use wire::ConversationId;
 use wire::change::{Event, Recorded};
 use wire::command::{Actor, Command, MeshCommand};
 use wire::signal::{Signal, SignalDelivery};
+use wire::{ConversationId, Slot};
 
 use super::backlog::Backlog;
 use super::cache::ConversationCache;
@@ -24,6 +24,7 @@ use super::commit::pipeline::{self, AppendResult, FenceResult, Launch, Pipeline}
 use super::decide::ReplyTo;
 use super::depths::Depths;
 use super::dispatch::Dispatch;
+use super::held_reads::HeldReads;
 use super::moves::Moves;
 use super::relocation::{PendingOffer, Relocation};
 use super::requests::Requests;
@@ -47,6 +48,7 @@ const INPUTS_PER_ITERATION: usize = 256;
 pub(crate) struct OwnerTask {
     inputs: mpsc::Receiver<Input>,
     backlog: Backlog,
+    held_reads: HeldReads,
     depths: Depths,
     shedding: Shedding,
     requests: Requests,
@@ -81,7 +83,7 @@ impl OwnerTask {
             projector.committed(),
             projected,
         );
-        log.marks_origin = limits.marks_origin;
+        log.marks_origin = limits.marks_origin.unwrap_or(log.marks_origin);
         let term_id = (*shard, term.epoch);
         let announcer = options.heads.announcer.begin_term(term_id, projector.projected().watch());
         let watermark = ReplicationWatermark::start(tasks, &log, region, &options.zone);
@@ -94,18 +96,28 @@ impl OwnerTask {
         let (replays, replayed) = mpsc::channel(INPUTS_PER_ITERATION);
         let relocation = Relocation::new(moves, watermark);
         let dispatch = Dispatch::new(&options, term, relocation, log, replays);
-        let OwnerOptions { shard, store, limits, progress, wall_clock, timed_lease, .. } = options;
+        let OwnerOptions {
+            shard, store, limits, progress, wall_clock, timed_lease, collector, ..
+        } = options;
         let cache =
             ConversationCache::new(limits.conversations_cached, limits.cached_bytes_per_shard);
         Self {
             inputs,
             backlog: Backlog::new(&limits),
+            held_reads: HeldReads::default(),
             depths: Depths::new(&limits),
             shedding: Shedding::new(shard),
             requests: Requests::new(cache),
             dispatch,
             replayed,
-            pipeline: Pipeline::new(term, store, shard, timed_lease, limits.frames_in_flight),
+            pipeline: Pipeline::new(
+                term,
+                store,
+                shard,
+                timed_lease,
+                collector,
+                limits.frames_in_flight,
+            ),
             announcer,
             committed: Committed::new(projector, publisher),
             limits,
@@ -115,7 +127,7 @@ impl OwnerTask {
     }
 
     /// Serves the shard until another owner is detected, or until `drain` resolves and all decided
-    /// changes are committed and projected. Dropping the future is equivalent to a crash.
+    /// changes are committed. Dropping the future is equivalent to a crash.
     pub(crate) async fn run(
         mut self,
         drain: impl Future<Output = ()>,
@@ -132,18 +144,17 @@ impl OwnerTask {
                 self.dispatch.receipts.are_shed = shed.contains(&Work::Receipts);
                 self.progress.set_shed(shed);
             }
-            let wake = match self.launch(draining) {
-                Ok(wake) => wake,
-                Err(stopped) => break TermEnd::Fenced(stopped),
-            };
+            // The votes for a frame confirm the answers that were reported before its launch.
             self.pipeline.on_answers(self.dispatch.decider.pending.answers());
-            if let Err(stopped) = self.on_clock() {
-                break TermEnd::Fenced(stopped);
-            }
+            let wake = match self.launch(draining).and_then(|wake| self.check_term().map(|()| wake))
+            {
+                Ok(wake) => wake,
+                Err(stopped) => break Err(stopped),
+            };
             // The clock check may have made room for requests in the backlog.
             let more = more || (!draining && !self.backlog.is_empty() && self.has_capacity());
             if draining && self.dispatch.has_committed_all() {
-                break TermEnd::Drained(self.pipeline.release());
+                break Ok(self.pipeline.release());
             }
             self.publish_depths();
             let reading = !draining && !self.backlog.is_full();
@@ -152,6 +163,7 @@ impl OwnerTask {
             let result = tokio::select! {
                 biased;
                 Some(append) = self.pipeline.appends.next() => self.on_append(append),
+                Some(votes) = self.pipeline.ballots.next() => self.pipeline.on_votes(votes).and_then(|()| self.check_term()),
                 Some(read) = self.pipeline.fence_reads.next() => self.on_fence(read),
                 () = pipeline::lease_changed(&mut self.pipeline.lease) => self.pipeline.on_lease_change(),
                 Some(fetched) = self.dispatch.loader.next() => {
@@ -174,25 +186,36 @@ impl OwnerTask {
                     Ok(())
                 }
                 () = tokio::time::sleep_until(wake_at), if wake.is_some() => Ok(()),
-                _ = idle.tick() => {
-                    self.pipeline.read_fence_when_idle();
-                    if self.backlog.is_empty() {
-                        self.shedding.idle();
-                    }
-                    Ok(())
-                }
+                _ = idle.tick() => { self.on_tick(); Ok(()) }
                 () = std::future::ready(()), if more => Ok(()),
             };
             if let Err(stopped) = result {
-                break TermEnd::Fenced(stopped);
+                break Err(stopped);
             }
         };
-        if matches!(ended, TermEnd::Drained(_)) {
-            self.committed.finish().await;
-            self.progress.set_projected(self.dispatch.decider.pending.committed());
-        }
+        self.end(ended)
+    }
+
+    fn end(self, ended: Result<Option<Slot>, Stopped>) -> (TermEnd, ShutdownNotice) {
+        let Self { committed, progress, .. } = self;
+        let end_slot = self.dispatch.decider.pending.committed();
+        let flush = Box::pin(async move {
+            committed.finish().await;
+            progress.set_projected(end_slot);
+        });
+        let ended = ended.map_or_else(TermEnd::Fenced, |end| TermEnd::Drained { end, flush });
         let streams = self.dispatch.feed.into_streams().collect();
         (ended, ShutdownNotice { streams, inputs: self.inputs })
+    }
+
+    fn on_tick(&mut self) {
+        self.pipeline.read_fence_when_idle();
+        if self.pipeline.check_stalled() {
+            self.held_reads.give_up().into_iter().for_each(|input| self.route(input));
+        }
+        if self.backlog.is_empty() {
+            self.shedding.idle();
+        }
     }
 
     fn publish_depths(&self) {
@@ -230,7 +253,7 @@ impl OwnerTask {
             let receipts = |changes: &[Recorded]| receipts.take(&moved_out(changes));
             let Some(frame) = decider.pending.launch(decider.now_ms, receipts) else { break };
             self.announcer.announce(&frame);
-            self.pipeline.append(&frame)?;
+            self.pipeline.append(&frame, decider.pending.launched_traces())?;
             if feeds_too_early() {
                 frame.changes.iter().for_each(|change| feed.publish(change, &None, None));
             }
@@ -289,6 +312,19 @@ impl OwnerTask {
 
     fn submit(&mut self, input: Input) {
         self.shedding.record_delay(&input);
+        let ready = if let OwnerRequest::Query { conversation, .. }
+        | OwnerRequest::Signal { conversation, .. } = &input.request
+            && self.pipeline.has_voters()
+            && let Some(entry) = self.requests.cache.entry(conversation)
+        {
+            self.held_reads.hold(input, entry, &self.dispatch.decider.pending)
+        } else {
+            Some(input)
+        };
+        ready.into_iter().for_each(|input| self.route(input));
+    }
+
+    fn route(&mut self, input: Input) {
         let id = match &input.request {
             // Already handled in `on_input`.
             OwnerRequest::Attach | OwnerRequest::Detach => return,
@@ -365,7 +401,7 @@ impl OwnerTask {
         if has_failed && let Some(refusal) = self.pipeline.refusal() {
             self.dispatch.decider.pending.fail_pending_replies(&refusal);
         }
-        Ok(())
+        self.check_term()
     }
 
     fn on_fence(&mut self, read: FenceResult) -> Result<(), Stopped> {
@@ -374,8 +410,8 @@ impl OwnerTask {
         Ok(())
     }
 
-    fn on_clock(&mut self) -> Result<(), Stopped> {
-        let acknowledged = self.pipeline.on_clock()?;
+    fn check_term(&mut self) -> Result<(), Stopped> {
+        let acknowledged = self.pipeline.check_term()?;
         self.acknowledge(acknowledged);
         Ok(())
     }
@@ -395,6 +431,7 @@ impl OwnerTask {
             let (cache, waiting) = (&self.requests.cache, self.waiting());
             self.progress.set_committed(committed, (cache.len(), cache.bytes()), waiting);
             self.commit(in_flight);
+            self.held_reads.release(committed).into_iter().for_each(|input| self.route(input));
         }
     }
 

@@ -131,9 +131,10 @@ impl Trimmer {
         });
         let consumers = try_join_all(cursors).await?;
         let lease = store.lease(*shard).await?;
+        let may_trim = store::votes::may_trim(&**store, *shard, &lease, projected).await?;
         let readers =
             Readers { checkpoint: projected.slot, followers, consumers, forks: lease.forks };
-        Ok((lease.epoch == *epoch).then_some(readers))
+        Ok(may_trim.then_some(readers))
     }
 
     /// Returns the position of a region's follower, after making it durable in that region.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use conversation::log::{LogFrame, LogFrameError, LogRow};
 use conversation::shard::{
-    Cas, Claimant, Lease, Op, OpResult, Takeover, TakeoverError, Term, Uptime,
+    Cas, Claimant, FastTakeover, Lease, Op, OpResult, Takeover, TakeoverError, Term, Uptime,
 };
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -46,6 +46,8 @@ pub(crate) struct Claim {
     node: NodeId,
     era: Era,
     takeover: Takeover,
+    /// The shorter takeover to try first, if the previous term allows it.
+    pub(super) fast: Option<FastTakeover>,
     /// Results of operations that ran ahead of time, kept until the state machine requests them.
     prefetched: Vec<(Op, OpResult)>,
     has_read_marks: bool,
@@ -66,8 +68,10 @@ impl Claim {
         era: Era,
         observed: Option<Lease>,
     ) -> Result<Self, ClaimError> {
+        let observed = observed.map(|lease| lease.in_era(era));
+        let fast = observed.as_ref().and_then(|lease| FastTakeover::new(lease, &claimant));
         let takeover = match observed {
-            Some(lease) => Takeover::from_lease(&lease.in_era(era), claimant)?,
+            Some(lease) => Takeover::from_lease(&lease, claimant)?,
             None => Takeover::new(claimant),
         };
         let (prefetched, now) = (Vec::new(), Instant::now());
@@ -77,6 +81,7 @@ impl Claim {
             node,
             era,
             takeover,
+            fast,
             prefetched,
             has_read_marks: false,
             started_at: now,
@@ -108,17 +113,10 @@ impl Claim {
         }
         let Self { store, shard, takeover, started_at, last_step_at, .. } = self;
         let term = takeover.finished().ok_or(TakeoverError::UnexpectedResult)?;
-        project_tail(&store, shard, &term).await?;
+        project_tail(&store, shard, &term.tail).await?;
         metrics::histogram!("hearth_takeover_step_seconds", "step" => "project")
             .record(last_step_at.elapsed());
-        metrics::histogram!("hearth_takeover_seconds").record(started_at.elapsed());
-        tracing::info!(
-            epoch = term.epoch.0,
-            start = term.start.0,
-            tail = term.tail.len(),
-            took_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX),
-            "took over the shard"
-        );
+        report_takeover(&term, started_at);
         Ok(term)
     }
 
@@ -167,6 +165,17 @@ impl Claim {
     }
 }
 
+pub(super) fn report_takeover(term: &Term, started_at: Instant) {
+    metrics::histogram!("hearth_takeover_seconds").record(started_at.elapsed());
+    tracing::info!(
+        epoch = term.epoch.0,
+        start = term.start.0,
+        tail = term.tail.len(),
+        took_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX),
+        "took over the shard"
+    );
+}
+
 fn step_name(next_op: &Op) -> &'static str {
     match next_op {
         Op::ReadLease => "read_lease",
@@ -176,7 +185,8 @@ fn step_name(next_op: &Op) -> &'static str {
         Op::ReadMarks { .. } => "marks",
         Op::ReadTail { .. } => "tail",
         Op::Rewrite { .. } => "rewrite",
-        Op::Seal { .. } => "seal",
+        Op::Vote { .. } => "prepare",
+        Op::Seal { .. } | Op::SwapLease { .. } => "seal",
     }
 }
 
@@ -219,6 +229,12 @@ async fn perform(
             OpResult::Marks { checkpoint, committed }
         }
         Op::ReadTail { from, limit } => OpResult::Tail(store.read_log(shard, from, limit).await?),
+        Op::Vote { voters, request } => {
+            OpResult::Votes(store::votes::from_majority(&**store, shard, voters, &request).await?)
+        }
+        Op::SwapLease { observed, next } => {
+            OpResult::Cas(store.swap_lease(shard, &observed, &next).await?)
+        }
         Op::Rewrite { rows } => {
             rewrite(store, shard, rows).await?;
             OpResult::Rewritten
@@ -247,12 +263,12 @@ async fn rewrite(
 
 /// Projects the tail of the log. The order does not matter, because each row is stamped with its
 /// frame's position and the latest stamp wins.
-async fn project_tail(
+pub(super) async fn project_tail(
     store: &Arc<dyn Store>,
     shard: ShardId,
-    term: &Term,
+    rows: &[LogRow],
 ) -> Result<(), LogFrameError> {
-    let frames = term.tail.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?;
+    let frames = rows.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?;
     stream::iter(frames.chunks(BATCH_FRAMES))
         .for_each_concurrent(CONCURRENT_BATCHES_MAX, |frames| project_frames(store, shard, frames))
         .await;

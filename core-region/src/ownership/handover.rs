@@ -5,17 +5,22 @@ use std::time::Duration;
 
 use mesh::Mesh;
 use wire::stream::{FromOwner, NodeReply, NodeRequest, Purpose};
-use wire::{NodeId, ShardId};
+use wire::{NodeId, Position, ShardId};
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Requests that `successor` claim the shard. A failure is only logged, because the successor also
 /// learns of the change through gossip.
-pub(super) async fn request_claim(mesh: &Mesh, shard: ShardId, successor: &NodeId) {
+pub(super) async fn request_claim(
+    mesh: &Mesh,
+    shard: ShardId,
+    successor: &NodeId,
+    committed: Option<Position>,
+) {
     let notified = tokio::time::timeout(REPLY_TIMEOUT, async {
         let channel = mesh.open(successor, Purpose::Control).await.ok()?;
         let (mut sender, mut receiver) = channel.split();
-        sender.send(NodeRequest::Handover { rid: 1, shard }.to_bytes()).await.ok()?;
+        sender.send(NodeRequest::Handover { rid: 1, shard, committed }.to_bytes()).await.ok()?;
         let reply = NodeReply::from_bytes(&receiver.recv().await.ok()??).ok()?;
         matches!(reply, NodeReply::Done { rid: 1, result: Ok(()) }).then_some(())
     });

@@ -2,51 +2,31 @@
 //! shard, claims it, serves it until it is handed over or lost, and then starts again. A restarted
 //! core claims its shards like any other core.
 
+mod serving;
+
 use std::convert::Infallible;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::shard::owner::Stopped;
-use conversation::shard::{AckBy, Cas, Claimant, FenceMode, Nonce, TakeoverError, Term};
-use futures_util::FutureExt;
+use conversation::shard::{FenceMode, Lease, TakeoverError};
 use tasks::Backoff;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
-use topology::world::Fence;
 use tracing::Instrument;
-use wire::stream::StreamEnd;
-use wire::{Durability, Epoch, NodeId, NodeRole, ShardId, Slot};
+use wire::{NodeId, NodeRole, ShardId};
 
 use super::claim::{Claim, ClaimError};
-use super::{DesiredOwner, OwnershipOptions, handover, isolation};
-use crate::input::TermHandle;
-use crate::owner::{OwnerOptions, OwnerTask, ShutdownNotice, TermEnd};
-use crate::replication::salvage::Salvager;
+use super::{DesiredOwner, OwnershipOptions, fast_claim, fence_mode, handover, isolation};
 use crate::shard_table::ShardState;
 use crate::status::Progress;
 
 /// How long a live owner has to hand over the shard before it is taken by force.
 const RELEASE_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a successor must remain the desired owner before it is handed the shard, because gossip
-/// can flap.
-const SUCCESSOR_SETTLE: Duration = Duration::from_millis(100);
-/// Like [`SUCCESSOR_SETTLE`], but while this core is draining. Other cores in its region may be
-/// about to announce that they are draining too.
-const SUCCESSOR_SETTLE_DRAINING: Duration = Duration::from_millis(700);
 /// How long this core keeps a shard that it was handed even if it is not the desired owner. The
 /// previous owner may have seen a membership change first.
 const HANDOFF_GRACE: Duration = Duration::from_secs(5);
-/// A term that lasts this long resets the backoff. Two cores that keep taking a shard from each
-/// other have shorter terms.
-const TERM_STABLE_AFTER: Duration = Duration::from_secs(10);
-/// Time allowed for a draining term to commit and project its changes before it is aborted.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// An owner that keeps the probe stream open for this long is considered to still serve the shard.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for a read of the lease that only helps peers find the new owner faster.
-const OWNER_HINT_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct RunnerOptions {
     pub(super) shard: ShardId,
@@ -71,12 +51,8 @@ pub(super) struct Runner {
     backoff: Backoff,
     /// Until this time, this core serves the shard even if another core is the desired owner.
     handoff_until: Option<Instant>,
-}
-
-/// The reason why this core ends a term.
-enum StopReason {
-    Successor(NodeId),
-    Stopping,
+    /// Whether this core claims the shard to change its fence mode, whoever the desired owner is.
+    is_switching_mode: bool,
 }
 
 impl Runner {
@@ -94,6 +70,7 @@ impl Runner {
             progress,
             backoff,
             handoff_until: None,
+            is_switching_mode: false,
         }
     }
 
@@ -139,14 +116,14 @@ impl Runner {
             // If the desired owner changes from here on, the shard is handed over after the claim.
             let claimed = match claim {
                 Ok(claim) => tokio::select! {
-                    claimed = stopping.run_until_cancelled(claim.finish()) => claimed,
+                    claimed = stopping.run_until_cancelled(Box::pin(fast_claim::acquire(&self.shared, self.shard, claim))) => claimed,
                     never = Self::request_release(&self.shared, self.shard) => match never {},
                 },
                 Err(error) => Some(Err(error)),
             };
             match claimed {
                 None => return self.set_not_owner(None),
-                Some(Ok(term)) => self.serve(term).await,
+                Some(Ok(acquired)) => Box::pin(self.serve(acquired)).await,
                 Some(Err(error)) => {
                     self.set_not_owner(self.log_claim_error(&error));
                     stopping.run_until_cancelled(self.backoff.pause()).await;
@@ -157,6 +134,10 @@ impl Runner {
 
     /// Waits until this core is the desired owner or receives a handover request.
     async fn wait_until_desired(&mut self) {
+        self.is_switching_mode &= self.handoff_until.is_some_and(|until| Instant::now() < until);
+        if self.is_switching_mode {
+            return;
+        }
         loop {
             let owner = match &*self.desired_owner.borrow_and_update() {
                 DesiredOwner::ThisCore => return,
@@ -164,10 +145,11 @@ impl Runner {
                 DesiredOwner::Other(owner) => Some(Some(owner.clone())),
                 DesiredOwner::Nobody => Some(None),
             };
-            if let Some(owner) = owner {
-                self.set_not_owner(owner);
-            }
+            let owner = owner.inspect(|owner| self.set_not_owner(owner.clone())).flatten();
             tokio::select! {
+                () = fence_mode::wait_until_stranded(&self.shared, self.shard, owner.as_ref()) => {
+                    return self.switch_mode();
+                }
                 changed = self.desired_owner.changed() => if changed.is_err() { std::future::pending::<()>().await },
                 Some(handoff_from) = self.handoff.recv() => {
                     tracing::debug!(%handoff_from, "received a handover request from the owner");
@@ -176,6 +158,12 @@ impl Runner {
                 }
             }
         }
+    }
+
+    fn switch_mode(&mut self) {
+        tracing::info!("starting a term to change the fence mode");
+        self.is_switching_mode = true;
+        self.handoff_until = Some(Instant::now() + HANDOFF_GRACE);
     }
 
     fn set_not_owner(&self, owner: Option<NodeId>) {
@@ -191,8 +179,8 @@ impl Runner {
     ) -> Result<Claim, ClaimError> {
         let started_at = Instant::now();
         let restore = shared.restores.load(&*shared.store, shard.zone);
-        let (lease, restore) = futures_util::future::join(shared.store.lease(shard), restore).await;
-        let mut lease = lease.ok();
+        let (mut lease, restore) =
+            futures_util::future::join(read_lease(shared, shard), restore).await;
         let owner = lease.as_ref().and_then(|lease| lease.owner.clone());
         if let Some(owner) = owner.filter(|owner| *owner != shared.node) {
             let mut membership = shared.mesh.membership();
@@ -211,11 +199,11 @@ impl Runner {
             }
             // Force a fresh read of the lease, because the takeover need not wait for a timed lease
             // if the shard was released.
-            lease = lease.filter(|lease| lease.fence_mode == FenceMode::Read);
+            lease = lease.filter(|lease| lease.fence_mode != FenceMode::Lease);
         }
         metrics::histogram!("hearth_takeover_step_seconds", "step" => "wait")
             .record(started_at.elapsed());
-        let claimant = claimant(shared, shard).await;
+        let claimant = fence_mode::claimant(shared, shard, lease.as_ref()).await;
         let (store, node) = (shared.store.clone(), shared.node.clone());
         Claim::new(store, shard, node, claimant, restore.era, lease)?.prepare().await
     }
@@ -253,7 +241,7 @@ impl Runner {
                 cores.filter(|node| Some(node.region) == previous_region && is_alive(node));
             if let Some(holder) = owner.or_else(|| neighbours.next()) {
                 tracing::info!(%holder, "timed lease is still being renewed, requesting a handover from its holder");
-                handover::request_claim(&shared.mesh, shard, &holder).await;
+                handover::request_claim(&shared.mesh, shard, &holder, None).await;
             }
         }
     }
@@ -272,208 +260,6 @@ impl Runner {
             }
         }
     }
-
-    /// Serves the shard for one term.
-    async fn serve(&mut self, term: Term) {
-        let started_at = Instant::now();
-        self.discard_handoffs();
-        let (epoch, nonce) = (term.epoch, term.nonce);
-        let uses_timed_lease = term.ack_by != AckBy::Fence;
-        let forks = term.forks.clone();
-        let (inputs_tx, inputs) = crate::input::channel(&self.shared.limits);
-        let serving = OwnerTask::start(self.options(), &term, inputs);
-        drop(term);
-        let Self { shard, shared, .. } = &*self;
-        let (node, store) = (shared.node.clone(), shared.store.clone());
-        let progress = self.progress.clone();
-        let salvager = Salvager {
-            shard: *shard,
-            node,
-            store,
-            progress,
-            inputs: inputs_tx.clone(),
-            epoch,
-            nonce,
-        };
-        self.state.send_replace(ShardState::Serving(TermHandle { inputs: inputs_tx }));
-        let (reason_tx, mut stop_reason) = oneshot::channel();
-        let stopping = self.shared.tasks.stopping();
-        let (desired_owner, state) = (&mut self.desired_owner, &self.state);
-        let (handoff_until, draining) = (self.handoff_until, self.draining.clone());
-        let (draining_tx, draining_rx) = oneshot::channel::<()>();
-        let drain = async move {
-            let wanted = wait_for_successor(desired_owner, handoff_until, &draining);
-            let reason = tokio::select! {
-                successor = wanted => StopReason::Successor(successor),
-                () = stopping.cancelled() => StopReason::Stopping,
-            };
-            state.send_modify(ShardState::hand_over);
-            // Both receivers live as long as this term.
-            let _ = reason_tx.send(reason);
-            let _ = draining_tx.send(());
-        };
-        let drain_timeout = async move {
-            if draining_rx.await.is_ok() {
-                tokio::time::sleep(DRAIN_TIMEOUT).await;
-            } else {
-                std::future::pending::<()>().await;
-            }
-        };
-        let ended = tokio::select! {
-            ended = AssertUnwindSafe(serving.run(drain)).catch_unwind() => ended.ok(),
-            () = drain_timeout => None,
-            never = salvager.run(forks).then(|()| std::future::pending()) => never,
-        };
-        if started_at.elapsed() > TERM_STABLE_AFTER {
-            self.backoff.reset();
-        }
-        match ended {
-            Some((TermEnd::Drained(end), notice)) => {
-                let stop_reason = stop_reason.try_recv().ok();
-                if let Some(end) = end.filter(|_| uses_timed_lease) {
-                    self.release(epoch, nonce, end).await;
-                }
-                self.hand_over(stop_reason, notice).await;
-            }
-            Some((TermEnd::Fenced(stopped), notice)) => {
-                self.on_fenced(epoch.0, stopped, notice).await
-            }
-            None => {
-                // A panic or a drain timeout counts as a crash. The streams see their queue close.
-                tracing::error!(epoch = epoch.0, "term ended abnormally");
-                self.set_not_owner(None);
-                self.backoff.pause().await;
-            }
-        }
-        self.handoff_until = None;
-    }
-
-    fn options(&self) -> OwnerOptions {
-        let zone = self.shared.world.zone(self.shard.zone);
-        OwnerOptions {
-            shard: self.shard,
-            zone: zone.map(|zone| zone.regions.clone()).unwrap_or_default(),
-            log_retention: zone.map_or(Duration::MAX, |zone| zone.log_kept),
-            node: self.shared.node.clone(),
-            store: self.shared.store.clone(),
-            limits: self.shared.limits.clone(),
-            tasks: self.shared.tasks.clone(),
-            shard_client: self.shared.shard_client.clone(),
-            progress: self.progress.clone(),
-            world: self.shared.world.clone(),
-            consumers: self.shared.consumers.clone(),
-            heads: self.shared.heads.clone(),
-            restore: self.shared.restores.loaded(self.shard.zone),
-            wall_clock: self.shared.mesh.wall_clock(),
-            timed_lease: self.shared.lease_renewers.for_zone(self.shard.zone),
-        }
-    }
-
-    /// Records the release, so that the successor need not wait for the timed lease to expire.
-    async fn release(&self, epoch: Epoch, nonce: Nonce, end: Slot) {
-        let released = tokio::time::timeout(
-            RELEASE_TIMEOUT,
-            self.shared.store.release(self.shard, epoch, nonce, end),
-        )
-        .await;
-        if !matches!(released, Ok(Ok(Cas::Applied))) {
-            tracing::info!(
-                ?released,
-                "release not confirmed, the successor will wait for the timed lease to expire"
-            );
-        }
-    }
-
-    async fn hand_over(&mut self, stop_reason: Option<StopReason>, notice: ShutdownNotice) {
-        let Some(StopReason::Successor(successor)) = stop_reason else {
-            tracing::info!("stopped serving");
-            self.set_not_owner(None);
-            return notice.end(&StreamEnd::Stopping);
-        };
-        self.discard_handoffs();
-        // Notify the successor first, because it may be waiting. Then notify the edges, which
-        // connect to it immediately.
-        self.set_not_owner(Some(successor.clone()));
-        handover::request_claim(&self.shared.mesh, self.shard, &successor).await;
-        tracing::info!(%successor, "handed the shard over");
-        notice.end(&StreamEnd::NotOwner { owner: Some(successor) });
-    }
-
-    /// Discards handover requests received before or during this core's term, which are already
-    /// fulfilled. After the term they would look new, and this core would take the shard back from
-    /// its successor.
-    fn discard_handoffs(&mut self) {
-        while let Ok(handoff_from) = self.handoff.try_recv() {
-            tracing::debug!(%handoff_from, "discarding a handover request that is already fulfilled");
-        }
-    }
-
-    async fn on_fenced(&mut self, epoch: u64, stopped: Stopped, notice: ShutdownNotice) {
-        let lease =
-            tokio::time::timeout(OWNER_HINT_TIMEOUT, self.shared.store.lease(self.shard)).await;
-        let owner = lease.ok().and_then(Result::ok).and_then(|lease| lease.owner);
-        let owner = owner.filter(|owner| *owner != self.shared.node);
-        let cause = if stopped.fence.is_some() {
-            "another core owns the shard"
-        } else {
-            "the timed lease was revoked"
-        };
-        tracing::warn!(epoch, %stopped, owner = owner.as_ref().map(tracing::field::display), cause, "fenced, no longer acknowledging changes");
-        metrics::counter!("hearth_terms_fenced_total").increment(1);
-        self.set_not_owner(owner.clone());
-        notice.end(&StreamEnd::NotOwner { owner });
-        // If the cores disagree on the owner, let the other core serve for a while before
-        // reclaiming the shard.
-        self.backoff.pause().await;
-    }
-}
-
-/// Returns the claimant, which determines how its term acknowledges. A single-region shard uses the
-/// timed lease if another region could take it over (R1). A multi-region shard uses the zone's
-/// setting. Waits until the lease is registered (L4).
-async fn claimant(shared: &OwnershipOptions, shard: ShardId) -> Claimant {
-    let untimed = Claimant::untimed(Nonce(rand::random()), shared.node.region, shard.durability);
-    let Some(mut lease) = shared.lease_renewers.for_zone(shard.zone) else { return untimed };
-    let by_lease = shared.world.zone(shard.zone).is_some_and(|zone| zone.fence == Fence::Lease);
-    if shard.durability == Durability::MultiRegion && !by_lease {
-        // Older leases of this process, from when the zone had another setting, may have to be
-        // revoked.
-        return Claimant { incarnation: lease.borrow().incarnation, ..untimed };
-    }
-    // The channel closes only when the core stops.
-    let incarnation = lease
-        .wait_for(|lease| lease.incarnation.is_some())
-        .await
-        .map_or(None, |lease| lease.incarnation);
-    Claimant { fence_mode: FenceMode::Lease, incarnation, ..untimed }
-}
-
-/// Resolves when the grace period after a handover has ended and another core has been the desired
-/// owner for a while.
-async fn wait_for_successor(
-    desired_owner: &mut watch::Receiver<DesiredOwner>,
-    handoff_until: Option<Instant>,
-    draining: &watch::Receiver<bool>,
-) -> NodeId {
-    if let Some(until) = handoff_until {
-        // The grace period ends early only if this core becomes the desired owner.
-        let own = desired_owner.wait_for(|desired_owner| *desired_owner == DesiredOwner::ThisCore);
-        // The channel closes only when the core stops.
-        let _ = tokio::time::timeout_at(until, own).await;
-    }
-    loop {
-        let Some(successor) = wait_for_other_owner(desired_owner).await else {
-            // The channel closes only when the core stops.
-            return std::future::pending().await;
-        };
-        let other =
-            |desired_owner: &DesiredOwner| *desired_owner != DesiredOwner::Other(successor.clone());
-        let settle_time =
-            if *draining.borrow() { SUCCESSOR_SETTLE_DRAINING } else { SUCCESSOR_SETTLE };
-        if tokio::time::timeout(settle_time, desired_owner.wait_for(other)).await.is_err() {
-            return successor;
-        }
-    }
 }
 
 /// Resolves when this core is not the desired owner, but not before the grace period after a
@@ -490,10 +276,11 @@ async fn wait_until_undesired(
     }
 }
 
-async fn wait_for_other_owner(desired_owner: &mut watch::Receiver<DesiredOwner>) -> Option<NodeId> {
-    let wanted = desired_owner
-        .wait_for(|desired_owner| matches!(desired_owner, DesiredOwner::Other(_)))
-        .await
-        .ok()?;
-    if let DesiredOwner::Other(successor) = &*wanted { Some(successor.clone()) } else { None }
+/// Reads the lease row, unless this core has voted for an owner that is now dead.
+async fn read_lease(shared: &OwnershipOptions, shard: ShardId) -> Option<Lease> {
+    let is_dead = |owner: &NodeId| !shared.mesh.membership().borrow().is_alive(owner);
+    match shared.standby.take_lease(shard) {
+        Some(lease) if lease.owner.as_ref().is_some_and(is_dead) => Some(lease),
+        Some(_) | None => shared.store.lease(shard).await.ok(),
+    }
 }

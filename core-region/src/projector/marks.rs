@@ -38,7 +38,7 @@ impl Marks {
                     let Ok(done) = done else { return };
                     let end = *committed.borrow();
                     let is_fully_projected = projected.wait_for(end).await.is_ok();
-                    while is_fully_projected && self.write(Some(end), end).await.is_err() {
+                    while is_fully_projected && !done.is_closed() && self.write(Some(end), end).await.is_err() {
                         tokio::time::sleep(RETRY_DELAY).await;
                     }
                     let _ = done.send(());

@@ -165,6 +165,11 @@ pub(crate) fn ack(answer: Result<Answer, Refusal>) -> Ack {
 }
 
 impl Stream {
+    pub(crate) fn new(channel: mesh::Channel) -> Self {
+        let (sender, receiver) = channel.split();
+        Self { sender, receiver, last_rid: 0, buffered: VecDeque::new(), ended: None }
+    }
+
     /// Opens a stream to this node. Returns an error if the node closes it immediately.
     pub(crate) async fn open(
         mesh: &Mesh,
@@ -174,9 +179,7 @@ impl Stream {
         let opened =
             tokio::time::timeout(Duration::from_secs(1), mesh.open(owner, Purpose::Shard(shard)));
         let channel = opened.await.map_err(drop)?.map_err(drop)?;
-        let (sender, receiver) = channel.split();
-        let (buffered, ended) = (VecDeque::new(), None);
-        let mut stream = Self { sender, receiver, last_rid: 0, buffered, ended };
+        let mut stream = Self::new(channel);
         // Any reply to this query shows that the node serves the shard.
         let unique = [0; 16];
         let probe_id = ConversationId { kind: wire::ConversationKind::Group, shard, unique };

@@ -137,7 +137,8 @@ pub(crate) struct Harness {
     /// The consumers for cores that are started from now on.
     pub(crate) consumers: Consumers,
     /// The features of mesh nodes that are started from now on.
-    features: Features,
+    pub(crate) features: Features,
+    conditions: Conditions,
 }
 
 /// The store backend of all regions.
@@ -195,6 +196,7 @@ impl Harness {
             peers: Vec::new(),
             consumers: consumers(),
             features,
+            conditions: Conditions::new(7),
         }
     }
 
@@ -203,6 +205,17 @@ impl Harness {
         match &self.stores {
             Stores::Simulated(simulated) => simulated,
             Stores::Embedded(_) => panic!("the embedded store does not support fault injection"),
+        }
+    }
+
+    /// Sets the one-way delay between any two regions, for the mesh and the simulated store.
+    pub(crate) fn set_distance(&self, delay: Duration) {
+        let regions = || self.world.regions.iter().map(|region| region.id);
+        for from in regions() {
+            for to in regions().filter(|to| *to != from) {
+                self.conditions.set_delay(from.0, to.0, delay);
+                self.simulated().set_delay(from, to, delay);
+            }
         }
     }
 
@@ -288,12 +301,12 @@ impl Harness {
         core
     }
 
-    fn join(&mut self, node: &NodeId, with_peers: bool) -> Mesh {
+    pub(crate) fn join(&mut self, node: &NodeId, with_peers: bool) -> Mesh {
         let identity = self.ca.issue(node).unwrap();
         let bind = SocketAddr::from(([127, 0, 0, 1], 0));
         let net: Arc<dyn Net> = match Handle::current().runtime_flavor() {
             RuntimeFlavor::CurrentThread => {
-                Arc::new(MemoryNet::new(Conditions::new(7), node.region.0))
+                Arc::new(MemoryNet::new(self.conditions.clone(), node.region.0))
             }
             _ => Arc::new(OsNet),
         };

@@ -158,7 +158,7 @@ async fn a_draining_core_does_not_reclaim_a_shard_after_handing_it_over() {
     for shard in before.keys() {
         let channel = harness.cores[&second].mesh.open(&first, Purpose::Control).await.unwrap();
         let (mut sender, mut receiver) = channel.split();
-        let request = NodeRequest::Handover { rid: 1, shard: *shard };
+        let request = NodeRequest::Handover { rid: 1, shard: *shard, committed: None };
         sender.send(request.to_bytes()).await.unwrap();
         receiver.recv().await.unwrap().unwrap();
     }

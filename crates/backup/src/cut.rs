@@ -123,7 +123,7 @@ impl ShardCut {
     ) -> anyhow::Result<bool> {
         let (shard, replica) = (self.shard, store.at(self.source));
         let known = projected(store, shard, self.source).await?;
-        self.lease = store.lease(shard).await?;
+        self.lease = store::votes::lease_with_opening(&**store, shard).await?;
         let expected = self.unreachable.unwrap_or(self.source);
         if serving_region(shard, &self.lease).is_some_and(|region| region != expected) {
             bail!(LogChanged(shard));

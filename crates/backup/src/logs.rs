@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use conversation::log::LogFrame;
 use conversation::projection::project_all;
-use conversation::shard::Lease;
+use conversation::shard::{FenceMode, Lease};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use store::{Mark, Store};
@@ -125,7 +125,11 @@ async fn settle(zone: &ZoneAccess, state: &ShardState) -> anyhow::Result<()> {
     // A backup has no stranded rows to salvage, and the erasure ledger would take an open fork as
     // the reason for its missing records.
     let (released, forks) = (state.lease.acting.map(|_| end.slot), Vec::new());
-    let lease = Lease { released, forks, ..state.lease.clone() };
+    let mut lease = Lease { released, forks, ..state.lease.clone() };
+    // The voters have no owner to stop any more, and may not exist in the restored zone.
+    if let Some(acting) = lease.acting.as_mut().filter(|it| it.fence_mode.voters().is_some()) {
+        (acting.fence_mode, lease.fence_mode) = (FenceMode::Read, FenceMode::Read);
+    }
     Ok(retry(|| zone.bulk.put_lease(shard, &lease)).await?)
 }
 

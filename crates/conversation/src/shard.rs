@@ -9,11 +9,15 @@
 //! keeps alive and a claimant revokes. [`salvage`] recovers the rows that a takeover left behind in
 //! a lost region.
 //!
+//! A multi-region shard normally commits by the [`votes`] of regions, and changes its owner with a
+//! [`FastTakeover`].
+//!
 //! **Progress marks** (the checkpoint, the committed mark and consumer cursors) are *exclusive*
 //! [`Position`](wire::Position)s: `(epoch, slot)` means "everything before `slot`" in the term
 //! `epoch`. They are ordered by (epoch, slot).
 
 pub mod core_lease;
+mod fast_takeover;
 pub mod lease;
 mod lease_revoker;
 pub mod owner;
@@ -23,8 +27,10 @@ mod starts;
 mod tail;
 pub mod takeover;
 mod term;
+pub mod votes;
 
 pub use core_lease::{Beat, ClockError, CoreLease, Timing, Uptime};
+pub use fast_takeover::{FastTakeover, Opening};
 pub use lease::{Acting, Cas, FenceMode, Fork, Lease, Nonce};
 pub use owner::Owner;
 pub use renewal::Renewal;
@@ -32,3 +38,4 @@ pub use salvage::Salvage;
 pub use starts::Starts;
 pub use takeover::{Claimant, Incarnation, Op, OpResult, Takeover, TakeoverError};
 pub use term::{AckBy, Loss, Term};
+pub use votes::{Learner, Voters, Votes};

@@ -371,6 +371,12 @@ impl Mesh {
         self.ctx().peers.link(node).is_some_and(|link| !link.features.has(feature))
     }
 
+    /// Returns the lowest round-trip time of the direct link to `node`, if there is one.
+    #[must_use]
+    pub fn min_rtt(&self, node: &NodeId) -> Option<Duration> {
+        self.ctx().peers.link(node).map(|link| link.connection.min_rtt())
+    }
+
     /// Returns the link status of every known peer, sorted by id.
     #[must_use]
     pub fn links(&self) -> Vec<LinkStatus> {

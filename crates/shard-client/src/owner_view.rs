@@ -50,14 +50,22 @@ impl OwnerView {
     }
 
     /// Returns the core that relays the shard's feed to this edge and the other edges of its
-    /// region. Returns `None` if a relay saves no traffic, because the owner is in that region or
-    /// the edge is the only one there.
+    /// region. Returns `None` if the owner is in that region, or if the edge is the only one there
+    /// and `saves_time` is false.
     #[must_use]
-    pub fn feed_relay(&self, shard: &ShardId, owner: &NodeId, edge: &NodeId) -> Option<NodeId> {
+    pub fn feed_relay(
+        &self,
+        shard: &ShardId,
+        owner: &NodeId,
+        edge: &NodeId,
+        saves_time: bool,
+    ) -> Option<NodeId> {
         let is_other_edge = |node: &NodeId| {
             (node.role, node.region) == (NodeRole::Edge, edge.region) && node != edge
         };
-        if owner.region == edge.region || !self.membership.nodes.keys().any(is_other_edge) {
+        if owner.region == edge.region
+            || !(saves_time || self.membership.nodes.keys().any(is_other_edge))
+        {
             return None;
         }
         placement::follower(shard, edge.region, &self.live)

@@ -273,12 +273,15 @@ pub(crate) fn mark_key(shard: ShardId, mark: &Mark) -> Vec<u8> {
             key.push(3);
             key.extend_from_slice(&region.0.to_be_bytes());
         }
+        Mark::Opening => key.push(6),
+        Mark::HighestBid => key.push(7),
+        Mark::LowestBid => key.push(8),
     }
     key
 }
 
 /// Returns the key of a follower's freshness time. It shares the table with the progress marks,
-/// whose kinds are below 4.
+/// which do not use kind 4.
 pub(crate) fn fresh_as_of_key(shard: ShardId, region: RegionId) -> Vec<u8> {
     let mut key = shard_key(shard);
     key.push(4);
@@ -286,8 +289,8 @@ pub(crate) fn fresh_as_of_key(shard: ShardId, region: RegionId) -> Vec<u8> {
     key
 }
 
-/// Returns the key of a shard's trim point. It shares the table with the progress marks, whose
-/// kinds are below 4.
+/// Returns the key of a shard's trim point. It shares the table with the progress marks, which
+/// do not use kind 5.
 pub(crate) fn trimmed_key(shard: ShardId) -> Vec<u8> {
     [&shard_key(shard)[..], &[5]].concat()
 }

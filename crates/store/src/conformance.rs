@@ -12,6 +12,7 @@ mod projections;
 mod regions;
 mod removals;
 mod residency;
+mod votes;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -60,6 +61,7 @@ pub async fn suite(subject: &dyn Subject) {
     control::cases(&fixture).await;
     regions::cases(&fixture).await;
     log::cases(&fixture).await;
+    votes::cases(&fixture).await;
     projections::cases(&fixture).await;
     dedupe::a_send_is_recorded_with_its_log_position(&fixture).await;
     floors::cases(&fixture).await;

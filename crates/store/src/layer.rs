@@ -145,6 +145,7 @@ layer! {
             fence_mode: FenceMode
         ) -> Cas;
         fn seal(shard: ShardId, epoch: Epoch, nonce: Nonce, start: Slot) -> Cas;
+        fn swap_lease(shard: ShardId, observed: ref & Lease, next: ref & Lease) -> Cas;
         fn release(shard: ShardId, epoch: Epoch, nonce: Nonce, end: Slot) -> Cas;
         fn close_fork(shard: ShardId, epoch: Epoch, nonce: Nonce, fork: Epoch) -> Cas;
         fn core_leases(zone: ZoneId, region: RegionId) -> Vec<CoreLease>;

@@ -7,6 +7,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`contract`] | the [`Store`] trait and the guarantees of every implementation |
+//! | [`votes`] | the operations by which a region votes, built on the contract |
 //! | [`layer`] | store middleware, for encryption, tests and the simulator |
 //! | [`encrypted()`] | the layer that encrypts frames and row values at rest |
 //! | [`metered()`] | counts and times every operation |
@@ -25,6 +26,7 @@ pub mod layer;
 pub mod restore;
 pub mod scylla;
 pub mod simulated;
+pub mod votes;
 
 mod cell;
 mod encrypted;

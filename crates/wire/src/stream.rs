@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | shard | [`ToOwner`]: commands, queries, watches | [`FromOwner`]: replies and the feed |
 //! | feed, to or from a relay | [`ToOwner`]: watches | [`FromOwner`]: the feed |
+//! | votes, between cores | [`ToVoter`] | [`FromVoter`] |
 //! | control | [`NodeRequest`] | [`NodeReply`] |
 //! | presence, between edges | [`ToPresenceHub`] | [`FromPresenceHub`] |
 //! | replica | [`ToReplica`]: queries of region-local data | [`FromOwner`]: the reply, or [`Announcement`]s |
@@ -23,6 +24,7 @@ mod presence;
 mod replica;
 mod service;
 mod to_owner;
+mod voter;
 
 pub use control::{NodeReply, NodeRequest};
 pub use from_owner::{FromOwner, StreamEnd, feed_frame};
@@ -35,6 +37,7 @@ pub use presence::{
 pub use replica::{AnnouncedHead, Announcement, AsOf, ToReplica};
 pub use service::CallFrame;
 pub use to_owner::ToOwner;
+pub use voter::{FromVoter, Promise, ToVoter, Vote, VoteRequest};
 
 /// The kind of `Unsupported` in every direction.
 const UNSUPPORTED: u16 = 0;

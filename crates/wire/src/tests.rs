@@ -8,3 +8,4 @@ mod presence;
 mod replica;
 mod samples;
 mod service;
+mod voter;

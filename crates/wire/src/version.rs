@@ -56,11 +56,13 @@ pub enum Feature {
     Compliance,
     /// End-to-end encrypted conversations and key packages.
     Mls,
+    /// Commits by the votes of regions. An older node cannot read the lease row of such a shard.
+    Votes,
 }
 
 impl Feature {
     /// All features that this version supports.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Moves,
         Self::Amendments,
         Self::Signals,
@@ -74,6 +76,7 @@ impl Feature {
         Self::Safety,
         Self::Compliance,
         Self::Mls,
+        Self::Votes,
     ];
 
     /// Returns the feature's number on the wire. Numbers are never reused.
@@ -93,6 +96,7 @@ impl Feature {
             Self::Safety => 210,
             Self::Compliance => 220,
             Self::Mls => 230,
+            Self::Votes => 240,
         }
     }
 
@@ -113,6 +117,7 @@ impl Feature {
             Self::Safety => "safety",
             Self::Compliance => "compliance",
             Self::Mls => "mls",
+            Self::Votes => "votes",
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The stream to a shard's feed relay. When the owner is in another region, a core in this region
-//! receives each change once and relays it to the local edges.
+//! receives each change once and relays it to the local edges. If the shard commits by votes, that
+//! core also has each message one round trip before the owner could send it.
 //!
 //! [`RelayWatches`] decides what is watched there. When the relay fails, drains or is replaced, the
 //! edge falls back to the owner and then connects to the next relay.
@@ -12,8 +13,9 @@ use mesh::Sender;
 use shard_client::OwnerView;
 use tasks::Backoff;
 use tokio::sync::watch;
-use wire::NodeId;
+use topology::world::Fence;
 use wire::stream::{FromOwner, Purpose, ToOwner};
+use wire::{Durability, NodeId};
 
 use super::Route;
 use super::feed::{Feed, RelayWatches, Watches as _};
@@ -21,6 +23,9 @@ use super::link::{self, FRAMES_PER_FLUSH, Link};
 
 /// Backoff between relay streams. The owner sends all changes in the meantime.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+/// The round-trip time to an owner from which the only edge of a region uses a relay. Below that,
+/// the extra hop costs about as much as it saves.
+const DISTANT_RTT: Duration = Duration::from_millis(15);
 
 /// Runs as long as the stream to this owner.
 pub(super) async fn run<F: Feed>(
@@ -29,7 +34,13 @@ pub(super) async fn run<F: Feed>(
     owner: &NodeId,
     mut views: watch::Receiver<Arc<OwnerView>>,
 ) {
-    let find = |view: &OwnerView| view.feed_relay(&link.shard, owner, route.env.mesh.node());
+    let (mesh, shard) = (&route.env.mesh, &link.shard);
+    let saves_time = shard.durability == Durability::MultiRegion
+        && route.env.world.zone(shard.zone).is_some_and(|zone| {
+            zone.fence == Fence::Votes && zone.regions.contains(&mesh.node().region)
+        })
+        && mesh.min_rtt(owner).is_some_and(|rtt| rtt >= DISTANT_RTT);
+    let find = |view: &OwnerView| view.feed_relay(shard, owner, mesh.node(), saves_time);
     let mut backoff = BACKOFF;
     loop {
         let relay = find(&views.borrow_and_update());

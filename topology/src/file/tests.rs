@@ -167,7 +167,7 @@ fn every_error_names_its_line_and_a_hint() {
         (
             "fence = \"read\"",
             "fence = \"paxos\"",
-            "line 28: invalid value for \"fence\": unknown variant `paxos`, expected `read` or `lease`",
+            "line 28: invalid value for \"fence\": unknown variant `paxos`, expected one of `votes`, `read`, `lease`",
         ),
         (
             "fence = \"read\"",

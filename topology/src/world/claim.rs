@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 use wire::ZoneId;
 use wire::stream::WorldDigests;
 
-use super::{World, Zone};
+use super::{Fence, World, Zone};
 
 impl World {
     /// Returns the digests that nodes compare. They do not depend on any order in the file, the
@@ -53,6 +53,8 @@ impl Zone {
 
 fn zone_line(zone: &Zone) -> String {
     let Zone { id, name, transit, shards, fence, max_rpo, .. } = zone;
+    // Release 0.1.0 has another default, and must compute the same digest for the same file.
+    let fence = if *fence == Fence::Votes { Fence::Read } else { *fence };
     let mut regions = zone.regions.clone();
     regions.sort_unstable();
     let founding = zone.founding_line();

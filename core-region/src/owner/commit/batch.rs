@@ -16,6 +16,7 @@ use wire::{ConversationKind, Epoch, Slot};
 
 use super::spans::CommitSpans;
 use crate::outbox::{Outbox, Outcome};
+use crate::votes::Traces;
 
 /// Maximum bytes per frame for changes to user streams.
 const NOTE_BYTES_MAX: usize = LOG_FRAME_BYTES / 4;
@@ -168,6 +169,11 @@ impl Pending {
     pub(crate) fn open_spans(&mut self, count: usize) -> (&mut CommitSpans, Range<usize>) {
         let end = self.open.changes.len();
         (&mut self.open.on_commit.spans, end.saturating_sub(count)..end)
+    }
+
+    /// Returns the traces of the frame that was launched last.
+    pub(crate) fn launched_traces(&self) -> Traces {
+        self.in_flight.back().map(|it| it.on_commit.spans.traces()).unwrap_or_default()
     }
 
     /// Records in the spans of an in-flight frame that its append has completed.

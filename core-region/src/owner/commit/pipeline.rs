@@ -1,5 +1,6 @@
-//! Drives the [`Owner`] state machine: appends its rows, reads the fence and the clock on request,
-//! and reports the results back. The only policy here is the pacing of frames.
+//! Drives the [`Owner`] state machine: appends its rows, collects their votes, reads the fence and
+//! the clock on request, and reports the results back.
+//! The only policy here is the pacing of frames.
 
 use std::ops::Range;
 use std::pin::Pin;
@@ -8,16 +9,18 @@ use std::time::Duration;
 
 use conversation::log::{LogFrame, LogRow};
 use conversation::shard::owner::{Appended, FenceRead, Stopped};
-use conversation::shard::{AckBy, Owner, Term};
+use conversation::shard::{Owner, Term, Votes};
 use futures_util::stream::FuturesUnordered;
 use store::{Store, StoreError};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::command::Refusal;
+use wire::stream::VoteRequest;
 use wire::{Epoch, ErrorCode, ShardId, Slot};
 
 use crate::clock;
 use crate::lease_renewal::TimedLease;
+use crate::votes::{Phase, Traces, VoteCollector};
 
 /// Initial backoff before retrying an append or a fence read whose outcome is unknown. It doubles
 /// on each retry.
@@ -26,10 +29,12 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 const DOUBLINGS_MAX: u32 = 4;
 /// Target number of frames in flight when commits are fast.
 const TARGET_IN_FLIGHT: f64 = 4.0;
-/// Maximum pacing delay of a frame when commits are slow.
+/// Maximum pacing delay of a frame when commits are slow, unless too many would be in flight.
 const PACING_DELAY_MAX: Duration = Duration::from_millis(10);
 /// Weight of the newest sample in the moving average of the commit latency.
 const LATENCY_EWMA_WEIGHT: f64 = 0.2;
+/// Commits have stalled if this many consecutive checks find the same frame in flight.
+const STALL_CHECKS: u32 = 3;
 
 /// Retry delay suggested to clients while the store rejects writes. The store checks once per
 /// second whether it can accept writes again.
@@ -75,12 +80,18 @@ pub(in crate::owner) struct Pipeline {
     shard: ShardId,
     /// The timed lease of this process in the shard's zone, or `None` if the term does not use one.
     pub(in crate::owner) lease: Option<watch::Receiver<TimedLease>>,
+    /// `None` unless the term commits by votes.
+    collector: Option<Arc<VoteCollector>>,
     in_flight_max: usize,
+    /// Frames whose votes are being collected.
+    pub(in crate::owner) ballots: FuturesUnordered<Operation<(Slot, Votes)>>,
     /// Appends in progress.
     pub(in crate::owner) appends: FuturesUnordered<Operation<AppendResult>>,
     /// Fence reads in progress.
     pub(in crate::owner) fence_reads: FuturesUnordered<Operation<FenceResult>>,
     last_launch: Option<Instant>,
+    /// The first slot in flight at the last check for a stall, and the number of checks that found it.
+    stall: (Slot, u32),
     /// The number of consecutive failed fence reads.
     fence_failures: u32,
     /// Moving average of the commit latency, in seconds.
@@ -102,6 +113,7 @@ impl Pipeline {
         store: Arc<dyn Store>,
         shard: ShardId,
         lease: Option<watch::Receiver<TimedLease>>,
+        collector: Option<Arc<VoteCollector>>,
         in_flight_max: usize,
     ) -> Self {
         let label = shard.to_string();
@@ -109,11 +121,14 @@ impl Pipeline {
             owner: Owner::new(term),
             store,
             shard,
-            lease: lease.filter(|_| term.ack_by != AckBy::Fence),
+            lease: lease.filter(|_| term.ack_by.uses_timed_lease()),
+            collector,
+            ballots: FuturesUnordered::new(),
             in_flight_max: in_flight_max.max(1),
             appends: FuturesUnordered::new(),
             fence_reads: FuturesUnordered::new(),
             last_launch: None,
+            stall: (term.start, 0),
             fence_failures: 0,
             commit_seconds: 0.0,
             metrics: PipelineMetrics {
@@ -138,16 +153,29 @@ impl Pipeline {
         let Some(launched) = self.last_launch.filter(|_| in_flight > 0 && !eager) else {
             return Launch::Now;
         };
-        let gap =
-            Duration::from_secs_f64(self.commit_seconds / TARGET_IN_FLIGHT).min(PACING_DELAY_MAX);
+        let spread = |frames: f64| Duration::from_secs_f64(self.commit_seconds / frames);
+        // A stall must not slow the pace for long after it has ended.
+        let gap_min = spread(self.in_flight_max as f64).min(3 * PACING_DELAY_MAX);
+        let gap = spread(TARGET_IN_FLIGHT).min(PACING_DELAY_MAX).max(gap_min);
         let next = launched + gap;
         if Instant::now() >= next { Launch::Now } else { Launch::At(next) }
     }
 
     /// Starts appending a frame, which must be for the next slot.
-    pub(in crate::owner) fn append(&mut self, frame: &LogFrame) -> Result<(), Stopped> {
+    pub(in crate::owner) fn append(
+        &mut self,
+        frame: &LogFrame,
+        traces: Traces,
+    ) -> Result<(), Stopped> {
         let row = self.owner.append(frame.to_bytes())?;
         debug_assert_eq!(row.at, frame.at());
+        if let Some(collector) = self.collector.clone() {
+            let (row, committed) = (row.clone(), self.owner.committed().slot);
+            self.ballots.push(Box::pin(async move {
+                collector.reached(Phase::Open).await;
+                (row.at.slot, collector.collect_for_frame(row, traces, committed).await)
+            }));
+        }
         self.write(row, 0);
         self.last_launch = Some(Instant::now());
         self.metrics.in_flight.set(self.owner.in_flight() as u64);
@@ -155,8 +183,11 @@ impl Pipeline {
     }
 
     fn write(&self, row: LogRow, retries: u32) {
-        let (store, shard) = (self.store.clone(), self.shard);
+        let (store, shard, collector) = (self.store.clone(), self.shard, self.collector.clone());
         self.appends.push(Box::pin(async move {
+            if let Some(collector) = collector {
+                collector.reached(Phase::Open).await;
+            }
             if retries > 0 {
                 tokio::time::sleep(RETRY_BACKOFF * 2u32.pow((retries - 1).min(DOUBLINGS_MAX)))
                     .await;
@@ -185,6 +216,29 @@ impl Pipeline {
         Ok(())
     }
 
+    pub(in crate::owner) fn on_votes(
+        &mut self,
+        (slot, votes): (Slot, Votes),
+    ) -> Result<(), Stopped> {
+        votes.iter().try_for_each(|(region, vote)| self.owner.on_vote(slot, *region, vote.fence))
+    }
+
+    /// Returns whether another region may deliver a frame before this owner knows it is committed.
+    pub(in crate::owner) fn has_voters(&self) -> bool {
+        self.collector.is_some()
+    }
+
+    /// Returns whether commits have stalled. Call it about once per second.
+    pub(in crate::owner) fn check_stalled(&mut self) -> bool {
+        let first = self.owner.committed().slot;
+        let earlier = if self.stall.0 == first { self.stall.1 } else { 0 };
+        self.stall = (first, earlier.saturating_add((self.owner.in_flight() > 0).into()));
+        if self.stall.1 == STALL_CHECKS && !self.ballots.is_empty() {
+            tracing::warn!(slot = first.0, "too few regions have voted, commits are waiting");
+        }
+        self.stall.1 >= STALL_CHECKS
+    }
+
     /// Starts confirming the term for the answers decided so far, of which there are `decided`.
     pub(in crate::owner) fn on_answers(&mut self, decided: u64) {
         self.owner.on_answers(decided);
@@ -198,14 +252,15 @@ impl Pipeline {
 
     /// Starts a fence read if the state machine needs one.
     fn read_fence(&mut self) {
-        if let Some(ticket) = self.owner.start_fence_read() {
-            self.fence_reads.push(fence(
-                self.store.clone(),
-                self.shard,
-                Some(ticket),
-                self.fence_failures,
-            ));
-        }
+        let ticket @ Some(_) = self.owner.start_fence_read() else { return };
+        self.fence_reads.push(match self.collector.clone() {
+            Some(collector) => Box::pin(async move {
+                let votes = collector.collect(&VoteRequest::Fence).await;
+                let fence = votes.iter().map(|(_, vote)| vote.fence).max();
+                FenceResult { ticket, fence: fence.ok_or(StoreError::Unknown) }
+            }),
+            None => fence(self.store.clone(), self.shard, ticket, self.fence_failures),
+        });
     }
 
     /// Reads the fence while nothing is in flight, so that an idle owner detects a successor.
@@ -245,9 +300,12 @@ impl Pipeline {
         Ok(acked)
     }
 
-    /// Reads the clock if the state machine needs to validate its timed lease. Returns the slots
-    /// that may now be acknowledged, in order.
-    pub(in crate::owner) fn on_clock(&mut self) -> Result<Range<u64>, Stopped> {
+    /// Counts the votes, or reads the clock if the state machine needs to validate its timed lease.
+    /// Returns the slots that may now be acknowledged, in order.
+    pub(in crate::owner) fn check_term(&mut self) -> Result<Range<u64>, Stopped> {
+        if self.has_voters() {
+            return Ok(self.owner.take_voted());
+        }
         let lease = self.lease.as_ref().map_or(TimedLease::default(), |lease| *lease.borrow());
         let Some(read) = self.owner.start_clock_read() else { return Ok(0..0) };
         self.owner.on_clock(read, clock::now(), lease.grant)

@@ -9,6 +9,8 @@ use trace::{Kind, Span, Value};
 use wire::NodeId;
 use wire::trace::TraceContext;
 
+use crate::votes::Traces;
+
 #[derive(Default)]
 pub(crate) struct CommitSpans(Vec<Command>);
 
@@ -48,6 +50,11 @@ impl CommitSpans {
     pub(crate) fn context(&self, index: usize) -> Option<TraceContext> {
         let command = self.0.get(self.0.partition_point(|command| command.changes.end <= index))?;
         command.commit.context().filter(|_| command.changes.contains(&index))
+    }
+
+    pub(crate) fn traces(&self) -> Traces {
+        let indexes = self.0.iter().flat_map(|command| command.changes.clone());
+        indexes.filter_map(|index| Some((index, self.context(index)?))).collect()
     }
 
     /// Ends the spans after the frame has been committed.

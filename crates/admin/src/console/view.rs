@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use topology::World;
 use topology::placement::FailedOver;
-use topology::world::{Fence, Transit};
+use topology::world::Transit;
 use wire::{NodeId, NodeRole, RegionId, ShardId};
 
 use super::collector::{Collector, NodeRecord};
@@ -84,7 +84,7 @@ impl<'a> View<'a> {
                 "name": zone.name,
                 "regions": self.names(&zone.regions),
                 "transit": match zone.transit { Transit::Allow => "allow", Transit::Deny => "deny" },
-                "fence": if zone.fence == Fence::Lease { "lease" } else { "read" },
+                "fence": zone.fence.name(),
                 "shards": zone.shards,
                 "max_rpo_s": zone.max_rpo.map(|rpo| rpo.as_secs()),
             })),

@@ -37,6 +37,7 @@ pub(super) const QUEUES: &[&str] = &[
     "core_receipts",
     "core_replica_reads",
     "core_stream_requests",
+    "core_votes",
     "edge_body_bytes",
     "edge_connections",
     "edge_device_removals",

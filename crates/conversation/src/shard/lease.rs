@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use wire::{Durability, Epoch, Era, NodeId, RegionId, Slot};
 
 use super::starts::Starts;
+use super::votes::Voters;
 
 /// A random number generated for each claim. After a write with an unknown outcome, a claimant uses
 /// it to recognize its own claim.
@@ -31,7 +32,6 @@ pub enum Cas {
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum FenceMode {
     /// A quorum read of the fence after every append. Does not rely on clocks.
     #[default]
@@ -40,6 +40,19 @@ pub enum FenceMode {
     /// drift staying within the configured rate. A single-region shard also reads the fence in its
     /// region (R1).
     Lease,
+    /// The votes of a majority of these regions. Does not rely on clocks. The claim of such a term
+    /// records [`FenceMode::Read`], and its seal sets this mode (V6).
+    Votes(Voters),
+}
+
+impl FenceMode {
+    #[must_use]
+    pub fn voters(self) -> Option<Voters> {
+        match self {
+            Self::Votes(voters) => Some(voters),
+            Self::Read | Self::Lease => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -55,7 +68,7 @@ pub struct Lease {
     /// The start slot of every sealed epoch.
     pub starts: Starts,
     /// The fence mode of the term `epoch`. Claimants follow this value rather than their own
-    /// configuration, and only a claim changes it (L7).
+    /// configuration, and only a takeover changes it (L7).
     pub fence_mode: FenceMode,
     /// The region and fence mode of the last *sealed* term, which is the last one that can have
     /// acknowledged anything. An unsealed claim does not change it (R2). `None` before the first
@@ -99,6 +112,25 @@ impl Lease {
     #[must_use]
     pub fn in_era(self, era: Era) -> Self {
         Self { epoch: self.epoch.max(era.floor()), ..self }
+    }
+
+    /// Returns the voters of the last sealed term, if it commits by votes.
+    #[must_use]
+    pub fn voters(&self) -> Option<Voters> {
+        self.acting?.fence_mode.voters()
+    }
+
+    /// Returns the epoch that a [`FastTakeover`](super::FastTakeover) may be using although this
+    /// row does not show it (T1).
+    #[must_use]
+    pub fn reserved_epoch(&self) -> Option<Epoch> {
+        self.voters().and(self.starts.last()).map(|(epoch, _)| epoch.next())
+    }
+
+    /// Returns whether there has been no claim and no seal since `observed` was read.
+    #[must_use]
+    pub fn is_unchanged_since(&self, observed: &Self) -> bool {
+        self.is_claim(observed.epoch, observed.nonce) && self.sealed == observed.sealed
     }
 
     /// Returns whether a claim that observed this epoch applies. The floor of an era stands for all

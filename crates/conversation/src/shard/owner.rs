@@ -13,6 +13,10 @@
 //! and calls [`Owner::on_clock`]. It acknowledges the slots that these return, in order. If the
 //! lease has expired, the driver renews it and requests another ticket.
 //!
+//! In a term that commits by votes, the driver also sends each row to the regions, reports their
+//! responses to [`Owner::on_vote`], and acknowledges the slots from [`Owner::take_voted`]. Such a
+//! term reads the fence only for answers, and must read it in a majority of the regions.
+//!
 //! An *answer* is a response that the owner derives from its state without committing anything,
 //! such as a rejection. A replaced owner's state is stale, so an answer needs the same check, made
 //! after it was decided (the read-only queries of Raft, section 6.4 of
@@ -23,12 +27,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
-use wire::{Epoch, Position, Slot};
+use wire::{Epoch, Position, RegionId, Slot};
 
 use super::core_lease::Uptime;
 use super::lease::Nonce;
 use super::renewal::LeaseGrant;
 use super::term::{AckBy, Term};
+use super::votes::Tally;
 use crate::log::LogRow;
 
 /// A ticket for a fence read in progress. Only an [`Owner`] can create one, so a read never covers
@@ -107,6 +112,10 @@ struct Answers {
 struct InFlight {
     frame: Bytes,
     durable: bool,
+    votes: Tally,
+    /// The number of answers that the frame's votes confirm, because they were decided before it
+    /// was appended.
+    answers: u64,
 }
 
 impl Owner {
@@ -194,7 +203,9 @@ impl Owner {
     pub fn append(&mut self, frame: Bytes) -> Result<LogRow, Stopped> {
         self.check()?;
         let at = Position { epoch: self.epoch, slot: self.next_slot() };
-        self.in_flight.push_back(InFlight { frame: frame.clone(), durable: false });
+        let answers = if matches!(self.ack_by, AckBy::Votes(_)) { self.answers.decided } else { 0 };
+        let votes = Tally::default();
+        self.in_flight.push_back(InFlight { frame: frame.clone(), durable: false, votes, answers });
         Ok(LogRow { at, frame })
     }
 
@@ -206,22 +217,47 @@ impl Owner {
     /// Fails if the term has ended. The driver must not retry the write.
     pub fn on_append(&mut self, slot: Slot, outcome: Appended) -> Result<Option<LogRow>, Stopped> {
         self.check()?;
-        // Ignore a late result for a slot that is already acknowledged or was never assigned.
-        let index = slot.0.checked_sub(self.acked.0).and_then(|index| usize::try_from(index).ok());
-        let Some(entry) = index.and_then(|index| self.in_flight.get_mut(index)) else {
-            return Ok(None);
-        };
+        let at = Position { epoch: self.epoch, slot };
+        let Some(entry) = self.entry(slot) else { return Ok(None) };
         match outcome {
             Appended::Durable => {
                 entry.durable = true;
                 Ok(None)
             }
             Appended::Unknown if entry.durable => Ok(None),
-            Appended::Unknown => {
-                let at = Position { epoch: self.epoch, slot };
-                Ok(Some(LogRow { at, frame: entry.frame.clone() }))
+            Appended::Unknown => Ok(Some(LogRow { at, frame: entry.frame.clone() })),
+        }
+    }
+
+    /// Returns `None` for a slot that is already acknowledged or was never assigned.
+    fn entry(&mut self, slot: Slot) -> Option<&mut InFlight> {
+        self.in_flight.get_mut(usize::try_from(slot.0.checked_sub(self.acked.0)?).ok()?)
+    }
+
+    /// Handles the fence that a region has read after it wrote the row for `slot`.
+    ///
+    /// # Errors
+    /// Fails if the fence holds a newer epoch or the term has already ended.
+    pub fn on_vote(&mut self, slot: Slot, region: RegionId, fence: Epoch) -> Result<(), Stopped> {
+        self.on_idle_fence(Some(fence))?;
+        if let (AckBy::Votes(voters), Some(entry)) = (self.ack_by, self.entry(slot)) {
+            entry.votes.add(voters, region);
+        }
+        Ok(())
+    }
+
+    /// Returns the slots that may now be acknowledged because they are durable and have a majority
+    /// of the votes, in order and each exactly once.
+    pub fn take_voted(&mut self) -> Range<u64> {
+        let mut end = self.acked;
+        if let (AckBy::Votes(voters), None) = (self.ack_by, self.stopped) {
+            let is_voted = |entry: &&InFlight| entry.durable && entry.votes.is_majority(voters);
+            for entry in self.in_flight.iter().take_while(is_voted) {
+                end = end.next();
+                self.answers.confirmed = self.answers.confirmed.max(entry.answers);
             }
         }
+        self.acknowledge(end)
     }
 
     /// Records that `decided` answers have been decided since the start of the term.
@@ -246,7 +282,9 @@ impl Owner {
         if self.stopped.is_some() {
             return None;
         }
-        let covers = self.durable();
+        // A fence read cannot replace votes, because its regions need not have the frame yet.
+        let covers =
+            if matches!(self.ack_by, AckBy::Votes(_)) { self.fenced } else { self.durable() };
         let Answers { decided, reading, fenced, .. } = self.answers;
         let answers_wait = self.ack_by != AckBy::Lease && decided > reading && reading == fenced;
         if covers <= self.reading && !answers_wait {
@@ -280,11 +318,11 @@ impl Owner {
             self.answers.fenced = self.answers.fenced.max(read.answers);
             self.answers.reading = self.answers.reading.max(self.answers.fenced);
         }
-        Ok(if self.ack_by == AckBy::Fence {
-            self.answers.confirmed = self.answers.fenced;
-            self.acknowledge(self.fenced)
-        } else {
+        Ok(if self.ack_by.uses_timed_lease() {
             self.acknowledge(self.acked)
+        } else {
+            self.answers.confirmed = self.answers.confirmed.max(self.answers.fenced);
+            self.acknowledge(self.fenced)
         })
     }
 
@@ -293,7 +331,7 @@ impl Owner {
     #[must_use]
     pub fn start_clock_read(&self) -> Option<ClockRead> {
         let (covers, answers) = match self.ack_by {
-            AckBy::Fence => return None,
+            AckBy::Fence | AckBy::Votes(_) => return None,
             AckBy::Lease => (self.durable(), self.answers.decided),
             AckBy::FenceAndLease => (self.fenced, self.answers.fenced),
         };

@@ -43,6 +43,11 @@ impl Tail {
         self.rows
     }
 
+    /// Drops the rows from `end` on.
+    pub(super) fn truncate(&mut self, end: Slot) {
+        self.rows.retain(|row| row.at.slot < end);
+    }
+
     /// Appends the rows of `page` that continue the tail and are valid according to `starts`.
     /// Returns whether a later page may contain more.
     pub(super) fn extend(&mut self, page: Vec<LogRow>, starts: &Starts) -> bool {

@@ -15,6 +15,10 @@
 //! previous region certain. For multi-region shards, that read, the fence write and the read of the
 //! progress marks run concurrently; see [`Takeover::concurrent_ops`].
 //!
+//! **After a voting term**, the zone's quorum need not have every committed row, and its fence does
+//! not stop the owner. The claimant therefore skips the reserved epoch, and repeats steps 2 and 3 in
+//! a majority of that term's voters (V6).
+//!
 //! **Single-region durability.** Within the region of the last sealed term, all of this uses local
 //! quorums. A claimant in another region uses its own region's quorums, which do not intersect
 //! those of the previous region. It therefore first revokes the leases of all cores there, reports
@@ -26,90 +30,22 @@
 //! machine repeats idempotent operations, and resolves a conditional write with a serial read that
 //! checks the nonce.
 
+mod claimant;
 mod operations;
 
 use std::mem;
 
+use wire::stream::VoteRequest;
 use wire::{Durability, Epoch, Position, RegionId, Slot};
 
-use super::core_lease::Timing;
-use super::lease::{Cas, FenceMode, Lease, Nonce};
+use super::lease::{Cas, FenceMode, Lease};
 use super::lease_revoker::LeaseRevoker;
 use super::tail::Tail;
 use super::term::{AckBy, Loss, Term};
+use super::votes::{Voters, Votes, promised_rows};
 
+pub use claimant::{Claimant, Incarnation};
 pub use operations::{Op, OpResult, TakeoverError};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Claimant {
-    /// A random number generated for each claim.
-    pub nonce: Nonce,
-    pub region: RegionId,
-    pub durability: Durability,
-    /// The fence mode for the claimed term. Without an incarnation, [`FenceMode::Read`] is used
-    /// instead.
-    pub fence_mode: FenceMode,
-    /// `None` if this process has no timed lease.
-    pub incarnation: Option<Incarnation>,
-}
-
-/// The already registered timed lease of the claimant's process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Incarnation {
-    pub nonce: Nonce,
-    /// The lease timing, which is the same throughout the zone.
-    pub timing: Timing,
-}
-
-impl Claimant {
-    /// Creates a claimant without a timed lease, which does not rely on clocks.
-    #[must_use]
-    pub fn untimed(nonce: Nonce, region: RegionId, durability: Durability) -> Self {
-        Self { nonce, region, durability, fence_mode: FenceMode::Read, incarnation: None }
-    }
-
-    fn fence_mode(&self) -> FenceMode {
-        if self.incarnation.is_some() { self.fence_mode } else { FenceMode::Read }
-    }
-
-    /// Returns a revoker for the leases that must be revoked before a term can follow the one in
-    /// `lease`, if any.
-    fn lease_revoker(&self, lease: &Lease) -> Result<Option<LeaseRevoker>, TakeoverError> {
-        if let Some(previous) = lease.remote_term(self.durability, self.region) {
-            // Claims made since the release are irrelevant, because none of them was sealed.
-            if lease.released.is_some() {
-                return Ok(None);
-            }
-            if previous.fence_mode == FenceMode::Read {
-                return Err(TakeoverError::Untimed { region: previous.region });
-            }
-            let Incarnation { nonce, timing } =
-                self.incarnation.ok_or(TakeoverError::NoTimedLease)?;
-            return Ok(Some(LeaseRevoker::of_region(previous.region, nonce, timing)));
-        }
-        let by_lease_alone =
-            self.durability == Durability::MultiRegion && lease.fence_mode == FenceMode::Lease;
-        // Another claim made after the release may seal before our claim, and then acknowledge.
-        let is_released = lease.released.is_some() && lease.sealed;
-        match &lease.owner {
-            Some(owner) if by_lease_alone && !is_released => {
-                let Incarnation { nonce, timing } =
-                    self.incarnation.ok_or(TakeoverError::NoTimedLease)?;
-                Ok(Some(LeaseRevoker::of_node(owner.clone(), nonce, timing)))
-            }
-            _ => Ok(None),
-        }
-    }
-}
-
-impl Term {
-    /// Returns the committed mark to publish when the term begins. Everything before `start` is
-    /// committed.
-    #[must_use]
-    pub fn committed(&self) -> Position {
-        Position { epoch: self.epoch, slot: self.start }
-    }
-}
 
 /// A takeover in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -143,6 +79,7 @@ enum Step {
     Fence(Claimed),
     Marks(Claimed),
     Tail(Claimed, Tail, LogBounds),
+    Prepare(Claimed, Tail, LogBounds, Voters),
     Rewrite(Claimed, Tail, LogBounds),
     Seal(Claimed, Tail, LogBounds),
     /// The seal may have been applied.
@@ -164,6 +101,8 @@ struct Claimed {
     lease: Lease,
     /// The previous region, if the shard is changing region.
     old_region: Option<RegionId>,
+    /// The reserved epoch, until its opening has been added to the starts of `lease`.
+    reserved: Option<Epoch>,
 }
 
 /// Bounds on the end of the log that are known before it is read.
@@ -207,7 +146,20 @@ impl Takeover {
             Step::Fence(claimed) => Op::WriteFence { epoch: claimed.lease.epoch },
             Step::Marks(claimed) => Op::ReadMarks { cross_region: claimed.old_region.is_some() },
             Step::Tail(_, tail, _) => Op::ReadTail { from: tail.end(), limit: tail.limit() },
+            Step::Prepare(claimed, tail, _, voters) => {
+                let (epoch, from) = (claimed.lease.epoch, Some(tail.end()));
+                Op::Vote {
+                    voters: *voters,
+                    request: VoteRequest::Prepare { epoch, bids: None, from },
+                }
+            }
             Step::Rewrite(_, tail, _) => Op::Rewrite { rows: tail.rows().to_vec() },
+            Step::Seal(claimed, tail, _)
+                if claimed.lease.voters().or(self.claimant.fence_mode.voters()).is_some() =>
+            {
+                let next = Box::new(self.sealed(claimed, tail.end())?);
+                Op::SwapLease { observed: Box::new(claimed.lease.clone()), next }
+            }
             Step::Seal(claimed, tail, _) => {
                 Op::Seal { epoch: claimed.lease.epoch, nonce, start: tail.end() }
             }
@@ -245,6 +197,7 @@ impl Takeover {
             | Step::Fence(claimed)
             | Step::Marks(claimed)
             | Step::Tail(claimed, ..)
+            | Step::Prepare(claimed, ..)
             | Step::Rewrite(claimed, ..)
             | Step::Seal(claimed, ..)
             | Step::ConfirmSeal(claimed, ..) => Some(claimed.lease.epoch),
@@ -327,11 +280,14 @@ impl Takeover {
                     Step::Tail(claimed, tail, bounds)
                 } else if tail.end() < bounds.end_min {
                     claimed.wait_or_refuse(&tail, bounds)?
-                } else if tail.rows().is_empty() {
-                    Step::Seal(claimed, tail, bounds)
+                } else if let Some(voters) = claimed.lease.voters() {
+                    Step::Prepare(claimed, tail, bounds, voters)
                 } else {
-                    Step::Rewrite(claimed, tail, bounds)
+                    claimed.adopt(tail, bounds)
                 }
+            }
+            (Step::Prepare(claimed, tail, bounds, voters), OpResult::Votes(votes)) => {
+                claimed.on_promises(tail, bounds, voters, &votes)
             }
             (Step::Rewrite(claimed, tail, bounds), OpResult::Rewritten) => {
                 Step::Seal(claimed, tail, bounds)
@@ -370,6 +326,10 @@ impl Takeover {
         if lease.epoch > observed.next() || lease.nonce != self.claimant.nonce {
             return Err(TakeoverError::Superseded { epoch: lease.epoch, owner: lease.owner });
         }
+        let reserved = lease.reserved_epoch();
+        if reserved == Some(lease.epoch) {
+            return Ok(Step::Claim { observed: lease.epoch, revoked });
+        }
         let old_region = lease
             .remote_term(self.claimant.durability, self.claimant.region)
             .map(|acting| acting.region);
@@ -381,7 +341,7 @@ impl Takeover {
         } else {
             self.claimant.lease_revoker(&lease)?
         };
-        let claimed = Claimed { lease, old_region };
+        let claimed = Claimed { lease, old_region, reserved };
         Ok(match lease_revoker {
             Some(lease_revoker) => {
                 Step::Revoke { lease_revoker, then: AfterRevocation::Fence(claimed) }
@@ -414,6 +374,14 @@ impl Takeover {
         }
     }
 
+    /// Returns the lease row after the seal.
+    fn sealed(&self, claimed: &Claimed, start: Slot) -> Option<Lease> {
+        let Claimant { nonce, durability, fence_mode, .. } = self.claimant;
+        let fence_mode = fence_mode.voters().map_or(claimed.lease.fence_mode, FenceMode::Votes);
+        let lease = Lease { fence_mode, ..claimed.lease.clone() };
+        lease.sealed_at(durability, lease.epoch, nonce, start)
+    }
+
     fn serve(
         &self,
         claimed: Claimed,
@@ -423,10 +391,7 @@ impl Takeover {
         let Claimant { nonce, durability, .. } = self.claimant;
         let (epoch, start) = (claimed.lease.epoch, tail.end());
         let fork = claimed.lease.fork_at(durability, start);
-        let sealed = claimed
-            .lease
-            .sealed_at(durability, epoch, nonce, start)
-            .ok_or(TakeoverError::UnexpectedResult)?;
+        let sealed = self.sealed(&claimed, start).ok_or(TakeoverError::UnexpectedResult)?;
         Ok(Step::Finished(Term {
             epoch,
             nonce,
@@ -483,6 +448,41 @@ impl Claimed {
         let end_min =
             if self.old_region.is_some() { released } else { released.max(marked).max(sealed) };
         (valid_slot(checkpoint), LogBounds { end_min, marked })
+    }
+
+    /// Extends the tail with the promised rows. It is complete once a majority adds nothing.
+    fn on_promises(
+        mut self,
+        mut tail: Tail,
+        bounds: LogBounds,
+        voters: Voters,
+        votes: &Votes,
+    ) -> Step {
+        let before = (tail.end(), self.reserved);
+        tail.extend(promised_rows(votes), &self.lease.starts);
+        // An opening beyond the tail lacks the votes for an adopted row, so its term never began.
+        let mut openings = votes.iter().filter_map(|(_, vote)| vote.promise.opening);
+        if let Some(at) =
+            openings.find(|at| Some(at.epoch) == self.reserved && at.slot <= tail.end())
+        {
+            self.reserved = None;
+            self.lease.starts.insert(at.epoch, at.slot);
+            tail.truncate(at.slot);
+        }
+        let is_read = voters.has_majority_of(votes, |vote| tail.end() < vote.promise.until);
+        if is_read && before == (tail.end(), self.reserved) {
+            self.adopt(tail, bounds)
+        } else {
+            Step::Prepare(self, tail, bounds, voters)
+        }
+    }
+
+    fn adopt(self, tail: Tail, bounds: LogBounds) -> Step {
+        if tail.rows().is_empty() {
+            Step::Seal(self, tail, bounds)
+        } else {
+            Step::Rewrite(self, tail, bounds)
+        }
     }
 
     /// Handles a tail that ends before the slot that the log must reach.

@@ -1,10 +1,11 @@
 //! The result of a takeover: the right to write a shard's log, and the checks required for each
 //! acknowledgement.
 
-use wire::{Durability, Epoch, RegionId, Slot};
+use wire::{Durability, Epoch, Position, RegionId, Slot};
 
 use super::lease::{FenceMode, Fork, Nonce};
 use super::starts::Starts;
+use super::votes::Voters;
 use crate::log::LogRow;
 
 /// The right to write the log of a shard from `start` on, until a newer epoch fences it.
@@ -32,6 +33,15 @@ pub struct Term {
     pub forks: Vec<Fork>,
 }
 
+impl Term {
+    /// Returns the committed mark to publish when the term begins. Everything before `start` is
+    /// committed.
+    #[must_use]
+    pub fn committed(&self) -> Position {
+        Position { epoch: self.epoch, slot: self.start }
+    }
+}
+
 /// The possible data loss after a takeover that moved a shard to another region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Loss {
@@ -54,6 +64,8 @@ pub enum AckBy {
     /// region, followed by the lease check, which protects against claimants in other regions whose
     /// fence is not visible here (R1).
     FenceAndLease,
+    /// The votes of a majority of these regions, collected during the append (V3).
+    Votes(Voters),
 }
 
 impl AckBy {
@@ -63,6 +75,12 @@ impl AckBy {
             (_, FenceMode::Read) => Self::Fence,
             (Durability::MultiRegion, FenceMode::Lease) => Self::Lease,
             (Durability::Region, FenceMode::Lease) => Self::FenceAndLease,
+            (_, FenceMode::Votes(voters)) => Self::Votes(voters),
         }
+    }
+
+    #[must_use]
+    pub fn uses_timed_lease(self) -> bool {
+        matches!(self, Self::Lease | Self::FenceAndLease)
     }
 }

@@ -15,6 +15,8 @@
 //! | a send is retried across a takeover | | `sequencer/tests.rs`, `tests/properties.rs` |
 //! | a zombie projects late | | `tests/properties.rs` |
 //!
+//! The default protocol of multi-region shards has its own model, [`votes`].
+//!
 //! Separate models cover moving a conversation between shards ([`moving`]), delivery from an edge
 //! to its clients ([`delivery`]), changes to a message ([`amendments`]), [`scrubbing`],
 //! [`restoring`] a backup, and the commits and key packages of [`mls`].
@@ -34,6 +36,7 @@ mod regions;
 mod restoring;
 mod scrubbing;
 mod search;
+mod votes;
 mod world;
 
 use std::time::Instant;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use conversation::shard::Starts;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use service::{ServiceContext, Unfinished};
+use store::votes::lease_with_opening;
 use store::{Mark, Store, StoreError};
 use tokio::time::{Instant, sleep};
 use wire::command::Refusal;
@@ -83,7 +84,7 @@ async fn wait(
     shard: ShardId,
     consumer: Option<&'static str>,
 ) -> Result<(), Blocked> {
-    let lease = context.store.lease(shard).await?;
+    let lease = lease_with_opening(&*context.store, shard).await?;
     if let Some(fork) = lease.forks.first() {
         return Err(Blocked::by([fork.from], "stranded changes are not salvaged yet"));
     }
@@ -119,7 +120,7 @@ async fn require_term(
     shard: ShardId,
     starts: &Starts,
 ) -> Result<(), Blocked> {
-    let is_same = context.store.lease(shard).await?.starts == *starts;
+    let is_same = lease_with_opening(&*context.store, shard).await?.starts == *starts;
     if is_same { Ok(()) } else { Err(Blocked::by(None, "a shard has changed its owner")) }
 }
 

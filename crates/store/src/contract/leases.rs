@@ -52,6 +52,15 @@ pub trait Leases: Send + Sync {
         start: Slot,
     ) -> Result<Cas, StoreError>;
 
+    /// Replaces the row with `next`, if there has been no claim or seal since `observed`
+    /// ([`Lease::is_unchanged_since`]). The row must exist.
+    async fn swap_lease(
+        &self,
+        shard: ShardId,
+        observed: &Lease,
+        next: &Lease,
+    ) -> Result<Cas, StoreError>;
+
     /// Records that the owner released the shard, and that everything it acknowledged lies before
     /// `end` ([`Lease::released_at`]).
     async fn release(

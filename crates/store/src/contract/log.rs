@@ -25,7 +25,8 @@ pub trait Log: Send + Sync {
 
     /// Returns at most `limit` log rows starting at slot `from`, merged from the shard's quorum and
     /// ordered by (slot, epoch). Rows of all epochs are included. The lease's `starts` determine
-    /// which epoch owns a slot.
+    /// which epoch owns a slot. The read may end at a gap of
+    /// [`SLOTS_PER_CHUNK`](wire::limits::SLOTS_PER_CHUNK) slots.
     async fn read_log(
         &self,
         shard: ShardId,

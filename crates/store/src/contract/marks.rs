@@ -21,6 +21,13 @@ pub enum Mark {
     /// replicated to and projected in the given region. A takeover by that region reads the log
     /// from here. As durable as a checkpoint.
     Follower(RegionId),
+    /// The start of the newest term that began with a
+    /// [`FastTakeover`](conversation::shard::FastTakeover).
+    Opening,
+    /// The highest bid among the claimants of such a term.
+    HighestBid,
+    /// The complement of their lowest bid.
+    LowestBid,
 }
 
 /// Monotonically increasing log positions.
@@ -29,8 +36,8 @@ pub enum Mark {
 /// Every method can fail with a [`StoreError`].
 #[async_trait]
 pub trait Marks: Send + Sync {
-    /// Raises a progress mark. A lower position has no effect. Only [`Mark::Checkpoint`] and
-    /// [`Mark::Follower`] are fsynced.
+    /// Raises a progress mark. A lower position has no effect. [`Mark::Committed`] and
+    /// [`Mark::Consumer`] are not fsynced.
     async fn write_mark(&self, shard: ShardId, mark: &Mark, at: Position)
     -> Result<(), StoreError>;
 

@@ -55,6 +55,15 @@ impl<R: Replicas> Leases for Coordinator<R> {
         self.write_if(shard, |lease| lease.sealed_at(shard.durability, epoch, nonce, start)).await
     }
 
+    async fn swap_lease(
+        &self,
+        shard: ShardId,
+        observed: &Lease,
+        next: &Lease,
+    ) -> Result<Cas, StoreError> {
+        self.write_if(shard, |lease| lease.is_unchanged_since(observed).then(|| next.clone())).await
+    }
+
     async fn release(
         &self,
         shard: ShardId,
@@ -222,7 +231,13 @@ impl<R: Replicas> Log for Coordinator<R> {
         frame: Bytes,
     ) -> Result<(), StoreError> {
         let cell = Cell::new(Table::Log, log_key(shard, position), position, &frame);
-        self.put(shard, vec![cell], Sync::Disk(shard.durability)).await
+        let mut quorum = self.quorum(shard)?;
+        if shard.durability == Durability::MultiRegion {
+            // A local append is a vote, and the owner also writes that row to the whole zone.
+            quorum.async_replicas.clear();
+        }
+        let sync = Sync::Disk(shard.durability);
+        self.write(&quorum, Write { zone: shard.zone, cells: vec![cell], sync }).await
     }
 
     async fn read_log(
@@ -279,7 +294,11 @@ impl<R: Replicas> Marks for Coordinator<R> {
     ) -> Result<(), StoreError> {
         let cell = Cell::new(Table::Mark, mark_key(shard, mark), position, &[]);
         let sync = match mark {
-            Mark::Checkpoint | Mark::Follower(_) => Sync::Disk(shard.durability),
+            Mark::Checkpoint
+            | Mark::Follower(_)
+            | Mark::Opening
+            | Mark::HighestBid
+            | Mark::LowestBid => Sync::Disk(shard.durability),
             Mark::Committed | Mark::Consumer(_) => Sync::Memory,
         };
         self.put(shard, vec![cell], sync).await

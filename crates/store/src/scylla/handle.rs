@@ -49,7 +49,7 @@ pub(super) fn shard_key(shard: ShardId) -> (i32, i8, i32) {
     (shard.home.0.into(), class, shard.n.into())
 }
 
-fn shard_values(shard: ShardId) -> [CqlValue; 3] {
+pub(super) fn shard_values(shard: ShardId) -> [CqlValue; 3] {
     let (home, class, n) = shard_key(shard);
     [CqlValue::Int(home), CqlValue::TinyInt(class), CqlValue::Int(n)]
 }
@@ -118,7 +118,7 @@ impl Handle {
     fn replica_set(&self, shard: ShardId) -> ReplicaSet {
         let region = match shard.durability {
             Durability::Region => Some(self.target_region),
-            Durability::MultiRegion => None,
+            Durability::MultiRegion => self.is_local.then_some(self.target_region),
         };
         (shard.zone, shard.durability, region)
     }
@@ -354,5 +354,8 @@ fn mark_key(mark: &Mark) -> (i8, String) {
         Mark::Committed => (1, String::new()),
         Mark::Consumer(name) => (2, name.to_string()),
         Mark::Follower(region) => (3, region.0.to_string()),
+        Mark::Opening => (6, String::new()),
+        Mark::HighestBid => (7, String::new()),
+        Mark::LowestBid => (8, String::new()),
     }
 }

@@ -5,13 +5,14 @@
 //! finds it applied or ensures that it never will be. Only then is the write retried. Only the
 //! `[applied]` column of a result is read, because the other columns depend on the server.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod columns;
+
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use conversation::shard::{Acting, Beat, Cas, CoreLease, FenceMode, Fork, Lease, Nonce, Starts};
+use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Fork, Lease, Nonce};
 use futures_util::future::BoxFuture;
-use scylla::DeserializeRow;
 use scylla::errors::ExecutionError;
 use scylla::statement::bound::BoundStatement;
 use scylla::statement::prepared::PreparedStatement;
@@ -20,8 +21,9 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use wire::{Epoch, Era, NodeId, RegionId, ShardId, Slot, ZoneId};
 
+use self::columns::fence_mode_code;
 use super::call::{Failure, classify, unavailable};
-use super::handle::{Handle, shard_key};
+use super::handle::{Handle, shard_key, shard_values};
 use super::routing::{self, Routing};
 use crate::contract::{CoreKey, Leases, StoreError};
 
@@ -31,21 +33,6 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Range of the random delay between attempts, which keeps contending claimants from colliding
 /// again.
 const BACKOFF_MS: std::ops::Range<u64> = 20..250;
-
-/// The selected columns of a shard lease row.
-#[derive(DeserializeRow)]
-pub(super) struct LeaseColumns {
-    epoch: Option<i64>,
-    owner: Option<String>,
-    nonce: Option<Uuid>,
-    sealed: Option<bool>,
-    starts: Option<BTreeMap<i64, i64>>,
-    fence_mode: Option<i8>,
-    acting: Option<i32>,
-    acting_mode: Option<i8>,
-    released: Option<i64>,
-    forks: Option<Vec<u8>>,
-}
 
 #[async_trait]
 impl Leases for Handle {
@@ -128,6 +115,27 @@ impl Leases for Handle {
                 }
                 None => Some(Cas::Refused),
             }
+        })
+        .await
+    }
+
+    async fn swap_lease(
+        &self,
+        shard: ShardId,
+        observed: &Lease,
+        next: &Lease,
+    ) -> Result<Cas, StoreError> {
+        let [epoch, _owner, nonce, sealed, ..] = self.lease_values(observed)?;
+        let values = [
+            &self.lease_values(next)?[..],
+            &shard_values(shard).map(Some),
+            &[epoch, nonce, sealed],
+        ]
+        .concat();
+        let swap = self.bind(&self.statements(shard.zone)?.control.swap, &values)?;
+        self.cas_lease(shard, swap, |lease| {
+            let outcome = if lease == next { Cas::Applied } else { Cas::Refused };
+            (!lease.is_unchanged_since(observed)).then_some(outcome)
         })
         .await
     }
@@ -248,13 +256,6 @@ impl Leases for Handle {
 }
 
 impl Handle {
-    fn starts_value(&self, starts: &Starts) -> Result<BTreeMap<i64, i64>, StoreError> {
-        starts
-            .iter()
-            .map(|(epoch, slot)| Ok((self.signed(epoch.0)?, self.signed(slot.0)?)))
-            .collect()
-    }
-
     /// Deletes a lease and inserts another. Both writes are conditional, like all in this table.
     pub(super) async fn replace_lease(
         &self,
@@ -263,21 +264,8 @@ impl Handle {
         statements: &[PreparedStatement; 2],
     ) -> Result<(), StoreError> {
         let ([delete, insert], (home, class, n)) = (statements, shard_key(shard));
-        let values = (
-            home,
-            class,
-            n,
-            self.signed(lease.epoch.0)?,
-            lease.owner.as_ref().map(ToString::to_string),
-            Uuid::from_u128(lease.nonce.0),
-            lease.sealed,
-            self.starts_value(&lease.starts)?,
-            fence_mode_code(lease.fence_mode),
-            lease.acting.map(|acting| i32::from(acting.region.0)),
-            lease.acting.map(|acting| fence_mode_code(acting.fence_mode)),
-            lease.released.map(|end| self.signed(end.0)).transpose()?,
-            postcard::to_stdvec(&lease.forks).expect("plain data in memory always serializes"),
-        );
+        let values: Vec<_> =
+            shard_values(shard).map(Some).into_iter().chain(self.lease_values(lease)?).collect();
         let (delete, insert) = (self.bind(delete, &(home, class, n))?, self.bind(insert, &values)?);
         let routing = self.conditional_routing(shard)?;
         self.execute_cas(&routing, delete, || Box::pin(async { Ok(None) })).await?;
@@ -304,35 +292,6 @@ impl Handle {
     /// Returns the routing for a serial read of the same replicas.
     pub(super) fn serial_routing(&self, routing: &Routing) -> Routing {
         Routing { profile: self.scylla.profiles.serial.clone(), ..routing.clone() }
-    }
-
-    fn decode_lease(&self, shard: ShardId, columns: LeaseColumns) -> Result<Lease, StoreError> {
-        let corrupt = || self.corrupt(format!("the lease row of {shard} is malformed"));
-        let number = |n: i64| u64::try_from(n).map_err(|_| corrupt());
-        let starts = columns.starts.unwrap_or_default().into_iter();
-        let starts = starts.map(|(epoch, slot)| Ok((Epoch(number(epoch)?), Slot(number(slot)?))));
-        let fence_mode = |code: Option<i8>| fence_mode(code).ok_or_else(corrupt);
-        let acting = columns.acting.map(|region| {
-            let region = RegionId(u16::try_from(region).map_err(|_| corrupt())?);
-            Ok::<_, StoreError>(Acting { region, fence_mode: fence_mode(columns.acting_mode)? })
-        });
-        let forks = columns
-            .forks
-            .map(|bytes| postcard::from_bytes::<Vec<Fork>>(&bytes).map_err(|_| corrupt()));
-        Ok(Lease {
-            epoch: Epoch(number(columns.epoch.ok_or_else(corrupt)?)?),
-            owner: columns.owner.map(|owner| owner.parse().map_err(|_| corrupt())).transpose()?,
-            nonce: Nonce(columns.nonce.ok_or_else(corrupt)?.as_u128()),
-            sealed: columns.sealed.unwrap_or(false),
-            starts: starts.collect::<Result<Starts, StoreError>>()?,
-            fence_mode: fence_mode(columns.fence_mode)?,
-            acting: acting.transpose()?,
-            released: columns
-                .released
-                .map(|end| Ok::<_, StoreError>(Slot(number(end)?)))
-                .transpose()?,
-            forks: forks.transpose()?.unwrap_or_default(),
-        })
     }
 
     async fn cas_lease(
@@ -396,23 +355,6 @@ impl Handle {
     fn conditional_routing(&self, shard: ShardId) -> Result<Routing, StoreError> {
         let region = crate::restore::region_of(shard, self.scylla.options.region);
         routing::conditional(&self.scylla.options, &self.scylla.profiles, shard.zone, region)
-    }
-}
-
-/// Returns the stored code of a fence mode. The codes are persisted and must not change.
-fn fence_mode_code(mode: FenceMode) -> i8 {
-    match mode {
-        FenceMode::Lease => 1,
-        // This version never writes a mode that it does not know.
-        _ => 0,
-    }
-}
-
-fn fence_mode(code: Option<i8>) -> Option<FenceMode> {
-    match code {
-        None | Some(0) => Some(FenceMode::Read),
-        Some(1) => Some(FenceMode::Lease),
-        Some(_) => None,
     }
 }
 

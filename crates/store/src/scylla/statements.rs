@@ -176,6 +176,7 @@ pub(super) struct Control {
     pub(super) claim_first: PreparedStatement,
     pub(super) claim: PreparedStatement,
     pub(super) seal: PreparedStatement,
+    pub(super) swap: PreparedStatement,
     pub(super) release: PreparedStatement,
     pub(super) close_fork: PreparedStatement,
     pub(super) failed_over: PreparedStatement,
@@ -238,6 +239,12 @@ impl Control {
                 "UPDATE {ctl}.shard_lease SET sealed = true, released = null, starts = ?, acting = ?, acting_mode = ?, \
                  forks = ? \
                  WHERE {SHARD} IF epoch = ? AND nonce = ? AND sealed = false"
+            ))
+            .await?,
+            swap: prepare(format!(
+                "UPDATE {ctl}.shard_lease SET epoch = ?, owner = ?, nonce = ?, sealed = ?, starts = ?, fence_mode = ?, \
+                 acting = ?, acting_mode = ?, released = ?, forks = ? \
+                 WHERE {SHARD} IF epoch = ? AND nonce = ? AND sealed = ?"
             ))
             .await?,
             release: prepare(format!(

@@ -3,7 +3,7 @@
 use super::{UNSUPPORTED, frame};
 use crate::codec::{Unknown, kinds};
 use crate::command::Refusal;
-use crate::ids::{DeviceId, ShardId, TenantId, UserId, ZoneId};
+use crate::ids::{DeviceId, Position, ShardId, TenantId, UserId, ZoneId};
 use crate::presence::DevicePresence;
 
 /// A request from one node to another.
@@ -15,6 +15,8 @@ pub enum NodeRequest {
         rid: u64,
         /// The shard.
         shard: ShardId,
+        /// The end of the sender's term, if it commits by votes. Everything before it is committed.
+        committed: Option<Position>,
     },
     /// From edge to edge: the session is being resumed at the sender. Sent to the edge that issued
     /// the ticket, which checks that it has not been used before.
@@ -106,7 +108,7 @@ frame!(NodeReply);
 
 kinds! {
     NodeRequest:
-    32 => Handover { rid, shard },
+    32 => Handover { rid, shard; committed },
     130 => EndSession { rid, session, user, tenant, ticket, made_ms },
     132 => RemoveDevice { rid, tenant, user, device; age_ms },
     133 => PurgeCaches { rid, zone },

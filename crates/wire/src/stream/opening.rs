@@ -11,7 +11,7 @@ use super::frame;
 use crate::codec::{
     CodecError, Head, Numbered, Reader, Unknown, kinds, numbered, pack, pack_record,
 };
-use crate::ids::{NodeId, ShardId, ZoneId};
+use crate::ids::{NodeId, RegionId, ShardId, ZoneId};
 use crate::version::Features;
 
 /// Maximum size of a header or notice.
@@ -76,6 +76,13 @@ pub enum Purpose {
     Report,
     /// One call to a service.
     Service,
+    /// From the owner or claimant of a multi-region shard to its voter in another region.
+    Votes {
+        /// The shard.
+        shard: ShardId,
+        /// The regions whose votes count in this term.
+        voters: Vec<RegionId>,
+    },
     /// A purpose from a newer node. The mesh rejects the channel.
     Unknown(Unknown),
 }
@@ -154,6 +161,7 @@ kinds! {
     180 => Feed { shard, owner },
     190 => Report,
     200 => Service,
+    240 => Votes { shard, voters },
 }
 
 impl Numbered for Notice {

@@ -636,7 +636,7 @@ pub(super) fn from_owner() -> Vec<(String, FromOwner)> {
 
 pub(super) fn node_requests() -> Vec<(&'static str, NodeRequest)> {
     vec![
-        ("handover", NodeRequest::Handover { rid: 5, shard: shard() }),
+        ("handover", NodeRequest::Handover { rid: 5, shard: shard(), committed: None }),
         (
             "end-session",
             NodeRequest::EndSession {

@@ -1,7 +1,8 @@
 //! Frames between nodes, in both directions: on shard streams, on the control stream and in calls.
 
 use wire::stream::{
-    Announcement, CallFrame, FromOwner, NodeReply, NodeRequest, ToOwner, ToReplica,
+    Announcement, CallFrame, FromOwner, FromVoter, NodeReply, NodeRequest, ToOwner, ToReplica,
+    ToVoter,
 };
 
 use crate::golden;
@@ -22,6 +23,12 @@ fuzz!(seeds(), |input| {
     if let Ok(frame) = FromOwner::from_bytes(input) {
         assert_eq!(FromOwner::from_bytes(&frame.to_bytes()), Ok(frame));
     }
+    if let Ok(frame) = ToVoter::from_bytes(input) {
+        assert_eq!(ToVoter::from_bytes(&frame.to_bytes()), Ok(frame));
+    }
+    if let Ok(frame) = FromVoter::from_bytes(input) {
+        assert_eq!(FromVoter::from_bytes(&frame.to_bytes()), Ok(frame));
+    }
     if let Ok(frame) = NodeRequest::from_bytes(input) {
         assert_eq!(NodeRequest::from_bytes(&frame.to_bytes()), Ok(frame));
     }
@@ -38,6 +45,7 @@ fn seeds() -> impl Iterator<Item = Vec<u8>> {
         include_str!("../../../../crates/wire/tests/golden/node_request.hex"),
         include_str!("../../../../crates/wire/tests/golden/node_reply.hex"),
         include_str!("../../../../crates/wire/tests/golden/call.hex"),
+        include_str!("../../../../crates/wire/tests/golden/voter.hex"),
     ];
     samples.into_iter().flat_map(golden)
 }

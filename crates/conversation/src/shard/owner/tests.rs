@@ -323,3 +323,33 @@ fn under_a_timed_lease_an_answer_needs_the_same_checks_as_a_commit() {
         assert_eq!(owner.confirmed_answers(), 1, "the second was decided after the reading");
     }
 }
+
+fn voting_owner() -> Owner {
+    owner_by(AckBy::Votes(crate::shard::Voters::new([1, 2, 3].map(RegionId)).unwrap()), 0)
+}
+
+#[test]
+fn in_a_voting_term_a_fence_read_confirms_answers_but_no_frames() {
+    let mut owner = voting_owner();
+    let slot = append(&mut owner, "a");
+    durable(&mut owner, slot);
+    assert_eq!(owner.start_fence_read(), None);
+    owner.on_answers(1);
+    let read = owner.start_fence_read().unwrap();
+    assert_eq!(owner.on_fence(read, Some(Epoch(3))), Ok(0..0));
+    assert_eq!((owner.take_voted(), owner.confirmed_answers()), (0..0, 1));
+}
+
+#[test]
+fn votes_confirm_only_the_answers_decided_before_their_frame() {
+    let mut owner = voting_owner();
+    owner.on_answers(1);
+    let slot = append(&mut owner, "a");
+    owner.on_answers(2);
+    durable(&mut owner, slot);
+    for (region, acked) in [(1, 0..0), (1, 0..0), (3, 0..1)] {
+        owner.on_vote(slot, RegionId(region), Epoch(3)).unwrap();
+        assert_eq!(owner.take_voted(), acked);
+    }
+    assert_eq!(owner.confirmed_answers(), 1);
+}

@@ -5,19 +5,22 @@
 //! | operation | multi-region | single-region |
 //! |---|---|---|
 //! | `ReadLease` | SERIAL read of the shard's row in `ctl` | same |
-//! | `Claim`, `Seal` | conditional write of that row, SERIAL, committed at QUORUM | same |
+//! | `Claim`, `Seal`, `SwapLease` | conditional write of that row, SERIAL, committed at QUORUM | same |
 //! | `ReadCores` | SERIAL read of the region's partition of core leases in `ctl` | same |
 //! | `RevokeCores` | a conditional write for each incarnation, SERIAL, committed at QUORUM | same |
+//! | `Vote` | LOCAL_QUORUM in each region of a majority | not used |
 //! | `WriteFence`, `ReadMarks`, `ReadTail`, `Rewrite` | QUORUM over the zone | LOCAL_QUORUM in the **claimant's own** region, whether or not it is the home region |
 //!
 //! SERIAL needs a majority of the zone's `ctl` replicas. A zone of two regions needs a third voter
 //! to survive the loss of one (R9).
 
+use wire::stream::VoteRequest;
 use wire::{Epoch, NodeId, Position, RegionId, Slot};
 
 use crate::log::LogRow;
 use crate::shard::core_lease::{Beat, CoreLease, Uptime};
 use crate::shard::lease::{Cas, FenceMode, Lease, Nonce};
+use crate::shard::votes::{Voters, Votes};
 
 /// The next operation for the driver to perform.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -64,6 +67,8 @@ pub enum Op {
         /// Maximum number of rows to return. A shorter page marks the end of the log.
         limit: usize,
     },
+    /// Collect the responses of a majority of the regions.
+    Vote { voters: Voters, request: VoteRequest },
     /// Quorum write of each of these rows, unchanged, under its own key.
     Rewrite {
         /// The kept tail, in slot order.
@@ -78,6 +83,9 @@ pub enum Op {
         /// The end of the tail.
         start: Slot,
     },
+    /// Replaces [`Op::Seal`] if this term or the previous one commits by votes. Writes `next` on
+    /// condition that the row [is unchanged](Lease::is_unchanged_since).
+    SwapLease { observed: Box<Lease>, next: Box<Lease> },
 }
 
 /// The result of an [`Op`].
@@ -93,8 +101,7 @@ pub enum OpResult {
     },
     /// Result of [`Op::WaitUntil`]: a reading of the driver's clock.
     Clock(Uptime),
-    /// Result of [`Op::Claim`], [`Op::Seal`] or [`Op::RevokeCores`]. The last is applied only if
-    /// all of its writes were.
+    /// Result of a conditional write. [`Op::RevokeCores`] is applied only if all of its writes were.
     Cas(Cas),
     /// Result of [`Op::WriteFence`]: the fence was written at quorum.
     Fenced,
@@ -107,6 +114,8 @@ pub enum OpResult {
     },
     /// Result of [`Op::ReadTail`].
     Tail(Vec<LogRow>),
+    /// Result of [`Op::Vote`].
+    Votes(Votes),
     /// Result of [`Op::Rewrite`]: all rows were written at quorum.
     Rewritten,
     /// The operation failed or timed out, and may or may not have taken effect. The state machine

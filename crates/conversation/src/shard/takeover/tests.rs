@@ -3,8 +3,8 @@ use wire::NodeId;
 
 use super::*;
 use crate::log::LogRow;
-use crate::shard::Starts;
 use crate::shard::tail::TAIL_PAGE_ROWS;
+use crate::shard::{Nonce, Starts};
 
 mod timed;
 

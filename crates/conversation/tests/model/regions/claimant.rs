@@ -88,6 +88,9 @@ impl World {
                     to: self.advance(to, actor, OpResult::Rewritten),
                 });
             }
+            Some(Op::Vote { .. } | Op::SwapLease { .. }) => {
+                unreachable!("no term of this model votes")
+            }
             Some(Op::Seal { epoch, start, .. }) => {
                 let to = self.seal(state, actor, epoch, start);
                 found.push(Step { action: Action::Seal(actor), to });

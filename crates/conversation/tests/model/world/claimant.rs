@@ -92,6 +92,7 @@ impl World {
                     found.push(Step { action: Action::RewriteTail(actor), to });
                 }
             }
+            Op::Vote { .. } | Op::SwapLease { .. } => unreachable!("no term of this model votes"),
             Op::Seal { epoch, start, .. } => {
                 let mut to = state.clone();
                 let cas = self.seal(&mut to, actor, epoch, start);

@@ -100,7 +100,8 @@ impl Logs {
             }
         }
         self.confirm_mark(log, region, Mark::Checkpoint).await?;
-        if self.store.lease(shard).await.map_err(failed)?.epoch != log.end.epoch {
+        let lease = self.store.lease(shard).await.map_err(failed)?;
+        if !store::votes::may_trim(&*self.store, shard, &lease, log.end).await.map_err(failed)? {
             return Err(blocked_by(region)("a takeover is in progress"));
         }
         let keeps_frames = match keep {

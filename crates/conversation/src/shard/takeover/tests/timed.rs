@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::shard::Fork;
-use crate::shard::core_lease::{Beat, ClockError, CoreLease, Uptime};
+use crate::shard::core_lease::{Beat, ClockError, CoreLease, Timing, Uptime};
 use crate::shard::lease::Acting;
 
 const HOME: RegionId = RegionId(1);

@@ -1,0 +1,79 @@
+//! Holds queries and receipts while their conversation has messages in flight. A voter may have
+//! delivered those messages already (V4), and the client must not find them missing here.
+//!
+//! The requests wait outside their conversation's queue, so they never delay a send.
+
+use std::collections::BTreeMap;
+
+use wire::command::{Query, Refusal};
+use wire::signal::Signal;
+use wire::{ErrorCode, Slot};
+
+use super::commit::batch::Pending;
+use super::entry::Entry;
+use crate::input::{Input, OwnerRequest};
+
+/// Maximum number of held requests. Further ones are treated as in a stall.
+const HELD_MAX: usize = 4_096;
+
+#[derive(Default)]
+pub(super) struct HeldReads {
+    /// The requests by the slot that they wait for.
+    held: BTreeMap<Slot, Vec<Input>>,
+    count: usize,
+}
+
+impl HeldReads {
+    /// Holds a request for this conversation, or returns it if it need not wait.
+    pub(super) fn hold(&mut self, input: Input, entry: &Entry, pending: &Pending) -> Option<Input> {
+        let may_be_ahead =
+            if let OwnerRequest::Signal { signal: Signal::Receipt { seq, .. }, .. } = input.request
+            {
+                seq > entry.committed_seq
+            } else {
+                matches!(input.request, OwnerRequest::Query { .. })
+            };
+        let has_messages = entry.conversation.head_seq() > entry.committed_seq;
+        let end = entry.last_slot.map_or(Slot(0), Slot::next).min(pending.next_launch());
+        if !may_be_ahead || !has_messages || end <= pending.committed() {
+            return Some(input);
+        }
+        if self.count >= HELD_MAX {
+            return unless_catching_up(input);
+        }
+        self.count += 1;
+        self.held.entry(end).or_default().push(input);
+        None
+    }
+
+    /// Removes the requests that wait only for slots before `committed`.
+    pub(super) fn release(&mut self, committed: Slot) -> Vec<Input> {
+        let due = self.held.extract_if(..=committed, |_, _| true);
+        let released: Vec<Input> = due.flat_map(|(_, inputs)| inputs).collect();
+        self.count -= released.len();
+        released
+    }
+
+    /// Removes the queries because commits have stalled, and returns those that may be stale.
+    pub(super) fn give_up(&mut self) -> Vec<Input> {
+        let is_query = |input: &mut Input| matches!(input.request, OwnerRequest::Query { .. });
+        let queries = self.held.values_mut().flat_map(|inputs| inputs.extract_if(.., is_query));
+        queries.inspect(|_| self.count -= 1).filter_map(unless_catching_up).collect()
+    }
+}
+
+/// Rejects a query with which a client catches up, because a stale head would make the client skip
+/// a message or start over. Returns any other request.
+fn unless_catching_up(input: Input) -> Option<Input> {
+    let OwnerRequest::Query {
+        rid,
+        query: Query::Changes { .. } | Query::History { after: Some(_), .. },
+        ..
+    } = input.request
+    else {
+        return Some(input);
+    };
+    let message = "the newest messages are still being committed; try again";
+    input.from.reply(rid, Err(Refusal::new(ErrorCode::HomeUnavailable, message)));
+    None
+}

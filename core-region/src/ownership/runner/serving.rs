@@ -1,0 +1,277 @@
+//! Serves a shard for one term, and ends the term.
+
+use std::future::pending;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conversation::shard::owner::Stopped;
+use conversation::shard::{AckBy, Cas, Nonce, Term};
+use futures_util::future::{BoxFuture, FutureExt};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout};
+use wire::stream::StreamEnd;
+use wire::{Epoch, NodeId, Position, Slot};
+
+use super::Runner;
+use crate::input::{Input, TermHandle};
+use crate::owner::{OwnerOptions, OwnerTask, ShutdownNotice, TermEnd};
+use crate::ownership::fast_claim::Acquired;
+use crate::ownership::{DesiredOwner, fence_mode, handover};
+use crate::replication::salvage::Salvager;
+use crate::shard_table::ShardState;
+use crate::votes::{Phase, VoteCollector};
+
+/// How long a successor must remain the desired owner before it is handed the shard, because gossip
+/// can flap.
+const SUCCESSOR_SETTLE: Duration = Duration::from_millis(100);
+/// Like [`SUCCESSOR_SETTLE`], but while this core is draining. Other cores in its region may be
+/// about to announce that they are draining too.
+const SUCCESSOR_SETTLE_DRAINING: Duration = Duration::from_millis(700);
+/// A term that lasts this long resets the backoff. Two cores that keep taking a shard from each
+/// other have shorter terms.
+const TERM_STABLE_AFTER: Duration = Duration::from_secs(10);
+/// Time allowed for a draining term to commit its changes, and then again to project them.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for a read of the lease that only helps peers find the new owner faster.
+const OWNER_HINT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The reason why this core ends a term.
+#[derive(Clone)]
+enum StopReason {
+    Successor(NodeId),
+    /// The next term of this core will have another fence mode.
+    ModeSwitch,
+    Stopping,
+}
+
+impl Runner {
+    /// Serves the shard for one term.
+    pub(super) async fn serve(&mut self, Acquired { mut term, collector, rest }: Acquired) {
+        let started_at = Instant::now();
+        self.discard_handoffs();
+        if std::mem::take(&mut self.is_switching_mode) {
+            self.handoff_until = None;
+        }
+        let (inputs_tx, inputs) = crate::input::channel(&self.shared.limits);
+        let serving = OwnerTask::start(self.options(collector.clone()), &term, inputs);
+        term.tail = Vec::new();
+        let salvager = self.salvager(&term, inputs_tx.clone());
+        self.state.send_replace(ShardState::Serving(TermHandle { inputs: inputs_tx }));
+        let (reason_tx, mut reason) = watch::channel(StopReason::Stopping);
+        let drain = async {
+            reason_tx.send_replace(self.wait_for_stop(term.ack_by).await);
+            // A successor needs a full claim unless the term is recorded.
+            if let Some(collector) = &collector {
+                collector.reached(Phase::Recorded).await;
+            }
+            self.state.send_modify(ShardState::hand_over);
+        };
+        let mut is_superseded = false;
+        let ended = tokio::select! {
+            ended = AssertUnwindSafe(serving.run(drain)).catch_unwind() => ended.ok(),
+            () = reason.changed().then(|_| tokio::time::sleep(DRAIN_TIMEOUT)) => None,
+            false = rest => { is_superseded = true; None }
+            never = salvager.run(term.forks.clone()).then(|()| pending()) => never,
+        };
+        drop(collector);
+        self.handoff_until = None;
+        if started_at.elapsed() > TERM_STABLE_AFTER {
+            self.backoff.reset();
+        }
+        match ended {
+            Some((TermEnd::Drained { end, flush }, notice)) => {
+                let reason = reason.borrow().clone();
+                self.on_drained(&term, reason, (end, flush), notice).await;
+            }
+            Some((TermEnd::Fenced(stopped), notice)) => {
+                self.on_fenced(term.epoch.0, stopped, notice).await
+            }
+            // These count as a crash. The streams see their queue close.
+            None => {
+                if is_superseded {
+                    tracing::info!(epoch = term.epoch.0, "another core interrupted the takeover");
+                } else {
+                    tracing::error!(epoch = term.epoch.0, "term ended abnormally");
+                }
+                self.set_not_owner(None);
+                self.backoff.pause().await;
+            }
+        }
+    }
+
+    async fn wait_for_stop(&mut self, ack_by: AckBy) -> StopReason {
+        let Self { shared, shard, desired_owner, handoff_until, draining, .. } = self;
+        let stopping = shared.tasks.stopping();
+        tokio::select! {
+            successor = wait_for_successor(desired_owner, *handoff_until, draining) => {
+                // The successor may be too old to take over a voting term.
+                let must_switch = matches!(ack_by, AckBy::Votes(_))
+                    && fence_mode::is_outdated(shared, *shard, ack_by);
+                if must_switch { StopReason::ModeSwitch } else { StopReason::Successor(successor) }
+            }
+            () = fence_mode::wait_until_outdated(shared, *shard, ack_by) => StopReason::ModeSwitch,
+            () = stopping.cancelled() => StopReason::Stopping,
+        }
+    }
+
+    async fn on_drained(
+        &mut self,
+        term: &Term,
+        reason: StopReason,
+        (end, flush): (Option<Slot>, BoxFuture<'static, ()>),
+        notice: ShutdownNotice,
+    ) {
+        let flush = timeout(DRAIN_TIMEOUT, flush).map(|flushed| {
+            flushed.inspect_err(|_| tracing::error!("timed out projecting the last frames")).is_ok()
+        });
+        if let (AckBy::Votes(_), StopReason::Successor(successor)) = (term.ack_by, &reason) {
+            // The successor projects the tail during its first round trip, so it need not wait (H1).
+            let committed = end.map(|slot| Position { epoch: term.epoch, slot });
+            tokio::join!(flush, self.hand_over(successor.clone(), committed, notice));
+            return;
+        }
+        if flush.await
+            && let Some(end) = end.filter(|_| term.ack_by.uses_timed_lease())
+        {
+            self.release(term.epoch, term.nonce, end).await;
+        }
+        match reason {
+            StopReason::Successor(successor) => {
+                return self.hand_over(successor, None, notice).await;
+            }
+            StopReason::ModeSwitch => self.switch_mode(),
+            StopReason::Stopping => {
+                tracing::info!("stopped serving");
+                self.set_not_owner(None);
+            }
+        }
+        notice.end(&StreamEnd::Stopping);
+    }
+
+    fn salvager(&self, term: &Term, inputs: mpsc::Sender<Input>) -> Salvager {
+        Salvager {
+            shard: self.shard,
+            node: self.shared.node.clone(),
+            store: self.shared.store.clone(),
+            progress: self.progress.clone(),
+            inputs,
+            epoch: term.epoch,
+            nonce: term.nonce,
+        }
+    }
+
+    fn options(&self, collector: Option<Arc<VoteCollector>>) -> OwnerOptions {
+        let zone = self.shared.world.zone(self.shard.zone);
+        OwnerOptions {
+            shard: self.shard,
+            zone: zone.map(|zone| zone.regions.clone()).unwrap_or_default(),
+            log_retention: zone.map_or(Duration::MAX, |zone| zone.log_kept),
+            node: self.shared.node.clone(),
+            store: collector.as_ref().map_or(self.shared.store.clone(), |it| it.gated_store()),
+            collector,
+            limits: self.shared.limits.clone(),
+            tasks: self.shared.tasks.clone(),
+            shard_client: self.shared.shard_client.clone(),
+            progress: self.progress.clone(),
+            world: self.shared.world.clone(),
+            consumers: self.shared.consumers.clone(),
+            heads: self.shared.heads.clone(),
+            restore: self.shared.restores.loaded(self.shard.zone),
+            wall_clock: self.shared.mesh.wall_clock(),
+            timed_lease: self.shared.lease_renewers.for_zone(self.shard.zone),
+        }
+    }
+
+    /// Records the release, so that the successor need not wait for the timed lease to expire.
+    async fn release(&self, epoch: Epoch, nonce: Nonce, end: Slot) {
+        let released =
+            timeout(RELEASE_TIMEOUT, self.shared.store.release(self.shard, epoch, nonce, end))
+                .await;
+        if !matches!(released, Ok(Ok(Cas::Applied))) {
+            tracing::info!(
+                ?released,
+                "release not confirmed, the successor will wait for the timed lease to expire"
+            );
+        }
+    }
+
+    async fn hand_over(
+        &mut self,
+        successor: NodeId,
+        committed: Option<Position>,
+        notice: ShutdownNotice,
+    ) {
+        self.discard_handoffs();
+        // Notify the successor first, because it may be waiting. Then notify the edges, which
+        // connect to it immediately.
+        self.set_not_owner(Some(successor.clone()));
+        handover::request_claim(&self.shared.mesh, self.shard, &successor, committed).await;
+        tracing::info!(%successor, "handed the shard over");
+        notice.end(&StreamEnd::NotOwner { owner: Some(successor) });
+    }
+
+    /// Discards handover requests received before or during this core's term, which are already
+    /// fulfilled. After the term they would look new, and this core would take the shard back from
+    /// its successor.
+    fn discard_handoffs(&mut self) {
+        while let Ok(handoff_from) = self.handoff.try_recv() {
+            tracing::debug!(%handoff_from, "discarding a handover request that is already fulfilled");
+        }
+    }
+
+    async fn on_fenced(&mut self, epoch: u64, stopped: Stopped, notice: ShutdownNotice) {
+        let lease = timeout(OWNER_HINT_TIMEOUT, self.shared.store.lease(self.shard)).await;
+        let owner = lease.ok().and_then(Result::ok).and_then(|lease| lease.owner);
+        let owner = owner.filter(|owner| *owner != self.shared.node);
+        let cause = if stopped.fence.is_some() {
+            "another core owns the shard"
+        } else {
+            "the timed lease was revoked"
+        };
+        tracing::warn!(epoch, %stopped, owner = owner.as_ref().map(tracing::field::display), cause, "fenced, no longer acknowledging changes");
+        metrics::counter!("hearth_terms_fenced_total").increment(1);
+        self.set_not_owner(owner.clone());
+        notice.end(&StreamEnd::NotOwner { owner });
+        // If the cores disagree on the owner, let the other core serve for a while before
+        // reclaiming the shard.
+        self.backoff.pause().await;
+    }
+}
+
+/// Resolves when the grace period after a handover has ended and another core has been the desired
+/// owner for a while.
+async fn wait_for_successor(
+    desired_owner: &mut watch::Receiver<DesiredOwner>,
+    handoff_until: Option<Instant>,
+    draining: &watch::Receiver<bool>,
+) -> NodeId {
+    if let Some(until) = handoff_until {
+        // The grace period ends early only if this core becomes the desired owner.
+        let own = desired_owner.wait_for(|desired_owner| *desired_owner == DesiredOwner::ThisCore);
+        // The channel closes only when the core stops.
+        let _ = tokio::time::timeout_at(until, own).await;
+    }
+    loop {
+        let Some(successor) = wait_for_other_owner(desired_owner).await else {
+            // The channel closes only when the core stops.
+            return pending().await;
+        };
+        let other =
+            |desired_owner: &DesiredOwner| *desired_owner != DesiredOwner::Other(successor.clone());
+        let settle_time =
+            if *draining.borrow() { SUCCESSOR_SETTLE_DRAINING } else { SUCCESSOR_SETTLE };
+        if timeout(settle_time, desired_owner.wait_for(other)).await.is_err() {
+            return successor;
+        }
+    }
+}
+
+async fn wait_for_other_owner(desired_owner: &mut watch::Receiver<DesiredOwner>) -> Option<NodeId> {
+    let wanted = desired_owner
+        .wait_for(|desired_owner| matches!(desired_owner, DesiredOwner::Other(_)))
+        .await
+        .ok()?;
+    if let DesiredOwner::Other(successor) = &*wanted { Some(successor.clone()) } else { None }
+}

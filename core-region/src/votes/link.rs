@@ -1,0 +1,191 @@
+//! The stream to a shard's voter in one region. The voter is the core that also relays the shard's
+//! feed there and would take the shard over. Requests fail at once while there is no voter.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use conversation::shard::Voters;
+use instruments::queue;
+use mesh::{Membership, Mesh, Receiver, Sender};
+use parking_lot::Mutex;
+use tasks::{Backoff, Tasks};
+use tokio::sync::{mpsc, oneshot, watch};
+use topology::placement::{self, LiveNodes};
+use wire::stream::{FromVoter, Purpose, ToVoter, Vote};
+use wire::{NodeId, RegionId, ShardId};
+
+use super::Phase;
+
+/// Maximum number of frames that wait to be sent. Further frames are dropped.
+const QUEUED_MAX: usize = 128;
+/// Maximum number of unanswered requests. Beyond that, the stream is replaced.
+const UNANSWERED_MAX: usize = 4_096;
+/// Below this round-trip time, a voter costs more CPU time than the round trip that it saves.
+const NEAR_RTT: Duration = Duration::from_millis(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+
+type Unanswered = Mutex<HashMap<u64, oneshot::Sender<Vote>>>;
+
+struct Outgoing {
+    bytes: Bytes,
+    reply: Option<(u64, oneshot::Sender<Vote>)>,
+}
+
+pub(super) struct Link {
+    queue: mpsc::Sender<Outgoing>,
+    is_near: Arc<AtomicBool>,
+}
+
+impl Link {
+    /// Starts the link's task, which runs until the sender of `phase` is dropped.
+    pub(super) fn start(
+        mesh: &Mesh,
+        tasks: &Tasks,
+        (shard, voters): (ShardId, Voters),
+        region: RegionId,
+        mut phase: watch::Receiver<Phase>,
+    ) -> Self {
+        let (link, queued) = queue::channel("core_votes", QUEUED_MAX);
+        let purpose = Purpose::Votes { shard, voters: voters.regions().collect() };
+        let is_near = Arc::<AtomicBool>::default();
+        let task = Task {
+            is_near: is_near.clone(),
+            mesh: mesh.clone(),
+            purpose,
+            queued,
+            phase: phase.clone(),
+        };
+        tasks.spawn("vote-link", async move {
+            tokio::select! {
+                () = task.run(shard, region) => {}
+                _ = phase.wait_for(|_| false) => {}
+            }
+        });
+        Self { queue: link, is_near }
+    }
+
+    /// Returns whether the region is so close that this core should access its replicas itself.
+    pub(super) fn is_near(&self) -> bool {
+        self.is_near.load(Ordering::Relaxed)
+    }
+
+    /// Queues an encoded request, even if the future is never polled.
+    pub(super) fn call(
+        &self,
+        rid: u64,
+        bytes: &Bytes,
+    ) -> impl Future<Output = Option<Vote>> + use<> {
+        let (reply, vote) = oneshot::channel();
+        self.queue(Outgoing { bytes: bytes.clone(), reply: Some((rid, reply)) });
+        async { vote.await.ok() }
+    }
+
+    /// Queues an encoded frame that has no response.
+    pub(super) fn notify(&self, bytes: &Bytes) {
+        self.queue(Outgoing { bytes: bytes.clone(), reply: None });
+    }
+
+    fn queue(&self, outgoing: Outgoing) {
+        if self.queue.try_send(outgoing).is_err() {
+            queue::dropped("core_votes");
+        }
+    }
+}
+
+struct Task {
+    is_near: Arc<AtomicBool>,
+    mesh: Mesh,
+    purpose: Purpose,
+    queued: mpsc::Receiver<Outgoing>,
+    phase: watch::Receiver<Phase>,
+}
+
+impl Task {
+    async fn run(mut self, shard: ShardId, region: RegionId) {
+        let mut membership = self.mesh.membership();
+        loop {
+            let current = voter(&membership.borrow_and_update(), shard, region);
+            tokio::select! {
+                () = self.keep_connected(current.as_ref()) => return,
+                replaced = membership.wait_for(|it| voter(it, shard, region) != current) => {
+                    if replaced.is_err() {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns once the link has been dropped.
+    async fn keep_connected(&mut self, voter: Option<&NodeId>) {
+        let mut backoff = BACKOFF;
+        loop {
+            self.is_near.store(false, Ordering::Relaxed);
+            if let Some(voter) = voter
+                && let Ok(channel) = self.mesh.open(voter, self.purpose.clone()).await
+            {
+                let ((sender, receiver), unanswered) = (channel.split(), Unanswered::default());
+                tokio::select! {
+                    _ = self.write(sender, &unanswered) => {}
+                    () = read(receiver, &unanswered, &mut backoff) => {}
+                }
+            }
+            tokio::select! {
+                () = async { while self.queued.recv().await.is_some() {} } => return,
+                () = backoff.pause(), if voter.is_some() => {}
+            }
+        }
+    }
+
+    async fn write(
+        &mut self,
+        mut sender: Sender,
+        unanswered: &Unanswered,
+    ) -> Result<(), mesh::SendError> {
+        let mut batch = Vec::new();
+        self.phase.mark_changed();
+        while unanswered.lock().len() < UNANSWERED_MAX {
+            tokio::select! {
+                count = self.queued.recv_many(&mut batch, QUEUED_MAX) => if count == 0 { break },
+                Ok(()) = self.phase.changed() => if *self.phase.borrow() == Phase::Recorded {
+                    batch.push(Outgoing { bytes: ToVoter::Recorded.to_bytes(), reply: None });
+                },
+            }
+            for Outgoing { bytes, reply } in batch.drain(..) {
+                unanswered.lock().extend(reply);
+                sender.feed(bytes).await?;
+            }
+            sender.flush().await?;
+            let is_near = self.mesh.min_rtt(sender.peer()).is_some_and(|rtt| rtt < NEAR_RTT);
+            self.is_near.store(is_near, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+}
+
+async fn read(mut receiver: Receiver, unanswered: &Unanswered, backoff: &mut Backoff) {
+    while let Ok(Some(bytes)) = receiver.recv().await {
+        match FromVoter::from_bytes(&bytes) {
+            Ok(FromVoter::Reply { rid, vote }) => {
+                backoff.reset();
+                if let Some((reply, vote)) = unanswered.lock().remove(&rid).zip(vote) {
+                    // Other regions may have completed the majority already.
+                    let _ = reply.send(vote);
+                }
+            }
+            Ok(FromVoter::Unknown(_)) => {}
+            Err(error) => return tracing::warn!(%error, "malformed frame from a voter"),
+        }
+    }
+}
+
+/// Returns the shard's voter in a region. A draining core votes only if there is no other.
+fn voter(membership: &Membership, shard: ShardId, region: RegionId) -> Option<NodeId> {
+    let first = |live: LiveNodes| placement::follower(&shard, region, &live);
+    let nodes = || membership.nodes.iter().filter(|(node, _)| node.region == region);
+    first(LiveNodes::from_view(nodes().map(|(node, state)| (node, state.draining))))
+        .or_else(|| first(LiveNodes::new(nodes().map(|(node, _)| node.clone()))))
+}

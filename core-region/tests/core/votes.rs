@@ -1,0 +1,259 @@
+//! Tests of multi-region shards that commit by votes. They run on virtual time with the same
+//! distance between all regions, so a duration is a count of round trips.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use conversation::shard::{Cas, Lease};
+use hearth_core_region::{Limits, Stage};
+use store::simulated::ReplicaFaults;
+use store::{Layer, Layered, Mark, Store, StoreError};
+use tokio::time::{Instant, sleep};
+use wire::command::{Actor, Answer, Query};
+use wire::stream::{Purpose, ToVoter, VoteRequest};
+use wire::version::{Feature, Features};
+use wire::{ConversationId, Epoch, ErrorCode, RegionId, ShardId};
+
+use super::edge::{Edge, Stream, ack, actor, send};
+use super::harness::{Harness, THREE, TWO_AT_HOME, eventually, node};
+
+const ONE_WAY: Duration = Duration::from_millis(80);
+/// Long enough for claims, switches of the fence mode and checkpoints to finish.
+const SETTLE: Duration = Duration::from_secs(10);
+
+fn ann() -> Actor {
+    actor("demo", "ann")
+}
+
+/// Returns the round trips since `start`, to the nearest half.
+fn round_trips(start: Instant) -> f64 {
+    start.elapsed().div_duration_f64(ONE_WAY).round() / 2.0
+}
+
+/// A group with one message, homed in region 1, and an edge there.
+struct Scene {
+    harness: Harness,
+    edge: Edge,
+    id: ConversationId,
+}
+
+impl Scene {
+    async fn start(world: &str) -> Self {
+        Self::with_cores(world, Harness::add_all).await
+    }
+
+    async fn with_cores(world: &str, add_cores: impl FnOnce(&mut Harness)) -> Self {
+        let mut harness = Harness::empty(world);
+        harness.set_distance(ONE_WAY);
+        add_cores(&mut harness);
+        let edge = harness.edge(&node("r1/edge/1"));
+        sleep(SETTLE).await;
+        let id = edge.group_in(harness.shard(1, 0));
+        edge.create(&ann(), id, &[]).await;
+        edge.send(&ann(), id, "first", "x").await;
+        sleep(SETTLE).await;
+        Self { harness, edge, id }
+    }
+
+    async fn edge_in_region_two(&mut self) -> Edge {
+        let edge = self.harness.edge(&node("r2/edge/1"));
+        sleep(SETTLE).await;
+        edge
+    }
+
+    async fn commit_round_trips(&self, name: &str) -> f64 {
+        let mut stream = self.edge.open(self.id.shard).await;
+        let start = Instant::now();
+        ack(stream.command(&ann(), self.id, send(name, "x")).await.unwrap());
+        round_trips(start)
+    }
+
+    async fn lease(&self) -> Lease {
+        self.harness.store(RegionId(3)).lease(self.id.shard).await.unwrap()
+    }
+
+    /// Returns the time at which a core leaves a stage.
+    async fn leaves(&self, core: &wire::NodeId, stage: Stage) -> Instant {
+        let has_left = || self.harness.status(core, &self.id.shard).stage != stage;
+        eventually("the next stage", || has_left().then(Instant::now)).await
+    }
+}
+
+async fn open(edge: &Edge, core: &wire::NodeId, purpose: Purpose) -> Stream {
+    Stream::new(edge.mesh.open(core, purpose).await.unwrap())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_takes_one_round_trip_with_a_voter_and_two_without() {
+    let mut scene = Scene::start(THREE).await;
+    assert_eq!(scene.commit_round_trips("a").await, 1.0);
+    scene.harness.kill(&node("r2/core/1"));
+    assert_eq!(scene.commit_round_trips("b").await, 1.0);
+    scene.harness.kill(&node("r3/core/1"));
+    sleep(SETTLE).await;
+    assert_eq!(scene.commit_round_trips("c").await, 2.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_region_delivers_after_half_a_round_trip_and_the_owner_never_denies_it() {
+    let mut scene = Scene::start(THREE).await;
+    let (far, id) = (scene.edge_in_region_two().await, scene.id);
+    let feed = Purpose::Feed { shard: id.shard, owner: node("r1/core/1") };
+    let mut feed = open(&far, &node("r2/core/1"), feed).await;
+    feed.watch(id, None, &[]).await.unwrap().unwrap();
+    let (mut sender, mut reader) =
+        (scene.edge.open(id.shard).await, scene.edge.open(id.shard).await);
+    let start = Instant::now();
+    sender.start(&ann(), id, send("a", "x")).await;
+    sender.flush().await;
+    feed.deliveries(1).await;
+    assert_eq!(round_trips(start), 0.5);
+    let head = reader.query(Some(&ann()), id, Query::Membership).await.unwrap();
+    assert!(matches!(head, Ok(Answer::Membership { head_seq: 2, .. })), "{head:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_ack_after_a_failure_takes_two_round_trips_more_than_usual() {
+    let mut scene = Scene::start(THREE).await;
+    let (far, id, successor) = (scene.edge_in_region_two().await, scene.id, node("r2/core/1"));
+    // The owner dies after it has sent a frame, but before its own region has voted.
+    let slow_disk = ReplicaFaults { sync: Some(SETTLE), ..ReplicaFaults::default() };
+    scene.harness.simulated().set_replica_faults(RegionId(1), slow_disk);
+    let mut sender = scene.edge.open(id.shard).await;
+    sender.start(&ann(), id, send("a", "x")).await;
+    sender.flush().await;
+    sleep(ONE_WAY * 3 / 2).await;
+    scene.harness.kill(&node("r1/core/1"));
+    let detected = scene.leaves(&successor, Stage::Elsewhere).await;
+    let mut stream = open(&far, &successor, Purpose::Shard(id.shard)).await;
+    let next = ack(stream.command(&ann(), id, send("b", "x")).await.unwrap());
+    assert_eq!((next.seq, round_trips(detected)), (3, 3.0));
+    let retried = far.send(&ann(), id, "a", "x").await;
+    assert_eq!((retried.seq, retried.duplicate), (2, true));
+    sleep(SETTLE).await;
+    let lease = scene.lease().await;
+    assert_eq!((lease.epoch, lease.owner), (next.epoch, Some(successor)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_ack_after_a_handover_takes_two_round_trips_more_than_usual() {
+    let scene = Scene::start(TWO_AT_HOME).await;
+    let (id, owner) = (scene.id, scene.harness.owner(&scene.id.shard).await);
+    let successor = ["r1/core/1", "r1/core/2"].map(node).into_iter().find(|it| *it != owner);
+    let mut stream = scene.edge.open(id.shard).await;
+    let core = scene.harness.cores[&owner].core.clone();
+    let _drain = tokio::spawn(async move { core.drain().await });
+    let (mut seq, mut sent) = (2, Instant::now());
+    while stream.command(&ann(), id, send(&format!("m-{seq}"), "x")).await.is_some() {
+        (seq, sent) = (seq + 1, Instant::now());
+    }
+    let mut stream = open(&scene.edge, &successor.unwrap(), Purpose::Shard(id.shard)).await;
+    let next = ack(stream.command(&ann(), id, send(&format!("m-{seq}"), "x")).await.unwrap());
+    assert_eq!((next.seq, round_trips(sent)), (seq, 3.0));
+}
+
+/// A store on which a fast takeover is never recorded.
+struct NeverRecords(Arc<dyn Store>);
+
+#[async_trait]
+impl Layer for NeverRecords {
+    fn below(&self) -> &Arc<dyn Store> {
+        &self.0
+    }
+
+    fn over(&self, below: Arc<dyn Store>) -> Self {
+        Self(below)
+    }
+
+    async fn swap_lease(
+        &self,
+        shard: ShardId,
+        old: &Lease,
+        new: &Lease,
+    ) -> Result<Cas, StoreError> {
+        if old.sealed { Err(StoreError::Unknown) } else { self.0.swap_lease(shard, old, new).await }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_term_that_ends_before_it_is_recorded_keeps_its_messages() {
+    let (home, successor) = (node("r1/core/1"), node("r2/core/1"));
+    let mut scene = Scene::with_cores(THREE, |harness| {
+        harness.add(&home);
+        let store = Arc::new(Layered(NeverRecords(harness.store(successor.region))));
+        harness.add_with(&successor, store, Limits::default());
+        harness.add(&node("r3/core/1"));
+    })
+    .await;
+    let (id, before) = (scene.id, scene.lease().await);
+    scene.harness.kill(&home);
+    sleep(SETTLE).await;
+    assert_eq!(scene.edge.send(&ann(), id, "a", "x").await.epoch, before.epoch.next());
+    sleep(SETTLE).await;
+    let mark = scene.harness.store(home.region).mark(id.shard, &Mark::Committed).await;
+    assert_eq!((mark.unwrap().unwrap().epoch, scene.lease().await), (before.epoch, before.clone()));
+    scene.harness.kill(&successor);
+    scene.harness.add(&home);
+    sleep(SETTLE).await;
+    assert_eq!(scene.edge.send(&ann(), id, "b", "x").await.seq, 3);
+    assert!(scene.lease().await.starts.get(before.epoch.next()).is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_owner_votes_only_while_every_core_supports_it() {
+    let mut scene = Scene::start(THREE).await;
+    let other = node("r3/core/1");
+    for (name, withheld) in [("a", &[Feature::Votes][..]), ("b", &[])] {
+        scene.harness.kill(&other);
+        sleep(SETTLE).await;
+        assert_ne!(scene.lease().await.voters().is_some(), withheld.is_empty(), "while it is down");
+        scene.harness.features = Features::all_except(withheld);
+        scene.harness.add(&other);
+        sleep(SETTLE).await;
+        assert_eq!(scene.lease().await.voters().is_some(), withheld.is_empty());
+        scene.edge.send(&ann(), scene.id, name, "x").await;
+    }
+    assert_eq!(scene.edge.history(&ann(), scene.id).await.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_core_switches_the_mode_if_the_owner_restarts_with_an_older_build() {
+    let mut scene = Scene::start(THREE).await;
+    scene.harness.kill(&node("r1/core/1"));
+    scene.harness.features = Features::all_except(&[Feature::Votes]);
+    // Like such a build, this node is the desired owner and never claims.
+    let _older = scene.harness.join(&node("r1/core/1"), true);
+    sleep(3 * SETTLE).await;
+    assert_eq!(scene.lease().await.voters(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_owner_serves_stale_views_but_lets_no_client_catch_up() {
+    let scene = Scene::start(THREE).await;
+    let (id, mut stream) = (scene.id, scene.edge.open(scene.id.shard).await);
+    // The voters can still commit and deliver the frame, but the append to the zone fails.
+    [2, 3]
+        .into_iter()
+        .for_each(|other| scene.harness.simulated().cut(RegionId(1), RegionId(other)));
+    let mut sender = open(&scene.edge, &node("r1/core/1"), Purpose::Shard(id.shard)).await;
+    sender.start(&ann(), id, send("a", "x")).await;
+    sender.flush().await;
+    sleep(ONE_WAY).await;
+    let after = Query::History { before: None, after: Some(2), limit: 9, notes: false };
+    let page = stream.query(Some(&ann()), id, after).await.unwrap();
+    assert_eq!(page.unwrap_err().code, ErrorCode::HomeUnavailable);
+    let head = stream.query(Some(&ann()), id, Query::Membership).await.unwrap();
+    assert!(matches!(head, Ok(Answer::Membership { head_seq: 1, .. })), "{head:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_edge_cannot_read_the_log_or_raise_the_fence_through_a_voter() {
+    let scene = Scene::start(THREE).await;
+    let purpose = Purpose::Votes { shard: scene.id.shard, voters: [1, 2, 3].map(RegionId).into() };
+    let mut channel = scene.edge.mesh.open(&node("r2/core/1"), purpose).await.unwrap();
+    let request = VoteRequest::Prepare { epoch: Epoch(99), bids: None, from: None };
+    channel.send(ToVoter::Request { rid: 1, request, traces: vec![] }.to_bytes()).await.unwrap();
+    assert!(!matches!(channel.recv().await, Ok(Some(_))));
+    assert_ne!(scene.harness.store(RegionId(2)).fence(scene.id.shard).await, Ok(Epoch(99)));
+}
