@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use conversation::dedupe::DedupeEntry;
 use conversation::log::LogRow;
-use conversation::shard::{Cas, FenceMode, Nonce};
+use conversation::shard::{Cas, FenceMode, Lease, Nonce};
 use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
 use store::{Layer, Layered, Mark, Operation, Store, StoreError};
 use tokio::runtime::Handle;
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use topology::World;
 use wire::{ClientMsgId, ConversationId, Epoch, NodeId, Position, RegionId, ShardId, Slot, UserId};
 
-use crate::mutant::Mutation;
+use crate::mutant::{Mutant, Mutation};
 
 /// Creates an empty replica for each region of `world`, with the world's delays between them.
 #[must_use]
@@ -55,7 +55,9 @@ pub fn remote(
     mutation: Option<Arc<Mutation>>,
 ) -> Arc<dyn Store> {
     let store = match mutation {
-        Some(mutation) => Arc::new(Layered(Mutated { region, store, mutation })),
+        Some(mutation) => {
+            Arc::new(Layered(Mutated { region, store, mutation, is_regional: false }))
+        }
         None => store,
     };
     Arc::new(Layered(Remote { store, runtime }))
@@ -92,6 +94,8 @@ struct Mutated {
     region: RegionId,
     store: Arc<dyn Store>,
     mutation: Arc<Mutation>,
+    /// Whether this is a view of one region's replica.
+    is_regional: bool,
 }
 
 #[async_trait]
@@ -101,7 +105,7 @@ impl Layer for Mutated {
     }
 
     fn over(&self, store: Arc<dyn Store>) -> Self {
-        Self { region: self.region, store, mutation: Arc::clone(&self.mutation) }
+        Self { region: self.region, store, mutation: Arc::clone(&self.mutation), is_regional: true }
     }
 
     async fn claim(
@@ -127,6 +131,19 @@ impl Layer for Mutated {
         self.mutation.seal(store, self.region, shard, epoch, (nonce, start)).await
     }
 
+    async fn swap_lease(
+        &self,
+        shard: ShardId,
+        observed: &Lease,
+        next: &Lease,
+    ) -> Result<Cas, StoreError> {
+        if observed.sealed && self.mutation.is(Mutant::OpeningIgnored) {
+            // A correct owner may be this slow to record its term too.
+            tokio::time::sleep(Duration::from_secs(5)).await;
+        }
+        self.store.swap_lease(shard, observed, next).await
+    }
+
     async fn write_fence(&self, shard: ShardId, epoch: Epoch) -> Result<(), StoreError> {
         let (store, mutation) = (Arc::clone(&self.store), Arc::clone(&self.mutation));
         mutation.write_fence(store, self.region, shard, epoch).await
@@ -137,6 +154,11 @@ impl Layer for Mutated {
     }
 
     async fn append(&self, shard: ShardId, at: Position, frame: Bytes) -> Result<(), StoreError> {
+        if self.is_regional && self.mutation.is(Mutant::VoteBeforeWrite) {
+            let store = Arc::clone(&self.store);
+            tokio::spawn(async move { store.append(shard, at, frame).await });
+            return Ok(());
+        }
         self.mutation.append(Arc::clone(&self.store), self.region, shard, at, frame).await
     }
 
@@ -155,6 +177,7 @@ impl Layer for Mutated {
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError> {
         match self.mutation.mark(self.region, shard, mark) {
             Some(early) => Ok(early),
+            None if *mark == Mark::Opening && self.mutation.is(Mutant::OpeningIgnored) => Ok(None),
             None => self.store.mark(shard, mark).await,
         }
     }
@@ -165,7 +188,7 @@ impl Layer for Mutated {
         sender: &UserId,
         client_msg_id: &ClientMsgId,
     ) -> Result<Option<DedupeEntry>, StoreError> {
-        if self.mutation.hides_dedupe() {
+        if self.mutation.is(Mutant::DedupeForgotten) {
             return Ok(None);
         }
         self.store.dedupe(id, sender, client_msg_id).await

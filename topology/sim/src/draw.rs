@@ -20,6 +20,7 @@ use crate::scenario::{Load, Scenario, with_edges, with_fence, with_log_retention
 
 /// The small world that most random scenarios use.
 const SMALL_WORLD: &str = include_str!("../worlds/explore.toml");
+const FIVE_REGIONS: &str = include_str!("../worlds/five.toml");
 /// Duration of the load.
 const LOAD_MS: RangeInclusive<u64> = 10_000..=16_000;
 /// Time between the end of the last fault and the end of the load.
@@ -121,10 +122,14 @@ pub fn base_from_seed(seed: u64) -> Scenario {
     base_scenario(&world_of(seed), seed)
 }
 
-/// Returns the world of `seed`: the small world for four seeds in five, otherwise the built-in
-/// three-region world.
+/// Returns the world of `seed`. One seed in 13 has five regions. Of the others, four in five use
+/// the small world, and the rest the built-in three-region world.
 #[must_use]
 pub fn world_of(seed: u64) -> Arc<World> {
+    // No regression seed from before this world existed has this remainder.
+    if seed % 13 == 3 {
+        return Arc::new(World::parse(FIVE_REGIONS).expect("the fixed seeds use this world"));
+    }
     // Use a separate generator, so that a seed's faults do not depend on how its world was chosen.
     let mut rng = SmallRng::seed_from_u64(!seed);
     if rng.random_bool(0.8) { small_world() } else { Arc::new(World::default_world()) }

@@ -104,6 +104,12 @@ pub enum Mutant {
     SalvageReplaysCommit,
     /// Key packages are handed out while claims may be stranded in a lost region.
     KeyPackageClaimedTwice,
+    /// A region reads its fence and votes before it has written the frame.
+    VoteBeforeWrite,
+    /// A voter delivers a frame without knowing of a majority.
+    DeliveredWithoutMajority,
+    /// A claimant overlooks a term that has opened but is not in the lease row yet.
+    OpeningIgnored,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.
@@ -144,6 +150,7 @@ impl Mutant {
             Self::CommitLostAtTakeover => Some("commit-lost-at-takeover"),
             Self::SalvageReplaysCommit => Some("salvage-replays-commit"),
             Self::KeyPackageClaimedTwice => Some("key-package-claimed-twice"),
+            Self::DeliveredWithoutMajority => Some("delivered-without-majority"),
             _ => None,
         }
     }
@@ -204,10 +211,8 @@ impl Mutation {
         self.state.lock()
     }
 
-    /// Returns whether the store should hide deduplication records.
-    #[must_use]
-    pub fn hides_dedupe(&self) -> bool {
-        self.mutant == Mutant::DedupeForgotten
+    pub(crate) fn is(&self, mutant: Mutant) -> bool {
+        self.mutant == mutant
     }
 
     pub(crate) async fn fence(

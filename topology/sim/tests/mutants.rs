@@ -67,6 +67,11 @@ fn in_small_world(scenario: &str) -> Scenario {
     Scenario::parse(scenario, &world).unwrap()
 }
 
+/// For the mutants of a full takeover, which a voting shard rarely needs.
+fn without_votes(scenario: Scenario) -> Scenario {
+    Scenario { world: Arc::new(with_fence(&scenario.world, Fence::Read)), ..scenario }
+}
+
 fn detect(mutant: Mutant) -> Option<String> {
     let scenario_of = move |seed| {
         let scenario = match mutant {
@@ -82,8 +87,15 @@ fn detect(mutant: Mutant) -> Option<String> {
                 Scenario::parse(include_str!("slow-rows.toml"), &world).unwrap()
             }
             Mutant::CursorMovesBack => in_small_world(include_str!("old-pages.toml")),
-            Mutant::NoRewrite => in_small_world(include_str!("torn-tails.toml")),
-            Mutant::SealNotConditional => in_small_world(include_str!("slow-claims.toml")),
+            Mutant::NoRewrite => without_votes(in_small_world(include_str!("torn-tails.toml"))),
+            Mutant::SealNotConditional => {
+                without_votes(in_small_world(include_str!("slow-claims.toml")))
+            }
+            Mutant::TailReadBeforeFence => without_votes(draw::from_seed(seed)),
+            Mutant::VoteBeforeWrite | Mutant::DeliveredWithoutMajority => {
+                in_small_world(include_str!("slow-claims.toml"))
+            }
+            Mutant::OpeningIgnored => in_small_world(include_str!("torn-tails.toml")),
             Mutant::EditOvertakesDelete | Mutant::ReactionCountedTwice => {
                 in_small_world(include_str!("second-thoughts.toml"))
             }

@@ -237,6 +237,8 @@ fn a_failover_loses_no_message_permanently() {
 fn answers_stay_true_and_newer_changes_survive_around_takeovers() {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     for file in [
+        include_str!("slow-claims.toml"),
+        include_str!("torn-tails.toml"),
         include_str!("stale-answers.toml"),
         include_str!("stranded-edits.toml"),
         include_str!("stranded-messages.toml"),
@@ -380,7 +382,7 @@ fn assert_seeds_pass(
 #[ignore = "soak: regions"]
 fn a_region_is_added_and_another_removed_without_losing_a_change() {
     let world = topology::World::parse(include_str!("../worlds/growing.toml")).unwrap();
-    for (seed, fence) in [(1, Fence::Read), (2, Fence::Lease)] {
+    for (seed, fence) in [(1, Fence::Read), (2, Fence::Lease), (3, Fence::Votes)] {
         let world = |_: &str| Ok(with_fence(&world, fence));
         let scenario = Scenario::parse(include_str!("region-change.toml"), &world).unwrap();
         assert_passed(&run_seed(&scenario, seed));

@@ -15,11 +15,11 @@ fn the_same_seed_generates_the_same_scenario() {
 }
 
 #[test]
-fn both_worlds_are_drawn_and_the_small_one_is_more_common() {
+fn all_worlds_are_drawn_and_the_small_one_is_most_common() {
     let small = (0..SEEDS).filter(|seed| world_of(*seed).name == "explore").count();
     assert!((350..450).contains(&small), "{small}");
     let names: BTreeSet<String> = (0..SEEDS).map(|seed| world_of(seed).name.clone()).collect();
-    assert_eq!(names.len(), 2);
+    assert_eq!(names.len(), 3);
 }
 
 #[test]
