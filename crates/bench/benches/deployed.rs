@@ -109,7 +109,9 @@ fn takeovers(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare: &
         all.count,
         mean / round_trip
     );
-    for step in ["read_lease", "claim", "fence", "marks", "tail", "rewrite", "seal", "project"] {
+    for step in
+        ["prepare", "read_lease", "claim", "fence", "marks", "tail", "rewrite", "seal", "project"]
+    {
         let step_sum = runtime.block_on(Sum::scrape(
             deployment,
             &format!("hearth_takeover_step_seconds{{step=\"{step}\"}}"),

@@ -25,7 +25,7 @@ const NODES_MIN: f64 = 2.0;
 const SHARD_MESSAGES_PER_S: f64 = 1_800.0;
 /// A busy shard starts a frame every 10 ms. Below this rate, each message has its own frame.
 const SHARD_FRAMES_PER_S: f64 = 100.0;
-/// Store requests that the home region makes for a message, apart from its frame.
+/// Store requests that the home region makes for a message, apart from the votes for its frame.
 const STORE_REQUESTS_PER_MESSAGE: f64 = 3.0;
 /// Store requests that every region makes for a frame: one write and one read of the fence.
 const STORE_REQUESTS_PER_FRAME: f64 = 2.0;

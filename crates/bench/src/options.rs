@@ -114,9 +114,9 @@ pub(super) struct Common {
     receivers: Option<u32>,
     #[command(flatten)]
     pub(super) output: Output,
-    /// Fencing mode of the deployment or temporary mesh: shard owners either read the fence for
-    /// each commit or rely on a timed lease [default: read; both for latency]
-    #[arg(long, value_parser = ["read", "lease"])]
+    /// The `fence` setting of the deployment's zone, or of the temporary mesh [default: votes; for
+    /// latency also read]
+    #[arg(long, value_parser = ["votes", "read", "lease"])]
     pub(super) fence: Option<String>,
     #[command(flatten, next_help_heading = "Local mesh")]
     pub(super) data: DataDir,
@@ -282,11 +282,11 @@ impl Bench {
         let defaults = MeshDefaults {
             world: "three-regions",
             wan: false,
-            fences: &["read"],
+            fences: &["votes"],
             transports: &[false],
         };
         match self {
-            Self::Latency(_) => MeshDefaults { wan: true, fences: &["read", "lease"], ..defaults },
+            Self::Latency(_) => MeshDefaults { wan: true, fences: &["votes", "read"], ..defaults },
             Self::Presence(_) => MeshDefaults { wan: true, ..defaults },
             Self::Idle(_) | Self::Storm(_) => {
                 MeshDefaults { world: "one-region", transports: &[false, true], ..defaults }

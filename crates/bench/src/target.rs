@@ -170,10 +170,9 @@ async fn local(dir: &Path, names: &[String]) -> anyhow::Result<Target> {
         let zone = &mesh.tenant(Some(name))?.zone;
         let in_zone = mesh.regions.iter().filter(|region| region.zones.contains(zone));
         let regions = in_zone.map(|it| Region { name: it.name.clone(), edges: it.edge_urls() });
-        let is_leased = world.zone_by_name(zone).is_some_and(|zone| zone.fence == Fence::Lease);
+        let fence = world.zone_by_name(zone).map_or(Fence::Votes, |zone| zone.fence);
         let users = Users::signed(access::issuer(dir)?, name.parse()?)?;
-        tenants
-            .push(Tenant::new(regions.collect(), is_leased, access::trust(&mesh)?, users).await?);
+        tenants.push(Tenant::new(regions.collect(), fence, access::trust(&mesh)?, users).await?);
     }
     let ids = tenants[0].regions.iter().map(|it| Some(world.region_by_name(&it.name)?.id));
     let ids: Vec<_> =
@@ -218,7 +217,8 @@ async fn deployment(common: &Common) -> anyhow::Result<Target> {
         }
     }
     let users = Users::from_tokens(tokens, &regions[0].edges[0], &trust).await?;
-    let is_leased = common.fence.as_deref() == Some("lease");
+    let is_requested = |fence: &Fence| common.fence.as_deref() == Some(fence.name());
+    let fence = [Fence::Read, Fence::Lease].into_iter().find(is_requested).unwrap_or(Fence::Votes);
     let admins = AdminClient::new(options.admin.clone());
     ensure!(
         options.admin.is_empty() || admins.is_reachable().await,
@@ -227,7 +227,7 @@ async fn deployment(common: &Common) -> anyhow::Result<Target> {
     Ok(Target {
         world: "deployment".into(),
         description: format!("a deployment, with edges given for {} regions", regions.len()),
-        tenants: vec![Tenant::new(regions, is_leased, trust, users).await?],
+        tenants: vec![Tenant::new(regions, fence, trust, users).await?],
         admins,
         local: None,
         temporary: None,

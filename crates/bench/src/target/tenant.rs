@@ -28,8 +28,7 @@ const JOIN_POLL: Duration = Duration::from_millis(200);
 pub(crate) struct Tenant {
     /// The regions of the tenant's zone.
     pub(crate) regions: Vec<Region>,
-    /// Whether shard owners rely on a timed lease instead of reading the fence before each ack.
-    is_leased: bool,
+    fence: topology::Fence,
     pub(crate) trust: Trust,
     users: Users,
     /// Usable send rate per user.
@@ -79,12 +78,11 @@ impl Users {
 impl Tenant {
     pub(super) async fn new(
         regions: Vec<Region>,
-        is_leased: bool,
+        fence: topology::Fence,
         trust: Trust,
         users: Users,
     ) -> anyhow::Result<Self> {
-        let tenant =
-            Self { regions, is_leased, trust, users, sends_per_second: 0.0, sessions_max: 0 };
+        let tenant = Self { regions, fence, trust, users, sends_per_second: 0.0, sessions_max: 0 };
         let limits =
             tenant.http(0, 0).limits().await.context("failed to read the tenant's limits")?;
         let sends_per_second = f64::from(limits.sends_per_second) * HEADROOM;
@@ -100,7 +98,7 @@ impl Tenant {
     }
 
     pub(crate) fn fence(&self) -> &'static str {
-        if self.is_leased { "lease" } else { "read" }
+        self.fence.name()
     }
 
     /// Returns the durability levels that the zone supports, strongest last.
