@@ -41,14 +41,14 @@ fn every_mutant_is_detected() {
 fn last_caught_by(mutant: Mutant) -> u64 {
     const SEEDS: &[(Mutant, u64)] = &[
         (Mutant::NoFenceRead, 2),
-        (Mutant::TailReadBeforeFence, 9),
+        (Mutant::TailReadBeforeFence, 19),
         (Mutant::NoRewrite, 2),
-        (Mutant::FenceNotMax, 6),
+        (Mutant::FenceNotMax, 34),
         (Mutant::AcksOutOfOrder, 6),
         (Mutant::InterestLostOnResume, 6),
         (Mutant::MoveForgotten, 208),
         (Mutant::SealNotConditional, 2),
-        (Mutant::FeedPastTheMark, 18),
+        (Mutant::FeedPastTheMark, 20),
         (Mutant::InterestLost, 2),
         (Mutant::HereIsEverywhere, 2),
         (Mutant::ShowsWhatIsHere, 5),
@@ -67,7 +67,7 @@ fn in_small_world(scenario: &str) -> Scenario {
     Scenario::parse(scenario, &world).unwrap()
 }
 
-/// For the mutants of a full takeover, which a voting shard rarely needs.
+/// For scenarios that were written for a full takeover, which a voting shard rarely needs.
 fn without_votes(scenario: Scenario) -> Scenario {
     Scenario { world: Arc::new(with_fence(&scenario.world, Fence::Read)), ..scenario }
 }
@@ -84,7 +84,7 @@ fn detect(mutant: Mutant) -> Option<String> {
                 let world = |_: &str| {
                     Ok(with_log_retention(&draw::small_world(), Duration::from_millis(300)))
                 };
-                Scenario::parse(include_str!("slow-rows.toml"), &world).unwrap()
+                without_votes(Scenario::parse(include_str!("slow-rows.toml"), &world).unwrap())
             }
             Mutant::CursorMovesBack => in_small_world(include_str!("old-pages.toml")),
             Mutant::NoRewrite => without_votes(in_small_world(include_str!("torn-tails.toml"))),
