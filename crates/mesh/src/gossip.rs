@@ -151,6 +151,7 @@ impl Gossip {
                     }
                 }
             }
+            Event::LinkWithdrawn => self.suspect(),
             Event::Left { peer, incarnation } => {
                 let left =
                     |member: &Member| member.node == peer && member.incarnation <= incarnation;

@@ -18,6 +18,9 @@ use crate::streams;
 
 /// Interval between checks for packets from the peer.
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval between checks of a silent link, so that a peer that resumes can use its whole grace
+/// period. Also the minimum interval between reports that a link's activity has changed.
+const URGENT_INTERVAL: Duration = Duration::from_millis(25);
 /// Number of health checks between link reports to the peer. A report is also sent at the first
 /// check after a link changes.
 const CHECKS_PER_REPORT: u32 = 5;
@@ -55,8 +58,12 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
         SilenceClock { datagrams: 0, received: Instant::now(), checked: Instant::now() };
     let mut changes = ctx.peers.changes();
     let mut world = ctx.world.subscribe();
-    let mut ticks = tokio::time::interval(HEALTH_CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let [mut ticks, mut urgent] = [HEALTH_CHECK_INTERVAL, URGENT_INTERVAL].map(|period| {
+        let mut interval = tokio::time::interval(period);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        interval
+    });
+    let (mut activity, mut must_report) = (ctx.peers.activity.subscribe(), false);
     let mut checks = 0u32;
     let connection = &link.connection;
     let to = if link.peer.region == ctx.node.region { "own-region" } else { "other-region" };
@@ -84,6 +91,17 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
                     let _ = tokio::time::timeout(REPORT_TIMEOUT, sender.send(notice)).await;
                 }
             }
+            Ok(()) = activity.changed() => must_report = true,
+            _ = urgent.tick(), if must_report || !link.is_healthy() => {
+                if link.is_healthy() {
+                    must_report = false;
+                    changes.mark_unchanged();
+                    report(&ctx, &link, &mut sender).await;
+                } else {
+                    let datagrams = connection.stats().udp_rx.datagrams;
+                    check_health(&ctx, &link, silence.silence(datagrams, Instant::now()));
+                }
+            }
             _ = ticks.tick() => {
                 let stats = connection.stats();
                 sent.increment(stats.udp_tx.bytes - counted);
@@ -98,12 +116,15 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
             }
         }
     }
-    let reason = connection.closed().await;
-    if matches!(&reason, ConnectionError::ApplicationClosed(close) if close.error_code == codes::SHUTDOWN)
+    on_closed(&ctx, &link, &connection.closed().await);
+}
+
+fn on_closed(ctx: &NodeContext, link: &Arc<Link>, reason: &ConnectionError) {
+    if matches!(reason, ConnectionError::ApplicationClosed(close) if close.error_code == codes::SHUTDOWN)
     {
         ctx.gossip.left(&link.peer, link.incarnation);
     }
-    if ctx.peers.on_link_lost(&link) {
+    if ctx.peers.on_link_lost(link) {
         tracing::info!(node = %ctx.node, peer = %link.peer, %reason, "link lost");
     }
 }
@@ -112,7 +133,11 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
 async fn recv_notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) -> bool {
     let Ok(Some(frame)) = receiver.recv_up_to(HEADER_BYTES_MAX).await else { return false };
     match Notice::from_bytes(&frame) {
-        Ok(Notice::Links(links)) => ctx.peers.on_report(link, links),
+        Ok(Notice::Links(links)) => {
+            if ctx.peers.on_report(&link.peer, links) {
+                ctx.gossip.link_withdrawn();
+            }
+        }
         Ok(Notice::Clock(unix_ms)) => link.set_clock(unix_ms),
         Ok(Notice::World(world)) => {
             let checked = handshake::check_worlds(&ctx.world.borrow(), &world);
@@ -138,6 +163,7 @@ fn check_health(ctx: &NodeContext, link: &Link, silence: Duration) {
     // own link silent.
     let is_active = silence + HEALTH_CHECK_INTERVAL < ctx.timings.link_silent;
     if link.set_recently_active(is_active) != is_active {
+        ctx.peers.activity.send_replace(());
         ctx.peers.notify_change();
     }
     let healthy = silence < ctx.timings.link_silent;

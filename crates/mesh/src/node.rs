@@ -304,6 +304,20 @@ impl Mesh {
         active_peers.map(|link| link.peer.clone()).collect()
     }
 
+    /// Resolves when `peer` drops out of the [active peers](Self::active_peers), which happens
+    /// several round trips before it can be declared dead. Cancel safe.
+    pub async fn wait_until_silent(&self, peer: &NodeId) {
+        let peers = &self.ctx().peers;
+        let is_active = || peers.link(peer).is_some_and(|link| link.is_recently_active());
+        let mut changes = peers.changes();
+        for wanted in [true, false] {
+            while is_active() != wanted {
+                // The peer table owns the sender, so this cannot fail.
+                let _ = changes.changed().await;
+            }
+        }
+    }
+
     /// Sends every peer false gossip that all other nodes are dead, draining or restarted, as an
     /// attacker with a stolen certificate could. For failure rehearsals.
     pub fn send_false_gossip(&self) {

@@ -31,6 +31,8 @@ pub(crate) struct PeerTable {
     installed: Mutex<Vec<Weak<Link>>>,
     /// A counter that is incremented on every link change, to wake waiting tasks.
     changes: watch::Sender<u64>,
+    /// Fires when a link becomes or stops being recently active, which peers must learn promptly.
+    pub(crate) activity: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -88,6 +90,7 @@ impl PeerTable {
             peers: Mutex::default(),
             installed: Mutex::default(),
             changes: watch::Sender::new(0),
+            activity: watch::Sender::new(()),
         }
     }
 
@@ -300,15 +303,14 @@ impl PeerTable {
         report.take(REPORTED_LINKS_MAX).collect()
     }
 
-    /// Records a peer's report of its healthy links.
-    pub(crate) fn on_report(&self, link: &Link, links: Vec<(NodeId, u32)>) {
-        if let Some(peer) = self.peers.lock().get_mut(&link.peer) {
-            peer.reported = links
-                .into_iter()
-                .map(|(node, micros)| (node, Duration::from_micros(micros.into())))
-                .collect();
-            peer.reported_at = Some(Instant::now());
-        }
+    /// Records a peer's report of its healthy links. Returns whether one of them is gone.
+    pub(crate) fn on_report(&self, from: &NodeId, links: Vec<(NodeId, u32)>) -> bool {
+        let mut peers = self.peers.lock();
+        let Some(peer) = peers.get_mut(from) else { return false };
+        let links = links.into_iter().map(|(node, us)| (node, Duration::from_micros(us.into())));
+        let before = std::mem::replace(&mut peer.reported, links.collect());
+        peer.reported_at = Some(Instant::now());
+        before.keys().any(|node| !peer.reported.contains_key(node))
     }
 
     /// Returns the peer incarnations whose link is silent or lost and to which no other peer
@@ -467,6 +469,15 @@ mod tests {
         assert_eq!(peers.address(&peer), Some(configured));
         assert!(!peers.on_dial_failed(&peer, "no answer".to_owned()));
         assert_eq!(peers.address(&peer), Some(second));
+    }
+
+    #[test]
+    fn only_a_report_that_omits_an_earlier_link_withdraws_it() {
+        let [me, peer, a, b] = [1, 2, 3, 4].map(|n| format!("r{n}/core/1").parse().unwrap());
+        let peers = PeerTable::new(me);
+        peers.add_static(&peer, SocketAddr::from(([127, 0, 0, 1], 1)));
+        let report = |node: &NodeId| peers.on_report(&peer, vec![(node.clone(), 1)]);
+        assert_eq!([&a, &a, &b].map(report), [false, false, true]);
     }
 
     #[test]

@@ -15,6 +15,7 @@ pub(crate) enum Event {
         datagram: Bytes,
     },
     LinkUp(NodeId),
+    LinkWithdrawn,
     /// The peer closed its link because it is shutting down.
     Left {
         peer: NodeId,
@@ -50,6 +51,12 @@ impl GossipHandle {
     /// Reports a new link. If the queue is full, the next periodic announcement covers it.
     pub(crate) fn link_up(&self, peer: &NodeId) {
         self.offer(Event::LinkUp(peer.clone()));
+    }
+
+    /// Reports that a peer has stopped receiving from some node. If the queue is full, the next
+    /// periodic check covers it.
+    pub(crate) fn link_withdrawn(&self) {
+        self.offer(Event::LinkWithdrawn);
     }
 
     /// Reports that a peer has shut down. If the queue is full, the peer is detected as failed
