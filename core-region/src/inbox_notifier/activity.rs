@@ -37,6 +37,9 @@ const HOME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of conversations per frame whose members are read concurrently.
 const CONCURRENT_READS_MAX: usize = 16;
 
+/// [`activity::FIRST_MESSAGES`] in version 0.1, whose notes promise a note for each of them.
+const FIRST_MESSAGES_IN_0_1: u64 = 4;
+
 /// Summary of one conversation's messages in a frame.
 struct LastMessage {
     conversation: ConversationId,
@@ -106,6 +109,7 @@ impl ActivityNotes {
                     ShouldNotify::Yes
                 }
                 Some(_) => ShouldNotify::No,
+                None if seq <= FIRST_MESSAGES_IN_0_1 => ShouldNotify::Yes,
                 None => ShouldNotify::DependsOnPrevious { seq, ts_ms },
             };
             let last = LastMessage { conversation, seq, ts_ms, should_notify };

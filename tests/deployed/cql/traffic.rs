@@ -21,6 +21,8 @@ use super::requests::{frame, group};
 use super::{options, position, shard};
 
 const SENDERS: u32 = 64;
+/// Further senders, whose groups stay empty until the last phase.
+const NEWCOMERS: u32 = 32;
 const MEMBERS: u32 = 5;
 
 /// The parts share one test because each would need ten seconds to start a server.
@@ -102,9 +104,10 @@ async fn until_settled(deployment: &Deployment) {
 
 async fn messages_take_few_requests(deployment: &Deployment, proxy: &Proxy) {
     let mut senders = Vec::new();
-    for n in 0..SENDERS {
+    for n in 0..SENDERS + NEWCOMERS {
         senders.push(Sender::new(deployment, n).await);
     }
+    let mut newcomers = senders.split_off(SENDERS as usize);
     until_settled(deployment).await;
     proxy.reset();
     // Includes the requests that an idle core makes too.
@@ -129,18 +132,25 @@ async fn messages_take_few_requests(deployment: &Deployment, proxy: &Proxy) {
     let busy = requests_per_message("closed loop", SENDERS * 16).await;
     assert!(first <= 8.0 && busy <= 3.0, "{first} and {busy} requests per message");
 
-    let started = tokio::time::Instant::now();
+    send_40_per_second(&mut senders, 2).await;
+    // Each message now has its own frame, and the total depends on how often the timers fire.
+    let marks = proxy.counts()["write shard_mark"];
+    assert!(marks.statements >= 2 * marks.requests, "marks share requests: {marks:?}");
+    requests_per_message("40 per second", SENDERS * 2).await;
+    send_40_per_second(&mut newcomers, 4).await;
+    requests_per_message("first four messages at 40 per second", NEWCOMERS * 4).await;
+}
+
+/// Lets the senders take turns until each has sent `messages`.
+async fn send_40_per_second(senders: &mut [Sender], messages: u32) {
+    let (started, count) = (tokio::time::Instant::now(), senders.len() as u32);
     let paced = senders.iter_mut().zip(0..).map(|(sender, n)| async move {
-        for turn in [n, n + SENDERS] {
+        for turn in (0..messages).map(|round| n + round * count) {
             tokio::time::sleep_until(started + Duration::from_millis(25) * turn).await;
             sender.send(1).await;
         }
     });
     join_all(paced).await;
-    // Each message now has its own frame, and the total depends on how often the timers fire.
-    let marks = proxy.counts()["write shard_mark"];
-    assert!(marks.statements >= 2 * marks.requests, "marks share requests: {marks:?}");
-    requests_per_message("40 per second", SENDERS * 2).await;
 }
 
 async fn a_tail_is_projected_in_one_round_trip(connection: &Scylla, proxy: &Proxy) {

@@ -1,7 +1,7 @@
 //! Decides which messages cause an activity note to the user streams of a conversation's members.
 //!
 //! One note per message and member would cost more than the message itself. Notes are therefore
-//! sent for a conversation's first few messages, and then for the first message of each day. Each
+//! sent for a conversation's first two messages, and then for the first message of each day. Each
 //! note states the time until which further messages may follow without a note.
 //!
 //! The only state that the rule needs is the time of the previous message, so a consumer makes the
@@ -15,8 +15,8 @@ use wire::{ConversationId, ConversationKind};
 
 /// Number of initial messages in a conversation that always cause a note. If a user has thousands
 /// of conversations, most of them are short, so their position in the inbox is known without a
-/// read.
-pub const FIRST_MESSAGES: u64 = 4;
+/// read. Each note costs a commit for every member, so the number is small.
+pub const FIRST_MESSAGES: u64 = 2;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
