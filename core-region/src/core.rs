@@ -85,7 +85,7 @@ impl Core {
     #[must_use]
     pub fn start(options: CoreOptions) -> Self {
         let CoreOptions { node, world, mesh, store, limits, consumers } = options;
-        let limits = Arc::new(Limits { marks_origin: Some(tokio::time::Instant::now()), ..limits });
+        let limits = Arc::new(limits);
         let tasks = Tasks::new("core");
         let shard_client = ShardClient::new(world.clone(), mesh.clone(), tasks.clone());
         let (draining, draining_rx) = watch::channel(false);
@@ -116,6 +116,7 @@ impl Core {
             heads: heads.clone(),
             lease_renewers,
             standby: standby.clone(),
+            marks_origin: tokio::time::Instant::now(),
             restores: Restores::new(&world, node.region),
             failed_over: failover.subscribe(),
         };

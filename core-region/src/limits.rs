@@ -4,7 +4,6 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use conversation::shard::{ClockError, Timing};
-use tokio::time::Instant;
 
 const COUNT: RangeInclusive<u32> = 1..=u32::MAX;
 
@@ -46,6 +45,10 @@ config::section! {
         reads_at_once: usize = default("64") in COUNT,
         /// Maximum backoff after a failed attempt to claim a shard.
         backoff_max as "claim_backoff_max_ms": Duration = default("3000") in 100..=60_000 => Duration::from_millis,
+        /// Minimum round-trip time to a region at which a core there casts its votes. The owner of
+        /// a shard accesses the replicas of a closer region itself, which takes a second round trip
+        /// but less CPU time.
+        voter_rtt_min as "voter_rtt_min_ms": Duration = default("1") in 0..=1_000 => Duration::from_millis,
     }
     internal {
         /// Maximum number of requests in a shard's fair queue while the owner task is busy. On
@@ -69,9 +72,6 @@ config::section! {
         checkpoint_every: Duration = Duration::from_millis(500),
         /// Maximum interval at which the committed mark advances.
         committed_every: Duration = Duration::from_millis(200),
-        /// The time from which those intervals are counted, which a core sets when it starts. All
-        /// shards then write their progress marks together, and the store can batch them.
-        marks_origin: Option<Instant> = None,
         /// Interval at which an idle owner reads the fence to detect that it has been replaced.
         idle_fence_every: Duration = Duration::from_secs(1),
         /// How long a stream waits for a shard that is being claimed before it is turned away.

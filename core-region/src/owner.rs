@@ -19,6 +19,7 @@
 //!
 //! | Module | Purpose |
 //! |---|---|
+//! | [`warmup`], [`early_reads`] | Start the store reads of the first requests during a takeover or move |
 //! | [`task`] | The select loop, which accepts requests and drives commits and projections |
 //! | [`backlog`] | Requests that are queued while the owner is at capacity |
 //! | [`held_reads`] | Reads that wait for messages which a voter may have delivered |
@@ -44,6 +45,7 @@ mod dedupe_lookup;
 mod dedupe_preload;
 mod depths;
 mod dispatch;
+mod early_reads;
 mod entry;
 mod held_reads;
 mod load;
@@ -58,6 +60,7 @@ mod scrub;
 mod shedding;
 mod task;
 mod trimmer;
+mod warmup;
 mod watch;
 
 use std::sync::Arc;
@@ -69,9 +72,10 @@ use mesh::WallClock;
 use store::Store;
 use tasks::Tasks;
 use tokio::sync::{mpsc, watch as tokio_watch};
+use tokio::time::Instant;
 use topology::World;
 use wire::stream::StreamEnd;
-use wire::{NodeId, RegionId, Restore, ShardId, Slot};
+use wire::{NodeId, NodeRole, RegionId, Restore, ShardId, Slot};
 
 use crate::heads::Heads;
 use crate::input::{Input, OwnerRequest};
@@ -84,6 +88,7 @@ use consumer::Consumers;
 use shard_client::ShardClient;
 
 pub(crate) use task::OwnerTask;
+pub(crate) use warmup::Warmup;
 
 /// The configuration and dependencies of an owner task.
 pub(crate) struct OwnerOptions {
@@ -102,6 +107,9 @@ pub(crate) struct OwnerOptions {
     pub(crate) world: Arc<World>,
     pub(crate) heads: Heads,
     pub(crate) restore: Restore,
+    /// The time from which all shards of this core count the intervals of their progress marks, so
+    /// that the store can batch the writes.
+    pub(crate) marks_origin: Instant,
     /// The source of message timestamps.
     pub(crate) wall_clock: WallClock,
     /// The timed lease of this process, or `None` if it holds none in this zone.
@@ -131,6 +139,12 @@ pub(crate) struct ShutdownNotice {
 }
 
 impl ShutdownNotice {
+    /// Closes the streams of edges.
+    pub(crate) fn end_edges(&self, end: &StreamEnd) {
+        let edges = self.streams.iter().filter(|stream| stream.peer().role == NodeRole::Edge);
+        edges.for_each(|stream| stream.end(end.clone()));
+    }
+
     /// Closes all streams of the term.
     pub(crate) fn end(mut self, end: &StreamEnd) {
         for stream in self.streams {

@@ -61,6 +61,8 @@ pub(crate) struct OwnershipOptions {
     pub(crate) consumers: Consumers,
     pub(crate) heads: Heads,
     pub(crate) standby: Standby,
+    /// See [`OwnerOptions::marks_origin`](crate::owner::OwnerOptions::marks_origin).
+    pub(crate) marks_origin: tokio::time::Instant,
     pub(crate) restores: Restores,
     pub(crate) lease_renewers: LeaseRenewers,
     pub(crate) failed_over: watch::Receiver<FailedOver>,

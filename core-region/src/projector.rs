@@ -33,7 +33,7 @@ use tasks::Tasks;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
-use wire::{Durability, Epoch, RegionId, ShardId, Slot};
+use wire::{Durability, Position, RegionId, ShardId, Slot};
 
 use self::gathered::FrameBatch;
 use self::marks::Marks;
@@ -61,8 +61,8 @@ impl Projector {
         tasks: &Tasks,
         store: Arc<dyn Store>,
         (shard, region): (ShardId, RegionId),
-        epoch: Epoch,
-        start: Slot,
+        Position { epoch, slot: start }: Position,
+        marks_origin: Instant,
         limits: &Arc<Limits>,
     ) -> Self {
         // Large enough for all frames that the term leaves unprojected, because each frame counts
@@ -90,7 +90,7 @@ impl Projector {
             wanted: wanted_rx,
         };
         let intervals = [limits.checkpoint_every, limits.committed_every]
-            .map(|period| mark_interval(limits.marks_origin.unwrap_or_else(Instant::now), period));
+            .map(|period| mark_interval(marks_origin, period));
         tasks.spawn("projector", task.run(frames_rx));
         tasks.spawn("marks", marks.run(committed_rx, projected.clone(), finish_rx, intervals));
         Self { frames, committed, projected, finish: Some(finish) }
@@ -234,7 +234,7 @@ mod tests {
     use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
     use store::{Purge, SettledLog};
     use wire::receipt::Receipt;
-    use wire::{ConversationId, ConversationKind, UserId, ZoneId};
+    use wire::{ConversationId, ConversationKind, Epoch, UserId, ZoneId};
 
     use super::*;
 

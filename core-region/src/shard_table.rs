@@ -21,6 +21,8 @@ pub(crate) enum ShardState {
     },
     /// This core should serve the shard and is claiming it.
     Claiming,
+    /// Like `Claiming`, but requests are already queued for the next term.
+    WarmingUp(TermHandle),
     Serving(TermHandle),
     /// This core accepts no new requests and is handing the shard over.
     HandingOver(TermHandle),
@@ -30,7 +32,7 @@ impl ShardState {
     /// Returns the owner of the shard as known to the core `local`.
     pub(crate) fn owner(&self, local: &NodeId) -> Option<NodeId> {
         match self {
-            Self::Starting | Self::Claiming => None,
+            Self::Starting | Self::Claiming | Self::WarmingUp(_) => None,
             Self::Elsewhere { owner } => owner.clone(),
             Self::Serving(_) | Self::HandingOver(_) => Some(local.clone()),
         }
@@ -39,7 +41,7 @@ impl ShardState {
     /// Returns the term that serves the shard on this core, unless it has ended.
     fn term(&self) -> Option<&TermHandle> {
         match self {
-            Self::Serving(term) | Self::HandingOver(term) => {
+            Self::WarmingUp(term) | Self::Serving(term) | Self::HandingOver(term) => {
                 Some(term).filter(|term| !term.inputs.is_closed())
             }
             Self::Starting | Self::Elsewhere { .. } | Self::Claiming => None,
@@ -98,9 +100,10 @@ impl ShardTable {
                 }
                 match &*state {
                     // If a term has just ended, the runner is about to publish the next state.
-                    ShardState::Serving(_) | ShardState::HandingOver(_) | ShardState::Claiming => {
-                        (limits.hold_while_claiming, None)
-                    }
+                    ShardState::Serving(_)
+                    | ShardState::HandingOver(_)
+                    | ShardState::Claiming
+                    | ShardState::WarmingUp(_) => (limits.hold_while_claiming, None),
                     ShardState::Starting => (limits.hold_while_elsewhere, None),
                     ShardState::Elsewhere { owner } => (limits.hold_while_elsewhere, owner.clone()),
                 }

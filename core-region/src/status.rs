@@ -56,7 +56,7 @@ impl ShardState {
         match self {
             Self::Starting => Stage::Starting,
             Self::Elsewhere { .. } => Stage::Elsewhere,
-            Self::Claiming => Stage::Claiming,
+            Self::Claiming | Self::WarmingUp(_) => Stage::Claiming,
             Self::Serving(_) => Stage::Serving,
             Self::HandingOver(_) => Stage::HandingOver,
         }

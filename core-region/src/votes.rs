@@ -4,14 +4,15 @@
 //! A vote is a write followed by a read. A core in the voting region, the *voter*, performs both,
 //! so the request crosses between regions only once. Voters only save time: if too few respond,
 //! this core accesses the other regions' replicas itself, which takes two round trips. It also
-//! does that for a region that is less than a millisecond away.
+//! does that for a region that is closer than `voter_rtt_min_ms`.
 
 mod link;
 mod mark_gate;
 mod standby;
 
+use std::cell::LazyCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use conversation::log::LogRow;
@@ -37,11 +38,11 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_
 /// The parent spans of a frame's sampled changes, by index in the frame.
 pub(crate) type Traces = Vec<(usize, TraceContext)>;
 
-/// The progress of a term's takeover. The term starts to load conversations in the first phase.
+/// The progress of a term's takeover. The term starts to append frames in the first phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     Claiming,
-    /// The opening has its votes, so the term may append frames (T4).
+    /// The opening has its votes, so the term may commit frames (T4).
     Open,
     /// The lease row describes the term, so it may write progress marks (T6).
     Recorded,
@@ -74,10 +75,11 @@ impl VoteCollector {
         tasks: &Tasks,
         shard: ShardId,
         voters: Voters,
+        rtt_min: Duration,
     ) -> Arc<Self> {
         let phase = watch::Sender::new(Phase::Claiming);
         let region = |id| {
-            let link = || Link::start(mesh, tasks, (shard, voters), id, phase.subscribe());
+            let link = || Link::start(mesh, tasks, (shard, voters), id, rtt_min, phase.subscribe());
             let store = store::votes::in_region(&**store, id);
             Region { id, store, link: (id != mesh.node().region).then(link) }
         };
@@ -114,7 +116,8 @@ impl VoteCollector {
     }
 
     /// Like [`VoteCollector::collect`], for a frame of this term. It also sends the voters this
-    /// region's vote, and the slot before which everything is `committed` (V4).
+    /// region's vote, and the slot before which everything is `committed` (V4). Neither they nor
+    /// the caller learn of any vote before the term is open (T4).
     pub(crate) async fn collect_for_frame(
         &self,
         row: LogRow,
@@ -122,17 +125,25 @@ impl VoteCollector {
         committed: Slot,
     ) -> Votes {
         let LogRow { at, frame } = row;
-        let forward = |vote: &Vote| {
-            if vote.fence <= at.epoch {
-                let voted = ToVoter::Voted { at, committed }.to_bytes();
-                self.regions
-                    .iter()
-                    .flat_map(|it| &it.link)
-                    .filter(|link| !link.is_near())
-                    .for_each(|link| link.notify(&voted));
-            }
+        let forward = || {
+            let voted = LazyCell::new(|| ToVoter::Voted { at, committed }.to_bytes());
+            let links = self.regions.iter().flat_map(|it| &it.link);
+            links.filter(|link| !link.is_near()).for_each(|link| link.notify(&voted));
         };
-        self.collect_with(&VoteRequest::Append { at, frame }, traces, forward).await
+        let is_open = *self.phase.borrow() >= Phase::Open;
+        let is_postponed = AtomicBool::new(false);
+        let on_local_vote = |vote: &Vote| match (vote.fence <= at.epoch, is_open) {
+            (true, true) => forward(),
+            (true, false) => is_postponed.store(true, Ordering::Relaxed),
+            (false, _) => {}
+        };
+        let votes =
+            self.collect_with(&VoteRequest::Append { at, frame }, traces, on_local_vote).await;
+        self.reached(Phase::Open).await;
+        if is_postponed.into_inner() {
+            forward();
+        }
+        votes
     }
 
     async fn collect_with(
@@ -142,7 +153,8 @@ impl VoteCollector {
         on_local_vote: impl Fn(&Vote) + Sync,
     ) -> Votes {
         let rid = self.last_rid.fetch_add(1, Ordering::Relaxed);
-        let bytes = ToVoter::Request { rid, request: request.clone(), traces }.to_bytes();
+        let encode = || ToVoter::Request { rid, request: request.clone(), traces }.to_bytes();
+        let bytes = LazyCell::new(encode);
         let mut attempts = FuturesUnordered::<Attempt<'_>>::new();
         for region in &self.regions {
             let direct = store::votes::vote(&*region.store, self.shard, request);

@@ -8,9 +8,9 @@ use instruments::requests::{CORE, Outcome};
 use mesh::Channel;
 use wire::command::Refusal;
 use wire::stream::{NodeReply, NodeRequest};
-use wire::{ErrorCode, NodeId, NodeRole, Position, ShardId};
+use wire::{ErrorCode, NodeId, Position, ShardId};
 
-use super::Intake;
+use super::{Intake, gate};
 
 /// Serves the channel until the peer closes it.
 pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
@@ -52,15 +52,13 @@ fn handover(
     shard: ShardId,
     committed: Option<Position>,
 ) -> Result<(), Refusal> {
-    let in_zone =
-        intake.world.zone(shard.zone).is_some_and(|zone| zone.regions.contains(&peer.region));
     let refused = || {
         Refusal::new(
             ErrorCode::Forbidden,
             "the peer may not hand over this shard, or this core cannot serve it",
         )
     };
-    if peer.role != NodeRole::Core || !in_zone {
+    if !gate::may_own(&intake.world, &shard, peer) {
         return Err(refused());
     }
     if *intake.draining.borrow() {

@@ -10,7 +10,7 @@ use wire::command::{
 };
 use wire::stream::ToOwner;
 use wire::version::Features;
-use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, NodeRole, ShardId};
+use wire::{ConversationId, ConversationKind, Durability, ErrorCode, NodeId, NodeRole, ShardId};
 
 /// Returns whether the peer may open a stream to the shard. Its region must be in the zone or, for
 /// an edge, be allowed to carry the zone's frames in transit.
@@ -22,6 +22,12 @@ pub(crate) fn may_open(world: &World, shard: &ShardId, peer: &NodeId) -> bool {
         }
         NodeRole::Edge => matches!(world.edge_serves(peer.region, shard.zone), ServeDecision::Yes),
     }
+}
+
+/// Returns whether the node is a core in the shard's zone.
+#[must_use]
+pub(crate) fn may_own(world: &World, shard: &ShardId, node: &NodeId) -> bool {
+    node.role == NodeRole::Core && may_open(world, shard, node)
 }
 
 /// Returns whether this node may forward a shard's feed to the peer: from the owner to a relaying
@@ -106,10 +112,7 @@ pub(crate) fn check(
                         reject_edges(peer.role)?;
                     }
                     if peer.role == NodeRole::Worker
-                        && matches!(
-                            command,
-                            MeshCommand::Move { .. } | MeshCommand::AcceptTransfer { .. }
-                        )
+                        && (command.is_transfer() || matches!(command, MeshCommand::Move { .. }))
                     {
                         return Err(refuse(
                             ErrorCode::Forbidden,
@@ -336,6 +339,11 @@ fn check_mesh_command(
 ) -> Result<(), Refusal> {
     require_supported(match command {
         MeshCommand::AcceptTransfer { .. } => id.kind != ConversationKind::User,
+        MeshCommand::ExpectTransfer(transfer) => {
+            id.kind != ConversationKind::User
+                && shard.durability == Durability::MultiRegion
+                && (transfer.from.zone, transfer.from.durability) == (shard.zone, shard.durability)
+        }
         MeshCommand::Move { to } => id.kind != ConversationKind::User && world.has_shard(to),
         MeshCommand::NoteJoined { .. }
         | MeshCommand::NoteLeft { .. }
@@ -581,7 +589,12 @@ mod tests {
         let offer = command(
             "closed",
             local_group,
-            MeshCommand::AcceptTransfer { generation: 1, ver: 1, from: shard(1) },
+            MeshCommand::AcceptTransfer {
+                generation: 1,
+                ver: 1,
+                from: shard(1),
+                epoch: wire::Epoch(1),
+            },
         );
         assert_eq!(
             (code("r1/core/1", &offer), code("r1/edge/1", &offer)),

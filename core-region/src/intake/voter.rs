@@ -8,7 +8,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use conversation::log::LogFrame;
@@ -18,22 +17,18 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use mesh::Channel;
 use store::Store;
-use tokio::time::{Instant, sleep_until};
 use wire::change::Event;
 use wire::command::Delivery;
 use wire::limits::MESH_FRAME_BYTES;
 use wire::stream::{FromVoter, ToVoter, Vote, VoteRequest};
-use wire::{Durability, NodeId, NodeRole, Position, RegionId, ShardId};
+use wire::{Durability, NodeId, Position, RegionId, ShardId};
 
-use super::Intake;
+use super::{Intake, gate};
 use crate::votes::Traces;
 
 /// Maximum number of concurrent store operations per stream. Further requests are rejected, so a
 /// slow region builds no backlog.
 const OPERATIONS_MAX: usize = 64;
-/// Times after the owner's last frame at which its link is checked, in milliseconds. The mesh
-/// reports a silent link after 0.8 to 1 s, and a dead node after about 1.6 s.
-const SILENCE_CHECKS_MS: [u64; 3] = [850, 1_050, 1_400];
 
 /// Serves the stream until the peer closes it.
 pub(super) async fn run(
@@ -52,31 +47,28 @@ pub(super) async fn run(
         region_store: intake.store.local(),
         intake,
         shard,
-        owner,
+        owner: owner.clone(),
+        published: Position::default(),
         learner: Learner::new(voters),
         undecided: BTreeMap::new(),
         operations: FuturesUnordered::new(),
     };
-    let (mut received_at, mut checks) = (Instant::now(), &SILENCE_CHECKS_MS[..0]);
+    let mesh = voter.intake.mesh.clone();
+    let mut silence = std::pin::pin!(mesh.wait_until_silent(&owner));
     loop {
-        let check_at = received_at + Duration::from_millis(checks.first().copied().unwrap_or(0));
         let reply = tokio::select! {
             biased;
             Some(cast) = voter.operations.next() => cast.map(|cast| voter.on_cast(cast)),
             received = receiver.recv() => {
                 let Ok(Some(bytes)) = received else { return };
-                (received_at, checks) = (Instant::now(), &SILENCE_CHECKS_MS);
                 match ToVoter::from_bytes(&bytes) {
                     Ok(frame) => voter.on_frame(frame),
                     Err(error) => return tracing::warn!(%error, "malformed frame, closing the stream"),
                 }
             }
-            () = sleep_until(check_at), if !checks.is_empty() => {
-                checks = &checks[1..];
-                if !voter.intake.mesh.active_peers().contains(&voter.owner) {
-                    checks = &[];
-                    voter.complete_votes(voters);
-                }
+            () = &mut silence => {
+                silence.set(mesh.wait_until_silent(&owner));
+                voter.complete_votes(voters);
                 None
             }
         };
@@ -90,11 +82,9 @@ pub(super) async fn run(
 }
 
 fn may_request(intake: &Intake, shard: ShardId, peer: &NodeId) -> bool {
-    let regions = intake.world.zone(shard.zone).map_or(&[][..], |zone| &zone.regions);
-    peer.role == NodeRole::Core
-        && shard.durability == Durability::MultiRegion
+    shard.durability == Durability::MultiRegion
         && intake.world.has_shard(&shard)
-        && [peer, intake.mesh.node()].iter().all(|node| regions.contains(&node.region))
+        && [peer, intake.mesh.node()].iter().all(|node| gate::may_own(&intake.world, &shard, node))
 }
 
 struct Voter {
@@ -103,6 +93,8 @@ struct Voter {
     shard: ShardId,
     owner: NodeId,
     learner: Learner,
+    /// The last position that was passed to the standby.
+    published: Position,
     /// The newest frames that are not known to be committed.
     undecided: BTreeMap<Position, (Bytes, Traces)>,
     operations: FuturesUnordered<BoxFuture<'static, Option<Cast>>>,
@@ -193,7 +185,9 @@ impl Voter {
 
     fn publish_committed(&mut self) {
         let committed = self.learner.committed();
-        self.intake.standby.raise_committed(self.shard, committed);
+        if std::mem::replace(&mut self.published, committed) != committed {
+            self.intake.standby.raise_committed(self.shard, committed);
+        }
         while let Some(first) = self.undecided.first_entry()
             && (*first.key() < committed || delivers_undecided())
         {

@@ -96,7 +96,7 @@ fn requester(input: &Input) -> (Requester, Option<UserId>) {
     }
 }
 
-fn overloaded() -> Refusal {
+pub(super) fn overloaded() -> Refusal {
     metrics::counter!("hearth_requests_shed_total").increment(1);
     let refusal = Refusal::new(
         ErrorCode::Overloaded,

@@ -6,10 +6,13 @@
 
 use conversation::request_queue::RequestQueue;
 use lru::LruCache;
-use wire::ConversationId;
+use tokio::sync::oneshot;
+use wire::{ConversationId, ShardId};
 
 use super::dedupe_lookup::QueuedRequest;
+use super::early_reads::EarlyReads;
 use super::entry::Entry;
+use super::relocation::PendingOffer;
 
 /// Maximum number of busy entries that one eviction pass skips. If that many are in use, the cache
 /// exceeds its limits instead.
@@ -20,13 +23,33 @@ pub(super) struct CacheSlot {
     /// `None` while the conversation is being loaded from the store.
     pub(super) entry: Option<Entry>,
     pub(super) queue: RequestQueue<QueuedRequest>,
+    /// Present while the conversation is loaded ahead of a takeover or a move.
+    pub(super) early: Option<Box<EarlyLoad>>,
     /// The last measured size, or 0 if the conversation is not known to exist.
     bytes: usize,
 }
 
+pub(super) struct EarlyLoad {
+    pub(super) reads: EarlyReads,
+    /// For a move, its generation.
+    pub(super) generation: Option<u64>,
+    /// Passes the offer of that move to the load, which is waiting for it.
+    pub(super) offer: Option<oneshot::Sender<PendingOffer>>,
+}
+
 impl CacheSlot {
     fn new(incarnation: u32) -> Self {
-        Self { entry: None, queue: RequestQueue::new(incarnation), bytes: 0 }
+        Self { entry: None, queue: RequestQueue::new(incarnation), early: None, bytes: 0 }
+    }
+
+    /// Returns whether the conversation is moving to `shard`, or was announced to do so.
+    pub(super) fn awaits_arrival(&self, shard: ShardId) -> bool {
+        let location = self.entry.as_ref().map(|entry| entry.conversation.location());
+        self.is_announced() || location.is_some_and(|it| !it.arrived && it.placement.shard == shard)
+    }
+
+    pub(super) fn is_announced(&self) -> bool {
+        self.early.as_ref().is_some_and(|early| early.generation.is_some())
     }
 
     fn is_idle(&self) -> bool {
@@ -125,6 +148,10 @@ impl ConversationCache {
         if self.slots.peek(id).is_some_and(|slot| slot.is_idle() && slot.estimated_bytes() == 0) {
             self.pop(id);
         }
+    }
+
+    pub(super) fn slots(&mut self) -> impl Iterator<Item = &mut CacheSlot> {
+        self.slots.iter_mut().map(|(_, slot)| slot)
     }
 
     pub(super) fn len(&self) -> usize {

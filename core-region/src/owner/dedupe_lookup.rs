@@ -5,11 +5,13 @@
 //! A request for a conversation that is being loaded starts its lookup immediately, so that both
 //! reads take one round trip together. Such a conversation has no unprojected changes in this
 //! shard. If it arrives from another shard meanwhile, the result is
-//! [discarded](super::cache::ConversationCache::reset).
+//! [discarded](super::cache::ConversationCache::reset), unless it is an
+//! [early read](super::early_reads) for that move.
 
 use std::sync::Arc;
 
 use conversation::dedupe::DedupeEntry;
+use conversation::projection::Overlay;
 use conversation::shard::Starts;
 use store::{Store, StoreError};
 use wire::{ClientMsgId, ConversationId, UserId};
@@ -108,8 +110,18 @@ impl DedupeLookups {
         self.in_flight += 1;
         metrics::counter!("hearth_dedupe_lookups_total").increment(1);
         let store = self.store.clone();
+        let early = slot.early.as_ref().map(|early| early.reads.clone());
         Some(Box::pin(async move {
-            let seen = retry_forever(|| store.dedupe(id, &sender, &client_msg_id)).await;
+            let read = || store.dedupe(id, &sender, &client_msg_id);
+            let correct =
+                |overlay: &Overlay, seen| overlay.dedupe(id, (&sender, &client_msg_id), seen);
+            let seen = if let Some(early) = early
+                && let Some(seen) = early.run(id, read(), correct).await
+            {
+                Ok(seen)
+            } else {
+                retry_forever(read).await
+            };
             Fetched::LookupResult(LookupResult { id, ticket, projected_at_start, seen })
         }))
     }

@@ -113,7 +113,8 @@ impl Dispatch {
         queued: QueuedRequest,
     ) -> Result<(), QueuedRequest> {
         if let Some(rid) = queued.input.request.rid()
-            && let Some(redirect) = self.relocation.redirect(entry, self.decider.shard)
+            && let Some(redirect) =
+                self.relocation.redirect(entry, self.decider.shard, queued.input.from.peer().role)
         {
             return self.redirect(entry, queued, rid, redirect);
         }

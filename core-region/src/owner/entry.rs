@@ -8,7 +8,7 @@ use conversation::scrub::{Horizon, Page, Scrub};
 use conversation::sequencer::Conversation;
 use wire::change::{Change, Event};
 use wire::command::View;
-use wire::{ConversationKind, Epoch, RegionId, Slot, UserId};
+use wire::{ConversationKind, Durability, Epoch, RegionId, Slot, UserId};
 
 pub(super) struct Entry {
     /// The state after all decided changes, including unacknowledged ones.
@@ -71,8 +71,8 @@ impl Entry {
         self.applied += 1;
         if change.event.changes_membership() {
             self.last_membership_ver = change.ver;
-            self.membership_changes_uncommitted += 1;
         }
+        self.membership_changes_uncommitted += u32::from(blocks_reads(change));
         if matches!(change.event, Event::MovedOut(_)) {
             self.moved_before = slot.next();
             self.has_moved_out = true;
@@ -85,9 +85,7 @@ impl Entry {
         if let Event::Message(message) = &change.event {
             self.committed_seq = message.seq;
         }
-        if change.event.changes_membership() {
-            self.membership_changes_uncommitted -= 1;
-        }
+        self.membership_changes_uncommitted -= u32::from(blocks_reads(change));
     }
 
     /// Records that a change was projected.
@@ -159,4 +157,12 @@ impl Entry {
         let outline = || View { head_seq, head_ver, ..self.conversation.outline(region) };
         has_changed.then(|| Box::new(outline()))
     }
+}
+
+/// Returns whether reads and watches, and the sends behind them, wait for the change to commit. A
+/// multi-region move is final before the conversation arrives.
+fn blocks_reads(change: &Change) -> bool {
+    let is_final = matches!(change.event, Event::MovedIn(_))
+        && change.conversation.shard.durability == Durability::MultiRegion;
+    change.event.changes_membership() && !is_final
 }

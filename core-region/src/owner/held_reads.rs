@@ -5,22 +5,30 @@
 
 use std::collections::BTreeMap;
 
+use limits::{Capacity, Pool, PoolPermit};
 use wire::command::{Query, Refusal};
 use wire::signal::Signal;
-use wire::{ErrorCode, Slot};
+use wire::{ErrorCode, Slot, TenantId, UserId};
 
 use super::commit::batch::Pending;
 use super::entry::Entry;
 use crate::input::{Input, OwnerRequest};
 
-/// Maximum number of held requests. Further ones are treated as in a stall.
+/// Maximum number of held requests. Those beyond a user's share are treated as in a stall.
 const HELD_MAX: usize = 4_096;
 
-#[derive(Default)]
+type Permit = PoolPermit<Option<TenantId>, Option<UserId>>;
+
 pub(super) struct HeldReads {
     /// The requests by the slot that they wait for.
-    held: BTreeMap<Slot, Vec<Input>>,
-    count: usize,
+    held: BTreeMap<Slot, Vec<(Input, Permit)>>,
+    shares: Pool<Option<TenantId>, Option<UserId>>,
+}
+
+impl Default for HeldReads {
+    fn default() -> Self {
+        Self { held: BTreeMap::new(), shares: Pool::reserving(Capacity::new(HELD_MAX)) }
+    }
 }
 
 impl HeldReads {
@@ -38,27 +46,26 @@ impl HeldReads {
         if !may_be_ahead || !has_messages || end <= pending.committed() {
             return Some(input);
         }
-        if self.count >= HELD_MAX {
+        let (tenant, user) = input.request.holder();
+        let Ok(permit) = self.shares.try_acquire(tenant, user, 1) else {
             return unless_catching_up(input);
-        }
-        self.count += 1;
-        self.held.entry(end).or_default().push(input);
+        };
+        self.held.entry(end).or_default().push((input, permit));
         None
     }
 
     /// Removes the requests that wait only for slots before `committed`.
     pub(super) fn release(&mut self, committed: Slot) -> Vec<Input> {
         let due = self.held.extract_if(..=committed, |_, _| true);
-        let released: Vec<Input> = due.flat_map(|(_, inputs)| inputs).collect();
-        self.count -= released.len();
-        released
+        due.flat_map(|(_, inputs)| inputs).map(|(input, _)| input).collect()
     }
 
     /// Removes the queries because commits have stalled, and returns those that may be stale.
     pub(super) fn give_up(&mut self) -> Vec<Input> {
-        let is_query = |input: &mut Input| matches!(input.request, OwnerRequest::Query { .. });
+        let is_query =
+            |(input, _): &mut (Input, _)| matches!(input.request, OwnerRequest::Query { .. });
         let queries = self.held.values_mut().flat_map(|inputs| inputs.extract_if(.., is_query));
-        queries.inspect(|_| self.count -= 1).filter_map(unless_catching_up).collect()
+        queries.filter_map(|(input, _)| unless_catching_up(input)).collect()
     }
 }
 

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::projection::Overlay;
 use conversation::scrub::{Page, Scrub};
 use conversation::sequencer::{
     Conflicts, Conversation, LoadedConversation, LoadedMessage, Replayed, RequiredMessage,
@@ -12,12 +13,15 @@ use conversation::sequencer::{
 use conversation::shard::Starts;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use store::{Store, StoreError};
+use tokio::sync::oneshot;
+use wire::command::ExpectedTransfer;
 use wire::limits::CHANNEL_SEGMENTS;
 use wire::{ConversationId, ConversationKind, Durability, ShardId};
 
 use super::dedupe_lookup::LookupResult;
 use super::dedupe_preload::Preloaded;
-use super::relocation::PendingOffer;
+use super::early_reads::{EarlyReads, ProjectedTail};
+use super::relocation::{Announcement, HOLD_TIMEOUT, Hold, PendingOffer};
 use crate::input::{Holder, Turns};
 use consumer::retry::retry_forever;
 
@@ -43,6 +47,19 @@ pub(super) enum Fetched {
     Offered {
         offer: PendingOffer,
         loaded: Loaded,
+    },
+    /// A conversation whose move to this shard was announced. `offer` is `None` if none followed.
+    Expected {
+        id: ConversationId,
+        /// Identifies the queue whose lookups waited for the same offer.
+        ticket: u64,
+        offer: Option<PendingOffer>,
+        loaded: Loaded,
+    },
+    /// The response of the destination to the announcement of a move out of this shard.
+    Announced {
+        id: ConversationId,
+        hold: Option<Hold>,
     },
     /// A conversation that was reloaded because its location was unconfirmed.
     Reloaded {
@@ -116,52 +133,110 @@ impl Loader {
         }
     }
 
-    pub(super) fn load(&self, id: ConversationId, holder: Holder) {
-        let read = self.read(id, holder, Duration::ZERO);
+    pub(super) fn push_announcement(&self, announcement: Announcement) {
+        self.in_flight.push(Box::pin(async move {
+            let (id, hold) = announcement.await;
+            Fetched::Announced { id, hold }
+        }));
+    }
+
+    /// Continues the reads of another loader. This one must have none.
+    pub(super) fn adopt(&mut self, other: Self) {
+        debug_assert!(self.in_flight.is_empty());
+        (self.permits, self.in_flight) = (other.permits, other.in_flight);
+    }
+
+    pub(super) fn load(&self, id: ConversationId, holder: Holder, early: Option<EarlyReads>) {
+        let read = self.read(id, holder, early);
         self.push(Some(Box::pin(async move { Fetched::Conversation { id, loaded: read.await } })));
     }
 
     pub(super) fn load_offered(&self, offer: PendingOffer) {
-        let read = self.read(offer.offer.conversation, Holder::default(), Duration::ZERO);
+        let read = self.read(offer.offer.conversation, Holder::default(), None);
         self.push(Some(Box::pin(async move { Fetched::Offered { offer, loaded: read.await } })));
+    }
+
+    /// Starts to load a conversation whose move was announced. The load completes after the offer
+    /// has been sent to the returned channel, or after [`HOLD_TIMEOUT`].
+    pub(super) fn load_expected(
+        &self,
+        id: ConversationId,
+        ticket: u64,
+        ExpectedTransfer { from, epoch, unprojected, .. }: ExpectedTransfer,
+    ) -> (EarlyReads, oneshot::Sender<PendingOffer>) {
+        let (reads, projected) = EarlyReads::new(&*self.store);
+        let (sender, offer) = oneshot::channel::<PendingOffer>();
+        let offer = async move {
+            let offer = tokio::time::timeout(HOLD_TIMEOUT, offer).await.ok()?.ok()?;
+            // An offer from another term does not prove that the announced frames are committed.
+            if (offer.offer.from, offer.epoch) == (from, epoch) {
+                let starts = Starts::from_iter([(epoch, unprojected.start)]);
+                let tail =
+                    ProjectedTail { shard: from, slots: unprojected, starts, rows: Vec::new() };
+                // The read below owns a receiver, so this cannot fail.
+                let _ = projected.send(tail);
+            }
+            Some(offer)
+        };
+        let read = self.read(id, Holder::default(), Some(reads.clone()));
+        self.push(Some(Box::pin(async move {
+            let (offer, loaded) = tokio::join!(offer, read);
+            Fetched::Expected { id, ticket, offer, loaded }
+        })));
+        (reads, sender)
     }
 
     /// Loads the conversation again after [`RELOAD_BACKOFF`].
     pub(super) fn reload(&self, id: ConversationId) {
-        let read = self.read(id, Holder::default(), RELOAD_BACKOFF);
-        self.push(Some(Box::pin(async move { Fetched::Reloaded { id, loaded: read.await } })));
+        let read = self.read(id, Holder::default(), None);
+        self.push(Some(Box::pin(async move {
+            tokio::time::sleep(RELOAD_BACKOFF).await;
+            Fetched::Reloaded { id, loaded: read.await }
+        })));
     }
 
     fn read(
         &self,
         id: ConversationId,
         (tenant, user): Holder,
-        after: Duration,
+        early: Option<EarlyReads>,
     ) -> impl Future<Output = Loaded> + Send + use<> {
         let (store, permits) = (self.store.clone(), self.permits.clone());
         let (shard, starts) = (self.shard, self.starts.clone());
         async move {
-            if !after.is_zero() {
-                tokio::time::sleep(after).await;
+            let permit = || permits.acquire(tenant.clone(), user.clone());
+            let mut rows = None;
+            if let Some(early) = early {
+                let read = async {
+                    let _permit = permit().await;
+                    store.conversation(id).await
+                };
+                let correct =
+                    |overlay: &Overlay, rows: Option<_>| Some(overlay.conversation(id, rows?));
+                rows = Box::pin(early.run(id, read, correct)).await.flatten().map(Box::new);
             }
-            let _permit = permits.acquire(tenant, user).await;
+            let needs_reads = rows.is_none() || id.kind == ConversationKind::Channel;
+            let _permit = if needs_reads { Some(permit().await) } else { None };
             // Boxed separately, so that loads that are waiting for a permit use little memory.
-            Box::pin(read(&store, id, shard, starts)).await.map(Box::new)
+            Box::pin(read(&store, id, shard, starts, rows)).await.map(Box::new)
         }
     }
 }
 
 /// Loads a conversation, ignoring rows from changes that were lost with a region. `starts` are the
-/// term starts of `local_shard`, the shard that loads it.
+/// term starts of `local_shard`, the shard that loads it. `rows` is the result of an early read.
 async fn read(
     store: &Arc<dyn Store>,
     id: ConversationId,
     local_shard: ShardId,
     starts: Starts,
+    rows: Option<Box<LoadedConversation>>,
 ) -> Result<Conversation, StoreError> {
-    let Some(rows) = retry_forever(|| store.conversation(id)).await? else {
-        return Ok(Conversation::empty(id));
+    let rows = match rows {
+        Some(rows) => Some(*rows),
+        None => retry_forever(|| store.conversation(id)).await?,
     };
+    let Some(rows) = rows else { return Ok(Conversation::empty(id)) };
     let location = rows.location(id);
     let authority = location.validating_shard();
     // For a conversation in another shard, only its location matters.

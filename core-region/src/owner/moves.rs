@@ -160,6 +160,7 @@ impl Driver {
                 self.last_offer_id += 1;
                 self.offers_by_id.insert(self.last_offer_id, *offer);
                 let Offer { conversation, generation: n, ver, from, to } = *offer;
+                let epoch = self.tail.log.epoch;
                 let (offer_id, done) = (self.last_offer_id, self.done_tx.clone());
                 let respond = Box::new(move |response| {
                     // The term may have ended, in which case the next owner repeats the offer.
@@ -169,7 +170,7 @@ impl Driver {
                     shard: to,
                     conversation,
                     actor: system_actor(),
-                    command: MeshCommand::AcceptTransfer { generation: n, ver, from },
+                    command: MeshCommand::AcceptTransfer { generation: n, ver, from, epoch },
                     respond,
                 });
             }

@@ -2,24 +2,44 @@
 //! [`conversation::moving`]): redirects for requests, transfer offers from other shards, and
 //! notifications for watchers. The rules for redirects are in [`conversation::moving::redirects`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
 
+use conversation::log::LogFrame;
 use conversation::moving::Offer;
 use conversation::moving::redirects::{Redirect, Redirects};
 use conversation::sequencer::{Conversation, Decision};
-use wire::change::Home;
-use wire::command::{Answer, MeshCommand};
-use wire::{ConversationId, ShardId, Slot};
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, timeout_at};
+use wire::change::{Event, Home, Recorded};
+use wire::command::{Answer, ExpectedTransfer, MeshCommand};
+use wire::{ConversationId, Durability, Epoch, NodeRole, ShardId, Slot};
 
 use super::decide::{Decider, ReplyTo, transfer_not_ready};
 use super::entry::Entry;
 use super::moves::Moves;
 use crate::replication::watermark::ReplicationWatermark;
-use shard_client::system_actor;
+use shard_client::{Response, ShardClient, system_actor};
+
+/// Maximum time for which the destination of an announced move waits for the offer.
+pub(super) const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
+/// The part of that time in which the source redirects early. The rest covers a takeover of the source.
+const EARLY_REDIRECT_PERIOD: Duration = Duration::from_secs(1);
+
+/// A request that announces a move. Its result is for [`Relocation::on_announced`].
+pub(super) type Announcement = BoxFuture<'static, (ConversationId, Option<Hold>)>;
+
+/// The agreement of a destination to hold the requests of a conversation that has yet to arrive.
+pub(super) struct Hold {
+    home: Home,
+    until: Instant,
+}
 
 /// A transfer offer and the destination of its reply.
 pub(super) struct PendingOffer {
     pub(super) offer: Offer,
+    /// The epoch of the term that sent the offer.
+    pub(super) epoch: Epoch,
     pub(super) to: ReplyTo,
 }
 
@@ -28,18 +48,67 @@ pub(super) struct Relocation {
     moves: Moves,
     watermark: ReplicationWatermark,
     redirects: Redirects,
+    shard_client: ShardClient,
+    holds: HashMap<ConversationId, Hold>,
 }
 
 impl Relocation {
-    pub(super) fn new(moves: Moves, watermark: ReplicationWatermark) -> Self {
-        Self { moves, watermark, redirects: Redirects::default() }
+    pub(super) fn new(
+        moves: Moves,
+        watermark: ReplicationWatermark,
+        shard_client: ShardClient,
+    ) -> Self {
+        let (redirects, holds) = Default::default();
+        Self { moves, watermark, redirects, shard_client, holds }
+    }
+
+    /// Announces the moves in a frame that was just launched to their destinations (H3). `run`
+    /// must poll each request.
+    pub(super) fn announce(&self, frame: &LogFrame, from: ShardId, run: impl Fn(Announcement)) {
+        if from.durability != Durability::MultiRegion {
+            return;
+        }
+        for change in &frame.changes {
+            let Event::MovedOut(out) = &change.event else { continue };
+            let (id, home, client) = (change.conversation, out.to, self.shard_client.clone());
+            let command = MeshCommand::ExpectTransfer(ExpectedTransfer {
+                generation: home.generation,
+                from,
+                epoch: frame.epoch,
+                unprojected: *self.watermark.watermark().borrow()..frame.slot.next(),
+            });
+            let until = Instant::now() + EARLY_REDIRECT_PERIOD;
+            run(Box::pin(async move {
+                let response = timeout_at(until, client.request(home.shard, id, command)).await;
+                let is_held = matches!(response, Ok(Response::Answered(Ok(_))));
+                (id, is_held.then_some(Hold { home, until }))
+            }));
+        }
+    }
+
+    pub(super) fn on_announced(&mut self, id: ConversationId, hold: Option<Hold>) {
+        let now = Instant::now();
+        self.holds.retain(|_, hold| now < hold.until);
+        self.holds.extend(hold.map(|hold| (id, hold)));
     }
 
     /// Returns how to redirect a request for this conversation, or `None` if it is served here.
-    pub(super) fn redirect(&mut self, entry: &Entry, local_shard: ShardId) -> Option<Redirect> {
+    pub(super) fn redirect(
+        &mut self,
+        entry: &Entry,
+        local_shard: ShardId,
+        requester: NodeRole,
+    ) -> Option<Redirect> {
         let elsewhere = entry.conversation.check_served_by(local_shard).err()?;
         let id = entry.conversation.id();
-        let may_redirect = self.moves.may_redirect(&id, entry.moved_before);
+        // Other nodes take a redirect as proof that the conversation has arrived.
+        let is_held = requester == NodeRole::Edge
+            && entry.committed_ver == entry.conversation.head_ver()
+            && self
+                .holds
+                .get(&id)
+                .is_some_and(|it| it.home == elsewhere && Instant::now() < it.until);
+        let may_redirect = is_held || self.moves.may_redirect(&id, entry.moved_before);
         let confirmed = entry.is_location_confirmed();
         Some(self.redirects.on_request(id, local_shard, elsewhere, may_redirect, confirmed))
     }
@@ -88,7 +157,7 @@ impl Relocation {
     ) -> Option<PendingOffer> {
         let Some(entry) = entry else { return Some(offer) };
         let Offer { generation: n, ver, from, .. } = offer.offer;
-        let command = MeshCommand::AcceptTransfer { generation: n, ver, from };
+        let command = MeshCommand::AcceptTransfer { generation: n, ver, from, epoch: offer.epoch };
         let conversation = &entry.conversation;
         let decision = conversation.decide(decider.context(), &system_actor(), command, None);
         let Decision::AlreadyApplied(decided) = decision else { return Some(offer) };
@@ -108,7 +177,7 @@ impl Relocation {
         loaded: Conversation,
     ) {
         let offer = self.reply_if_local(decider, entry.as_ref(), offer);
-        let Some(PendingOffer { offer, to }) = offer else { return };
+        let Some(PendingOffer { offer, to, .. }) = offer else { return };
         let is_projected = entry.as_ref().is_none_or(Entry::is_fully_projected);
         if !is_projected || decider.pending.is_backed_up() {
             return to.reply(Err(transfer_not_ready()));
@@ -131,4 +200,10 @@ impl Relocation {
             self.redirects.is_replicated(offer.conversation, offer.generation, before, reached);
         Answer::TransferAccepted { everywhere }
     }
+}
+
+/// Returns the conversations that these changes move to another shard.
+pub(super) fn moved_out(changes: &[Recorded]) -> Vec<ConversationId> {
+    let moves = changes.iter().filter(|change| matches!(change.event, Event::MovedOut(_)));
+    moves.map(|change| change.conversation).collect()
 }

@@ -2,20 +2,20 @@
 //! immediately if nothing is ahead of it. The rules of a queue are in
 //! [`conversation::request_queue`].
 
+mod arrivals;
+
 use std::collections::VecDeque;
 
 use wire::{ConversationId, ConversationKind};
 
-use super::cache::{CacheSlot, ConversationCache};
+use super::cache::{CacheSlot, ConversationCache, EarlyLoad};
 use super::commit::batch::Pending;
-use super::dedupe_lookup::QueuedRequest;
+use super::dedupe_lookup::{DedupeLookups, QueuedRequest};
 use super::dispatch::{Dispatch, refuse_unreadable};
+use super::early_reads::EarlyReads;
 use super::entry::Entry;
-use super::load::{Fetched, Loaded};
-use super::relocation::PendingOffer;
+use super::load::{Fetched, Loaded, Loader};
 use crate::input::Input;
-use wire::ErrorCode;
-use wire::command::Refusal;
 
 /// Maximum number of requests served for one conversation before moving on to the next.
 const REQUESTS_PER_TURN: usize = 16;
@@ -28,12 +28,14 @@ pub(super) struct Requests {
     /// Like `runnable`, for user streams, which have lower priority.
     runnable_streams: VecDeque<ConversationId>,
     waiting: usize,
+    /// The number of announced moves into this shard that are being loaded.
+    expected: usize,
 }
 
 impl Requests {
     pub(super) fn new(cache: ConversationCache) -> Self {
         let (runnable, runnable_streams) = (VecDeque::new(), VecDeque::new());
-        Self { cache, runnable, runnable_streams, waiting: 0 }
+        Self { cache, runnable, runnable_streams, waiting: 0, expected: 0 }
     }
 
     /// Returns the number of queued requests across all conversations.
@@ -49,7 +51,7 @@ impl Requests {
         let must_queue = if is_note { !pending.accepts_notes() } else { pending.is_backed_up() };
         let (slot, is_known) = self.cache.slot(id);
         if !is_known {
-            dispatch.loader.load(id, input.request.holder());
+            dispatch.loader.load(id, input.request.holder(), None);
         }
         let CacheSlot { entry, queue, .. } = slot;
         let serve = match entry {
@@ -67,14 +69,24 @@ impl Requests {
         }
     }
 
-    /// Handles a transfer offer from another shard. Replies directly if possible, and otherwise
-    /// loads the conversation first.
-    pub(super) fn on_offer(&mut self, offer: PendingOffer, dispatch: &mut Dispatch) {
-        let entry = self.cache.entry(&offer.offer.conversation).map(|entry| &*entry);
-        let Dispatch { relocation, decider, loader, .. } = dispatch;
-        if let Some(offer) = relocation.reply_if_local(decider, entry, offer) {
-            loader.load_offered(offer);
+    /// Queues a request before the term has started.
+    pub(super) fn submit_early(
+        &mut self,
+        id: ConversationId,
+        input: Input,
+        reads: &EarlyReads,
+        (loader, lookups): (&Loader, &mut DedupeLookups),
+    ) {
+        let (slot, is_known) = self.cache.slot(id);
+        if !is_known {
+            let early = EarlyLoad { reads: reads.clone(), generation: None, offer: None };
+            slot.early = Some(Box::new(early));
+            loader.load(id, input.request.holder(), Some(reads.clone()));
         }
+        let ticket = slot.queue.tickets().end;
+        slot.queue.submit(QueuedRequest::new(input), None::<fn(_) -> _>);
+        self.waiting += 1;
+        loader.push(lookups.request(id, slot, ticket));
     }
 
     fn run_queue(&mut self, id: ConversationId) -> &mut VecDeque<ConversationId> {
@@ -137,6 +149,14 @@ impl Requests {
                 self.on_offer_loaded(offer, loaded, dispatch);
                 id
             }
+            Fetched::Expected { id, ticket, offer, loaded } => {
+                self.on_expected_loaded((id, ticket), offer, loaded, dispatch);
+                id
+            }
+            Fetched::Announced { id, hold } => {
+                dispatch.relocation.on_announced(id, hold);
+                id
+            }
             Fetched::Reloaded { id, loaded } => {
                 self.on_reloaded(id, loaded, dispatch);
                 id
@@ -175,6 +195,11 @@ impl Requests {
 
     fn on_loaded(&mut self, id: ConversationId, loaded: Loaded, dispatch: &mut Dispatch) {
         let Some(slot) = self.cache.peek(&id) else { return };
+        // A move was announced during this load, and has a load of its own.
+        if slot.is_announced() {
+            return;
+        }
+        slot.early = None;
         match loaded {
             // The conversation was transferred from another shard during the load.
             Ok(_) if slot.entry.is_some() => {}
@@ -193,25 +218,6 @@ impl Requests {
                 }
                 self.cache.remove(&id);
             }
-        }
-    }
-
-    /// Handles the completed load of an offered conversation.
-    fn on_offer_loaded(&mut self, offer: PendingOffer, loaded: Loaded, dispatch: &mut Dispatch) {
-        let id = offer.offer.conversation;
-        // An empty result means that the conversation was never created, as far as this region can
-        // see.
-        let Some(loaded) = loaded.ok().filter(|loaded| loaded.head_ver() > 0) else {
-            return offer.to.reply(Err(Refusal::new(
-                ErrorCode::HomeUnavailable,
-                "the offered conversation cannot be read here yet; try again",
-            )));
-        };
-        let slot = self.cache.reset(id);
-        let Dispatch { relocation, decider, .. } = dispatch;
-        relocation.accept(decider, &mut slot.entry, offer, *loaded);
-        if slot.entry.is_none() && slot.queue.is_empty() {
-            self.cache.remove(&id);
         }
     }
 

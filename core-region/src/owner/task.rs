@@ -3,7 +3,6 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use conversation::moving::Offer;
 use conversation::shard::Term;
 use conversation::shard::owner::Stopped;
 use futures_util::stream::StreamExt;
@@ -12,12 +11,11 @@ use mesh::WallClock;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use wire::change::{Event, Recorded};
-use wire::command::{Actor, Command, MeshCommand};
+use wire::command::{Actor, Command};
 use wire::signal::{Signal, SignalDelivery};
 use wire::{ConversationId, Slot};
 
 use super::backlog::Backlog;
-use super::cache::ConversationCache;
 use super::commit::batch::InFlight;
 use super::commit::committed::Committed;
 use super::commit::pipeline::{self, AppendResult, FenceResult, Launch, Pipeline};
@@ -26,11 +24,11 @@ use super::depths::Depths;
 use super::dispatch::Dispatch;
 use super::held_reads::HeldReads;
 use super::moves::Moves;
-use super::relocation::{PendingOffer, Relocation};
+use super::relocation::{Relocation, moved_out};
 use super::requests::Requests;
 use super::shedding::Shedding;
 use super::trimmer::Trimmer;
-use super::{OwnerOptions, ShutdownNotice, TermEnd};
+use super::{OwnerOptions, ShutdownNotice, TermEnd, Warmup};
 use crate::feed::replay;
 use crate::heads::announcer::TermAnnouncer;
 use crate::input::{Input, OwnerRequest};
@@ -64,15 +62,15 @@ pub(crate) struct OwnerTask {
 
 impl OwnerTask {
     /// Starts a term. The tail of the log must already be projected.
-    pub(crate) fn start(options: OwnerOptions, term: &Term, inputs: mpsc::Receiver<Input>) -> Self {
+    pub(crate) fn start(options: OwnerOptions, term: &Term, warmup: Warmup) -> Self {
         let OwnerOptions { shard, store, limits, tasks, progress, .. } = &options;
         let region = options.node.region;
         let projector = Projector::start(
             tasks,
             store.clone(),
             (*shard, region),
-            term.epoch,
-            term.start,
+            term.committed(),
+            options.marks_origin,
             limits,
         );
         let projected = projector.projected();
@@ -83,7 +81,7 @@ impl OwnerTask {
             projector.committed(),
             projected,
         );
-        log.marks_origin = limits.marks_origin.unwrap_or(log.marks_origin);
+        log.marks_origin = options.marks_origin;
         let term_id = (*shard, term.epoch);
         let announcer = options.heads.announcer.begin_term(term_id, projector.projected().watch());
         let watermark = ReplicationWatermark::start(tasks, &log, region, &options.zone);
@@ -94,20 +92,19 @@ impl OwnerTask {
         let (observer, window) = (progress.clone(), limits.consumer_frames_open);
         runner::start(&options.consumers, &log, &options.shard_client, observer, window, tasks);
         let (replays, replayed) = mpsc::channel(INPUTS_PER_ITERATION);
-        let relocation = Relocation::new(moves, watermark);
-        let dispatch = Dispatch::new(&options, term, relocation, log, replays);
+        let relocation = Relocation::new(moves, watermark, options.shard_client.clone());
+        let mut dispatch = Dispatch::new(&options, term, relocation, log, replays);
         let OwnerOptions {
             shard, store, limits, progress, wall_clock, timed_lease, collector, ..
         } = options;
-        let cache =
-            ConversationCache::new(limits.conversations_cached, limits.cached_bytes_per_shard);
-        Self {
+        let (requests, deferred, inputs) = warmup.finish(term, &mut dispatch);
+        let mut task = Self {
             inputs,
             backlog: Backlog::new(&limits),
             held_reads: HeldReads::default(),
             depths: Depths::new(&limits),
             shedding: Shedding::new(shard),
-            requests: Requests::new(cache),
+            requests,
             dispatch,
             replayed,
             pipeline: Pipeline::new(
@@ -123,7 +120,9 @@ impl OwnerTask {
             limits,
             progress,
             wall_clock,
-        }
+        };
+        deferred.into_iter().for_each(|input| task.on_input(input));
+        task
     }
 
     /// Serves the shard until another owner is detected, or until `drain` resolves and all decided
@@ -213,6 +212,9 @@ impl OwnerTask {
         if self.pipeline.check_stalled() {
             self.held_reads.give_up().into_iter().for_each(|input| self.route(input));
         }
+        if self.requests.waiting() >= self.limits.gated_per_shard {
+            self.requests.shed_awaiting_arrival(self.dispatch.decider.shard);
+        }
         if self.backlog.is_empty() {
             self.shedding.idle();
         }
@@ -239,7 +241,7 @@ impl OwnerTask {
     /// Launches pending frames to the log. If pacing delays a frame, returns the time at which to
     /// try again.
     fn launch(&mut self, flush_now: bool) -> Result<Option<Instant>, Stopped> {
-        let Dispatch { decider, feed, receipts, .. } = &mut self.dispatch;
+        let Dispatch { decider, feed, receipts, relocation, loader, .. } = &mut self.dispatch;
         receipts.tick(feed, flush_now);
         while (decider.pending.next_bytes() > 0 || receipts.has_queued())
             && self.committed.changes_unprojected() < self.limits.changes_unprojected
@@ -253,6 +255,7 @@ impl OwnerTask {
             let receipts = |changes: &[Recorded]| receipts.take(&moved_out(changes));
             let Some(frame) = decider.pending.launch(decider.now_ms, receipts) else { break };
             self.announcer.announce(&frame);
+            relocation.announce(&frame, decider.shard, |it| loader.push_announcement(it));
             self.pipeline.append(&frame, decider.pending.launched_traces())?;
             if feeds_too_early() {
                 frame.changes.iter().for_each(|change| feed.publish(change, &None, None));
@@ -289,6 +292,16 @@ impl OwnerTask {
                 if !matches!(signal, Signal::Receipt { .. }) =>
             {
                 self.signal(actor, conversation, signal);
+            }
+            // The requests that fill the shard may be waiting for this transfer.
+            OwnerRequest::Command {
+                rid,
+                conversation,
+                command: Command::Mesh(ref command),
+                ..
+            } if command.is_transfer() => {
+                let to = ReplyTo { rid, outbox: input.from };
+                self.requests.on_transfer(conversation, command, to, &mut self.dispatch);
             }
             OwnerRequest::Command { .. }
             | OwnerRequest::Signal { .. }
@@ -328,16 +341,7 @@ impl OwnerTask {
         let id = match &input.request {
             // Already handled in `on_input`.
             OwnerRequest::Attach | OwnerRequest::Detach => return,
-            OwnerRequest::Command { rid, conversation, command, .. } => {
-                if let Command::Mesh(MeshCommand::AcceptTransfer { generation: n, ver, from }) =
-                    *command
-                {
-                    let to = self.dispatch.decider.shard;
-                    let offer = Offer { conversation: *conversation, generation: n, ver, from, to };
-                    let to = ReplyTo { rid: *rid, outbox: input.from };
-                    let offer = PendingOffer { offer, to };
-                    return self.requests.on_offer(offer, &mut self.dispatch);
-                }
+            OwnerRequest::Command { rid, conversation, .. } => {
                 if let Some(refusal) = self.pipeline.refusal() {
                     return input.from.reply(*rid, Err(refusal));
                 }
@@ -479,12 +483,6 @@ impl OwnerTask {
         }
         self.progress.set_projected(projected);
     }
-}
-
-/// Returns the conversations that these changes move to another shard.
-fn moved_out(changes: &[Recorded]) -> Vec<ConversationId> {
-    let moves = changes.iter().filter(|change| matches!(change.event, Event::MovedOut(_)));
-    moves.map(|change| change.conversation).collect()
 }
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.

@@ -2,9 +2,9 @@
 //!
 //! | round trip | takeover | at the same time |
 //! |---|---|---|
-//! | 1 | raises the fence and reads the log | projects the frames that are known to be committed |
-//! | 2 | collects the votes for the opening | the term loads conversations and looks up retries |
-//! | 3 | starts to record the term in the lease row | the term commits its first frame |
+//! | 1 | raises the fence and reads the log | projects the frames that are known to be committed, while the [warmup](crate::owner::Warmup) loads conversations |
+//! | 2 | collects the votes for the opening | the term commits its first frames |
+//! | 3 | starts to record the term in the lease row | |
 //!
 //! If the tail has other frames, they are projected after the opening, and the term starts two
 //! round trips later (T4).
@@ -47,7 +47,8 @@ pub(super) async fn acquire(
     mut claim: Claim,
 ) -> Result<Acquired, ClaimError> {
     let start_collector = |voters: Voters| {
-        VoteCollector::start(&shared.mesh, &shared.store, &shared.tasks, shard, voters)
+        let rtt_min = shared.limits.voter_rtt_min;
+        VoteCollector::start(&shared.mesh, &shared.store, &shared.tasks, shard, voters, rtt_min)
     };
     if let Some(takeover) = claim.fast.take() {
         let (store, collector) = (shared.store.clone(), start_collector(takeover.voters()));

@@ -16,7 +16,9 @@ use tracing::Instrument;
 use wire::{NodeId, NodeRole, ShardId};
 
 use super::claim::{Claim, ClaimError};
+use super::fast_claim::Acquired;
 use super::{DesiredOwner, OwnershipOptions, fast_claim, fence_mode, handover, isolation};
+use crate::owner::Warmup;
 use crate::shard_table::ShardState;
 use crate::status::Progress;
 
@@ -116,20 +118,38 @@ impl Runner {
             // If the desired owner changes from here on, the shard is handed over after the claim.
             let claimed = match claim {
                 Ok(claim) => tokio::select! {
-                    claimed = stopping.run_until_cancelled(Box::pin(fast_claim::acquire(&self.shared, self.shard, claim))) => claimed,
+                    claimed = stopping.run_until_cancelled(Box::pin(self.acquire(claim))) => claimed,
                     never = Self::request_release(&self.shared, self.shard) => match never {},
                 },
                 Err(error) => Some(Err(error)),
             };
             match claimed {
                 None => return self.set_not_owner(None),
-                Some(Ok(acquired)) => Box::pin(self.serve(acquired)).await,
+                Some(Ok((acquired, warmup))) => Box::pin(self.serve(acquired, warmup)).await,
                 Some(Err(error)) => {
                     self.set_not_owner(self.log_claim_error(&error));
                     stopping.run_until_cancelled(self.backoff.pause()).await;
                 }
             }
         }
+    }
+
+    /// Finishes a claim. During a fast takeover, requests are already accepted (H2).
+    async fn acquire(&self, claim: Claim) -> Result<(Acquired, Warmup), ClaimError> {
+        let Self { shared, shard, state, .. } = self;
+        let new_warmup = || Warmup::new(&shared.store, *shard, &shared.limits);
+        let is_fast = claim.fast.is_some();
+        let mut acquiring = std::pin::pin!(fast_claim::acquire(shared, *shard, claim));
+        if is_fast {
+            let mut warmup = new_warmup();
+            state.send_replace(ShardState::WarmingUp(warmup.handle()));
+            tokio::select! {
+                acquired = &mut acquiring => return Ok((acquired?, warmup)),
+                _ = tokio::time::timeout(shared.limits.hold_while_claiming, warmup.run()) => {}
+            }
+            state.send_replace(ShardState::Claiming);
+        }
+        Ok((acquiring.await?, new_warmup()))
     }
 
     /// Waits until this core is the desired owner or receives a handover request.

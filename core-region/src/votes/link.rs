@@ -23,8 +23,6 @@ use super::Phase;
 const QUEUED_MAX: usize = 128;
 /// Maximum number of unanswered requests. Beyond that, the stream is replaced.
 const UNANSWERED_MAX: usize = 4_096;
-/// Below this round-trip time, a voter costs more CPU time than the round trip that it saves.
-const NEAR_RTT: Duration = Duration::from_millis(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 type Unanswered = Mutex<HashMap<u64, oneshot::Sender<Vote>>>;
@@ -46,6 +44,7 @@ impl Link {
         tasks: &Tasks,
         (shard, voters): (ShardId, Voters),
         region: RegionId,
+        rtt_min: Duration,
         mut phase: watch::Receiver<Phase>,
     ) -> Self {
         let (link, queued) = queue::channel("core_votes", QUEUED_MAX);
@@ -55,6 +54,7 @@ impl Link {
             is_near: is_near.clone(),
             mesh: mesh.clone(),
             purpose,
+            rtt_min,
             queued,
             phase: phase.clone(),
         };
@@ -99,6 +99,7 @@ struct Task {
     is_near: Arc<AtomicBool>,
     mesh: Mesh,
     purpose: Purpose,
+    rtt_min: Duration,
     queued: mpsc::Receiver<Outgoing>,
     phase: watch::Receiver<Phase>,
 }
@@ -159,7 +160,7 @@ impl Task {
                 sender.feed(bytes).await?;
             }
             sender.flush().await?;
-            let is_near = self.mesh.min_rtt(sender.peer()).is_some_and(|rtt| rtt < NEAR_RTT);
+            let is_near = self.mesh.min_rtt(sender.peer()).is_some_and(|rtt| rtt < self.rtt_min);
             self.is_near.store(is_near, Ordering::Relaxed);
         }
         Ok(())

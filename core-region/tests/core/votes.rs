@@ -1,6 +1,8 @@
 //! Tests of multi-region shards that commit by votes. They run on virtual time with the same
 //! distance between all regions, so a duration is a count of round trips.
 
+mod early_reads;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -114,7 +116,7 @@ async fn another_region_delivers_after_half_a_round_trip_and_the_owner_never_den
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_ack_after_a_failure_takes_two_round_trips_more_than_usual() {
+async fn the_first_ack_takes_two_round_trips_after_a_failure_is_detected() {
     let mut scene = Scene::start(THREE).await;
     let (far, id, successor) = (scene.edge_in_region_two().await, scene.id, node("r2/core/1"));
     // The owner dies after it has sent a frame, but before its own region has voted.
@@ -128,7 +130,7 @@ async fn the_first_ack_after_a_failure_takes_two_round_trips_more_than_usual() {
     let detected = scene.leaves(&successor, Stage::Elsewhere).await;
     let mut stream = open(&far, &successor, Purpose::Shard(id.shard)).await;
     let next = ack(stream.command(&ann(), id, send("b", "x")).await.unwrap());
-    assert_eq!((next.seq, round_trips(detected)), (3, 3.0));
+    assert_eq!((next.seq, round_trips(detected)), (3, 2.0));
     let retried = far.send(&ann(), id, "a", "x").await;
     assert_eq!((retried.seq, retried.duplicate), (2, true));
     sleep(SETTLE).await;
@@ -137,7 +139,7 @@ async fn the_first_ack_after_a_failure_takes_two_round_trips_more_than_usual() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_ack_after_a_handover_takes_two_round_trips_more_than_usual() {
+async fn the_first_ack_after_a_handover_takes_one_round_trip_more_than_usual() {
     let scene = Scene::start(TWO_AT_HOME).await;
     let (id, owner) = (scene.id, scene.harness.owner(&scene.id.shard).await);
     let successor = ["r1/core/1", "r1/core/2"].map(node).into_iter().find(|it| *it != owner);
@@ -150,7 +152,7 @@ async fn the_first_ack_after_a_handover_takes_two_round_trips_more_than_usual() 
     }
     let mut stream = open(&scene.edge, &successor.unwrap(), Purpose::Shard(id.shard)).await;
     let next = ack(stream.command(&ann(), id, send(&format!("m-{seq}"), "x")).await.unwrap());
-    assert_eq!((next.seq, round_trips(sent)), (seq, 3.0));
+    assert_eq!((next.seq, round_trips(sent)), (seq, 2.0));
 }
 
 /// A store on which a fast takeover is never recorded.

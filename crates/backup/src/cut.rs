@@ -123,7 +123,13 @@ impl ShardCut {
     ) -> anyhow::Result<bool> {
         let (shard, replica) = (self.shard, store.at(self.source));
         let known = projected(store, shard, self.source).await?;
-        self.lease = store::votes::lease_with_opening(&**store, shard).await?;
+        let lease = store::votes::lease_with_opening(&**store, shard).await?;
+        // The previous pass may have followed a fast takeover that has failed since.
+        let has_end = |lease: &Lease| lease.starts.get(self.end.epoch).is_some();
+        if has_end(&self.lease) && !has_end(&lease) {
+            bail!(LogChanged(shard));
+        }
+        self.lease = lease;
         let expected = self.unreachable.unwrap_or(self.source);
         if serving_region(shard, &self.lease).is_some_and(|region| region != expected) {
             bail!(LogChanged(shard));

@@ -126,6 +126,7 @@ pub async fn may_trim(
 
 /// Reads the lease row, and adds the start of a term that has appended frames but is not recorded
 /// yet. A reader that goes beyond the committed mark needs this to find every acknowledged frame.
+/// If that term has acknowledged nothing, a later result may omit it again.
 pub async fn lease_with_opening(store: &dyn Store, shard: ShardId) -> Result<Lease, StoreError> {
     let mut lease = store.lease(shard).await?;
     while let Some(reserved) = lease.reserved_epoch() {

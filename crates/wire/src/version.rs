@@ -58,11 +58,13 @@ pub enum Feature {
     Mls,
     /// Commits by the votes of regions. An older node cannot read the lease row of such a shard.
     Votes,
+    /// Moves that are announced to their destination.
+    FastMoves,
 }
 
 impl Feature {
     /// All features that this version supports.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Moves,
         Self::Amendments,
         Self::Signals,
@@ -77,6 +79,7 @@ impl Feature {
         Self::Compliance,
         Self::Mls,
         Self::Votes,
+        Self::FastMoves,
     ];
 
     /// Returns the feature's number on the wire. Numbers are never reused.
@@ -97,6 +100,7 @@ impl Feature {
             Self::Compliance => 220,
             Self::Mls => 230,
             Self::Votes => 240,
+            Self::FastMoves => 250,
         }
     }
 
@@ -118,6 +122,7 @@ impl Feature {
             Self::Compliance => "compliance",
             Self::Mls => "mls",
             Self::Votes => "votes",
+            Self::FastMoves => "fast-moves",
         }
     }
 }

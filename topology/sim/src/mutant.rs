@@ -110,6 +110,8 @@ pub enum Mutant {
     DeliveredWithoutMajority,
     /// A claimant overlooks a term that has opened but is not in the lease row yet.
     OpeningIgnored,
+    /// A new owner uses a read that may have missed the previous owner's last frames.
+    EarlyReadUncorrected,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.
@@ -151,6 +153,7 @@ impl Mutant {
             Self::SalvageReplaysCommit => Some("salvage-replays-commit"),
             Self::KeyPackageClaimedTwice => Some("key-package-claimed-twice"),
             Self::DeliveredWithoutMajority => Some("delivered-without-majority"),
+            Self::EarlyReadUncorrected => Some("early-read-uncorrected"),
             _ => None,
         }
     }

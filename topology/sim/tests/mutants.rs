@@ -58,6 +58,7 @@ fn last_caught_by(mutant: Mutant) -> u64 {
         (Mutant::SalvageRepublishes, 2),
         (Mutant::ReusedSeqInherits, 2),
         (Mutant::ErasureLedgerIgnored, 5),
+        (Mutant::EarlyReadUncorrected, 3),
     ];
     SEEDS.iter().find(|(it, _)| *it == mutant).map_or(1, |(_, seed)| *seed)
 }
@@ -99,6 +100,7 @@ fn detect(mutant: Mutant) -> Option<String> {
             Mutant::EditOvertakesDelete | Mutant::ReactionCountedTwice => {
                 in_small_world(include_str!("second-thoughts.toml"))
             }
+            Mutant::EarlyReadUncorrected => in_small_world(include_str!("handovers.toml")),
             Mutant::AnswerUnfenced => in_small_world(include_str!("stale-answers.toml")),
             Mutant::SalvageOverwrites => in_small_world(include_str!("stranded-edits.toml")),
             Mutant::SalvageRepublishes | Mutant::ReusedSeqInherits => {

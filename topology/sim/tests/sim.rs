@@ -239,6 +239,7 @@ fn answers_stay_true_and_newer_changes_survive_around_takeovers() {
     for file in [
         include_str!("slow-claims.toml"),
         include_str!("torn-tails.toml"),
+        include_str!("handovers.toml"),
         include_str!("stale-answers.toml"),
         include_str!("stranded-edits.toml"),
         include_str!("stranded-messages.toml"),

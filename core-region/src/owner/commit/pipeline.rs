@@ -20,7 +20,7 @@ use wire::{Epoch, ErrorCode, ShardId, Slot};
 
 use crate::clock;
 use crate::lease_renewal::TimedLease;
-use crate::votes::{Phase, Traces, VoteCollector};
+use crate::votes::{Traces, VoteCollector};
 
 /// Initial backoff before retrying an append or a fence read whose outcome is unknown. It doubles
 /// on each retry.
@@ -172,7 +172,6 @@ impl Pipeline {
         if let Some(collector) = self.collector.clone() {
             let (row, committed) = (row.clone(), self.owner.committed().slot);
             self.ballots.push(Box::pin(async move {
-                collector.reached(Phase::Open).await;
                 (row.at.slot, collector.collect_for_frame(row, traces, committed).await)
             }));
         }
@@ -183,11 +182,8 @@ impl Pipeline {
     }
 
     fn write(&self, row: LogRow, retries: u32) {
-        let (store, shard, collector) = (self.store.clone(), self.shard, self.collector.clone());
+        let (store, shard) = (self.store.clone(), self.shard);
         self.appends.push(Box::pin(async move {
-            if let Some(collector) = collector {
-                collector.reached(Phase::Open).await;
-            }
             if retries > 0 {
                 tokio::time::sleep(RETRY_BACKOFF * 2u32.pow((retries - 1).min(DOUBLINGS_MAX)))
                     .await;

@@ -14,8 +14,8 @@ use wire::stream::StreamEnd;
 use wire::{Epoch, NodeId, Position, Slot};
 
 use super::Runner;
-use crate::input::{Input, TermHandle};
-use crate::owner::{OwnerOptions, OwnerTask, ShutdownNotice, TermEnd};
+use crate::input::Input;
+use crate::owner::{OwnerOptions, OwnerTask, ShutdownNotice, TermEnd, Warmup};
 use crate::ownership::fast_claim::Acquired;
 use crate::ownership::{DesiredOwner, fence_mode, handover};
 use crate::replication::salvage::Salvager;
@@ -48,17 +48,21 @@ enum StopReason {
 
 impl Runner {
     /// Serves the shard for one term.
-    pub(super) async fn serve(&mut self, Acquired { mut term, collector, rest }: Acquired) {
+    pub(super) async fn serve(
+        &mut self,
+        Acquired { mut term, collector, rest }: Acquired,
+        warmup: Warmup,
+    ) {
         let started_at = Instant::now();
         self.discard_handoffs();
         if std::mem::take(&mut self.is_switching_mode) {
             self.handoff_until = None;
         }
-        let (inputs_tx, inputs) = crate::input::channel(&self.shared.limits);
-        let serving = OwnerTask::start(self.options(collector.clone()), &term, inputs);
+        let handle = warmup.handle();
+        let serving = OwnerTask::start(self.options(collector.clone()), &term, warmup);
         term.tail = Vec::new();
-        let salvager = self.salvager(&term, inputs_tx.clone());
-        self.state.send_replace(ShardState::Serving(TermHandle { inputs: inputs_tx }));
+        let salvager = self.salvager(&term, handle.inputs.clone());
+        self.state.send_replace(ShardState::Serving(handle));
         let (reason_tx, mut reason) = watch::channel(StopReason::Stopping);
         let drain = async {
             reason_tx.send_replace(self.wait_for_stop(term.ack_by).await);
@@ -179,6 +183,7 @@ impl Runner {
             consumers: self.shared.consumers.clone(),
             heads: self.shared.heads.clone(),
             restore: self.shared.restores.loaded(self.shard.zone),
+            marks_origin: self.shared.marks_origin,
             wall_clock: self.shared.mesh.wall_clock(),
             timed_lease: self.shared.lease_renewers.for_zone(self.shard.zone),
         }
@@ -204,12 +209,14 @@ impl Runner {
         notice: ShutdownNotice,
     ) {
         self.discard_handoffs();
-        // Notify the successor first, because it may be waiting. Then notify the edges, which
-        // connect to it immediately.
         self.set_not_owner(Some(successor.clone()));
+        // The successor holds the streams of edges that arrive before the request. Its own probe
+        // ends last, so that it does not start to claim without `committed`.
+        let end = StreamEnd::NotOwner { owner: Some(successor.clone()) };
+        notice.end_edges(&end);
         handover::request_claim(&self.shared.mesh, self.shard, &successor, committed).await;
         tracing::info!(%successor, "handed the shard over");
-        notice.end(&StreamEnd::NotOwner { owner: Some(successor) });
+        notice.end(&end);
     }
 
     /// Discards handover requests received before or during this core's term, which are already

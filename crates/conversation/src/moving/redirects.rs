@@ -2,7 +2,8 @@
 //! conversations that move away.
 //!
 //! The owner may redirect only after the conversation has arrived at its destination and the new
-//! location is confirmed. Until then, requests wait.
+//! location is confirmed. Until then, requests wait, unless the destination has agreed to hold
+//! them (H3).
 
 use std::collections::{BTreeMap, BTreeSet};
 

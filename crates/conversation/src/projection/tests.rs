@@ -15,6 +15,7 @@ use wire::{
 
 use super::*;
 use crate::rebuild::{FrameRebuilder, Gap};
+use crate::sequencer::LoadedConversation;
 
 fn shard(n: u16) -> ShardId {
     ShardId { zone: ZoneId(1), home: RegionId(2), durability: Durability::Region, n }
@@ -329,4 +330,40 @@ fn an_inbox_row_without_joined_ms_can_be_decoded() {
     let older = &older[..older.len() - 3];
     let read = <InboxRow as Projection>::read(older);
     assert_eq!(read, Some(InboxRow { joined_ms: 0, ..row }));
+}
+
+/// Loads the rows as a store would, with the deduplication entry of message 3.
+fn read_back(mut rows: Vec<&StampedRow>) -> (LoadedConversation, Option<DedupeEntry>) {
+    rows.sort_by_key(|row| row.stamp);
+    let newest: BTreeMap<_, _> = rows.into_iter().map(|row| (&row.id, row)).collect();
+    let mut loaded = LoadedConversation::default();
+    newest.values().for_each(|row| loaded.add(row.id.kind, &row.value).unwrap());
+    (loaded, newest.values().filter_map(|row| row.read::<DedupeRow>()).find(|it| it.seq == 3))
+}
+
+#[test]
+fn an_overlay_corrects_a_read_of_any_subset_of_its_rows() {
+    let group = id(ConversationKind::Group);
+    let at = |slot, frame| LogFrame { slot: Slot(slot), ..frame };
+    let send = |seq| at(seq, frame(ConversationKind::Group, vec![message(seq, "x".into())]));
+    let (key, earlier) = (ClientMsgId::new("m-3").unwrap(), project(&send(2)));
+    let mut covered = Vec::new();
+    for (name, last) in frames() {
+        let tail = [send(3), at(4, last)];
+        let overlay = Overlay::new(&tail);
+        if tail[1].changes.iter().any(|it| it.conversation != group) || !overlay.covers(group) {
+            continue;
+        }
+        covered.push(name);
+        let mut rows: Vec<_> = tail.iter().flat_map(project).collect();
+        rows.retain(|row| read_back(vec![row]) != Default::default());
+        let complete = read_back(earlier.iter().chain(&rows).collect());
+        for subset in 0..1 << rows.len() {
+            let seen = (0..rows.len()).filter(|n| subset >> n & 1 == 1).map(|n| &rows[n]);
+            let (loaded, entry) = read_back(earlier.iter().chain(seen).collect());
+            let entry = overlay.dedupe(group, (&user("ann"), &key), entry);
+            assert_eq!((overlay.conversation(group, loaded), entry), complete, "{name}");
+        }
+    }
+    assert!(covered.contains(&"moved-out") && !covered.contains(&"moved-in"), "{covered:?}");
 }

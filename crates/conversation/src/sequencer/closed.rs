@@ -78,6 +78,7 @@ impl Conversation {
             | MeshCommand::Post(_)
             | MeshCommand::Remove { .. }
             | MeshCommand::Expire { .. }
+            | MeshCommand::ExpectTransfer(_)
             | MeshCommand::Move { .. } => rejected,
         }
     }

@@ -193,6 +193,9 @@ impl Conversation {
             }
             MeshCommand::Move { to } => self.decide_move(context, to),
             MeshCommand::AcceptTransfer { generation: n, .. } => Ok(self.decide_accept_transfer(n)),
+            MeshCommand::ExpectTransfer(_) => {
+                Err(Refusal::new(ErrorCode::Conflict, "the conversation is already here"))
+            }
         }
     }
 

@@ -47,7 +47,8 @@ impl Conversation {
     }
 
     /// Accepts the transfer of a conversation that was just loaded with [`Conversation::load`]. The
-    /// load must have started after the offer arrived.
+    /// load must have started after the offer arrived, or have been corrected by an
+    /// [`Overlay`](crate::projection::Overlay).
     #[must_use]
     pub fn admit(&self, context: DecisionContext<'_>, offer: Offer) -> Decision {
         if self.has_accepted_transfer(offer.generation) {

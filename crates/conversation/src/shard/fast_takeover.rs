@@ -4,8 +4,9 @@
 //! 1. Each region of a majority raises its fence and **then** reads its log.
 //! 2. The regions vote for the adopted rows and for the *opening*, which is the term's first slot.
 //!
-//! The term may then append frames, while the driver records it in the lease row. If either step
-//! fails, a [`Takeover`](super::Takeover) is needed, which handles every case.
+//! The term's first frames may travel with step 2, and count as committed only after it. The driver
+//! then records the term in the lease row. If either step fails, a [`Takeover`](super::Takeover) is
+//! needed, which handles every case.
 //!
 //! Two claimants must not both use the reserved epoch. Each writes a random bid to a register that
 //! keeps the highest value and to one that keeps the lowest, and then reads both. Their majorities
@@ -32,7 +33,7 @@ pub struct FastTakeover {
     nonce: Nonce,
 }
 
-/// A term that may append frames once all its `requests` have a majority of the votes and are
+/// A term that may commit frames once all its `requests` have a majority of the votes and are
 /// written at the zone's quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Opening {

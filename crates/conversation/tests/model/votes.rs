@@ -44,7 +44,7 @@ enum Mutant {
     OlderOwner,
     OneVoteSuffices,
     RowShownPastHole,
-    FramesBeforeOpening,
+    FramesShownBeforeOpening,
     AdoptedShownBeforeOpening,
     OpeningIgnored,
     OpeningWithoutRows,
@@ -103,7 +103,7 @@ enum Actor {
 #[derive(Clone, Hash)]
 struct Serving {
     term: Rc<Term>,
-    /// The items that need votes before the term may append.
+    /// The items that need votes before the term may show anything.
     opening: u8,
     /// The observed and the new lease row, until the term is recorded.
     unrecorded: Option<Rc<(Lease, Lease)>>,
@@ -302,7 +302,7 @@ fn every_mutant_is_caught() {
         (Mutant::OlderOwner, fast),
         (Mutant::OneVoteSuffices, fast),
         (Mutant::RowShownPastHole, World { slots: 2, ..fast }),
-        (Mutant::FramesBeforeOpening, both),
+        (Mutant::FramesShownBeforeOpening, both),
         (Mutant::AdoptedShownBeforeOpening, both),
         (Mutant::OpeningIgnored, both),
         (Mutant::OpeningWithoutRows, both),

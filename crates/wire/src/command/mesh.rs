@@ -1,12 +1,14 @@
 //! Commands that only cores may send.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::change::{Activity, StreamPosition};
 use crate::codec::{CodecError, Head, Reader, pack, pack_record};
-use crate::ids::{ClientMsgId, ConversationId, Position, ShardId, UserId};
+use crate::ids::{ClientMsgId, ConversationId, Epoch, Position, ShardId, Slot, UserId};
 use crate::message::Draft;
 
 /// A command from one core to another.
@@ -108,7 +110,26 @@ pub enum MeshCommand {
         ver: u64,
         /// The source shard.
         from: ShardId,
+        /// The epoch of the source shard's owner, or 0 from an older node.
+        epoch: Epoch,
     },
+    /// Announces an [`AcceptTransfer`](Self::AcceptTransfer) between multi-region shards, so that
+    /// the destination can start to load the conversation. The move may not be committed yet. Fails
+    /// with `conflict` if the destination will not hold the conversation's requests meanwhile.
+    ExpectTransfer(ExpectedTransfer),
+}
+
+/// See [`MeshCommand::ExpectTransfer`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpectedTransfer {
+    /// The generation of the move.
+    pub generation: u64,
+    /// The source shard.
+    pub from: ShardId,
+    /// The epoch of its owner.
+    pub epoch: Epoch,
+    /// The frames of that term that were not projected yet. The last one contains the move.
+    pub unprojected: Range<Slot>,
 }
 
 /// The data that a [`MeshCommand::Scrub`] removes.
@@ -147,6 +168,12 @@ pub struct TableWrite {
 crate::record!(TableWrite);
 
 impl MeshCommand {
+    /// Returns whether the command is for a shard that does not serve the conversation yet.
+    #[must_use]
+    pub fn is_transfer(&self) -> bool {
+        matches!(self, Self::AcceptTransfer { .. } | Self::ExpectTransfer(_))
+    }
+
     pub(super) fn pack(&self, out: &mut Vec<u8>) -> Head {
         match self {
             Self::NoteJoined { conversation, name, joined_seq, at_ver, since } => {
@@ -169,8 +196,11 @@ impl MeshCommand {
                 pack(222, &(first_seq, detached, after_ver, last_stamp), out)
             }
             Self::Move { to } => pack(66, to, out),
-            Self::AcceptTransfer { generation, ver, from } => {
-                pack(67, &(generation, ver, from), out)
+            Self::AcceptTransfer { generation, ver, from, epoch } => {
+                pack(67, &(generation, ver, from, epoch), out)
+            }
+            Self::ExpectTransfer(ExpectedTransfer { generation, from, epoch, unprojected }) => {
+                pack(68, &(generation, from, epoch, unprojected), out)
             }
         }
     }
@@ -190,7 +220,11 @@ impl MeshCommand {
             66 => Self::Move { to: fields.fields()? },
             67 => {
                 let (generation, ver, from) = fields.fields()?;
-                Self::AcceptTransfer { generation, ver, from }
+                Self::AcceptTransfer { generation, ver, from, epoch: fields.optional()? }
+            }
+            68 => {
+                let (generation, from, epoch, unprojected) = fields.fields()?;
+                Self::ExpectTransfer(ExpectedTransfer { generation, from, epoch, unprojected })
             }
             80 => Self::NoteActive { conversations: fields.fields()? },
             125 => {

@@ -386,8 +386,10 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("move", MeshCommand::Move { to: shard() }.into()),
         (
             "accept-transfer",
-            MeshCommand::AcceptTransfer { generation: 2, ver: 9, from: shard() }.into(),
+            MeshCommand::AcceptTransfer { generation: 2, ver: 9, from: shard(), epoch: Epoch(4) }
+                .into(),
         ),
+        ("expect-transfer", MeshCommand::ExpectTransfer(expected_transfer()).into()),
         ("unknown", Command::Unknown(unknown())),
         ("note-active", MeshCommand::NoteActive { conversations: vec![activity()] }.into()),
         ("register", UserCommand::Register.into()),
@@ -669,4 +671,9 @@ pub(super) fn node_replies() -> Vec<(&'static str, NodeReply)> {
         ("unsupported", NodeReply::Unsupported { kind: 99 }),
         ("unknown", NodeReply::Unknown(unknown())),
     ]
+}
+
+fn expected_transfer() -> crate::command::ExpectedTransfer {
+    let unprojected = crate::Slot(7)..crate::Slot(9);
+    crate::command::ExpectedTransfer { generation: 2, from: shard(), epoch: Epoch(4), unprojected }
 }

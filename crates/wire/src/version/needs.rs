@@ -68,6 +68,7 @@ impl MeshCommand {
             Self::Post(_) | Self::Remove { .. } => Some(Feature::Services),
             Self::Close | Self::Scrub { .. } | Self::Expire { .. } => Some(Feature::Compliance),
             Self::Move { .. } | Self::AcceptTransfer { .. } => Some(Feature::Moves),
+            Self::ExpectTransfer(_) => Some(Feature::FastMoves),
         }
     }
 }

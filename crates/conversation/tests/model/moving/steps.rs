@@ -229,6 +229,7 @@ impl World {
             generation: offer.generation,
             ver: offer.ver,
             from: offer.from,
+            epoch: Default::default(),
         };
         match cached.conversation.decide(context, &ann(), command, None) {
             Decision::AlreadyApplied(_) if self.is_mutant(Mutant::MoveGenerationIgnored) => {

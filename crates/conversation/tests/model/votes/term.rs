@@ -145,9 +145,11 @@ impl World {
         actor: usize,
         serving: &Serving,
     ) -> Result<Rows, String> {
-        if serving.end == serving.term.start && !self.is_open(state, actor, serving) {
+        let skips_wait =
+            self.has(Mutant::FramesShownBeforeOpening) && serving.end > serving.term.start;
+        if !skips_wait && !self.is_open(state, actor, serving) {
             let is_early = self.has(Mutant::AdoptedShownBeforeOpening);
-            return Ok(if is_early { serving.rows_before(serving.end) } else { 0 });
+            return Ok(if is_early { serving.rows_before(serving.term.start) } else { 0 });
         }
         let mut shown = serving.rows_before(self.acknowledged(state, actor, serving));
         if shown & !state.sites[ZONE].stored.rows != 0 {
@@ -177,7 +179,7 @@ impl World {
             found.push((name, Ok(to)));
         };
         let is_open = self.is_open(state, actor, serving);
-        if serving.end.0 < self.slots && (is_open || self.has(Mutant::FramesBeforeOpening)) {
+        if serving.end.0 < self.slots {
             step("append", &|to, serving| {
                 to.issued_rows |= bit(serving.row(serving.end));
                 serving.end = serving.end.next();
