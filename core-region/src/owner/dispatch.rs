@@ -53,6 +53,7 @@ impl Dispatch {
         relocation: Relocation,
         log: CommittedLog,
         replays: mpsc::Sender<replay::Done>,
+        (loader, lookups): (Loader, DedupeLookups),
     ) -> Self {
         let OwnerOptions { shard, store, limits, tasks, .. } = options;
         let region = options.node.region;
@@ -77,8 +78,8 @@ impl Dispatch {
             scrubs: Scrubs::new(store.clone(), projected.clone(), relocation.watermark()),
             relocation,
             feed: Feed::new(region, limits.deliveries_behind_replay),
-            loader: Loader::new(store.clone(), *shard, term.starts.clone(), limits.loads_at_once),
-            lookups: DedupeLookups::new(store.clone()),
+            loader,
+            lookups,
             preloads: DedupePreloads::new(store.clone()),
             messages: MessageLookups::new(store.clone(), projected.clone(), term.starts.clone()),
             conflicts: ConflictLookups::new(store.clone(), projected.clone()),

@@ -112,14 +112,14 @@ pub(super) struct Loader {
 }
 
 impl Loader {
-    pub(super) fn new(
-        store: Arc<dyn Store>,
-        shard: ShardId,
-        starts: Starts,
-        concurrency: usize,
-    ) -> Self {
-        let permits = Turns::new(concurrency);
+    pub(super) fn new(store: Arc<dyn Store>, shard: ShardId, concurrency: usize) -> Self {
+        let (starts, permits) = (Starts::default(), Turns::new(concurrency));
         Self { store, shard, starts, permits, in_flight: FuturesUnordered::new() }
+    }
+
+    /// Sets the shard's term starts. A single-region shard needs them before its first load.
+    pub(super) fn with_starts(self, starts: Starts) -> Self {
+        Self { starts, ..self }
     }
 
     /// Returns the next completed read, or `None` if no read is in progress. Cancel safe.
@@ -138,12 +138,6 @@ impl Loader {
             let (id, hold) = announcement.await;
             Fetched::Announced { id, hold }
         }));
-    }
-
-    /// Continues the reads of another loader. This one must have none.
-    pub(super) fn adopt(&mut self, other: Self) {
-        debug_assert!(self.in_flight.is_empty());
-        (self.permits, self.in_flight) = (other.permits, other.in_flight);
     }
 
     pub(super) fn load(&self, id: ConversationId, holder: Holder, early: Option<EarlyReads>) {

@@ -28,6 +28,7 @@ use super::relocation::{Relocation, moved_out};
 use super::requests::Requests;
 use super::shedding::Shedding;
 use super::trimmer::Trimmer;
+use super::warmup::Inherited;
 use super::{OwnerOptions, ShutdownNotice, TermEnd, Warmup};
 use crate::feed::replay;
 use crate::heads::announcer::TermAnnouncer;
@@ -93,11 +94,11 @@ impl OwnerTask {
         runner::start(&options.consumers, &log, &options.shard_client, observer, window, tasks);
         let (replays, replayed) = mpsc::channel(INPUTS_PER_ITERATION);
         let relocation = Relocation::new(moves, watermark, options.shard_client.clone());
-        let mut dispatch = Dispatch::new(&options, term, relocation, log, replays);
+        let Inherited { inputs, requests, loader, lookups, deferred } = warmup.finish(term);
+        let dispatch = Dispatch::new(&options, term, relocation, log, replays, (loader, lookups));
         let OwnerOptions {
             shard, store, limits, progress, wall_clock, timed_lease, collector, ..
         } = options;
-        let (requests, deferred, inputs) = warmup.finish(term, &mut dispatch);
         let mut task = Self {
             inputs,
             backlog: Backlog::new(&limits),

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use conversation::shard::{Starts, Term};
+use conversation::shard::Term;
 use store::{Mark, Store};
 use tokio::sync::{mpsc, oneshot};
 use wire::command::Command;
@@ -11,7 +11,6 @@ use wire::{ShardId, Slot};
 
 use super::cache::ConversationCache;
 use super::dedupe_lookup::DedupeLookups;
-use super::dispatch::Dispatch;
 use super::early_reads::{EarlyReads, ProjectedTail};
 use super::load::Loader;
 use super::requests::Requests;
@@ -36,6 +35,15 @@ pub(crate) struct Warmup {
     reads: Option<(Slot, oneshot::Sender<ProjectedTail>)>,
 }
 
+/// The parts of a [`Warmup`] that the owner task continues to use.
+pub(super) struct Inherited {
+    pub(super) inputs: mpsc::Receiver<Input>,
+    pub(super) requests: Requests,
+    pub(super) loader: Loader,
+    pub(super) lookups: DedupeLookups,
+    pub(super) deferred: Vec<Input>,
+}
+
 impl Warmup {
     pub(crate) fn new(store: &Arc<dyn Store>, shard: ShardId, limits: &Limits) -> Self {
         let (sender, inputs) = crate::input::channel(limits);
@@ -47,8 +55,7 @@ impl Warmup {
             handle: TermHandle { inputs: sender },
             inputs,
             requests: Requests::new(cache),
-            // Only single-region shards need the starts to load a conversation.
-            loader: Loader::new(store.clone(), shard, Starts::default(), limits.loads_at_once),
+            loader: Loader::new(store.clone(), shard, limits.loads_at_once),
             lookups: DedupeLookups::new(store.clone()),
             deferred: Vec::new(),
             reads: None,
@@ -98,13 +105,8 @@ impl Warmup {
         }
     }
 
-    /// Passes the reads to a term whose tail is projected. Returns the queued requests, the
-    /// deferred inputs and the queue.
-    pub(super) fn finish(
-        self,
-        term: &Term,
-        dispatch: &mut Dispatch,
-    ) -> (Requests, Vec<Input>, mpsc::Receiver<Input>) {
+    /// Completes the early reads. The term's tail must be projected.
+    pub(super) fn finish(self, term: &Term) -> Inherited {
         if let Some((checkpoint, projected)) = self.reads {
             let (starts, rows) = (term.starts.clone(), term.tail.clone());
             let tail =
@@ -112,8 +114,8 @@ impl Warmup {
             // This fails if no read has started.
             let _ = projected.send(tail);
         }
-        dispatch.loader.adopt(self.loader);
-        dispatch.lookups = self.lookups;
-        (self.requests, self.deferred, self.inputs)
+        let Self { inputs, requests, loader, lookups, deferred, .. } = self;
+        let loader = loader.with_starts(term.starts.clone());
+        Inherited { inputs, requests, loader, lookups, deferred }
     }
 }
