@@ -249,6 +249,20 @@ fn answers_stay_true_and_newer_changes_survive_around_takeovers() {
 }
 
 #[test]
+fn shards_switch_to_votes_under_load_and_faults() {
+    let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
+    let scenario = Scenario::parse(include_str!("switch-to-votes.toml"), &world).unwrap();
+    let switches_under_load = |seed| {
+        let outcome = run_seed(&scenario, seed);
+        assert_passed(&outcome);
+        let mut under_load = outcome.timeline.iter().filter(|it| it.at_ms < scenario.load_ms);
+        under_load.any(|entry| entry.what.contains("change the fence mode"))
+    };
+    // With some seeds, the faults interrupt the owners before they start to switch.
+    assert!((1..=5).any(switches_under_load));
+}
+
+#[test]
 fn racing_mls_commits_survive_a_takeover_a_failover_and_its_salvage() {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     let scenario = Scenario::parse(include_str!("commit-races.toml"), &world).unwrap();
