@@ -79,6 +79,11 @@ impl ShardTable {
         Self { shards: shards.into_iter().collect() }
     }
 
+    /// Returns whether the shard belongs to one of this core's zones.
+    pub(crate) fn contains(&self, shard: &ShardId) -> bool {
+        self.shards.contains_key(shard)
+    }
+
     /// Returns the term that serves the shard, waiting for a bounded time while it is being
     /// claimed. Cancel safe.
     ///

@@ -14,16 +14,19 @@ use wire::command::Refusal;
 use wire::limits::MESH_FRAME_BYTES;
 use wire::stream::{FromOwner, StreamEnd, ToOwner, feed_frame};
 use wire::version::{self, Feature};
-use wire::{ConversationId, ErrorCode, NodeId, ShardId};
+use wire::{ConversationId, ErrorCode, NodeId, NodeRole, ShardId};
 
 use super::{Intake, gate};
 use crate::input::{Input, OwnerRequest};
 use crate::outbox::{Outbox, Outgoing};
+use crate::shard_table::NotOwner;
 
 /// Maximum bytes of deliveries in one feed frame. A single delivery always fits.
 const FEED_FRAME_BYTES: usize = 128 * 1024;
 /// Timeout for sending the last frames of a stream.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for the store read that finds a draining owner.
+const LEASE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The kind of traffic on a stream.
 pub(super) enum StreamKind {
@@ -94,7 +97,12 @@ async fn serve(
     };
     let term = match term {
         Ok(term) => term,
-        Err(not_owner) => return CloseCause::Term(StreamEnd::NotOwner { owner: not_owner.owner }),
+        Err(NotOwner { mut owner }) => {
+            if let (None, StreamKind::All(shard)) = (&owner, stream_kind) {
+                owner = draining_owner(intake, *shard).await;
+            }
+            return CloseCause::Term(StreamEnd::NotOwner { owner });
+        }
     };
     let attach = Input::new(outbox.clone(), OwnerRequest::Attach, 0);
     if term.inputs.send(attach).await.is_err() {
@@ -107,6 +115,22 @@ async fn serve(
         let _ = term.inputs.send(detach).await;
     }
     cause
+}
+
+/// Returns the shard's owner if that is another core that is draining. Such a core keeps the shards
+/// that have no successor, but placement ignores it, so only the lease row identifies it.
+async fn draining_owner(intake: &Intake, shard: ShardId) -> Option<NodeId> {
+    let membership = intake.mesh.membership().borrow().clone();
+    let is_draining_peer = |node: &NodeId| {
+        node.role == NodeRole::Core
+            && node != intake.mesh.node()
+            && membership.nodes.get(node).is_some_and(|state| state.draining)
+    };
+    if !membership.nodes.keys().any(is_draining_peer) || !intake.shard_table.contains(&shard) {
+        return None;
+    }
+    let lease = tokio::time::timeout(LEASE_READ_TIMEOUT, intake.store.lease(shard)).await;
+    lease.ok()?.ok()?.owner.filter(is_draining_peer)
 }
 
 async fn read(

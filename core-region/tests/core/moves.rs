@@ -9,6 +9,7 @@ use wire::version::Feature;
 use wire::{ConversationId, ErrorCode, RegionId, ShardId};
 
 use super::edge::{Edge, Stream, ack, actor, send, vers};
+use super::failover::start_three_regions;
 use super::harness::{Harness, THREE, eventually, node};
 
 pub(crate) async fn recv_redirect(stream: &mut Stream) -> (Option<u64>, Home) {
@@ -111,6 +112,24 @@ async fn later_owners_of_both_shards_know_about_the_move() {
             harness.add(&node(dead));
             harness.wait_for_owners().await;
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_region_conversation_can_move_out_of_a_drained_region() {
+    for drained in [&["r1/core/1"][..], &["r1/core/1", "r2/core/1", "r3/core/1"]] {
+        let (mut harness, shard) = start_three_regions().await;
+        let edge = harness.edge(&node("r2/edge/1"));
+        let id = edge.group_in(shard);
+        edge.create(&actor("local", "ann"), id, &[]).await;
+        for name in drained {
+            harness.cores[&node(name)].core.drain().await;
+        }
+        // Idle streams close, so the move has to find the owners again.
+        tokio::time::sleep(Duration::from_secs(90)).await;
+        let core = &harness.cores[&node("r3/core/1")].core;
+        let moved = core.move_conversation(id, RegionId(2)).await;
+        assert_eq!(moved.map(|home| home.shard.home), Ok(RegionId(2)), "{drained:?}");
     }
 }
 

@@ -78,8 +78,9 @@ impl RunningNode {
         let name = self.resources.world.name_of(&self.node.id);
         let task = self.handle.spawn(work(self.node.clone()));
         Box::pin(async move {
-            task.await
-                .with_context(|| format!("node {name} stopped before the command completed"))?
+            task.await.with_context(|| {
+                format!("node {name} stopped during the command, which may still take effect")
+            })?
         })
     }
 
