@@ -98,6 +98,20 @@ async fn a_commit_takes_one_round_trip_with_a_voter_and_two_without() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_burst_on_a_quiet_link_commits_in_one_round_trip() {
+    const MESSAGES: usize = 50;
+    let scene = Scene::start(THREE).await;
+    let mut stream = scene.edge.open(scene.id.shard).await;
+    let (body, start) = ("x".repeat(1_000), Instant::now());
+    for n in 0..MESSAGES {
+        stream.start(&ann(), scene.id, send(&format!("m-{n}"), &body)).await;
+    }
+    stream.flush().await;
+    let acks = stream.recv_replies(MESSAGES).await.into_values().flatten();
+    assert_eq!((acks.count(), round_trips(start)), (MESSAGES, 1.0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn another_region_delivers_after_half_a_round_trip_and_the_owner_never_denies_it() {
     let mut scene = Scene::start(THREE).await;
     let (far, id) = (scene.edge_in_region_two().await, scene.id);

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quinn::congestion::CubicConfig;
 use quinn::{
     ConnectionId, ConnectionIdGenerator, EndpointConfig, IdleTimeout, MtuDiscoveryConfig,
     ServerConfig, TransportConfig, VarInt,
@@ -39,12 +40,19 @@ const CID_BYTES: usize = 8;
 /// Round-trip time assumed before the first measurement. A lost initial packet is retransmitted
 /// after three times this value.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
+/// Initial congestion window, in bytes. The window of a quiet link never grows, and a failover sends
+/// seconds of queued messages over such links. With QUIC's default of 12 kB, slow start would add
+/// several round trips to the pause.
+const INITIAL_WINDOW_BYTES: u64 = 256 * 1024;
 
 /// Builds the transport configuration. A link uses the shorter of its two ends' idle timeouts.
 pub(crate) fn transport(timings: &Timings) -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
     let idle = IdleTimeout::try_from(timings.link_idle).unwrap_or_else(|_| VarInt::MAX.into());
+    let mut congestion = CubicConfig::default();
+    congestion.initial_window(INITIAL_WINDOW_BYTES);
     config
+        .congestion_controller_factory(Arc::new(congestion))
         .max_idle_timeout(Some(idle))
         .keep_alive_interval(Some(timings.keep_alive))
         .initial_rtt(INITIAL_RTT)
