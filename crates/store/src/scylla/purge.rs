@@ -1,6 +1,8 @@
 //! The part of a purge that CQL can do, which is deleting log rows. Only compaction removes data
 //! from the servers' files, so the rest is a list of commands for the operator.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use wire::limits::SLOTS_PER_CHUNK;
 use wire::{RegionId, ShardId, Slot};
 
@@ -10,6 +12,9 @@ use super::schema::{keyspaces, row_table_graces};
 use crate::contract::{Purge, PurgeOutcome, SettledLog, Store as _, StoreError};
 
 const ROWS_PER_READ: usize = 256;
+/// How far in the future the tombstone of a trim is dated, so that it also covers a late write by a
+/// stalled voter. Cassandra keeps the tombstone for about this long.
+const TOMBSTONE_LEAD: Duration = Duration::from_secs(3 * 60 * 60);
 
 impl Handle {
     /// Writes one range tombstone for each chunk that still has rows before the slot.
@@ -25,9 +30,12 @@ impl Handle {
         while first > 0 && !self.read_chunk(shard, first - 1, Slot(0), 1).await?.is_empty() {
             first -= 1;
         }
+        let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default() + TOMBSTONE_LEAD;
+        let timestamp_us = self.signed(timestamp.as_secs() * 1_000_000)?;
         // Oldest first, so that the search above finds what an interrupted call has left.
         for chunk in first..=last {
-            let values = (home, class, n, self.signed(chunk)?, self.signed(before.0)?);
+            let values =
+                (timestamp_us, home, class, n, self.signed(chunk)?, self.signed(before.0)?);
             self.scylla.write(&routing, self.bind(&statements.deletes.before, &values)?).await?;
         }
         Ok(())

@@ -155,18 +155,17 @@ impl Statements {
 
 /// The statements that delete log rows before they expire.
 pub(super) struct LogDeletes {
-    /// Deletes the rows of a chunk before a slot.
+    /// Deletes the rows of a chunk before a slot. Binds the timestamp first.
     pub(super) before: PreparedStatement,
     pub(super) row: PreparedStatement,
 }
 
 impl LogDeletes {
     async fn prepare(session: &Session, z: &str) -> Result<Self, PrepareError> {
-        let chunk = format!("DELETE FROM {z}.shard_log WHERE {SHARD} AND chunk = ?");
-        Ok(Self {
-            before: session.prepare(format!("{chunk} AND slot < ?")).await?,
-            row: session.prepare(format!("{chunk} AND slot = ? AND epoch = ?")).await?,
-        })
+        let chunk = format!("WHERE {SHARD} AND chunk = ?");
+        let before = format!("DELETE FROM {z}.shard_log USING TIMESTAMP ? {chunk} AND slot < ?");
+        let row = format!("DELETE FROM {z}.shard_log {chunk} AND slot = ? AND epoch = ?");
+        Ok(Self { before: session.prepare(before).await?, row: session.prepare(row).await? })
     }
 }
 
