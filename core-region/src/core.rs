@@ -189,16 +189,19 @@ impl Core {
         let Some(zone) = zone else {
             return Err(Refusal::new(ErrorCode::NotFound, "no such conversation"));
         };
+        if !self.running.world.has_shard(&shard) {
+            let message = format!(
+                "region {} cannot host this conversation, which belongs to zone {}",
+                self.running.world.region_name(to),
+                zone.name
+            );
+            return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
+        }
         if !zone.regions.contains(&self.running.node.region) {
             let message = format!(
                 "this core is outside the conversation's zone; use a core in zone {}",
                 zone.name
             );
-            return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
-        }
-        if !self.running.world.has_shard(&shard) {
-            let message =
-                format!("region {} has no shard for the conversation's zone and durability", to.0);
             return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
         }
         if !zone.accepts(to, shard.durability) {

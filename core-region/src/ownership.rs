@@ -44,6 +44,9 @@ pub(crate) enum DesiredOwner {
     Unknown,
     ThisCore,
     Other(NodeId),
+    /// All candidates are draining, and this core is the first. It claims the shard only if no core
+    /// serves it.
+    LastResort,
     /// No live core can own the shard, or this core should but sees too little of the zone to act.
     Nobody,
 }
@@ -116,10 +119,9 @@ impl Ownership {
     pub(crate) fn is_drained(&self) -> bool {
         self.progress.iter().all(|progress| {
             let status = progress.status();
-            let has_no_successor = self
-                .desired_owners
-                .get(&status.shard)
-                .is_some_and(|desired_owner| *desired_owner.borrow() == DesiredOwner::Nobody);
+            let has_no_successor = self.desired_owners.get(&status.shard).is_some_and(|owner| {
+                matches!(*owner.borrow(), DesiredOwner::Nobody | DesiredOwner::LastResort)
+            });
             has_no_successor || matches!(status.stage, Stage::Elsewhere)
         })
     }
@@ -147,18 +149,18 @@ async fn supervise(
     // A timeout is harmless: a core that appears later is handed its shards then.
     let _ = tokio::time::timeout(MEMBERSHIP_SETTLE_TIMEOUT, all_cores_alive).await;
     loop {
-        let live =
-            {
-                let membership = membership.borrow_and_update();
-                let drained = *draining.borrow_and_update();
-                LiveNodes::from_view(membership.nodes.iter().map(|(node, state)| {
-                    (node, state.draining || (drained && *node == options.node))
-                }))
-                .with_failed_over(failed_over.borrow_and_update().clone())
-            };
+        let view = membership.borrow_and_update().clone();
+        let is_draining = *draining.borrow_and_update();
+        let failovers = failed_over.borrow_and_update().clone();
+        let nodes = view
+            .nodes
+            .iter()
+            .map(|(node, state)| (node, state.draining || (is_draining && *node == options.node)));
+        let live = LiveNodes::from_view(nodes).with_failed_over(failovers.clone());
+        let with_draining = LiveNodes::new(view.nodes.keys().cloned()).with_failed_over(failovers);
         let owners = Owners::compute(&options.world, &live);
         for (shard, desired_owner) in &desired_owners {
-            let desired = desired(&options, shard, &owners, &live);
+            let desired = desired(&options, shard, &owners, &live, &with_draining);
             desired_owner.send_if_modified(|old| {
                 let changed = *old != desired;
                 *old = desired;
@@ -178,12 +180,13 @@ fn desired(
     shard: &ShardId,
     owners: &Owners,
     live: &LiveNodes,
+    with_draining: &LiveNodes,
 ) -> DesiredOwner {
+    let may_claim = |live| placement::may_claim(&options.world, shard, &options.node, live);
     match owners.get(shard) {
         Some(owner) if *owner != options.node => DesiredOwner::Other(owner.clone()),
-        Some(_) if placement::may_claim(&options.world, shard, &options.node, live) => {
-            DesiredOwner::ThisCore
-        }
+        Some(_) if may_claim(live) => DesiredOwner::ThisCore,
+        None if may_claim(with_draining) => DesiredOwner::LastResort,
         _ => DesiredOwner::Nobody,
     }
 }

@@ -8,7 +8,7 @@ use instruments::requests::{CORE, Outcome};
 use mesh::Channel;
 use wire::command::Refusal;
 use wire::stream::{NodeReply, NodeRequest};
-use wire::{ErrorCode, NodeId, Position, ShardId};
+use wire::{Durability, ErrorCode, NodeId, Position, ShardId};
 
 use super::{Intake, gate};
 
@@ -61,7 +61,10 @@ fn handover(
     if !gate::may_own(&intake.world, &shard, peer) {
         return Err(refused());
     }
-    if *intake.draining.borrow() {
+    // A failover waits for the home's timed leases, so even a draining core must release the shard.
+    let is_failover =
+        shard.durability == Durability::Region && peer.region != intake.mesh.node().region;
+    if *intake.draining.borrow() && !is_failover {
         return Err(Refusal::new(ErrorCode::Draining, "this core is draining"));
     }
     let handoff = intake.handoffs.get(&shard).ok_or_else(refused)?;

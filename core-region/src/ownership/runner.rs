@@ -29,6 +29,9 @@ const RELEASE_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDOFF_GRACE: Duration = Duration::from_secs(5);
 /// An owner that keeps the probe stream open for this long is considered to still serve the shard.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a draining core waits before it claims a shard that no core serves. It may be about to
+/// stop, or to learn of a successor.
+const ORPHAN_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct RunnerOptions {
     pub(super) shard: ShardId,
@@ -159,17 +162,20 @@ impl Runner {
             return;
         }
         loop {
-            let owner = match &*self.desired_owner.borrow_and_update() {
+            let desired = self.desired_owner.borrow_and_update().clone();
+            let is_last_resort = desired == DesiredOwner::LastResort;
+            let owner = match desired {
                 DesiredOwner::ThisCore => return,
                 DesiredOwner::Unknown => None,
-                DesiredOwner::Other(owner) => Some(Some(owner.clone())),
-                DesiredOwner::Nobody => Some(None),
+                DesiredOwner::Other(owner) => Some(Some(owner)),
+                DesiredOwner::Nobody | DesiredOwner::LastResort => Some(None),
             };
             let owner = owner.inspect(|owner| self.set_not_owner(owner.clone())).flatten();
             tokio::select! {
                 () = fence_mode::wait_until_stranded(&self.shared, self.shard, owner.as_ref()) => {
                     return self.switch_mode();
                 }
+                () = wait_until_orphaned(&self.shared, self.shard), if is_last_resort => return,
                 changed = self.desired_owner.changed() => if changed.is_err() { std::future::pending::<()>().await },
                 Some(handoff_from) = self.handoff.recv() => {
                     tracing::debug!(%handoff_from, "received a handover request from the owner");
@@ -291,8 +297,31 @@ async fn wait_until_undesired(
     if let Some(until) = handoff_until {
         tokio::time::sleep_until(until).await;
     }
-    if desired_owner.wait_for(|owner| *owner != DesiredOwner::ThisCore).await.is_err() {
+    let is_undesired =
+        |owner: &DesiredOwner| !matches!(owner, DesiredOwner::ThisCore | DesiredOwner::LastResort);
+    if desired_owner.wait_for(is_undesired).await.is_err() {
         std::future::pending::<()>().await;
+    }
+}
+
+/// Resolves shortly after the owner in the lease row has died or stopped serving the shard.
+async fn wait_until_orphaned(shared: &OwnershipOptions, shard: ShardId) {
+    let mut former_owner = None;
+    loop {
+        if let Ok(Lease { owner, .. }) = shared.store.lease(shard).await {
+            if let Some(owner) = owner.as_ref().filter(|owner| **owner != shared.node) {
+                let mut membership = shared.mesh.membership();
+                tokio::select! {
+                    _ = membership.wait_for(|membership| !membership.is_alive(owner)) => {}
+                    () = handover::wait_until_released(&shared.mesh, shard, owner) => {}
+                }
+            }
+            if former_owner.as_ref() == Some(&owner) {
+                return;
+            }
+            former_owner = Some(owner);
+        }
+        tokio::time::sleep(ORPHAN_DELAY).await;
     }
 }
 

@@ -97,7 +97,11 @@ impl Model<'_> {
         }
         let (group, total) = (self.largest_group(zone), zone.regions.len());
         let cores = format!("Cores are active and connected in {} of {total} regions", group.len());
-        if total > 1 && group.len() < zone.majority() {
+        if total == 1 && group.is_empty() {
+            let detail = "No other region can serve its tenants.".to_owned();
+            return (QuorumState::Impaired, "has no active core", detail);
+        }
+        if group.len() < zone.majority() {
             let detail = format!("{cores}. A write succeeds only if it reaches a running owner.");
             return (QuorumState::Impaired, "has no quorum for takeovers", detail);
         }

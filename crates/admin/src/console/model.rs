@@ -105,11 +105,17 @@ impl Model<'_> {
         let cores = self.active(NodeRole::Core).filter(|core| side.contains(&core.region));
         let live = LiveNodes::new(cores.cloned()).with_failed_over(self.failed_over.clone());
         // A running owner hands the shard over, which needs no majority of cores.
-        placement::owner(self.world, shard, &live)
-            .filter(|next| {
-                current.is_some() || placement::may_claim(self.world, shard, next, &live)
-            })
-            .or_else(|| current.cloned())
+        if let Some(next) = placement::owner(self.world, shard, &live) {
+            let can_move =
+                current.is_some() || placement::may_claim(self.world, shard, &next, &live);
+            return can_move.then_some(next);
+        }
+        // Without an active candidate, a draining core keeps the shard or takes it over.
+        let draining = self.nodes.keys().filter(|node| is(node, Liveness::Leaving));
+        let live = LiveNodes::new(draining.cloned()).with_failed_over(self.failed_over.clone());
+        let claimant =
+            || live.cores().find(|it| placement::may_claim(self.world, shard, it, &live));
+        current.or_else(claimant).cloned()
     }
 
     /// Returns the settled model after `command`.

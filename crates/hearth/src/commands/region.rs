@@ -34,7 +34,8 @@ pub(crate) enum RegionCommand {
     /// Restart a killed or drained region and let it catch up
     #[command(after_help = "Example:\n  hearth region restore eu-west")]
     Restore(RegionName),
-    /// Move a region's shards and sessions to other regions without client errors
+    /// Move a region's sessions and multi-region shards to other regions. Tenants that are pinned to
+    /// it can become unavailable
     #[command(after_help = "Example:\n  hearth region drain eu-west")]
     Drain(RegionName),
     /// Fail over a region's single-region conversations (durability `region`). If the region is

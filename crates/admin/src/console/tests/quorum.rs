@@ -98,6 +98,17 @@ fn a_pinned_tenant_is_unavailable_without_an_edge_in_its_zone() {
 }
 
 #[test]
+fn draining_the_only_region_of_a_zone_causes_a_warning() {
+    assert_eq!(dry_run(&[], "drain eu-west")["zones"][1]["summary"], "Zone eu has no active core");
+}
+
+#[test]
+fn a_dry_run_forecasts_a_takeover_within_a_drained_region() {
+    let (moved, unowned) = moves(&dry_run(&["drain eu-west"], "kill eu-west/core/1"));
+    assert!(moved > 0 && unowned == 0, "{moved} shards move, and {unowned} have no owner");
+}
+
+#[test]
 fn the_quorum_of_a_database_counts_replicas_even_if_every_node_is_up() {
     let world = World::default_world();
     for (up, quorum) in [
