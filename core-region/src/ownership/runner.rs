@@ -262,6 +262,13 @@ impl Runner {
                     continue;
                 }
             }
+            // The probe also ends when the owner releases the shard, which a request would undo.
+            let is_released = |lease: Lease| {
+                lease.released.is_some() && (lease.sealed || previous_region.is_some())
+            };
+            if shared.store.lease(shard).await.is_ok_and(is_released) {
+                continue;
+            }
             let cores = shared.world.nodes().into_iter().filter(|node| node.role == NodeRole::Core);
             let mut neighbours =
                 cores.filter(|node| Some(node.region) == previous_region && is_alive(node));

@@ -625,38 +625,38 @@ async fn projected_rows_of_lost_changes_are_ignored() {
     );
 }
 
-/// Drains both cores of the home region after one message, and then kills the shard's owner.
-async fn kill_drained_owner() -> (Harness, Edge, ConversationId) {
+/// Drains both cores of the home region after one message. The second keeps the shard.
+async fn drain_home() -> (Harness, Edge, ConversationId) {
     let (mut harness, shard) = start_world(&THREE.replacen("cores = 1", "cores = 2", 1)).await;
-    add(&mut harness, &node("r1/core/2"));
+    let (first, second) = (node("r1/core/1"), node("r1/core/2"));
+    add(&mut harness, &second);
+    wait_for_liveness(&harness, "r1/core/1", "r1/core/2", true).await;
     let edge = harness.edge(&node("r2/edge/1"));
     let (ann, id) = (actor("local", "ann"), edge.group_in(shard));
     edge.create(&ann, id, &[]).await;
     edge.send(&ann, id, "m-1", "x").await;
-    tokio::time::sleep(Duration::from_secs(10)).await;
-    // The second core now has every shard, including those that placement assigns to the first.
-    for core in ["r1/core/1", "r1/core/2"] {
-        harness.cores[&node(core)].core.drain().await;
-    }
-    tokio::time::sleep(Duration::from_secs(10)).await;
-    for shard in harness.world.shards_homed_in(HOME) {
-        assert_ne!(harness.owner(&shard).await, node("r1/core/1"), "{shard} moved back");
-    }
-    harness.kill(&node("r1/core/2"));
+    harness.cores[&first].core.drain().await;
+    assert_eq!(harness.owner(&shard).await, second);
+    harness.cores[&second].core.drain().await;
     (harness, edge, id)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drained_core_takes_over_if_no_other_core_can() {
-    let (harness, edge, id) = kill_drained_owner().await;
+async fn a_drained_core_takes_over_only_if_no_other_core_can() {
+    let (mut harness, edge, id) = drain_home().await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(harness.owner(&id.shard).await, node("r1/core/2"));
+    harness.kill(&node("r1/core/2"));
     assert_eq!(harness.owner(&id.shard).await, node("r1/core/1"));
     assert_eq!(edge.send(&actor("local", "ann"), id, "m-2", "x").await.seq, 2);
     assert!(harness.cores[&node("r1/core/1")].core.is_drained());
 }
 
-#[tokio::test(start_paused = true)]
+/// Runs in real time, because timed leases do not follow tokio's clock.
+#[tokio::test]
 async fn a_drained_region_can_fail_over_after_the_owner_died() {
-    let (harness, edge, id) = kill_drained_owner().await;
+    let (mut harness, edge, id) = drain_home().await;
+    harness.kill(&node("r1/core/2"));
     harness.cores[&node("r2/core/1")].core.fail_over(HOME, true).await.unwrap();
     assert_eq!(harness.owner(&id.shard).await.region, AWAY);
     assert_eq!(edge.send(&actor("local", "ann"), id, "m-2", "x").await.seq, 2);

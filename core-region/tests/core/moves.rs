@@ -10,7 +10,7 @@ use wire::{ConversationId, ErrorCode, RegionId, ShardId};
 
 use super::edge::{Edge, Stream, ack, actor, send, vers};
 use super::failover::start_three_regions;
-use super::harness::{Harness, THREE, eventually, node};
+use super::harness::{DEADLINE, Harness, THREE, eventually, node};
 
 pub(crate) async fn recv_redirect(stream: &mut Stream) -> (Option<u64>, Home) {
     loop {
@@ -128,8 +128,8 @@ async fn a_single_region_conversation_can_move_out_of_a_drained_region() {
         // Idle streams close, so the move has to find the owners again.
         tokio::time::sleep(Duration::from_secs(90)).await;
         let core = &harness.cores[&node("r3/core/1")].core;
-        let moved = core.move_conversation(id, RegionId(2)).await;
-        assert_eq!(moved.map(|home| home.shard.home), Ok(RegionId(2)), "{drained:?}");
+        let moved = tokio::time::timeout(DEADLINE, core.move_conversation(id, RegionId(2))).await;
+        assert_eq!(moved.unwrap().map(|home| home.shard.home), Ok(RegionId(2)), "{drained:?}");
     }
 }
 
