@@ -29,8 +29,8 @@ const RELEASE_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDOFF_GRACE: Duration = Duration::from_secs(5);
 /// An owner that keeps the probe stream open for this long is considered to still serve the shard.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a draining core waits before it claims a shard that no core serves. It may be about to
-/// stop, or to learn of a successor.
+/// Delay before a draining core claims an unserved shard, because the core may be about to stop or
+/// to learn of a successor.
 const ORPHAN_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct RunnerOptions {

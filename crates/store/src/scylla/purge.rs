@@ -12,7 +12,7 @@ use super::schema::{keyspaces, row_table_graces};
 use crate::contract::{Purge, PurgeOutcome, SettledLog, Store as _, StoreError};
 
 const ROWS_PER_READ: usize = 256;
-/// How far in the future the tombstone of a trim is dated, so that it also covers a late write by a
+/// Added to the timestamp of a trim's tombstone, so that it also covers a late write by a
 /// stalled voter. Cassandra keeps the tombstone for about this long.
 const TOMBSTONE_LEAD: Duration = Duration::from_secs(3 * 60 * 60);
 
