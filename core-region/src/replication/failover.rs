@@ -38,6 +38,8 @@ const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a failover or failback retries a store read.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time allowed for gossip to report a region that was restored just before its failback.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum replication lag per shard, in frames, at which a failback proceeds. With this lag, the
 /// region can serve the shard soon after the failback.
 const LAG_FRAMES_MAX: u64 = 256;
@@ -82,8 +84,8 @@ pub enum FailoverError {
     #[error("region {} is lost, and data that was not replicated would be missing until it returns: \
      accept the loss, or restore the region", region.0)]
     WouldLose { region: RegionId, shards: Vec<ShardLossEstimate> },
-    /// The region has no live core to take its shards back. Nothing was changed.
-    #[error("no core of region {} is alive: restore the region first", region.0)]
+    /// The region has no active core to take its shards back. Nothing was changed.
+    #[error("all cores of the region are down or drained: restore or undrain them first")]
     NoLiveCore { region: RegionId },
     /// The region is still missing frames written during its outage. Nothing was changed.
     #[error("region {} is still catching up; try again later. Missing frames: {}", region.0,
@@ -263,7 +265,12 @@ impl Failover {
         region: RegionId,
     ) -> Result<FailoverReport, FailoverError> {
         let shards = self.shards(region)?;
-        if !self.is_alive(region) {
+        let mut membership = self.mesh.membership();
+        let active = membership.wait_for(|view| {
+            let nodes = view.nodes.iter().map(|(node, state)| (node, state.draining));
+            LiveNodes::from_view(nodes).in_region(region).next().is_some()
+        });
+        if tokio::time::timeout(RETURN_TIMEOUT, active).await.is_err() {
             return Err(FailoverError::NoLiveCore { region });
         }
         self.wait_until_caught_up(&shards, region).await?;

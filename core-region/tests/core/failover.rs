@@ -661,3 +661,17 @@ async fn a_drained_region_can_fail_over_after_the_owner_died() {
     assert_eq!(harness.owner(&id.shard).await.region, AWAY);
     assert_eq!(edge.send(&actor("local", "ann"), id, "m-2", "x").await.seq, 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failback_rejects_a_drained_region_and_waits_for_a_restarting_one() {
+    let (mut harness, shard) = start_three_regions().await;
+    let (home, core) = (node("r1/core/1"), harness.cores[&node("r2/core/1")].core.clone());
+    core.fail_over(HOME, false).await.unwrap();
+    harness.cores[&home].core.drain().await;
+    assert_eq!(core.fail_back(HOME).await, Err(FailoverError::NoLiveCore { region: HOME }));
+    harness.kill(&home);
+    wait_for_liveness(&harness, "r2/core/1", "r1/core/1", false).await;
+    add(&mut harness, &home);
+    core.fail_back(HOME).await.unwrap();
+    assert_eq!(harness.owner(&shard).await, home);
+}
