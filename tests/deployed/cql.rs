@@ -1,8 +1,6 @@
 //! Tests of the CQL store on a real cluster of three single-server datacenters.
 
-#[path = "cql/requests.rs"]
 mod requests;
-#[path = "cql/traffic.rs"]
 mod traffic;
 
 use std::future::Future;

@@ -1,8 +1,6 @@
 //! Tests `hearth export` from a local mesh to a file, a real Kafka and a real NATS server.
 
-#[path = "export/brokers.rs"]
 mod brokers;
-#[path = "export/schema.rs"]
 mod schema;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,21 +1,13 @@
 //! Tests of webhooks and bots. Every delivery is verified with the Standard Webhooks reference
 //! library.
 
-#[path = "hooks/bots.rs"]
 mod bots;
-#[path = "hooks/creators.rs"]
 mod creators;
-#[path = "hooks/erasures.rs"]
 mod erasures;
-#[path = "hooks/incoming.rs"]
 mod incoming;
-#[path = "hooks/outages.rs"]
 mod outages;
-#[path = "hooks/outgoing.rs"]
 mod outgoing;
-#[path = "hooks/previews.rs"]
 mod previews;
-#[path = "hooks/receiver.rs"]
 mod receiver;
 
 use hearth_stories::eventually;

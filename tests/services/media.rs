@@ -1,13 +1,9 @@
 //! Tests of file storage, both in the directories of `hearth up` and on a real S3 server with a
 //! real clamd.
 
-#[path = "media/bucket.rs"]
 mod bucket;
-#[path = "media/crash.rs"]
 mod crash;
-#[path = "media/folder.rs"]
 mod folder;
-#[path = "media/replicas.rs"]
 mod replicas;
 
 use std::fs;

@@ -1,14 +1,9 @@
 //! End-to-end tests of moderation.
 
-#[path = "moderation/classifier.rs"]
 mod classifier;
-#[path = "moderation/files.rs"]
 mod files;
-#[path = "moderation/reports.rs"]
 mod reports;
-#[path = "moderation/rules.rs"]
 mod rules;
-#[path = "moderation/suspensions.rs"]
 mod suspensions;
 
 use hearth_stories::eventually;

@@ -1,8 +1,6 @@
 //! Tests search across three regions, and that both search engines return the same results.
 
-#[path = "search/conformance.rs"]
 mod conformance;
-#[path = "search/user.rs"]
 mod user;
 
 use std::fs;

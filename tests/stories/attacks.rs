@@ -5,19 +5,12 @@
 //! The attackers run at full speed on one thread, and reopen whatever the edge closes. All traffic
 //! uses loopback, where every address in 127.0.0.0/8 can serve as a separate source address.
 
-#[path = "attacks/crowd.rs"]
 mod crowd;
-#[path = "attacks/floods.rs"]
 mod floods;
-#[path = "attacks/hoarding.rs"]
 mod hoarding;
-#[path = "attacks/nodes.rs"]
 mod nodes;
-#[path = "attacks/services.rs"]
 mod services;
-#[path = "attacks/unauthenticated.rs"]
 mod unauthenticated;
-#[path = "attacks/users.rs"]
 mod users;
 
 use std::io::Write as _;

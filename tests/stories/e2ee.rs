@@ -1,10 +1,7 @@
 //! Tests of end-to-end encrypted conversations with the Rust SDK.
 
-#[path = "e2ee/chat.rs"]
 mod chat;
-#[path = "e2ee/faults.rs"]
 mod faults;
-#[path = "e2ee/interop.rs"]
 mod interop;
 
 use client::Event;

@@ -1,6 +1,5 @@
 //! Tests of the MLS delivery service, with clients that share no code with the SDKs.
 
-#[path = "mls_delivery/device.rs"]
 mod device;
 
 use std::collections::BTreeSet;

@@ -1,10 +1,7 @@
 //! Tests MQTT 3.1.1 and 5 with a raw client.
 
-#[path = "mqtt/clients.rs"]
 mod clients;
-#[path = "mqtt/rejections.rs"]
 mod rejections;
-#[path = "mqtt/sessions.rs"]
 mod sessions;
 
 use hearth_stories::mesh::{Mesh, small_world};

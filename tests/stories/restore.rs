@@ -1,6 +1,5 @@
 //! Restore drills: the whole mesh is destroyed, and restored from a backup.
 
-#[path = "restore/clients.rs"]
 mod clients;
 
 use std::time::{Duration, Instant};

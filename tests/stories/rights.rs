@@ -1,10 +1,7 @@
 //! Tests of blocks in groups, bans and mutes, invite links and reactions.
 
-#[path = "rights/bans.rs"]
 mod bans;
-#[path = "rights/invites.rs"]
 mod invites;
-#[path = "rights/reactions.rs"]
 mod reactions;
 
 use futures_util::FutureExt as _;

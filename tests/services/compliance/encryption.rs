@@ -1,8 +1,6 @@
 //! Encryption at rest. The zone `global` is encrypted, and the zone `eu` is the control.
 
-#[path = "encryption/deployed.rs"]
 mod deployed;
-#[path = "encryption/providers.rs"]
 mod providers;
 
 use std::fs;

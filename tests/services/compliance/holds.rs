@@ -1,12 +1,8 @@
 //! Legal holds and takeouts.
 
-#[path = "holds/erasures.rs"]
 mod erasures;
-#[path = "holds/object_lock.rs"]
 mod object_lock;
-#[path = "holds/outages.rs"]
 mod outages;
-#[path = "holds/takeouts.rs"]
 mod takeouts;
 
 use std::collections::BTreeMap;

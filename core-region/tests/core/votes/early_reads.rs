@@ -5,7 +5,7 @@ use wire::Slot;
 use wire::command::{ExpectedTransfer, MeshCommand, UserCommand};
 
 use super::*;
-use crate::core::moves::recv_redirect;
+use crate::moves::recv_redirect;
 
 const QUEUED_MAX: usize = 8;
 
@@ -146,7 +146,7 @@ async fn an_announcement_without_a_move_only_delays_requests() {
     };
     assert_eq!(announce("r1/core/1", id.shard).await.unwrap_err().code, ErrorCode::Conflict);
     announce("r2/core/1", other).await.unwrap();
-    assert_eq!(crate::core::moves::redirect(&scene.edge, other, id).await.shard, id.shard);
+    assert_eq!(crate::moves::redirect(&scene.edge, other, id).await.shard, id.shard);
     assert_eq!(scene.edge.send(&ann(), id, "a", "x").await.seq, 2);
 }
 
