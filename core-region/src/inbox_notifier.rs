@@ -17,7 +17,7 @@ mod paced;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::directory::letters;
 use conversation::log::LogFrame;
 use futures_util::future::{FutureExt as _, OptionFuture, join, join_all, join3};
@@ -83,7 +83,7 @@ impl InboxNotifier {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for InboxNotifier {
     fn name(&self) -> &'static str {
         "notes"

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogRow;
 use conversation::projection::{HeadRow, StampedRow};
@@ -128,7 +128,7 @@ impl World {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Subject for World {
     fn store(&self, region: RegionId) -> Arc<dyn Store> {
         Arc::clone(self.handle(region.0))

@@ -10,6 +10,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     ("checker", &["wire"]),
     ("config", &[]),
     ("topology", &["config", "wire"]),
+    ("boxed-async", &[]),
     ("tasks", &[]),
     ("trace", &["tasks", "wire"]),
     ("limits", &[]),
@@ -247,11 +248,14 @@ const OWNERS: &[(&str, &[&str])] = &[
     // code with either.
     ("tokio-tungstenite", &["edge", "client", "sim", "bench"]),
     ("turmoil-net", &["sim"]),
+    // Only for the traits of the SDK and of other libraries. `boxed-async` compiles faster.
+    ("async-trait", &["client", "control-api", "net", "objects", "sim", "store"]),
 ];
 
 /// Dependencies that would bring a clock, sockets, tasks or randomness into a pure logic crate.
 const IMPURE: &[&str] = &[
     "async-trait",
+    "boxed-async",
     "futures-util",
     "getrandom",
     "mesh",
@@ -276,7 +280,8 @@ fn crates_depend_only_on_their_allowed_crates() {
             continue;
         };
         for dep in member.deps.iter().filter(|dep| dep.is_internal && dep.kind == Normal) {
-            if !allowed.contains(&dep.name.as_str()) {
+            // The macro adds nothing at run time, so every layer may use it.
+            if dep.name != "boxed-async" && !allowed.contains(&dep.name.as_str()) {
                 findings.push(Finding::new(
                     member.manifest(),
                     format!("`{}` -> `{}`", member.name, dep.name),

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::projection::StampedRow;
 use store::{Layer, Layered, Mark, Store, StoreError};
 use tokio::sync::watch;
@@ -33,7 +33,7 @@ impl MarkGate {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Layer for MarkGate {
     fn below(&self) -> &Arc<dyn Store> {
         &self.store

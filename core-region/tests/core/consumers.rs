@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use consumer::{Consumer, ConsumerContext, ConsumerError, Consumers, Done};
 use conversation::log::LogFrame;
 use hearth_core_region::ConsumerStatus;
@@ -37,7 +37,7 @@ struct Faulty {
     has_panicked: Arc<AtomicBool>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for Faulty {
     fn name(&self) -> &'static str {
         self.name

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::dedupe::DedupeEntry;
 use conversation::projection::StampedRow;
@@ -39,7 +39,7 @@ impl Tally {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Layer for Tally {
     fn below(&self) -> &Arc<dyn Store> {
         &self.store

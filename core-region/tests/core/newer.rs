@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogFrame;
 use hearth_core_region::Limits;
@@ -90,7 +90,7 @@ async fn a_newer_edge_is_served_and_its_unknown_requests_are_rejected() {
 /// and membership changes become an event that this version does not know.
 struct NewerLog(Arc<dyn Store>);
 
-#[async_trait]
+#[boxed_async]
 impl Layer for NewerLog {
     fn below(&self) -> &Arc<dyn Store> {
         &self.0

@@ -136,7 +136,7 @@ async fn a_note_survives_its_sender_and_arrives_when_the_target_region_returns()
 /// An inbox notifier that processes no frame until it is released.
 struct Delayed(InboxNotifier, watch::Receiver<bool>);
 
-#[async_trait::async_trait]
+#[boxed_async::boxed_async]
 impl Consumer for Delayed {
     fn name(&self) -> &'static str {
         self.0.name()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::dedupe::DedupeEntry;
 use conversation::shard::Lease;
 use store::{InboxLine, Layer, Layered, Mark, Store, StoreError};
@@ -93,7 +93,7 @@ impl StoreShim {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Layer for StoreShim {
     fn below(&self) -> &Arc<dyn Store> {
         &self.store

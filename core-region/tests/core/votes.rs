@@ -6,7 +6,7 @@ mod early_reads;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::shard::{Cas, Lease};
 use hearth_core_region::{Limits, Stage};
 use store::simulated::ReplicaFaults;
@@ -172,7 +172,7 @@ async fn the_first_ack_after_a_handover_takes_one_round_trip_more_than_usual() {
 /// A store on which a fast takeover is never recorded.
 struct NeverRecords(Arc<dyn Store>);
 
-#[async_trait]
+#[boxed_async]
 impl Layer for NeverRecords {
     fn below(&self) -> &Arc<dyn Store> {
         &self.0

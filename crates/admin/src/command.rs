@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use axum::extract::{Path, Query, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
+use boxed_async::boxed_async;
 use serde::Deserialize;
 use serde_json::Value;
 use topology::World;
@@ -72,7 +72,7 @@ impl Target {
 }
 
 /// Executes admin commands for one process: a single node, or the whole local mesh.
-#[async_trait]
+#[boxed_async]
 pub trait CommandHandler: Send + Sync + 'static {
     /// Runs a command to completion and returns its result as JSON.
     ///

@@ -23,7 +23,7 @@ mod stored_log;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::future::BoxFuture;
 use shard_client::{Request, Response, ShardClient};
@@ -39,7 +39,7 @@ pub use stored_log::{TailedFrame, follow};
 const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Processes the committed log of one shard during one term of its owner.
-#[async_trait]
+#[boxed_async]
 pub trait Consumer: Send {
     /// Returns the name used for the cursor and the metrics. It must never change, because the
     /// cursor is stored under it.

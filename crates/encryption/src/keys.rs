@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use parking_lot::RwLock;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce};
 use ring::hkdf::{HKDF_SHA256, Prk};
@@ -23,7 +23,7 @@ pub type DataKey = [u8; 32];
 pub type Keyring = BTreeMap<ZoneId, Arc<ZoneKeys>>;
 
 /// Provides the data keys that rotations have added.
-#[async_trait]
+#[boxed_async]
 pub trait KeySource: Send + Sync {
     /// Returns the keys after the first `known` ones, oldest first.
     async fn keys_after(&self, known: usize) -> Result<Vec<DataKey>, String>;
@@ -114,7 +114,7 @@ impl ZoneKeys {
 
 struct NoRotation;
 
-#[async_trait]
+#[boxed_async]
 impl KeySource for NoRotation {
     async fn keys_after(&self, _known: usize) -> Result<Vec<DataKey>, String> {
         Ok(Vec::new())

@@ -9,7 +9,7 @@ const NEW: DataKey = [2; 32];
 /// A source with these versions, or one that is down.
 struct Source(Option<Vec<DataKey>>);
 
-#[async_trait::async_trait]
+#[boxed_async::boxed_async]
 impl KeySource for Source {
     async fn keys_after(&self, known: usize) -> Result<Vec<DataKey>, String> {
         Ok(self.0.as_ref().ok_or("down")?[known..].to_vec())

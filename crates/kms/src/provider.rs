@@ -9,7 +9,7 @@ mod pkcs11;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use serde::Deserialize;
 use service::Egress;
 use topology::world::Zone;
@@ -51,7 +51,7 @@ pub enum Provider {
 }
 
 /// A key that encrypts other keys. It displays as its location, without any secret.
-#[async_trait]
+#[boxed_async]
 pub(crate) trait KmsKey: Display + Send + Sync {
     async fn wrap_key(&self, context: &str, key: &[u8]) -> Result<Vec<u8>, ProviderError>;
 

@@ -7,7 +7,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::shard::Cas;
 use data_encoding::BASE64;
 use encryption::{DataKey, KeySource};
@@ -259,7 +259,7 @@ impl KeyStore {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl KeySource for KeyStore {
     async fn keys_after(&self, known: usize) -> Result<Vec<DataKey>, String> {
         let (_, record) = match self.read(&*self.store.local()).await {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use wire::{ConversationId, DeviceId, NodeId, TenantId, UserId};
 
@@ -153,7 +153,7 @@ pub struct PageKey {
 ///
 /// Times come from the state's clock, not the caller's. Each call is atomic. If a call's future is
 /// dropped, the call may or may not have taken effect.
-#[async_trait]
+#[boxed_async]
 pub trait SoftState: Send + Sync {
     /// Records a heartbeat, which marks the edge run as live for [`RUN_TTL`].
     async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable>;

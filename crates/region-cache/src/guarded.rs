@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -114,7 +114,7 @@ impl<S> Guarded<S> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl<S: SoftState> SoftState for Guarded<S> {
     async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
         self.call("beat", BULK_TIMEOUT, self.inner.heartbeat(run)).await

@@ -6,7 +6,7 @@ use std::hash::Hash;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use lru::LruCache;
 use parking_lot::{Mutex, MutexGuard};
@@ -188,7 +188,7 @@ impl State {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl SoftState for InProcess {
     async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
         let mut state = self.state();

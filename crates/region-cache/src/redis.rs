@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ::redis::{FromRedisValue, RedisError, ScriptInvocation, cmd};
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use wire::{DeviceId, RegionId, ZoneId};
@@ -141,7 +141,7 @@ async fn run_all<T>(
     stream::iter(calls).buffered(CONCURRENT_CALLS_MAX).try_collect().await
 }
 
-#[async_trait]
+#[boxed_async]
 impl SoftState for Redis {
     async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
         let mut call = SCRIPTS.heartbeat.prepare_invoke();

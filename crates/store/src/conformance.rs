@@ -17,7 +17,7 @@ mod votes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use wire::{
     ConversationId, ConversationKind, Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId,
 };
@@ -25,7 +25,7 @@ use wire::{
 use crate::contract::Store;
 
 /// A store under test.
-#[async_trait]
+#[boxed_async]
 pub trait Subject: Send + Sync {
     /// Returns the store handle of a region.
     fn store(&self, region: RegionId) -> Arc<dyn Store>;

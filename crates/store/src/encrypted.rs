@@ -10,7 +10,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogRow;
 use conversation::projection::{
@@ -46,7 +46,7 @@ impl Encrypted {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Layer for Encrypted {
     fn below(&self) -> &Arc<dyn Store> {
         &self.below
@@ -144,7 +144,7 @@ impl EncryptedRows {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Rows for EncryptedRows {
     fn region(&self) -> RegionId {
         self.below.region()

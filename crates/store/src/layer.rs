@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::dedupe::DedupeEntry;
 use conversation::log::LogRow;
@@ -76,7 +76,7 @@ macro_rules! layer {
         ///
         /// # Errors
         /// Every method can fail with a [`StoreError`].
-        #[async_trait]
+        #[boxed_async]
         pub trait Layer: Send + Sync + Sized + 'static {
             /// Returns the underlying store.
             fn below(&self) -> &Arc<dyn Store>;
@@ -114,14 +114,14 @@ macro_rules! layer {
             )*)*
         }
         $(
-            #[async_trait]
+            #[boxed_async]
             impl<L: Layer> $group for Layered<L> {$(
                 async fn $name(&self $(, $arg: $($amp)? $ty)*) -> Result<$out, StoreError> {
                     self.0.$name($($arg),*).await
                 }
             )*}
 
-            #[async_trait]
+            #[boxed_async]
             impl $group for Metered {$(
                 async fn $name(&self $(, $arg: $($amp)? $ty)*) -> Result<$out, StoreError> {
                     let timer = Self::start_timer(stringify!($group), stringify!($name));

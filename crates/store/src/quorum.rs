@@ -24,7 +24,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -93,7 +93,7 @@ pub(crate) struct Scan {
 }
 
 /// The replicas of all regions and the transport between them.
-#[async_trait]
+#[boxed_async]
 pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
     /// Returns the regions in which a zone's data may be stored.
     fn zone(&self, zone: ZoneId) -> Option<Arc<[RegionId]>>;

@@ -12,7 +12,7 @@ mod receipts;
 pub(crate) mod segments;
 mod unread;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::dedupe::DedupeEntry;
 pub(crate) use conversation::projection::Kind;
 use conversation::projection::{
@@ -94,7 +94,7 @@ fn group_into_ranges(seqs: &[u64]) -> Vec<(u64, u64)> {
 }
 
 #[allow(private_bounds, reason = "only the stores in this crate implement `Rows`")]
-#[async_trait]
+#[boxed_async]
 impl<S: Rows> Projections for S {
     async fn project(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError> {
         if rows.is_empty() {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::dedupe::DedupeEntry;
 use conversation::log::LogRow;
@@ -69,7 +69,7 @@ struct Remote {
     runtime: Handle,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Layer for Remote {
     fn below(&self) -> &Arc<dyn Store> {
         &self.store
@@ -98,7 +98,7 @@ struct Mutated {
     is_regional: bool,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Layer for Mutated {
     fn below(&self) -> &Arc<dyn Store> {
         &self.store

@@ -12,7 +12,7 @@ const QUEUED_MAX: usize = 8;
 /// A store on which projections start late, so that every early read misses them.
 struct SlowProjections(Arc<dyn Store>);
 
-#[async_trait]
+#[boxed_async]
 impl Layer for SlowProjections {
     fn below(&self) -> &Arc<dyn Store> {
         &self.0

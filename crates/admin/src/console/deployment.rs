@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use serde::Serialize;
 use serde_json::Value;
 use wire::{ConversationId, ConversationKind, NodeId, RegionId, ShardId, TenantId};
@@ -11,7 +11,7 @@ use super::report::{Cursor, Replicas, Report};
 use crate::command::{AdminCommand, CommandHandler};
 
 /// A console's access to the nodes of a mesh. Errors are messages for the operator.
-#[async_trait]
+#[boxed_async]
 pub trait Deployment: CommandHandler {
     /// Returns all nodes that are expected to run.
     fn nodes(&self) -> Vec<NodeId>;

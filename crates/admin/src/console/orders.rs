@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use serde_json::{Value, json};
 use tasks::clock::unix_ms;
 use tokio::sync::oneshot;
@@ -26,7 +26,7 @@ pub(super) const BUSY: &str = "too many orders are running; try again later";
 /// changes the mesh runs in its own task, so a client that disconnects cannot interrupt it.
 pub struct CommandLine(pub Arc<Console>);
 
-#[async_trait]
+#[boxed_async]
 impl CommandHandler for CommandLine {
     async fn execute(&self, command: &AdminCommand) -> Result<Value, String> {
         let (console, options) = (&self.0, &self.0.options);

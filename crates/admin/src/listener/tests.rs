@@ -113,7 +113,7 @@ struct FakeOperator {
     refuses: AtomicBool,
 }
 
-#[async_trait::async_trait]
+#[boxed_async::boxed_async]
 impl CommandHandler for FakeOperator {
     async fn execute(&self, command: &AdminCommand) -> Result<serde_json::Value, String> {
         let AdminCommand::Move { conversation, to } = command else {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogRow;
 use conversation::shard::Lease;
@@ -19,7 +19,7 @@ struct WritesDuringScan {
     purges: bool,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Bulk for WritesDuringScan {
     fn format(&self) -> &'static str {
         self.below.format()
@@ -65,7 +65,7 @@ struct MovesDuringCut {
     reads: Arc<AtomicUsize>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Layer for MovesDuringCut {
     fn below(&self) -> &Arc<dyn Store> {
         &self.below

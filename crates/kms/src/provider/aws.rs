@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use data_encoding::BASE64;
 use object_store::RetryConfig;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredentialProvider};
@@ -72,7 +72,7 @@ impl AwsKey {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl KmsKey for AwsKey {
     async fn wrap_key(&self, context: &str, key: &[u8]) -> Result<Vec<u8>, ProviderError> {
         self.call(["Encrypt", "Plaintext", "CiphertextBlob"], context, key).await

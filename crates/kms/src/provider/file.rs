@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
@@ -25,7 +25,7 @@ impl FileKey {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl KmsKey for FileKey {
     async fn wrap_key(&self, context: &str, key: &[u8]) -> Result<Vec<u8>, ProviderError> {
         let (prefix, mut bytes) = (encryption::random::<NONCE_LEN>(), key.to_vec());

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
@@ -69,7 +69,7 @@ impl TokenKey {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl KmsKey for TokenKey {
     async fn wrap_key(&self, context: &str, key: &[u8]) -> Result<Vec<u8>, ProviderError> {
         let (context, key) = (context.to_owned(), key.to_vec());

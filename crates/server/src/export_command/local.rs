@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use export::{Batch, Cursors, Source, SourceError};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use http_body_util::BodyExt as _;
@@ -30,7 +30,7 @@ impl LocalLog {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Source for LocalLog {
     async fn open(&self, from: &Cursors) -> Result<BoxStream<'static, Batch>, SourceError> {
         let body = self.request(Some(from.clone())).await;

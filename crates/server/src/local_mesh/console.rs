@@ -9,7 +9,7 @@ use admin::console::{
     Console, ConsoleOptions, Conversation, Cursor, Deployment, Infrastructure, NoReport, Report,
 };
 use anyhow::{bail, ensure};
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use control_api::{EndedSessions, PurgeStatus, RegionState};
 use serde_json::{Value, json};
 use tasks::Tasks;
@@ -136,7 +136,7 @@ impl LocalWorld {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Deployment for LocalWorld {
     fn nodes(&self) -> Vec<NodeId> {
         self.resources.world.nodes()
@@ -171,7 +171,7 @@ impl Deployment for LocalWorld {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl CommandHandler for LocalWorld {
     async fn execute(&self, command: &AdminCommand) -> Result<Value, String> {
         self.run_command(command).await.map_err(|error| format!("{error:#}"))

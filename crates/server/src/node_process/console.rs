@@ -7,7 +7,7 @@ use std::sync::Arc;
 use admin::AdminCommand;
 use admin::console::{Console, ConsoleOptions, Cursor, Deployment, NoReport, Report, State};
 use admin::console::{Conversation, Infrastructure, Replicas};
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use serde_json::Value;
 use tasks::clock::unix_ms;
 use wire::{ConversationId, NodeId, NodeRole};
@@ -78,7 +78,7 @@ impl Process {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Deployment for Process {
     fn nodes(&self) -> Vec<NodeId> {
         let mut nodes = BTreeSet::from([self.shared.context.node.clone()]);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use admin::console::State;
 use admin::{AdminCommand, CommandHandler, Operator, ReloadOutcome, Target};
 use anyhow::{anyhow, bail, ensure};
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use serde_json::{Value, json};
 
 use super::Process;
@@ -45,7 +45,7 @@ impl Operator for Process {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl CommandHandler for Process {
     async fn execute(&self, command: &AdminCommand) -> Result<Value, String> {
         self.run_command(command).await.map_err(|error| format!("{error:#}"))

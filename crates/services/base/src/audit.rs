@@ -2,6 +2,7 @@
 //! moderation service serves it to moderators, and the compliance service derives the hash-chained
 //! log from it. An entry never contains message text, a secret or a URL.
 
+use boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wire::command::{Actor, Refusal};
@@ -68,6 +69,7 @@ pub async fn record(
 
 /// Appends an entry. An identical entry is stored only once, so a consumer may safely repeat the
 /// call.
+#[boxed_async]
 pub async fn append(
     context: &ServiceContext,
     tenant: &TenantId,
@@ -82,6 +84,7 @@ pub async fn append(
 }
 
 /// Returns one page of the entries that moderators may see, newest first. See [`Journal::page`].
+#[boxed_async]
 pub async fn page(
     context: &ServiceContext,
     tenant: &TenantId,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use wire::service::CallHead;
 use wire::{ConversationId, ErrorCode, TenantId, UserId, ZoneId};
 
 /// Handles the calls to one service.
-#[async_trait]
+#[boxed_async]
 pub trait Handler: Send + Sync + 'static {
     /// Handles one call. The future runs to completion even if the client has disconnected.
     ///
@@ -126,6 +126,7 @@ impl Call {
     }
 
     /// Reads the body. Returns `too_large` if it exceeds the size limit for HTTP bodies.
+    #[boxed_async]
     pub async fn bytes(&mut self) -> Result<Bytes, Refusal> {
         calls::read(&mut self.body, HTTP_BODY_BYTES).await
     }

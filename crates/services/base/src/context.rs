@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use boxed_async::boxed_async;
 use consumer::TailedFrame;
 use futures_util::stream::BoxStream;
 use mesh::Mesh;
@@ -125,9 +126,10 @@ impl ServiceContext {
     ///
     /// # Errors
     /// See [`calls::call`].
+    #[boxed_async]
     pub async fn call(&self, head: CallHead, body: Body) -> Result<Reply, Refusal> {
         let Response { status, headers, body } =
-            Box::pin(calls::call(&self.world, &self.mesh, head, body)).await?;
+            calls::call(&self.world, &self.mesh, head, body).await?;
         Ok(Reply { status, headers, body })
     }
 
@@ -159,9 +161,10 @@ impl ServiceContext {
     }
 
     /// Like [`ServiceContext::call`], for maintenance work that may take hours.
+    #[boxed_async]
     pub async fn call_long(&self, head: CallHead, body: Body) -> Result<Reply, Refusal> {
         let Response { status, headers, body } =
-            Box::pin(calls::call_long(&self.world, &self.mesh, head, body)).await?;
+            calls::call_long(&self.world, &self.mesh, head, body).await?;
         Ok(Reply { status, headers, body })
     }
 
@@ -238,9 +241,10 @@ impl ServiceContext {
     }
 
     /// Like [`ServiceContext::tenant_of`], for a conversation that is known to exist.
+    #[boxed_async]
     pub async fn tenant_of_chat(&self, id: ConversationId) -> Result<TenantId, Refusal> {
         let load = async {
-            let read = Box::pin(self.read_tenant(id));
+            let read = self.read_tenant(id);
             tokio::time::timeout(REQUEST_TIMEOUT, read).await.map_err(|_| unavailable())
         };
         self.tenants.get(id, load).await

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use http::header::{RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Request, Response, Uri};
@@ -161,6 +162,7 @@ impl Egress {
     ///
     /// # Errors
     /// See [`EgressError`]. An HTTP error status is returned as a normal response.
+    #[boxed_async]
     pub async fn send(
         &self,
         zone: ZoneId,
@@ -184,6 +186,7 @@ impl Egress {
     }
 
     /// Like [`Egress::send`], but the caller applies the timeout and reads the body.
+    #[boxed_async]
     pub async fn stream(
         &self,
         zone: ZoneId,
@@ -205,6 +208,7 @@ impl Egress {
     ///
     /// # Errors
     /// `bad_request` or `residency_denied`.
+    #[boxed_async]
     pub async fn check(&self, zone: ZoneId, source: UrlSource, url: &Uri) -> Result<(), Refusal> {
         self.check_host(zone, rules::target(url)?.0)?;
         self.connector(source).resolve(url).await.map(drop)

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use boxed_async::boxed_async;
 use instruments::queue;
 use mesh::Mesh;
 use parking_lot::Mutex;
@@ -39,6 +40,7 @@ impl Owners {
         Self { mesh, client, permits: Mutex::default() }
     }
 
+    #[boxed_async]
     pub(crate) async fn command(
         &self,
         conversation: ConversationId,
@@ -53,9 +55,10 @@ impl Owners {
         }
         let holder = actor.clone();
         let frame = move |rid| ToOwner::Command { rid, actor, conversation, command, trace: None };
-        Box::pin(self.request(conversation, Some(&holder), frame)).await
+        self.request(conversation, Some(&holder), frame).await
     }
 
+    #[boxed_async]
     pub(crate) async fn query(
         &self,
         conversation: ConversationId,
@@ -64,7 +67,7 @@ impl Owners {
     ) -> Result<Answer, Refusal> {
         let holder = actor.clone();
         let frame = move |rid| ToOwner::Query { rid, actor, conversation, query };
-        Box::pin(self.request(conversation, holder.as_ref(), frame)).await
+        self.request(conversation, holder.as_ref(), frame).await
     }
 
     async fn request(

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -103,6 +104,7 @@ impl Table {
         Ok(self.entries(key, None, 1).await?.pop().filter(|stored| stored.key == key))
     }
 
+    #[boxed_async]
     async fn entries(
         &self,
         prefix: &str,
@@ -123,6 +125,7 @@ impl Table {
         }
     }
 
+    #[boxed_async]
     async fn write(
         &self,
         key: &str,

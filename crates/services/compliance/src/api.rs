@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use service::{Call, Forget, Forgotten, Handler, Reply};
 use wire::ZoneId;
 use wire::command::Refusal;
@@ -11,7 +11,7 @@ use crate::Shared;
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
 
-#[async_trait]
+#[boxed_async]
 impl Handler for Api {
     async fn call(&self, call: Call) -> Result<Reply, Refusal> {
         let shared = &self.0;

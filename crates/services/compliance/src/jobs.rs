@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::future::BoxFuture;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
@@ -108,7 +108,7 @@ impl Scheduler {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for Scheduler {
     fn name(&self) -> &'static str {
         "compliance"

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
@@ -26,7 +26,7 @@ use crate::record::Record;
 /// Timeout for one request to a broker.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-#[async_trait]
+#[boxed_async]
 pub trait Sink: Send {
     /// Writes the records and returns once all of them are stored. No record is stored before all
     /// earlier records of its conversation.

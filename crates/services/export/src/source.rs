@@ -9,7 +9,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use futures_util::future::select_all;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use lru::LruCache;
@@ -52,7 +52,7 @@ pub struct Batch {
 pub struct SourceError(pub String);
 
 /// Provides the log of a zone to an export.
-#[async_trait]
+#[boxed_async]
 pub trait Source: Send + Sync {
     /// Streams all batches after the given cursors. The stream ends if the connection to the source
     /// is lost.
@@ -73,7 +73,7 @@ pub struct ZoneLog {
     pub tasks: Tasks,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Source for ZoneLog {
     async fn open(&self, from: &Cursors) -> Result<BoxStream<'static, Batch>, SourceError> {
         let shards = self.world.all_shards().into_iter().filter(|shard| shard.zone == self.zone);

@@ -23,7 +23,7 @@ mod rate;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use service::{
     Call, Forget, Forgotten, Handler, Reply, Service, ServiceContext, StartError, Table, Target,
     bad_request,
@@ -91,7 +91,7 @@ struct Hooks {
     previews: Previews,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Handler for Hooks {
     /// Subscription tests and previews hold their channels while they wait for another server.
     fn channels_max(&self) -> usize {

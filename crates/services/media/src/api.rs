@@ -10,7 +10,7 @@ mod uploads;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use service::{Body, Call, Forget, Forgotten, Handler, Reply};
 use wire::command::Refusal;
 use wire::service::Caller;
@@ -24,7 +24,7 @@ use links::Links;
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
 
-#[async_trait]
+#[boxed_async]
 impl Handler for Api {
     /// A proxied transfer holds its channel until it ends.
     fn channels_max(&self) -> usize {

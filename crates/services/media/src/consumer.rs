@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::future::try_join_all;
 use service::legal_holds::wait_until_copied;
@@ -23,7 +23,7 @@ pub(crate) const NAME: &str = "media";
 
 pub(crate) struct References(pub(crate) Arc<Shared>);
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for References {
     fn name(&self) -> &'static str {
         NAME

@@ -1,7 +1,7 @@
 //! Handles the moderation calls that edges forward: checks the role, parses the request and builds
 //! the reply.
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
 use service::journal::EntryId;
 use service::suspensions::{Suspension, Suspensions};
@@ -74,7 +74,7 @@ pub(crate) struct AuditPage {
     next: Option<String>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Handler for Api {
     async fn call(&self, call: Call) -> Result<Reply, Refusal> {
         match call.operation() {

@@ -6,7 +6,7 @@ mod check;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
@@ -35,7 +35,7 @@ impl RuleConsumer {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for RuleConsumer {
     fn name(&self) -> &'static str {
         NAME

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use boxed_async::boxed_async;
 use http::Method;
 use http_body_util::BodyExt as _;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
@@ -105,7 +106,7 @@ pub(super) fn is_option(url: &str, key: &str) -> bool {
 
 struct S3Signer(Arc<AmazonS3>);
 
-#[async_trait]
+#[boxed_async]
 impl UrlSigner for S3Signer {
     async fn sign_get(&self, key: &Path, ttl: Duration) -> object_store::Result<Url> {
         self.0.signed_url(Method::GET, key, ttl).await
@@ -126,7 +127,7 @@ impl UrlSigner for S3Signer {
 /// Signs only downloads. Uploads go through an edge, which enforces their length.
 struct DownloadSigner<S>(Arc<S>);
 
-#[async_trait]
+#[boxed_async]
 impl<S: Signer> UrlSigner for DownloadSigner<S> {
     async fn sign_get(&self, key: &Path, ttl: Duration) -> object_store::Result<Url> {
         self.0.signed_url(Method::GET, key, ttl).await

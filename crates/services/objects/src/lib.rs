@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use encryption::ZoneKeys;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use object_store::local::LocalFileSystem;
@@ -59,7 +59,7 @@ pub enum Backend {
 }
 
 /// Creates presigned URLs for the objects of a bucket.
-#[async_trait]
+#[boxed_async]
 pub trait UrlSigner: Send + Sync {
     async fn sign_get(&self, key: &Path, ttl: Duration) -> object_store::Result<Url>;
 
@@ -73,7 +73,7 @@ pub trait UrlSigner: Send + Sync {
 }
 
 /// The write-once (WORM) operations of a versioned bucket.
-#[async_trait]
+#[boxed_async]
 pub trait ObjectLock: Send + Sync {
     /// Protects the current version of an object until [`ObjectLock::destroy`] is called.
     async fn hold(&self, key: &Path) -> Result<(), Refusal>;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use service::{Call, Forget, Forgotten, Handler, Reply, Target, UrlSource, bad_request};
@@ -19,7 +19,7 @@ use crate::shared::Shared;
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
 
-#[async_trait]
+#[boxed_async]
 impl Handler for Api {
     async fn call(&self, mut call: Call) -> Result<Reply, Refusal> {
         match call.operation() {

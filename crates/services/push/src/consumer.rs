@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use lru::LruCache;
@@ -61,7 +61,7 @@ impl Notifier {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for Notifier {
     fn name(&self) -> &'static str {
         "push"

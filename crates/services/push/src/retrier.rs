@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use service::pools::queue;
@@ -83,7 +83,7 @@ impl Retrier {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for Retrier {
     fn name(&self) -> &'static str {
         "push-retries"

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use serde::Deserialize;
 use serde_json::json;
 use service::{Call, Forget, Forgotten, Handler, Reply, ServiceContext, bad_request};
@@ -38,7 +38,7 @@ pub(crate) struct Api {
     pub(crate) budgets: Budgets,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Handler for Api {
     async fn call(&self, call: Call) -> Result<Reply, Refusal> {
         let tenancy = self.context.world.tenancy(&call.head.tenant);

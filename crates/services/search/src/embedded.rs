@@ -12,7 +12,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 
 use self::folder::IndexDir;
 use crate::engine::{Engine, EngineError, Opened, blocking, unavailable};
@@ -28,7 +28,7 @@ impl Embedded {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Engine for Embedded {
     fn name(&self) -> &'static str {
         "embedded"

@@ -6,7 +6,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use wire::{ConversationId, UserId};
@@ -18,7 +18,7 @@ use crate::query::Query;
 pub const NUMBER_MAX: u64 = i64::MAX as u64;
 
 /// The indexes of one zone. Each rebuild creates an index with a higher generation.
-#[async_trait]
+#[boxed_async]
 pub trait Engine: Send + Sync {
     fn name(&self) -> &'static str;
 
@@ -41,14 +41,14 @@ pub struct Opened {
     pub checkpoint: Option<String>,
 }
 
-#[async_trait]
+#[boxed_async]
 pub trait Reader: Send + Sync {
     /// Returns the highest ranks in descending order.
     async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, EngineError>;
 }
 
 /// An index writer. Dropping it releases its threads and locks. It must be dropped after an error.
-#[async_trait]
+#[boxed_async]
 pub trait Writer: Send + Sync {
     /// Makes the documents durable and visible. The checkpoint never becomes durable without them.
     async fn commit(&mut self, batch: Vec<Document>, checkpoint: String)

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use http::Method;
 use serde_json::{Value, json};
 use service::{Egress, ServiceContext, StartError};
@@ -112,7 +112,7 @@ pub async fn foreign_indexes(
     Ok(found)
 }
 
-#[async_trait]
+#[boxed_async]
 impl Engine for OpenSearch {
     fn name(&self) -> &'static str {
         "opensearch"
@@ -201,7 +201,7 @@ impl Index {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Reader for Index {
     async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, EngineError> {
         if self.alias.get().is_none() {
@@ -220,7 +220,7 @@ impl Reader for Index {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Writer for Index {
     async fn commit(
         &mut self,

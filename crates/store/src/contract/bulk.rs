@@ -1,6 +1,6 @@
 //! Bulk export and import of one zone, for backups.
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::shard::Lease;
 use wire::{Durability, ShardId};
@@ -20,7 +20,7 @@ pub struct ExportPage {
 ///
 /// # Errors
 /// Every method can fail with a [`StoreError`].
-#[async_trait]
+#[boxed_async]
 pub trait Bulk: Send + Sync {
     /// Names the encoding of exported rows. Only a store with the same format can import them.
     fn format(&self) -> &'static str;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
 use wire::{Epoch, NodeId, RegionId, ShardId, Slot, ZoneId};
 
@@ -23,7 +23,7 @@ pub struct CoreKey {
 ///
 /// # Errors
 /// Every method can fail with a [`StoreError`].
-#[async_trait]
+#[boxed_async]
 pub trait Leases: Send + Sync {
     /// Reads the lease row serially, which means that the read observes every conditional write
     /// completed before it. Returns the default row if the shard has never been claimed.

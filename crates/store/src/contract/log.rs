@@ -1,6 +1,6 @@
 //! The fence and the log of a shard. Appending to the log is the only commit point.
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogRow;
 use wire::{Epoch, Position, ShardId, Slot};
@@ -11,7 +11,7 @@ use super::{Purge, PurgeOutcome, StoreError};
 ///
 /// # Errors
 /// Every method can fail with a [`StoreError`].
-#[async_trait]
+#[boxed_async]
 pub trait Log: Send + Sync {
     /// Raises the fence to `epoch` at the shard's quorum. A lower epoch has no effect.
     async fn write_fence(&self, shard: ShardId, epoch: Epoch) -> Result<(), StoreError>;

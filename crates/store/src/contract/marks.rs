@@ -1,6 +1,6 @@
 //! Progress marks of a shard: one for each process that tracks a position in its log.
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use smol_str::SmolStr;
 use wire::{Position, RegionId, ShardId};
 
@@ -34,7 +34,7 @@ pub enum Mark {
 ///
 /// # Errors
 /// Every method can fail with a [`StoreError`].
-#[async_trait]
+#[boxed_async]
 pub trait Marks: Send + Sync {
     /// Raises a progress mark. A lower position has no effect. [`Mark::Committed`] and
     /// [`Mark::Consumer`] are not fsynced.

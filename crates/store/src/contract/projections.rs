@@ -1,6 +1,6 @@
 //! Projections: the read models derived from committed frames.
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::dedupe::DedupeEntry;
 use conversation::projection::{
     ChangeEntry, HeadRow, InboxRow, LastMessageRow, ScrubMarkRow, StampedRow,
@@ -114,7 +114,7 @@ pub struct ScanPage {
 ///
 /// # Errors
 /// Every method can fail with a [`StoreError`].
-#[async_trait]
+#[boxed_async]
 pub trait Projections: Send + Sync {
     /// Writes rows derived from committed frames of this shard
     /// ([`project`](conversation::projection::project)). The rows are not fsynced: they can be

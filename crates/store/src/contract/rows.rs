@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow};
 use futures_util::future::try_join_all;
@@ -11,7 +11,7 @@ use wire::{ConversationId, RegionId, ShardId};
 use super::StoreError;
 
 /// The row storage that each store implements.
-#[async_trait]
+#[boxed_async]
 pub(crate) trait Rows: Send + Sync + 'static {
     /// Returns the handle's region, for use in errors.
     fn region(&self) -> RegionId;

@@ -1,6 +1,6 @@
 //! Exports and imports the projection cells of a zone.
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::shard::Lease;
 use wire::{ConversationId, Durability, Position, ShardId, ZoneId};
@@ -24,7 +24,7 @@ impl<R> ZoneCells<R> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl<R: Replicas> Bulk for ZoneCells<R> {
     fn format(&self) -> &'static str {
         "embedded"

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogRow;
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
@@ -28,7 +28,7 @@ impl<R: Replicas> Coordinator<R> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl<R: Replicas> Leases for Coordinator<R> {
     async fn lease(&self, shard: ShardId) -> Result<Lease, StoreError> {
         Ok(self.serial_read(RowKey::Shard(shard)).await?.unwrap_or_default())
@@ -210,7 +210,7 @@ impl<R: Replicas> Store for Coordinator<R> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl<R: Replicas> Log for Coordinator<R> {
     async fn write_fence(&self, shard: ShardId, epoch: Epoch) -> Result<(), StoreError> {
         let cell =
@@ -284,7 +284,7 @@ impl<R: Replicas> Log for Coordinator<R> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl<R: Replicas> Marks for Coordinator<R> {
     async fn write_mark(
         &self,

@@ -6,7 +6,7 @@
 
 use std::ops::RangeInclusive;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow};
 use futures_util::future::try_join_all;
@@ -82,7 +82,7 @@ impl<R: Replicas> Coordinator<R> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl<R: Replicas> Rows for Coordinator<R> {
     fn region(&self) -> RegionId {
         self.region

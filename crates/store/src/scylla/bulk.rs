@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::shard::Lease;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -168,7 +168,7 @@ fn decode(row: Row) -> Option<(Durability, Vec<Column>)> {
     Some((durability, columns))
 }
 
-#[async_trait]
+#[boxed_async]
 impl Bulk for ZoneTables {
     fn format(&self) -> &'static str {
         "cql"

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogRow;
 use scylla::serialize::row::SerializeRow;
@@ -189,7 +189,7 @@ impl Store for Handle {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Log for Handle {
     async fn write_fence(&self, shard: ShardId, epoch: Epoch) -> Result<(), StoreError> {
         let (routing, statements) = self.routing(shard)?;
@@ -274,7 +274,7 @@ impl Log for Handle {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Marks for Handle {
     async fn write_mark(
         &self,

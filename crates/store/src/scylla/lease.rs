@@ -10,7 +10,7 @@ mod columns;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Fork, Lease, Nonce};
 use futures_util::future::BoxFuture;
 use scylla::errors::ExecutionError;
@@ -34,7 +34,7 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// again.
 const BACKOFF_MS: std::ops::Range<u64> = 20..250;
 
-#[async_trait]
+#[boxed_async]
 impl Leases for Handle {
     async fn lease(&self, shard: ShardId) -> Result<Lease, StoreError> {
         let routing = self.conditional_routing(shard)?;

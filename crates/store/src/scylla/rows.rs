@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, DedupeRow, Kind, Partition, RowId, StampedRow};
 use futures_util::stream::{self, StreamExt};
@@ -218,7 +218,7 @@ impl Handle {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Rows for Handle {
     fn region(&self) -> RegionId {
         self.scylla.options.region

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use scylla::policies::load_balancing::DefaultPolicy;
 use scylla::statement::{Consistency, Statement};
 use scylla::value::{CqlValue, Row};
@@ -87,7 +87,7 @@ impl Scratch {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Subject for Scratch {
     fn store(&self, region: RegionId) -> Arc<dyn Store> {
         Arc::clone(&self.stores[usize::from(region.0) - 1])

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt};
 use parking_lot::Mutex;
@@ -281,7 +281,7 @@ impl Network {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Replicas for Arc<Network> {
     fn zone(&self, zone: ZoneId) -> Option<Arc<[RegionId]>> {
         self.zones.lock().get(&zone).cloned()

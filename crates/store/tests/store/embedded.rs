@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use hearth_store::conformance::{self, REGIONS, Subject};
 use hearth_store::embedded::{Embedded, EmbeddedOptions, OpenError, RegionState};
@@ -50,7 +50,7 @@ struct EmbeddedSubject {
     dir: tempfile::TempDir,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Subject for EmbeddedSubject {
     fn store(&self, region: RegionId) -> Arc<dyn Store> {
         self.embedded.store(region)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::dedupe::DedupeEntry;
 use conversation::projection::{
     DedupeRow, DeliveredRow, ReadReceiptRow, ReceiptVisibility, StampedRow, stamp_of_receipt,
@@ -38,7 +38,7 @@ impl Encrypted {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Subject for Encrypted {
     fn store(&self, region: RegionId) -> Arc<dyn Store> {
         encrypted(self.0.store(region), [(SHARD.zone, Arc::new(ZoneKeys::fixed([1; 32])))].into())

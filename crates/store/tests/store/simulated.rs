@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::shard::{Cas, FenceMode, Nonce};
 use hearth_store::conformance::{self, REGIONS, Subject};
@@ -35,7 +35,7 @@ fn node(region: u16) -> NodeId {
 
 struct SimulatedSubject(Simulated);
 
-#[async_trait]
+#[boxed_async]
 impl Subject for SimulatedSubject {
     fn store(&self, region: RegionId) -> Arc<dyn Store> {
         self.0.store(region)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
@@ -43,7 +43,7 @@ struct Queue {
     failure: tokio::sync::Mutex<Option<Refusal>>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for Copier {
     fn name(&self) -> &'static str {
         service::legal_holds::CONSUMER

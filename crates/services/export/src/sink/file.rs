@@ -6,14 +6,14 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 
 use super::{Sink, SinkError, failed};
 use crate::record::Record;
 
 pub struct File(pub PathBuf);
 
-#[async_trait]
+#[boxed_async]
 impl Sink for File {
     async fn write(&mut self, records: &[Record]) -> Result<(), SinkError> {
         let lines: String = records.iter().flat_map(|record| [&record.json, "\n"]).collect();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use futures_util::future::try_join_all;
 use rskafka::BackoffConfig;
 use rskafka::chrono::DateTime;
@@ -65,7 +65,7 @@ impl Kafka {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for Kafka {
     async fn write(&mut self, records: &[Record]) -> Result<(), SinkError> {
         let partitions = match self.partitions.take() {

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use async_nats::header::NATS_MESSAGE_ID;
 use async_nats::jetstream::{self, Context};
 use async_nats::{ConnectOptions, HeaderMap};
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 
 use super::{Access, Sink, SinkError, failed, with_timeout};
@@ -56,7 +56,7 @@ impl Nats {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for Nats {
     async fn write(&mut self, records: &[Record]) -> Result<(), SinkError> {
         let context = match self.context.take() {

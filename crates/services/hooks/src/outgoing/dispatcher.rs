@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
@@ -88,7 +88,7 @@ impl Dispatcher {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for Dispatcher {
     fn name(&self) -> &'static str {
         "hooks"

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use data_encoding::BASE64;
 use http::{HeaderName, Method};
@@ -48,7 +48,7 @@ struct Version {
     version_id: String,
 }
 
-#[async_trait]
+#[boxed_async]
 impl ObjectLock for S3Lock {
     async fn hold(&self, key: &Path) -> Result<(), Refusal> {
         self.send(Method::PUT, key, &[("legal-hold", "")], legal_hold("ON")).await.map(drop)

@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use tantivy::query::{
     BooleanQuery, ConstScoreQuery, EnableScoring, Occur, PhraseQuery, Query, RangeQuery, TermQuery,
     TermSetQuery,
@@ -22,7 +22,7 @@ use crate::query::Clause;
 /// checked only against the text of the candidates, and an unfinished word counts as finished.
 pub(super) const PREFIX_TERMS_MAX: usize = 16_384;
 
-#[async_trait]
+#[boxed_async]
 impl Reader for IndexDir {
     async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, EngineError> {
         let dir = self.clone();

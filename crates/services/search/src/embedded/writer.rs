@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::ops::Bound;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use futures_util::future::try_join_all;
 use tantivy::indexer::IndexWriterOptions;
 use tantivy::query::RangeQuery;
@@ -59,7 +59,7 @@ impl Drop for DirWriter {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Writer for DirWriter {
     async fn commit(
         &mut self,

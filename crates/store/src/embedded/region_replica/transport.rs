@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt, ready};
 use tokio::sync::oneshot;
@@ -64,7 +64,7 @@ impl Drop for PendingCopy {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Replicas for Arc<Shared> {
     fn zone(&self, zone: ZoneId) -> Option<Arc<[RegionId]>> {
         self.zones.get(&zone).cloned()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use async_trait::async_trait;
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogFrame;
 use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow, project};
@@ -24,7 +24,7 @@ struct Counted {
     requests: AtomicUsize,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Rows for Counted {
     fn region(&self) -> RegionId {
         RegionId(1)
