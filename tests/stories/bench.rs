@@ -34,6 +34,11 @@ fn has_warning(result: &Value, text: &str) -> bool {
     result["trusted"] == false && result["why"].to_string().contains(text)
 }
 
+fn assert_only_a_development_build_warns(result: &Value) {
+    let is_release = result["environment"]["version"].as_str().unwrap().ends_with("release");
+    assert_eq!(has_warning(result, "--release"), !is_release, "{result}");
+}
+
 /// Starts a benchmark and waits until it reaches `step`.
 fn run_until_step(mut command: Command, step: &str) -> Child {
     let mut run = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -185,6 +190,7 @@ fn the_history_benchmark_measures_the_requested_lengths() {
     let result = result(&output.stdout);
     let lengths: Vec<_> = rows(&result).iter().step_by(3).map(|row| &row["messages"]).collect();
     assert_eq!(lengths, [10, 100, 1_000], "{result}");
+    assert_only_a_development_build_warns(&result);
 }
 
 #[test]
@@ -198,6 +204,7 @@ fn the_controls_run_without_a_mesh_and_leave_nothing_behind() {
         measured.map(|row| row["what"].clone()).collect::<Vec<_>>(),
         ["TCP echo", "TLS echo", "QUIC echo", "fdatasync", "two quorum statements"]
     );
+    assert_only_a_development_build_warns(&result);
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 

@@ -131,6 +131,7 @@ async fn measure_controls(
         signal = interrupts.next() => Err(signal.into()),
     };
     progress.finish();
+    report.warn(warnings::check_build());
     report.warn(outcome.as_ref().err().map(unfinished_warning));
     write(&options.output, &report).and(outcome)
 }
@@ -170,6 +171,7 @@ async fn measure_and_report(bench: &Bench, commit: &str) -> anyhow::Result<()> {
         }
         report.warn(Some(unfinished_warning(error)));
     }
+    report.warn(warnings::check_build());
     report.warn(warnings::check_memory(usage::machine_memory()));
     write(&common.output, &report)?;
     outcome.and(restored)

@@ -222,11 +222,7 @@ fn number(number: f64) -> String {
 
 fn describe_machine(commit: &str) -> BTreeMap<&'static str, String> {
     let read = |file| std::fs::read_to_string(file).ok().map(|text| text.trim().to_owned());
-    let build = if cfg!(debug_assertions) {
-        "debug build (too slow for meaningful results)"
-    } else {
-        "release"
-    };
+    let build = if cfg!(debug_assertions) { "development build" } else { "release" };
     let arguments: Vec<_> =
         std::env::args_os().skip(1).map(|it| it.display().to_string()).collect();
     let gib = |(_, kib): (f64, f64)| format!("{:.1} GiB", kib / 1024.0 / 1024.0);

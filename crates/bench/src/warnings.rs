@@ -16,6 +16,13 @@ const FOREIGN_CPU_MAX: f64 = 0.4;
 /// Limit for the load generator's fraction of the machine's memory.
 const GENERATOR_MEMORY_MAX: f64 = 0.5;
 
+/// Checks that this program, which is the load generator and often the mesh too, is optimised.
+pub(super) fn check_build() -> Option<String> {
+    cfg!(debug_assertions).then(|| {
+        "this is a development build; meaningful figures need `cargo build --release`".into()
+    })
+}
+
 /// Checks that the load generator kept up with its schedule.
 pub(super) fn check_generator(load: &str, outcome: &Outcome) -> Option<String> {
     let late = |quantile, max| outcome.lateness.quantile(quantile).filter(|ms| *ms > max);
