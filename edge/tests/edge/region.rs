@@ -1,6 +1,6 @@
 //! State shared between the edges of a region, and reads shared between sessions.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use hearth_edge::Limits;
@@ -145,8 +145,18 @@ async fn two_thousand_reconnecting_sessions_share_the_reads_of_a_missing_page() 
     let reconnect = |n: usize| {
         let token = harness.token(&names[n % USERS]);
         let edge = harness.edge.clone();
+        let deadline = Instant::now() + Duration::from_secs(60);
         async move {
-            let mut client = open(&edge, &token).await.unwrap();
+            let mut client = loop {
+                match open(&edge, &token).await {
+                    // On a busy machine, the edge defers handshakes.
+                    Err(response) if response.status == 503 && Instant::now() < deadline => {
+                        let delay_ms = response.body["retry_after_ms"].as_u64().unwrap();
+                        tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+                    }
+                    opened => break opened.unwrap(),
+                }
+            };
             // Each client resumes from a slightly different position.
             client.sync(group, (n % 7) as u64).await;
             let (seqs, done) = client.synced().await;
