@@ -5,7 +5,7 @@ FROM rust:1.92-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates libc6 libgcc-s1
 WORKDIR /hearth
 COPY . .
-RUN cargo build --profile dist --features full --locked && deploy/rootfs.sh target/dist/hearth /rootfs
+RUN cargo build --release --features full --locked && deploy/rootfs.sh target/release/hearth /rootfs
 
 # A variant with a shell, for setup scripts: --target shell
 FROM debian:bookworm-slim AS shell

@@ -1,8 +1,8 @@
-# Shared by tests/all, tests/soak and .ci/run. Source it from the repository root.
+# Shared by tests/one, tests/all, tests/soak and .ci/run. Source it from the repository root.
 # See docs/internals/testing.md.
 
-# Every cargo command gets these arguments, so that they all share one build.
-cargo_args=(--workspace --features hearth/full --locked)
+# With these arguments, a cargo command shares the build of `cargo hearth`.
+cargo_args=(--workspace --features hearth/dev --locked)
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
 tools=$PWD/target/tools
@@ -11,7 +11,13 @@ export PATH=$tools/bin:$PATH
 export HEARTH_BIN=${HEARTH_BIN:-$target/debug/hearth}
 [ -z "${HEARTH_SEED:-}" ] || export PROPTEST_RNG_SEED=$HEARTH_SEED
 
-export HEARTH_SKIP_LOG=${HEARTH_SKIP_LOG:-${TMPDIR:-/tmp}/hearth-skipped-$$}
+if [ "${RUSTC_WRAPPER:-}" != "$PWD/tests/rustc" ]; then
+    export HEARTH_NEXT_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$PWD/tests/rustc
+fi
+
+# Nested scripts add to the log of the outermost one.
+own_skip_log=${TMPDIR:-/tmp}/hearth-skipped-$$
+export HEARTH_SKIP_LOG=${HEARTH_SKIP_LOG:-$own_skip_log}
 
 has() {
     command -v "$1" >/dev/null
@@ -43,13 +49,27 @@ step() { # NAME COMMAND...
     return $code
 }
 
+# Runs functions as concurrent steps, and fails if any of them fails. Unlike background jobs, the
+# commands of a pipeline receive Ctrl-C.
+concurrently() { # FUNCTION...
+    [ $# != 0 ] || return 0
+    { step "$1" "$1" >&3 | concurrently "${@:2}"; } 3>&1
+}
+
+# Runs a command with the CPU time that other steps leave. It must have no deadlines.
+at_low_priority() ( # COMMAND...
+    renice -n 19 -p $BASHPID >/dev/null
+    "$@"
+)
+
 summary() {
-    [ ${#results[@]} != 0 ] || return 0
-    printf '\n'
-    printf '%s\n' "${results[@]}"
-    printf '%-27s %5d s\n' total $SECONDS
-    [ ! -f "$HEARTH_SKIP_LOG" ] || sort -u "$HEARTH_SKIP_LOG" | sed 's/^/SKIPPED: /'
-    rm -f "$HEARTH_SKIP_LOG"
+    if [ ${#results[@]} != 0 ]; then
+        printf '\n'
+        printf '%s\n' "${results[@]}"
+        printf '%-27s %5d s\n' total $SECONDS
+    fi
+    [ ! -f "$own_skip_log" ] || sort -u "$own_skip_log" | sed 's/^/SKIPPED: /'
+    rm -f "$own_skip_log"
 }
 trap summary EXIT
 
@@ -57,49 +77,73 @@ tidy() {
     cargo test "${cargo_args[@]}" --quiet --test tidy
 }
 
-build() {
-    cargo test "${cargo_args[@]}" --tests --no-run 2>&1 | sed '/^ *Executable /d'
-}
-
-# Runs every Rust test that has no `#[ignore]`.
-rust_tests() {
-    if has cargo-nextest; then
-        # The `tidy` step parses the source tree once. Here each of its tests would parse it again.
-        cargo nextest run "${cargo_args[@]}" --tests --filterset 'not binary(=tidy)'
-    else
-        cargo test "${cargo_args[@]}" --tests --no-fail-fast --quiet
-    fi
-}
-
 npm_packages() {
     [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --ignore-scripts
 }
 
-# Prints "SUITE TEST" for each test marked `#[ignore = "TIER: SUITE"]`. tests/tidy/tiers.rs checks
-# that every `#[ignore]` has this form.
-ignored_tests() { # TIER
-    find . \( -name target -o -name node_modules -o -name '.?*' \) -prune -o -name '*.rs' -print0 |
-        xargs -0 sed -nE "/^ *#\[ignore = \"$1: /{N;s/.*: ([a-z0-9-]+)\".*fn ([a-z0-9_]+).*/\1 \2/p;}" |
-        sort
+# Builds only the SDK, which some Rust tests run. The web bundles are committed, and rewriting them
+# would make cargo rebuild the binary that embeds them.
+typescript_sdk() {
+    npm_packages && npm run build --workspace sdk/typescript
+}
+
+# Filters a list of tests by an awk expression over the columns described in tests/index.awk.
+where() { # CONDITION
+    awk '{ package = $1; program = $2; name = $3; tier = $4; suite = $5; file = $6 } '"$1"
+}
+
+list_tests() { # CONDITION
+    grep -rlE --include '*.rs' --exclude-dir={node_modules,openmls} '#\[(tokio::)?test' \
+        core-region crates edge sdk tests topology | sort | xargs awk -f tests/index.awk | where "$1"
+}
+
+# Runs `cargo test` for only the programs that contain a list of tests.
+cargo_test() { # TESTS ARGUMENT...
+    local libraries programs code=0
+    libraries=$(awk '$2 == "--lib" { print "--package=" $1 }' <<<"$1" | sort -u)
+    programs=$(awk '$2 != "--lib" { print $2 }' <<<"$1" | sort -u)
+    # `--workspace --lib` would build every library's tests. Selecting `hearth`, which has no
+    # library, instead of the workspace enables the same features.
+    [ -z "$libraries" ] ||
+        cargo test --package=hearth "${cargo_args[@]:1}" $libraries --lib "${@:2}" || code=$?
+    [ -z "$programs" ] || cargo test "${cargo_args[@]}" $programs "${@:2}" || code=$?
+    return $code
+}
+
+build_tests() { # TESTS
+    local tests=$1
+    # The end-to-end tests need the `hearth` binary, which cargo builds for that package's own test.
+    ! grep -q '^hearth-stories ' <<<"$tests" || tests+=$'\nhearth --test=program'
+    cargo_test "$tests" --no-run 2>&1 | sed -u '/^ *Executable /d'
+}
+
+# Runs the programs that contain a list of tests, with options that must select exactly those tests.
+run_programs() { # TESTS LIBTEST_OPTION...
+    local log passed failed wanted code=0
+    wanted=$(grep -c . <<<"$1") || { echo 'no test is selected' >&2 && return 1; }
+    log=$(mktemp)
+    cargo_test "$1" --quiet --no-fail-fast -- --format pretty "${@:2}" | tee "$log" || code=$?
+    read -r passed failed < <(awk '/^test result: / { p += $4; f += $6 } END { print p + 0, f + 0 }' "$log")
+    rm "$log"
+    echo "$passed passed, $failed failed"
+    [ $((passed + failed)) = "$wanted" ] ||
+        { echo "expected $wanted tests: a program crashed, or tests/index.awk is wrong" >&2 && return 1; }
+    return $code
+}
+
+# Builds and runs a list of tests.
+run_tests() { # TESTS LIBTEST_OPTION...
+    build_tests "$1" &&
+        run_programs "$@" --include-ignored --exact $(cut -d' ' -f3 <<<"$1")
 }
 
 suites() { # TIER
-    ignored_tests "$1" | cut -d' ' -f1 | uniq
+    list_tests "tier == \"$1\"" | cut -d' ' -f5 | sort -u
 }
 
-# Runs the ignored tests of a suite one at a time. This uses `cargo test` even if nextest is
-# installed, because the tests of a suite may share a server within one process.
-run_suite() { # TIER SUITE
-    local names
-    names=$(ignored_tests "$1" | sed -n "s/^$2 //p")
-    [ -n "$names" ] || { echo "no test is marked \"$1: $2\"" >&2 && return 1; }
-    # Hide the test binaries that contain no test of this suite, and fail if a test did not run.
-    cargo test "${cargo_args[@]}" --tests --no-fail-fast -- --ignored --test-threads 1 $names 2>&1 |
-        awk -v wanted="$(wc -l <<<"$names")" '
-            /^test result: / { ran += $4 + $6; if ($4 + $6 == 0) next }
-            /^ *(Running|Finished) |^running 0 tests|^$/ { next }
-            { print; fflush() }
-            END { if (ran != wanted) { print "ran " ran + 0 " of " wanted " tests"; exit 1 } }'
+# Runs the tests marked `#[ignore = "TIER: SUITE"]` one at a time, because they may share a server.
+run_suite() { # TIER_PATTERN SUITE
+    run_tests "$(list_tests "tier ~ /^$1\$/ && suite == \"$2\"")" --test-threads 1
 }
 
 # Installs the Debian packages whose programs are missing. This needs root.

@@ -34,7 +34,7 @@ fn chat(mesh: &Mesh, dir: &Path, (user, group): (&str, ConversationId), lines: &
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_terminal_and_the_sdk_reach_every_service() {
-    let mesh = Mesh::with_services("");
+    let mesh = Mesh::for_load("one-region");
     let ann = sdk(&mesh, &mesh.run_ok(&["token", "--user", "ann", "--role", "tenant_admin"]));
     let bob = sdk(&mesh, &mesh.token("bob"));
     let new =

@@ -12,9 +12,7 @@ use tempfile::TempDir;
 /// Returns the path of the `hearth` binary: `HEARTH_BIN` if set, and otherwise a build with the
 /// same profile as the tests.
 ///
-/// After `cargo test --workspace` the binary is already up to date, so the build is a no-op. The
-/// build selects the whole workspace and a test target, so that cargo resolves dependency features
-/// as it did for the tests and compiles nothing twice.
+/// The test scripts build the binary and set `HEARTH_BIN`.
 pub fn hearth() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| {
@@ -26,12 +24,12 @@ pub fn hearth() -> &'static Path {
         let profile_dir =
             this.ancestors().skip(1).find(|dir| !dir.ends_with("deps")).expect("a directory");
         let mut cargo = Command::new(env!("CARGO"));
-        cargo.args(["build", "--quiet", "--features", "hearth/full"]);
+        cargo.args(["build", "--quiet", "--package", "hearth"]);
         if profile_dir.file_name().is_some_and(|name| name == "release") {
             // Benchmarks measure the release build.
-            cargo.args(["--release", "--package", "hearth", "--bin", "hearth"]);
+            cargo.args(["--release", "--features", "full"]);
         } else {
-            cargo.args(["--workspace", "--bin", "hearth", "--test", "program"]);
+            cargo.args(["--features", "dev"]);
         }
         // Remove the variables that cargo sets for this test's crate. They are part of the build
         // fingerprint of `ring`, so passing them on would rebuild `ring` and everything that

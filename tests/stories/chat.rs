@@ -177,7 +177,7 @@ async fn an_interrupted_pipe_reports_which_lines_were_sent() {
 
 #[test]
 fn an_unknown_conversation_is_reported_once() {
-    let mesh = Mesh::up_with(&["--no-services"]);
+    let mesh = Mesh::up_with(&["--no-services", "--world", "one-region"]);
     for mode in [None, Some("--plain")] {
         let mut chat = mesh.command(&["chat", "--user", "ann", "nowhere"]);
         let output = chat.args(mode).stdin(Stdio::null()).output().unwrap();

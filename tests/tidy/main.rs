@@ -11,6 +11,8 @@ mod tree;
 
 /// Allowed dependencies between crates, and the owners of each external library.
 mod arrows;
+/// `cargo hearth` shares the build of the tests, and the release build is fully optimised.
+mod builds;
 /// Dependency cycles between the files of a crate.
 mod cycles;
 /// Every external dependency is used and documented.

@@ -53,7 +53,7 @@ pub fn skip(reason: &str) {
     if REPORTED.lock().insert(reason.to_owned()) {
         // Avoid `eprintln!`, because the test harness discards its output when the test passes.
         _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
-        // nextest hides stderr too, so the test scripts collect the reasons in a file.
+        // The test scripts repeat the reasons in their summary.
         if let Some(log) = env::var_os("HEARTH_SKIP_LOG") {
             let log = File::options().create(true).append(true).open(log);
             _ = log.and_then(|mut log| log.write_all(format!("{reason}\n").as_bytes()));

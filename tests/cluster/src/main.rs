@@ -38,7 +38,7 @@ fn main() {
         format!("HEARTH_CQL_ACCESS={} ", access.dir().display())
     });
     println!(
-        "to run tests: HEARTH_CQL={} {}cargo test --workspace --test deployed",
+        "to run tests: HEARTH_CQL={} {}tests/one tests/deployed/cql --ignored",
         all.join(","),
         access.unwrap_or_default()
     );

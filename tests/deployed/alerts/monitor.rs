@@ -253,6 +253,7 @@ fn shorten(text: &str, speedup: u64) -> String {
 }
 
 #[test]
+#[ignore = "ci: promtool"]
 fn shortening_changes_durations_but_not_names_or_labels() {
     assert_eq!(
         shorten("f(rate5m[5m] offset 1h) > 2 * 60\nfor: 15s\n{window: 1h} 3 * 86400", FAST),

@@ -21,7 +21,9 @@ impl Proxies {
     pub(super) fn from_env(cluster: &Cluster, hosts: &Hosts) -> Option<Arc<Self>> {
         let delay_ms = std::env::var("HEARTH_CQL_DELAY_MS").ok()?;
         let this = std::env::current_exe().expect("the test binary has a path");
-        let program = this.ancestors().map(|dir| dir.join("cql-proxy")).find(|it| it.is_file());
+        // In the edit build, it is beside `hearth` but not above the test binary.
+        let dirs = crate::mesh::hearth().parent().into_iter().chain(this.ancestors());
+        let program = dirs.map(|dir| dir.join("cql-proxy")).find(|it| it.is_file());
         let program = program.expect("cql-proxy is built with the tests");
         let processes = cluster.nodes.iter().zip(1..).map(|(node, region)| {
             let server = node.plaintext_address().expect("cannot delay the servers in HEARTH_CQL");

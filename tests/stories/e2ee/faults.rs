@@ -52,7 +52,7 @@ impl Mallory {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forged_messages_are_rejected_and_a_broken_commit_does_not_stop_the_group() {
-    let mesh = Mesh::in_world(&small_world());
+    let mesh = Mesh::for_load("one-region");
     let (ann, bob) = (Online::new(&mesh, "ann").await, Online::new(&mesh, "bob").await);
     let id = ann.group(&["bob", "mallory"]).await;
     let mallory = Mallory { edge: ann.offline.edges[0].clone(), token: mesh.token("mallory"), id };

@@ -84,7 +84,7 @@ const DEFAULT_MINUTES: f64 = 1.0;
 const LOG_RETENTION: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 /// Seeds for the failover and failback test.
 const FAILOVER_SEEDS: RangeInclusive<u64> = 2..=9;
-/// The fixed seeds that every test run explores.
+/// The fixed seeds that CI explores.
 const FIXED_SEEDS: RangeInclusive<u64> = 1..=40;
 /// Seeds for worlds with two edges in each region, which share a feed relay.
 const RELAY_SEEDS: RangeInclusive<u64> = 100..=107;
@@ -118,6 +118,7 @@ fn assert_passed(outcome: &Outcome) {
 }
 
 #[test]
+#[ignore = "ci: scenarios"]
 fn a_seed_reproduces_the_same_run_in_two_processes() {
     let hash = |seed: u64| {
         let command = ["run", "region-loss", "--json", "--seed", &seed.to_string()];
@@ -126,8 +127,9 @@ fn a_seed_reproduces_the_same_run_in_two_processes() {
         outcome["hash"].as_str().unwrap().to_owned()
     };
     for seed in [11, 12] {
-        assert_eq!(hash(seed), hash(seed), "seed {seed}");
-        assert_ne!(hash(seed), hash(seed + 100), "different seeds produce different runs");
+        let first = hash(seed);
+        assert_eq!(first, hash(seed), "seed {seed}");
+        assert_ne!(first, hash(seed + 100), "different seeds produce different runs");
     }
 }
 
@@ -137,7 +139,9 @@ fn a_seed_reproduces_the_same_run_in_concurrent_threads() {
     let mut hashes: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
     let seeds = [21, 22, 21, 23, 22, 22, 23, 21].into_iter();
     let tally = explore::explore(seeds, 4, None, scenario_of, |(seed, result), _| {
-        hashes.entry(*seed).or_default().insert(result.as_ref().unwrap().hash.clone());
+        let outcome = result.as_ref().unwrap();
+        assert_passed(outcome);
+        hashes.entry(*seed).or_default().insert(outcome.hash.clone());
         false
     });
     assert_eq!((tally.unwrap().seeds, hashes.len()), (8, 3));
@@ -145,6 +149,7 @@ fn a_seed_reproduces_the_same_run_in_concurrent_threads() {
 }
 
 #[test]
+#[ignore = "ci: scenarios"]
 fn regression_seeds_pass() {
     for (seed, bug) in REGRESSIONS_PLAIN {
         println!("seed {seed}: {bug}");
@@ -202,6 +207,7 @@ fn without_failovers(mut scenario: Scenario) -> Scenario {
 }
 
 #[test]
+#[ignore = "ci: scenarios"]
 fn every_built_in_scenario_passes_and_produces_a_report() {
     for (name, _) in SHIPPED {
         let scenario = shipped(name).unwrap();
@@ -221,6 +227,7 @@ fn every_built_in_scenario_passes_and_produces_a_report() {
 }
 
 #[test]
+#[ignore = "ci: scenarios"]
 fn a_failover_loses_no_message_permanently() {
     let mut scenario = shipped("region-failover").unwrap();
     for seed in FAILOVER_SEEDS {
@@ -344,11 +351,13 @@ fn presence_converges_when_edges_fail_and_users_switch_edges() {
 }
 
 #[test]
+#[ignore = "ci: scenarios"]
 fn a_fixed_range_of_random_scenarios_passes() {
     assert_seeds_pass(FIXED_SEEDS, None, draw::from_seed);
 }
 
 #[test]
+#[ignore = "ci: scenarios"]
 fn random_scenarios_pass_with_two_edges_sharing_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
     TWO_HUBS.iter().for_each(|seed| assert_passed(&run_seed(&two_edges(*seed), *seed)));

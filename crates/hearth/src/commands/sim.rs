@@ -4,7 +4,6 @@
 use std::env;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, bail};
@@ -33,26 +32,27 @@ pub(crate) fn run(options: Options) -> anyhow::Result<()> {
         .context("cannot find the path of this executable")?
         .with_file_name(PROGRAM);
     if !program.exists() {
-        bail!("the simulator is not built; build it with: {}", build_command(&program));
+        bail!("the simulator is not built; build it with: {}", build_command());
     }
     let error = Command::new(&program).args(options.args).exec();
     Err(error).with_context(|| format!("cannot start {}", program.display()))
 }
 
-/// Returns the command that builds `program`. It selects `hearth` too, with the same profile and
+/// Returns the command that builds the simulator. It selects `hearth` too, with the same profile and
 /// features, because cargo would otherwise resolve different features and recompile the
 /// dependencies.
-fn build_command(program: &Path) -> String {
-    let profile = match program.parent().and_then(Path::file_name).and_then(|dir| dir.to_str()) {
-        Some("debug") => "",
-        Some("dist") => " --profile dist",
-        _ => " --release",
-    };
+fn build_command() -> String {
+    let profile = if cfg!(debug_assertions) { "" } else { " --release" };
     let features = [
+        (cfg!(feature = "aws-kms"), " -F aws-kms"),
         (cfg!(feature = "cloud-storage"), " -F cloud-storage"),
         (cfg!(feature = "kafka"), " -F kafka"),
         (cfg!(feature = "nats"), " -F nats"),
+        (cfg!(feature = "pkcs11"), " -F pkcs11"),
     ];
-    let features: String = features.iter().filter(|(on, _)| *on).map(|(_, flag)| *flag).collect();
+    let features: String = match cfg!(feature = "dev") {
+        true => " -F dev".into(),
+        false => features.iter().filter(|(on, _)| *on).map(|(_, flag)| *flag).collect(),
+    };
     format!("cargo build{profile} -p hearth -p {PROGRAM}{features}")
 }
