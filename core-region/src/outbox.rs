@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use instruments::queue;
-use instruments::requests::{self, Timer};
 use parking_lot::Mutex;
+use telemetry::queue;
+use telemetry::requests::{self, Timer};
 use tokio::sync::{Notify, Semaphore};
 use wire::change::Home;
 use wire::command::{Answer, Refusal};

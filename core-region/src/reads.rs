@@ -14,9 +14,9 @@ pub(crate) mod thread;
 use std::sync::Arc;
 use std::time::Duration;
 
-use instruments::queue;
 use limits::{Capacity, Pool};
 use store::{Store, StoreError};
+use telemetry::queue;
 use tokio::sync::Semaphore;
 use wire::change::Recorded;
 use wire::command::{Answer, InboxItem, MessageAnnotations, Refusal, View};

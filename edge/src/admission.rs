@@ -135,7 +135,7 @@ impl Admission {
         self.check_session(actor)?;
         let handshake =
             self.handshakes.try_acquire(&actor.tenant, Instant::now()).map_err(|wait| {
-                instruments::queue::dropped("edge_handshakes");
+                telemetry::queue::dropped("edge_handshakes");
                 metrics::counter!("hearth_edge_starts_put_off_total").increment(1);
                 let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
                 Refused::new(ErrorCode::Overloaded, "too many clients are connecting; retry later")

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use instruments::GaugeShare;
-use instruments::sends::OTHER_TENANTS;
 use limits::overload::Work;
 use tasks::clock::unix_ms;
+use telemetry::GaugeShare;
+use telemetry::sends::OTHER_TENANTS;
 use tokio::time::Instant;
 use wire::TenantId;
 

@@ -20,11 +20,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use instruments::queue;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use shard_client::OwnerView;
+use telemetry::queue;
+use telemetry::trace::{Kind, Span, Value};
 use tokio::sync::{oneshot, watch};
-use trace::{Kind, Span, Value};
 use wire::change::Home;
 use wire::command::{Actor, Answer, MeshCommand, Query, Refusal, TableWrite, UserCommand};
 use wire::signal::Signal;
@@ -233,7 +233,7 @@ impl<F: Feed> Route<F> {
     ) -> Reply {
         let parent = match request {
             OwnerRequest::Command(.., parent) => parent,
-            OwnerRequest::Write(..) | OwnerRequest::Query(..) => &mut trace::current(),
+            OwnerRequest::Write(..) | OwnerRequest::Query(..) => &mut telemetry::trace::current(),
         };
         if parent.is_none() {
             return reply;
@@ -282,7 +282,8 @@ impl<F: Feed> Route<F> {
         actor: Actor,
         command: UserCommand,
     ) -> Result<Answer, Refusal> {
-        self.call(conversation, OwnerRequest::Command(actor, command, trace::current())).await
+        self.call(conversation, OwnerRequest::Command(actor, command, telemetry::trace::current()))
+            .await
     }
 
     /// Sends a query on behalf of `actor`, or of the edge itself, and waits for the response.

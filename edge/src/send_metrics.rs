@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use instruments::sends::{OTHER_TENANTS, SendOutcome, TENANTS_MAX};
 use metrics::{Counter, Histogram};
 use parking_lot::{Mutex, RwLock};
+use telemetry::sends::{OTHER_TENANTS, SendOutcome, TENANTS_MAX};
 use topology::World;
 use wire::{MessageId, TenantId};
 

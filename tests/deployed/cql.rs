@@ -17,9 +17,9 @@ use hearth_stories::deployment::{Servers, fresh_prefix};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use store::conformance::{self, REGIONS, Subject};
-use store::scylla::access::{Access, Login, Tls};
-use store::scylla::{Scylla, ScyllaOptions};
 use store::{Mark, Store, StoreError};
+use store_cql::access::{Access, Login, Tls};
+use store_cql::{Scylla, ScyllaOptions};
 use test_cluster::Cluster;
 use tokio::time::Instant;
 use wire::{

@@ -6,7 +6,7 @@ use hearth_stories::deployment::Node;
 use hearth_stories::eventually_within;
 use hearth_stories::load::{Load, Pace};
 use store::Mark;
-use store::scylla::Scylla;
+use store_cql::Scylla;
 use wire::{Durability, RegionId, ShardId};
 
 use crate::processes::{CATCH_UP_TIMEOUT, with_managed_servers};

@@ -25,7 +25,7 @@ fn cargo_hearth_enables_the_same_features_as_the_tests() {
     let rebuilt = program.difference(&tests);
     assert_no_findings(
         "the README's two commands share one build",
-        "add what the tests enable to the `dev` feature in crates/hearth/Cargo.toml; \
+        "add what the tests enable to the `dev` feature in crates/app/hearth/Cargo.toml; \
          `cargo tree --workspace -e features -i CRATE` shows it",
         rebuilt.map(|name| Finding::new(name, "has more features in the tests")).collect(),
     );

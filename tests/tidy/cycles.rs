@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use syn::visit::Visit as _;
 
 use super::finding::{Finding, assert_no_findings};
-use super::shape::{Paths, product_sources};
+use super::sources::{Paths, product_sources};
 use super::tree::{Member, files, members};
 
 /// Crates whose top-level modules still form a cycle. Do not add to this list.

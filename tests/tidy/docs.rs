@@ -213,7 +213,10 @@ fn links_are_read_from_prose_and_paths_from_code() {
         .filter(|word| word.contains('/'))
         .collect();
     assert_eq!(paths, ["topology/worlds/x.toml", "docs/z.md"]);
-    assert_eq!(resolve("docs/guides/a.md", "../../crates/wire").as_deref(), Some("crates/wire"));
+    assert_eq!(
+        resolve("docs/guides/a.md", "../../crates/protocol/wire").as_deref(),
+        Some("crates/protocol/wire")
+    );
     assert_eq!(resolve("README.md", "../outside"), None);
 }
 

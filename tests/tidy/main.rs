@@ -9,18 +9,18 @@ mod finding;
 /// The files and crates of the workspace.
 mod tree;
 
-/// Allowed dependencies between crates, and the owners of each external library.
-mod arrows;
 /// `cargo hearth` shares the build of the tests, and the release build is fully optimised.
 mod builds;
 /// Dependency cycles between the files of a crate.
 mod cycles;
 /// Every external dependency is used and documented.
 mod dependencies;
+/// Allowed dependencies between crates, and the owners of each external library.
+mod layers;
 /// Comments and pages use standard engineering English.
 mod prose;
 /// Crate headers, size limits, banned imports and test names.
-mod shape;
+mod sources;
 /// Text that no file may contain.
 mod text;
 /// Every ignored test belongs to a suite of `.ci/run` or `tests/soak`.

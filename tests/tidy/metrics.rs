@@ -6,13 +6,13 @@ use super::finding::{Finding, assert_no_findings};
 use super::tree::{files, members, read, root};
 
 /// The help text of every metric.
-const LIST: &str = "crates/admin/src/telemetry/help.rs";
-const LABELS: &str = "crates/admin/src/telemetry/labels.rs";
+const LIST: &str = "crates/cluster/admin/src/telemetry/help.rs";
+const LABELS: &str = "crates/cluster/admin/src/telemetry/labels.rs";
 const PAGE: &str = "docs/reference/metrics.md";
 const INTRO: &str = "\
 # Metrics
 
-<!-- Generated from crates/admin/src/telemetry/help.rs. To update, run the tests with HEARTH_BLESS=1. -->
+<!-- Generated from crates/cluster/admin/src/telemetry/help.rs. To update, run the tests with HEARTH_BLESS=1. -->
 
 Every node serves its metrics in the Prometheus text format at `/metrics` on its admin port. Every
 series exists from the start of the process, and counters start at 0. Workers export the same series

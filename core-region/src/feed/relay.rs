@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use instruments::queue;
 use mesh::{Mesh, Receiver, Sender};
 use parking_lot::Mutex;
 use tasks::Tasks;
+use telemetry::queue;
 use tokio::sync::mpsc;
 use wire::command::{Answer, Delivery, Refusal};
 use wire::stream::{FromOwner, Purpose, ToOwner};

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use conversation::log::LogFrame;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use instruments::queue;
+use telemetry::queue;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wire::ConversationId;

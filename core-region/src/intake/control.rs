@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use instruments::requests::{CORE, Outcome};
 use mesh::Channel;
+use telemetry::requests::{CORE, Outcome};
 use wire::command::Refusal;
 use wire::stream::{NodeReply, NodeRequest};
 use wire::{Durability, ErrorCode, NodeId, Position, ShardId};

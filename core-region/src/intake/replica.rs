@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use instruments::requests::{CORE, Outcome};
 use mesh::Channel;
+use telemetry::requests::{CORE, Outcome};
 use tokio::time::timeout;
 use wire::command::{Actor, Query, Refusal};
 use wire::stream::{FromOwner, ToOwner, ToReplica};

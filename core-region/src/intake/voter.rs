@@ -113,7 +113,7 @@ impl Voter {
         let is_full = self.operations.len() >= OPERATIONS_MAX;
         match frame {
             ToVoter::Request { rid, .. } if is_full => {
-                instruments::queue::dropped("core_votes");
+                telemetry::queue::dropped("core_votes");
                 return Some(reply(rid, None));
             }
             ToVoter::Request { rid, request, traces } => self.start_vote(rid, request, traces),

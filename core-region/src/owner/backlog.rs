@@ -40,7 +40,7 @@ impl Backlog {
         while let Some(rejected) =
             self.waiting.shed(|requester| matches!(requester, Requester::Tenant(_)))
         {
-            instruments::queue::dropped("core_backlog");
+            telemetry::queue::dropped("core_backlog");
             match rejected.request.rid() {
                 Some(rid) => rejected.from.reply(rid, Err(overloaded())),
                 None => metrics::counter!("hearth_signals_shed_total").increment(1),

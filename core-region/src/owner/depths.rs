@@ -1,7 +1,7 @@
 //! The depths of the owner task's queues, for metrics.
 
 use conversation::receipts::Uncommitted;
-use instruments::queue::{self, Depth};
+use telemetry::queue::{self, Depth};
 
 use crate::limits::Limits;
 

@@ -58,7 +58,7 @@ impl Receipts {
         let Some(ReceiptUpdate { receipts, delivery, audience }) = receipt_update else { return };
         for receipt in receipts {
             if !self.uncommitted.add(receipt) {
-                instruments::queue::dropped("core_receipts");
+                telemetry::queue::dropped("core_receipts");
                 metrics::counter!("hearth_receipts_dropped_total").increment(1);
             }
         }

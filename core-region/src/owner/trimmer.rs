@@ -42,7 +42,7 @@ pub(super) struct Trimmer {
     consumers: Vec<&'static str>,
     retention: Duration,
     wall_clock: WallClock,
-    frames: instruments::GaugeShare,
+    frames: telemetry::GaugeShare,
 }
 
 impl Trimmer {

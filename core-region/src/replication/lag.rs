@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use instruments::GaugeShare;
+use telemetry::GaugeShare;
 use tokio::time::Instant;
 use wire::{ShardId, Slot};
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conversation::shard::Voters;
-use instruments::queue;
 use mesh::{Membership, Mesh, Receiver, Sender};
 use parking_lot::Mutex;
 use tasks::{Backoff, Tasks};
+use telemetry::queue;
 use tokio::sync::{mpsc, oneshot, watch};
 use topology::placement::{self, LiveNodes};
 use wire::stream::{FromVoter, Purpose, ToVoter, Vote};

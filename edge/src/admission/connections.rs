@@ -111,7 +111,7 @@ impl Connections {
             request_credits: Credits::default(),
             accept_credits: Credits::default(),
         });
-        instruments::queue::track("edge_connections", &connections, |it| {
+        telemetry::queue::track("edge_connections", &connections, |it| {
             (it.state.lock().slots.len(), it.max)
         });
         connections
@@ -190,7 +190,7 @@ impl State {
             Evictable::Unauthenticated => "unproven",
             Evictable::Idle => "idle",
         };
-        instruments::queue::dropped("edge_connections");
+        telemetry::queue::dropped("edge_connections");
         metrics::counter!("hearth_edge_connections_evicted_total", "kind" => kind).increment(1);
         self.evicted += 1;
         if self.last_warned_at.is_none_or(|warned_at| warned_at.elapsed() >= LOG_INTERVAL) {

@@ -68,7 +68,7 @@ impl HandshakeLimiter {
             rate: RATE_INITIAL,
             next_slot: now,
         })));
-        instruments::queue::track("edge_handshakes", &limiter, |limiter| {
+        telemetry::queue::track("edge_handshakes", &limiter, |limiter| {
             let state = limiter.0.lock();
             (state.in_progress, state.limit as usize)
         });

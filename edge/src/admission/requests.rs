@@ -13,9 +13,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
-use instruments::queue;
 use limits::{Capacity, Exhausted, Pacer, Pool, PoolPermit, Usage};
 use parking_lot::Mutex;
+use telemetry::queue;
 use tokio::sync::Notify;
 use topology::world::TenantLimits;
 use wire::command::{Actor, Refusal};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use instruments::queue;
 use limits::{Capacity, Exhausted, KeyedSemaphore, Permit, Pool, PoolPermit, Usage};
+use telemetry::queue;
 use topology::world::TenantLimits;
 use wire::command::{Actor, Refusal};
 use wire::{ErrorCode, TenantId, UserId};

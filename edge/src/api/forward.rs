@@ -11,7 +11,7 @@ use futures_util::stream::{self, StreamExt as _};
 use http::StatusCode;
 use http::request::Parts;
 use shard_client::calls::{self, Body};
-use trace::{Kind, Span, Value};
+use telemetry::trace::{Kind, Span, Value};
 use wire::command::Refusal;
 use wire::service::{
     CallHead, Caller, ERASED_HEADER, MESSAGES_HEADER, TRUNCATED_HEADER, parse_locator,
@@ -137,8 +137,12 @@ impl Forward {
         let leaving =
             head.caller.as_ref().filter(|_| self.own_erasure == Some(OwnErasure::Creates));
         let leaving = leaving.map(|caller| caller.actor.user.clone());
-        let mut span =
-            Span::child_of(trace::current(), "service.call", Kind::Client, &shared.env.node);
+        let mut span = Span::child_of(
+            telemetry::trace::current(),
+            "service.call",
+            Kind::Client,
+            &shared.env.node,
+        );
         span.set("rpc.service", Value::Text(self.service));
         span.set("rpc.method", Value::Text(self.operation));
         let mut reply = calls::call(&shared.env.world, &shared.env.mesh, head, body).await?;

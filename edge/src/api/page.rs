@@ -34,7 +34,7 @@ pub(super) async fn reserve(
     let reservation =
         tokio::time::timeout(shared.env.limits.page_wait, reservation).await.ok().flatten();
     reservation.ok_or_else(|| {
-        instruments::queue::dropped("edge_page_memory");
+        telemetry::queue::dropped("edge_page_memory");
         metrics::counter!("hearth_edge_page_memory_full_total").increment(1);
         let detail = "too many concurrent history requests; retry later";
         Refused::new(ErrorCode::Overloaded, detail).retry_after_ms(1_000)

@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use conversation::delivery::StartAt;
 use shard_client::OwnerView;
+use telemetry::trace::{Kind, Span};
 use tokio::sync::watch;
-use trace::{Kind, Span};
 use wire::command::{Answer, Delivery, Query, Refusal};
 use wire::signal::SignalDelivery;
 use wire::{ConversationId, UserId};

@@ -481,7 +481,7 @@ pub(crate) fn notify_behind(
         let payload = BehindPayload { from_seq: have_seq + 1, to_seq };
         let frame = frame::notice("behind", Some(conversation.to_string()), payload);
         session.outbox.push_always(Queued { conversation: Some(conversation), seq: 0, frame });
-        instruments::queue::dropped("edge_outbox_bytes");
+        telemetry::queue::dropped("edge_outbox_bytes");
         metrics::counter!("hearth_edge_behind_total").increment(1);
     }
 }

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use http::{Method, Request, Response, StatusCode};
-use instruments::requests::{HTTP, Outcome, Timer};
-use instruments::sends::SendOutcome;
+use telemetry::requests::{HTTP, Outcome, Timer};
+use telemetry::sends::SendOutcome;
 use wire::ErrorCode;
 
 use crate::send_metrics::{SendAttempt, SendMetrics};

@@ -119,7 +119,7 @@ impl hyper::service::Service<Request<Incoming>> for RequestService {
                 true => too_many_unauthenticated().into_response(),
                 false => tokio::select! {
                     biased;
-                    response = trace::scope(span.context(), router.call(request)) => response?,
+                    response = telemetry::trace::scope(span.context(), router.call(request)) => response?,
                     refusal = open.evicted() => Refused::from(refusal).into_response(),
                 },
             };

@@ -1,7 +1,7 @@
 //! The span of an HTTP request. It omits the path, which may contain user IDs and secrets.
 
 use http::{Request, StatusCode};
-use trace::{Span, Value};
+use telemetry::trace::{Span, Value};
 use wire::NodeId;
 use wire::trace::TraceParent;
 

@@ -64,7 +64,7 @@ impl Memory {
             tenants: Mutex::default(),
             shedding,
         });
-        instruments::queue::track("edge_outbox_bytes", &memory, |it| (it.used(), it.max));
+        telemetry::queue::track("edge_outbox_bytes", &memory, |it| (it.used(), it.max));
         memory
     }
 

@@ -365,7 +365,7 @@ impl Watcher {
             if watch.recheck == Recheck::NotStarted {
                 match output.rechecks.try_send(key) {
                     Ok(()) => watch.recheck = Recheck::Running,
-                    Err(_) => instruments::queue::dropped("edge_presence_rechecks"),
+                    Err(_) => telemetry::queue::dropped("edge_presence_rechecks"),
                 }
             }
             if watch.recheck == Recheck::Running {

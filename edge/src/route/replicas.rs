@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use telemetry::trace::{Kind, Span};
 use topology::placement::{self, LiveNodes};
-use trace::{Kind, Span};
 use wire::command::Answer;
 use wire::stream::{FromOwner, Purpose, ToReplica};
 use wire::version::Feature;
@@ -45,7 +45,12 @@ impl<F: Feed> Route<F> {
     }
 
     pub(crate) async fn query_replica(&self, replica: &NodeId, read: ToReplica) -> Option<Answer> {
-        let _span = Span::child_of(trace::current(), "replica.read", Kind::Client, &self.env.node);
+        let _span = Span::child_of(
+            telemetry::trace::current(),
+            "replica.read",
+            Kind::Client,
+            &self.env.node,
+        );
         let channel = self.env.mesh.open(replica, Purpose::Replica).await.ok()?;
         let (mut sender, mut receiver) = channel.split();
         sender.send(read.to_bytes()).await.ok()?;

@@ -39,7 +39,7 @@ impl Outgoing {
         let sender = (actor.tenant.clone(), actor.user.clone());
         self.transient.push(sender, ToOwner::Signal { actor, conversation, signal }, 1);
         if self.transient.shed(|_| true).is_some() {
-            instruments::queue::dropped("edge_signals");
+            telemetry::queue::dropped("edge_signals");
             metrics::counter!("hearth_signals_shed_total").increment(1);
         }
     }

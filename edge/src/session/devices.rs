@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use instruments::queue;
 use limits::{Capacity, Pool};
 use region_cache::{TRANSIT_SEEN_TTL, Unavailable, UserKey};
 use tasks::clock::unix_ms;
+use telemetry::queue;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use topology::ServeDecision;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::delivery::Settling;
-use instruments::requests::{EntryPoint, Outcome, Timer, WEBSOCKET};
-use instruments::sends::SendOutcome;
 use limits::overload::Work;
 use tasks::clock::unix_ms;
-use trace::Span;
+use telemetry::requests::{EntryPoint, Outcome, Timer, WEBSOCKET};
+use telemetry::sends::SendOutcome;
+use telemetry::trace::Span;
 use wire::client::event::{AckPayload, PongPayload, TokenRenewedPayload};
 use wire::client::request::{RequestBody, SyncAfter};
 use wire::client::{Request, RequestError};

@@ -12,8 +12,8 @@ use hearth_stories::deployment::{Deployment, NodeRole};
 use hearth_stories::socket::Socket;
 use hearth_stories::{eventually, http};
 use serde_json::json;
-use store::scylla::{Scylla, ScyllaOptions};
 use store::{Mark, Store};
+use store_cql::{Scylla, ScyllaOptions};
 use test_cluster::proxy::{self, Counts, Proxy};
 use wire::{Durability, Epoch, RegionId, Slot, TenantId, UserId, ZoneId};
 

@@ -1,6 +1,6 @@
 //! Tests of bots, which are users whose tokens the mesh itself signs.
 
-#[path = "../../../crates/client/examples/bot.rs"]
+#[path = "../../../crates/clients/client/examples/bot.rs"]
 #[allow(dead_code, reason = "its `main` only reads the environment")]
 mod example;
 

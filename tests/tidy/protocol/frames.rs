@@ -6,9 +6,9 @@ use syn::visit::{self, Visit};
 
 use crate::tree::read;
 
-const EVENT: &str = "crates/wire/src/client/event.rs";
-const MLS_EVENT: &str = "crates/wire/src/client/mls/events.rs";
-const REQUEST: &str = "crates/wire/src/client/request.rs";
+const EVENT: &str = "crates/protocol/wire/src/client/event.rs";
+const MLS_EVENT: &str = "crates/protocol/wire/src/client/mls/events.rs";
+const REQUEST: &str = "crates/protocol/wire/src/client/request.rs";
 
 fn parse(file: &str) -> syn::File {
     let text = read(file).unwrap_or_else(|| panic!("{file} is missing"));

@@ -5,7 +5,7 @@ use syn::visit::{self, Visit};
 use crate::tree::{files, read};
 
 /// The sources of the externally reachable routers: the edge's, and every node's admin endpoint.
-const ROUTERS: &[&str] = &["edge/src/", "crates/admin/src/"];
+const ROUTERS: &[&str] = &["edge/src/", "crates/cluster/admin/src/"];
 
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 

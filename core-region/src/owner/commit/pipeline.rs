@@ -103,7 +103,7 @@ struct PipelineMetrics {
     commits: metrics::Counter,
     changes: metrics::Histogram,
     seconds: metrics::Histogram,
-    in_flight: instruments::GaugeShare,
+    in_flight: telemetry::GaugeShare,
     retries: metrics::Counter,
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use conversation::log::LogFrame;
-use trace::{Kind, Span, Value};
+use telemetry::trace::{Kind, Span, Value};
 use wire::NodeId;
 use wire::trace::TraceContext;
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
-use instruments::queue;
 use mesh::Mesh;
 use parking_lot::Mutex;
 use shard_client::{Response, ShardClient};
 use tasks::{Backoff, Tasks};
+use telemetry::queue;
 use tokio::sync::oneshot;
 use topology::World;
 use wire::command::{Actor, Answer, Command, Query, Refusal};

@@ -1,8 +1,8 @@
 //! The types with which services share bounded resources between tenants and their users.
 //! `docs/guides/limits.md` lists the resources.
 
-pub use instruments::queue;
 pub use limits::{Capacity, Exhausted, FairSemaphore, Pacer, Pool, PoolPermit};
+pub use telemetry::queue;
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, UserId};
 

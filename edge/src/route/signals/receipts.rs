@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::{Duration, Instant};
 
-use instruments::queue;
 use limits::{Capacity, Pool, PoolPermit};
+use telemetry::queue;
 use wire::command::Actor;
 use wire::signal::Signal;
 use wire::stream::ToOwner;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use conversation::delivery::Settling;
 use http::Extensions;
-use instruments::requests::{MQTT, Outcome};
 use mqtt_protocol_core::mqtt::packet as property;
 use mqtt_protocol_core::mqtt::result_code::ConnectReasonCode as Reason;
+use telemetry::requests::{MQTT, Outcome};
 use tokio::time::timeout;
 use wire::command::Refusal;
 use wire::{DeviceId, ErrorCode};

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use instruments::requests::MQTT;
 use mqtt_protocol_core::mqtt::result_code::DisconnectReasonCode as Reason;
+use telemetry::requests::MQTT;
 use tokio::time::Sleep;
 use wire::client::Request;
 use wire::client::event::ErrorPayload;

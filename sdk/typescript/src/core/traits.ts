@@ -1,6 +1,6 @@
 /**
  * The properties encoded in the first byte of a conversation id. See `ConversationId` in
- * crates/wire.
+ * crates/protocol/wire.
  */
 
 export interface Traits {

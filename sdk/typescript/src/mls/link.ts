@@ -30,7 +30,7 @@ export interface Cipher {
 
 /**
  * Returns whether a conversation is end-to-end encrypted. That is part of its id, so a server
- * cannot present it as plain. See `ConversationId` in crates/wire.
+ * cannot present it as plain. See `ConversationId` in crates/protocol/wire.
  */
 export function isEncrypted(conversation: string): boolean {
   const bits = conversation

@@ -22,7 +22,7 @@ fn seeds() -> [Vec<u8>; 3] {
 }
 
 /// The store's file parsers, included by path because the whole store crate is slow to build.
-#[path = "../../../../crates/store/src/embedded"]
+#[path = "../../../../crates/storage/store/src/embedded"]
 #[allow(dead_code, reason = "included from another crate")]
 mod embedded {
     use std::path::PathBuf;

@@ -18,8 +18,9 @@ fuzz!(seeds(), |input| {
 
 /// Returns a frame with two changes, and one frame for each other kind of change.
 fn seeds() -> Vec<Vec<u8>> {
-    let frames = golden(include_str!("../../../../crates/conversation/tests/golden/log_frame.hex"));
-    let changes = golden(include_str!("../../../../crates/wire/tests/golden/change.hex"));
+    let frames =
+        golden(include_str!("../../../../crates/protocol/conversation/tests/golden/log_frame.hex"));
+    let changes = golden(include_str!("../../../../crates/protocol/wire/tests/golden/change.hex"));
     let to_frame = |change: Vec<u8>| {
         let fields = (4_u64, 300_u64, 1_002_u64, [change]);
         let fields = postcard::to_stdvec(&fields).expect("plain data in memory always serializes");

@@ -39,13 +39,13 @@ fuzz!(seeds(), |input| {
 
 fn seeds() -> impl Iterator<Item = Vec<u8>> {
     let samples = [
-        include_str!("../../../../crates/wire/tests/golden/to_owner.hex"),
-        include_str!("../../../../crates/wire/tests/golden/from_owner.hex"),
-        include_str!("../../../../crates/wire/tests/golden/to_replica.hex"),
-        include_str!("../../../../crates/wire/tests/golden/node_request.hex"),
-        include_str!("../../../../crates/wire/tests/golden/node_reply.hex"),
-        include_str!("../../../../crates/wire/tests/golden/call.hex"),
-        include_str!("../../../../crates/wire/tests/golden/voter.hex"),
+        include_str!("../../../../crates/protocol/wire/tests/golden/to_owner.hex"),
+        include_str!("../../../../crates/protocol/wire/tests/golden/from_owner.hex"),
+        include_str!("../../../../crates/protocol/wire/tests/golden/to_replica.hex"),
+        include_str!("../../../../crates/protocol/wire/tests/golden/node_request.hex"),
+        include_str!("../../../../crates/protocol/wire/tests/golden/node_reply.hex"),
+        include_str!("../../../../crates/protocol/wire/tests/golden/call.hex"),
+        include_str!("../../../../crates/protocol/wire/tests/golden/voter.hex"),
     ];
     samples.into_iter().flat_map(golden)
 }

@@ -16,8 +16,8 @@ fuzz!(seeds(), |input| {
 
 fn seeds() -> impl Iterator<Item = Vec<u8>> {
     let samples = [
-        include_str!("../../../../crates/wire/tests/golden/header.hex"),
-        include_str!("../../../../crates/wire/tests/golden/notice.hex"),
+        include_str!("../../../../crates/protocol/wire/tests/golden/header.hex"),
+        include_str!("../../../../crates/protocol/wire/tests/golden/notice.hex"),
     ];
     samples.into_iter().flat_map(golden)
 }

@@ -10,34 +10,39 @@ use conversation::shard::{CoreLease, Fork, Lease};
 
 use crate::golden;
 
-fuzz!(golden(include_str!("../../../../crates/conversation/tests/golden/rows.hex")), |input| {
-    check_round_trip::<FactsRow>(input);
-    check_round_trip::<HeadRow>(input);
-    check_round_trip::<LastMessageRow>(input);
-    check_round_trip::<MemberRow>(input);
-    check_round_trip::<InboxRow>(input);
-    check_round_trip::<ReadCursorRow>(input);
-    check_round_trip::<ReadReceiptRow>(input);
-    check_round_trip::<DeliveredRow>(input);
-    check_round_trip::<RoleRow>(input);
-    check_round_trip::<HomeRow>(input);
-    if let Some(change) = MessageRow::read(input) {
-        assert_eq!(change.bytes(), input, "the bytes must be forwarded unchanged");
+fuzz!(
+    golden(include_str!("../../../../crates/protocol/conversation/tests/golden/rows.hex")),
+    |input| {
+        check_round_trip::<FactsRow>(input);
+        check_round_trip::<HeadRow>(input);
+        check_round_trip::<LastMessageRow>(input);
+        check_round_trip::<MemberRow>(input);
+        check_round_trip::<InboxRow>(input);
+        check_round_trip::<ReadCursorRow>(input);
+        check_round_trip::<ReadReceiptRow>(input);
+        check_round_trip::<DeliveredRow>(input);
+        check_round_trip::<RoleRow>(input);
+        check_round_trip::<HomeRow>(input);
+        if let Some(change) = MessageRow::read(input) {
+            assert_eq!(change.bytes(), input, "the bytes must be forwarded unchanged");
+        }
+        ChangeRow::read(input);
+        DedupeRow::read(input);
+        if let Ok(lease) = postcard::from_bytes::<Lease>(input) {
+            let bytes =
+                postcard::to_stdvec(&lease).expect("plain data in memory always serializes");
+            assert_eq!(postcard::from_bytes(&bytes), Ok(lease));
+        }
+        let _ = postcard::from_bytes::<CoreLease>(input);
+        // The CQL store keeps a lease's forks in a separate column.
+        let _ = postcard::from_bytes::<Vec<Fork>>(input);
+        if let Some(lease) = store::untimed(input) {
+            let bytes =
+                postcard::to_stdvec(&lease).expect("plain data in memory always serializes");
+            assert_eq!(postcard::from_bytes(&bytes), Ok(lease));
+        }
     }
-    ChangeRow::read(input);
-    DedupeRow::read(input);
-    if let Ok(lease) = postcard::from_bytes::<Lease>(input) {
-        let bytes = postcard::to_stdvec(&lease).expect("plain data in memory always serializes");
-        assert_eq!(postcard::from_bytes(&bytes), Ok(lease));
-    }
-    let _ = postcard::from_bytes::<CoreLease>(input);
-    // The CQL store keeps a lease's forks in a separate column.
-    let _ = postcard::from_bytes::<Vec<Fork>>(input);
-    if let Some(lease) = store::untimed(input) {
-        let bytes = postcard::to_stdvec(&lease).expect("plain data in memory always serializes");
-        assert_eq!(postcard::from_bytes(&bytes), Ok(lease));
-    }
-});
+);
 
 fn check_round_trip<T: Projection<Read = T> + PartialEq + Debug>(value: &[u8]) {
     if let Some(row) = T::read(value) {
@@ -47,7 +52,7 @@ fn check_round_trip<T: Projection<Read = T> + PartialEq + Debug>(value: &[u8]) {
 
 /// The parser for the old lease format, included by path because the whole store crate is slow to
 /// build.
-#[path = "../../../../crates/store/src/quorum"]
+#[path = "../../../../crates/storage/store/src/quorum"]
 mod store {
     use conversation::shard::Lease;
 

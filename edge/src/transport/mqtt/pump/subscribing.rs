@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use instruments::requests::{MQTT, Outcome};
 use mqtt_protocol_core::mqtt::result_code::{SubackReasonCode, UnsubackReasonCode};
+use telemetry::requests::{MQTT, Outcome};
 
 use super::Pump;
 use crate::admission::pacing::Paced;

@@ -1,0 +1,68 @@
+//! `hearth admin purge`: removes hidden data from the files of a zone.
+
+use anyhow::ensure;
+use clap::Args;
+use control_api::PurgeStatus;
+use control_api::client::AdminEndpoint;
+use control_api::discovery::DataDir;
+use control_api::out;
+
+/// Remove deleted and erased data from all files of a zone now, and attest its erasures. With
+/// --admin, use any core in the zone
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Examples:\n  hearth admin purge --zone eu\n  hearth admin purge --zone eu --compacted \
+                  --admin http://10.0.0.7:9400 --token-file /etc/hearth/admin.token"
+)]
+pub(crate) struct Options {
+    /// Name of the zone
+    #[arg(long)]
+    zone: String,
+    /// Confirm that you have run the database commands that the last purge printed
+    #[arg(long)]
+    compacted: bool,
+    #[command(flatten)]
+    core: AdminEndpoint,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    data: DataDir,
+}
+
+/// Runs `hearth admin purge`.
+///
+/// # Errors
+/// Fails unless every region of the zone is purged.
+pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
+    let Options { zone, compacted, core, json, data } = options;
+    let query = format!("id={}&compacted={compacted}", tasks::clock::unix_time().as_nanos());
+    let mut status: PurgeStatus = loop {
+        // The reply is `null` while the purge is running.
+        if let Some(status) = core.compliance(&data, Some(&zone), "purge", &query).await? {
+            break status;
+        }
+    };
+    // Later problems usually follow from the first, and the node logs them.
+    if let Some(problem) = std::mem::take(&mut status.problems).first() {
+        out::note(problem);
+    }
+    if json {
+        out::json(&status)?;
+    } else {
+        if !status.purged.is_empty() {
+            out::line(format_args!("zone {zone}: purged in {}", status.purged.join(", ")))?;
+        }
+        status.commands.iter().try_for_each(out::line)?;
+    }
+    ensure!(
+        status.commands.is_empty(),
+        "the database still has to be compacted: run the commands, then repeat this one with --compacted"
+    );
+    ensure!(
+        status.waiting_for.is_empty(),
+        "the purge is waiting for {}, and hidden data may remain in any region until you repeat it",
+        status.waiting_for.join(", ")
+    );
+    Ok(())
+}

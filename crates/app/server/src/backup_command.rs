@@ -1,0 +1,327 @@
+//! `hearth backup`. It connects to the store of a deployment, and opens that of a stopped local
+//! mesh. A running local mesh makes the backup itself, on a request to its control API.
+
+mod deployment;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use backup::{Backup, Check, CreateOptions, Location, Repository, Summary};
+use clap::{Args, Subcommand};
+use control_api::discovery::DataDir;
+use control_api::out;
+use http_body_util::BodyExt as _;
+use serde_json::json;
+use topology::World;
+
+use self::deployment::Deployment;
+use crate::backup_zone::{BackupRequest, concise};
+use crate::control_request;
+use crate::local_mesh::backups::{self, LocalData};
+use crate::node_process::read_world;
+use crate::services::Services;
+
+/// Back up and restore messages, service state and files
+#[derive(Subcommand, Debug)]
+#[command(after_help = "Example:\n  hearth backup create --to file:///var/backups/hearth")]
+pub enum Command {
+    /// Back up while the mesh is running, incrementally if possible, and delete the backups that
+    /// are older than the zone's backup_days
+    #[command(after_help = "Examples:\n  hearth backup create --to file:///var/backups/hearth\n  \
+        hearth backup create --config core.toml --zone eu --to s3://eu-backups/hearth")]
+    Create(Create),
+    /// List all backups, and verify the newest of each zone
+    #[command(after_help = "Example:\n  hearth backup list --from file:///var/backups/hearth")]
+    List(Inspect),
+    /// Check that the newest backup of each zone is complete and that all its checksums match
+    #[command(after_help = "Example:\n  hearth backup verify --from s3://eu-backups/hearth")]
+    Verify(Inspect),
+    /// Verify a backup and restore it into an empty data directory or empty keyspaces
+    #[command(after_help = "Example:\n  hearth backup restore --from file:///var/backups/hearth \
+        --data /var/lib/hearth")]
+    Restore(Restore),
+    /// Delete old backups. The newest one, and those that it extends, are always kept
+    #[command(after_help = "Example:\n  hearth backup prune --from s3://eu-backups --keep-days 7")]
+    Prune(Prune),
+}
+
+#[derive(Args, Debug)]
+pub struct Create {
+    /// Destination: file:///DIRECTORY, or s3://, gs:// or az:// followed by BUCKET/PREFIX
+    #[arg(long, value_name = "URL")]
+    to: Location,
+    /// Back up only this zone [default: all zones, or with --config those of the node's region]
+    #[arg(long)]
+    zone: Option<String>,
+    /// Make a full backup even if an incremental one is possible
+    #[arg(long)]
+    full: bool,
+    /// Check only the sizes of the backups that this one extends, instead of reading them
+    #[arg(long)]
+    quick: bool,
+    #[command(flatten)]
+    mesh: Mesh,
+    /// Print one JSON object per zone
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct Inspect {
+    #[command(flatten)]
+    selection: Selection,
+    /// Check only the sizes of the backup's files, instead of reading them
+    #[arg(long)]
+    quick: bool,
+    /// Ignored, so that scripts can pass it to all subcommands
+    #[arg(long = "data", alias = "config", hide = true)]
+    _mesh: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub struct Restore {
+    #[command(flatten)]
+    selection: Selection,
+    #[command(flatten)]
+    mesh: Mesh,
+    /// Use at least this era of epochs. Needed if another copy of the backups was restored before
+    #[arg(long, value_name = "N")]
+    era: Option<u8>,
+}
+
+#[derive(Args, Debug)]
+pub struct Prune {
+    #[command(flatten)]
+    source: Source,
+    /// Delete full backups that are older than this, together with their incremental ones
+    #[arg(long, value_name = "DAYS")]
+    keep_days: u16,
+}
+
+#[derive(Args, Debug)]
+struct Mesh {
+    /// Act on a deployment instead of the local mesh, using the configuration file of a core or
+    /// worker that runs the media and compliance services
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    data: DataDir,
+    /// The services file of a local mesh that is not running, if it defines buckets or egress rules
+    #[arg(long, value_name = "FILE", conflicts_with = "config")]
+    services: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+struct Source {
+    /// Location of the backups. Repeat it if zones were backed up to different locations
+    #[arg(long, value_name = "URL", required = true)]
+    from: Vec<Location>,
+    /// Use only this zone. Can be repeated
+    #[arg(long)]
+    zone: Vec<String>,
+    /// Print one JSON object per backup
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args, Debug)]
+struct Selection {
+    #[command(flatten)]
+    source: Source,
+    /// Use this backup instead of the newest. Repeat it if zones were backed up separately
+    #[arg(long, value_name = "ID")]
+    backup: Vec<String>,
+}
+
+/// Runs the subcommand.
+///
+/// # Errors
+/// Fails if it does not succeed for every zone.
+pub fn run(command: Command) -> anyhow::Result<()> {
+    use control_api::runtime::block_on;
+    let outcome = match command {
+        Command::Create(options) => block_on(create(options)),
+        Command::List(options) => block_on(list(options)),
+        Command::Verify(options) => block_on(verify(options)),
+        Command::Restore(options) => block_on(restore(options)),
+        Command::Prune(options) => block_on(prune(options)),
+    };
+    outcome.map_err(concise)
+}
+
+async fn create(options: Create) -> anyhow::Result<()> {
+    if let Some(file) = &options.mesh.config {
+        let deployment = Box::pin(Deployment::connect(file)).await?;
+        let back_up = |request| Box::pin(deployment.back_up(request));
+        return options.for_each_zone(deployment.zones(), back_up).await;
+    }
+    let dir = &options.mesh.data.path()?;
+    let world = read_world(&dir.join("world.toml"));
+    let world = world.with_context(|| format!("{} holds no mesh", dir.display()))?;
+    let zones: Vec<String> = world.zones.iter().map(|zone| zone.name.clone()).collect();
+    let services = Services::read(options.mesh.services.as_deref())?;
+    if let Some(data) = LocalData::open_stopped(dir, services)? {
+        return options.for_each_zone(zones, |request| Box::pin(data.back_up(request))).await;
+    }
+    let post = |request: BackupRequest| async move {
+        let body = Box::pin(control_request::post(dir, "/v1/backup", &request)).await?;
+        anyhow::Ok(serde_json::from_slice::<Summary>(&body.collect().await?.to_bytes())?)
+    };
+    options.for_each_zone(zones, post).await
+}
+
+impl Create {
+    /// Backs up the selected zones. The failure of one does not keep the others from their backup.
+    async fn for_each_zone<F: Future<Output = anyhow::Result<Summary>>>(
+        &self,
+        mut zones: Vec<String>,
+        back_up: impl Fn(BackupRequest) -> F,
+    ) -> anyhow::Result<()> {
+        if let Some(zone) = &self.zone {
+            ensure!(
+                zones.contains(zone),
+                "no zone {zone:?} here; choose from: {}",
+                zones.join(", ")
+            );
+            zones = vec![zone.clone()];
+        }
+        let extend = (!self.full).then_some(check(self.quick));
+        let options = CreateOptions { id: backup::new_id(), zones, extend, warnings: Vec::new() };
+        let mut failures = Vec::new();
+        for zone in &options.zones {
+            let (to, options) = (self.to.clone(), options.clone());
+            match back_up(BackupRequest { zone: zone.clone(), to, options }).await {
+                Ok(summary) => print("created", &summary, self.json)?,
+                Err(error) => failures.push(format!("zone {zone}: {error:#}")),
+            }
+        }
+        ensure!(failures.is_empty(), "{}", failures.join("; "));
+        Ok(())
+    }
+}
+
+async fn list(options: Inspect) -> anyhow::Result<()> {
+    let source = &options.selection.source;
+    for repository in source.open().await? {
+        for summary in backup::list(&repository).await? {
+            print("found", &summary, source.json)?;
+        }
+    }
+    Box::pin(options.selection.open(check(options.quick))).await.map(drop)
+}
+
+async fn verify(options: Inspect) -> anyhow::Result<()> {
+    let backups = Box::pin(options.selection.open(check(options.quick))).await?;
+    let json = options.selection.source.json;
+    backups.iter().try_for_each(|backup| print("verified", &backup.manifest().summary(), json))
+}
+
+async fn restore(options: Restore) -> anyhow::Result<()> {
+    let Restore { selection, mesh, era } = options;
+    let chosen = Box::pin(selection.open(Check::Checksums)).await?;
+    if let Some(origin) = chosen.iter().find_map(|backup| backup.copied_from()) {
+        out::note(format_args!(
+            "hearth: this backup was copied from {origin}. Erasures and restores since then are \
+             known only if it is still there; see docs/guides/backup.md#eras"
+        ));
+    }
+    if let Some(file) = &mesh.config {
+        let deployment = Box::pin(Deployment::connect(file)).await?;
+        Box::pin(deployment.restore(&chosen, era)).await?;
+    } else {
+        let services = Services::read(mesh.services.as_deref())?;
+        Box::pin(backups::restore(&mesh.data.path()?, services, &chosen, era)).await?;
+    }
+    let json = selection.source.json;
+    chosen.iter().try_for_each(|backup| print("restored", &backup.manifest().summary(), json))
+}
+
+async fn prune(options: Prune) -> anyhow::Result<()> {
+    let keep = Duration::from_secs(u64::from(options.keep_days) * 24 * 60 * 60);
+    for repository in options.source.open().await? {
+        let zone = &repository.zone;
+        for id in Box::pin(backup::prune(&repository, keep, tasks::clock::unix_time())).await? {
+            if options.source.json {
+                out::json(&json!({"backup_id": id, "zone": zone}))?;
+            } else {
+                out::line(format!("deleted backup {id} of zone {zone}"))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Source {
+    /// Returns the repositories of the selected zones. There is at least one.
+    async fn open(&self) -> anyhow::Result<Vec<Repository>> {
+        // No user data is sent, so the rules are those of a zone that may reach any host.
+        let world = World::default_world();
+        let egress = Services::default().egress_client(&world)?;
+        let mut all: Vec<Repository> = Vec::new();
+        for location in &self.from {
+            let found = Box::pin(location.open(&egress, world.zones[0].id)).await?;
+            ensure!(!found.is_empty(), "{} holds no backup", location.url);
+            all.extend(found);
+        }
+        all.retain(|repository| self.zone.is_empty() || self.zone.contains(&repository.zone));
+        for zone in self.zone.iter().chain(all.iter().map(|repository| &repository.zone)) {
+            match all.iter().filter(|repository| repository.zone == *zone).count() {
+                0 => bail!("there is no backup of zone {zone:?}"),
+                1 => {}
+                _ => bail!("more than one location has backups of zone {zone}"),
+            }
+        }
+        Ok(all)
+    }
+}
+
+impl Selection {
+    /// Returns one verified backup for each zone.
+    async fn open(&self, check: Check) -> anyhow::Result<Vec<Backup>> {
+        let mut chosen = Vec::new();
+        for repository in self.source.open().await? {
+            let id = repository.ids().await?.into_iter().find(|id| self.backup.contains(id));
+            if id.is_some() || self.backup.is_empty() {
+                let opened = Backup::open(&repository, id.as_deref(), check).await?;
+                Box::pin(backup::read_mirror(&opened)).await?;
+                chosen.push(opened);
+            }
+        }
+        let manifests = || chosen.iter().map(Backup::manifest);
+        for id in &self.backup {
+            ensure!(manifests().any(|manifest| manifest.id == *id), "there is no backup {id:?}");
+        }
+        let mut needed: Vec<&String> = self.source.zone.iter().collect();
+        if needed.is_empty() {
+            needed.extend(manifests().flat_map(|manifest| &manifest.zones));
+        }
+        for zone in needed {
+            ensure!(
+                manifests().any(|manifest| manifest.zone == *zone),
+                "the backup is incomplete: zone {zone} is missing; use --zone to select the others"
+            );
+        }
+        Ok(chosen)
+    }
+}
+
+fn check(is_quick: bool) -> Check {
+    if is_quick { Check::Sizes } else { Check::Checksums }
+}
+
+fn print(verb: &str, summary: &Summary, json: bool) -> anyhow::Result<()> {
+    let Summary { backup_id, zone, bytes, .. } = summary;
+    for warning in &summary.warnings {
+        out::note(format_args!("warning: backup {backup_id} of zone {zone}: {warning}"));
+    }
+    if json {
+        return Ok(out::json(summary)?);
+    }
+    let size = if summary.incremental {
+        format!("incremental: the earlier backups and {bytes} more bytes")
+    } else {
+        format!("full: {bytes} bytes")
+    };
+    Ok(out::line(format!("{verb} backup {backup_id} of zone {zone} ({size})"))?)
+}

@@ -1,0 +1,91 @@
+//! Backs up and restores the zones of a deployment from one of their regions.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use backup::{Backup, Settings, Summary, ZoneAccess};
+use store_cql::Scylla;
+use topology::World;
+use wire::RegionId;
+
+use crate::backup_zone::{self, BackupRequest, Folders};
+use crate::node_process::config::CoreConfig;
+use crate::node_process::{read_world, store};
+use crate::services::Services;
+
+pub(super) struct Deployment {
+    config: CoreConfig,
+    world: Arc<World>,
+    region: RegionId,
+    cluster: Scylla,
+}
+
+impl Deployment {
+    pub(super) async fn connect(file: &Path) -> anyhow::Result<Self> {
+        let config = CoreConfig::read(file)?;
+        let world = Arc::new(read_world(&config.common.who.world)?);
+        let region = world.parse_node_name(&config.common.who.node)?.region;
+        let options = store::options(&config, &world, region)?;
+        let cluster = Box::pin(store::connect_once(&options, &config)).await?;
+        Ok(Self { config, world, region, cluster })
+    }
+
+    pub(super) fn zones(&self) -> Vec<String> {
+        self.world.zones_of(self.region).map(|zone| zone.name.clone()).collect()
+    }
+
+    pub(super) async fn back_up(&self, request: BackupRequest) -> anyhow::Result<Summary> {
+        let (zone, warnings) = Box::pin(self.zone(&request.zone, false)).await?;
+        request.execute(&zone, warnings, &Settings::new()).await
+    }
+
+    pub(super) async fn restore(&self, backups: &[Backup], era: Option<u8>) -> anyhow::Result<()> {
+        if self.cluster.store().await.is_err() {
+            Box::pin(self.cluster.schema().apply()).await?;
+        }
+        let mut zones = Vec::new();
+        for backup in backups {
+            zones.push((Box::pin(self.zone(&backup.manifest().zone, true)).await?.0, backup));
+        }
+        let has_written = Box::pin(backup::restore(&zones, era)).await?;
+        ensure!(has_written, "the target is not empty: this backup was already restored to it");
+        Ok(())
+    }
+
+    async fn zone(&self, name: &str, creates: bool) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
+        let Self { config, world, region, cluster } = self;
+        let zone = world.zones_of(*region).find(|zone| zone.name == name).with_context(|| {
+            let region = world.region_name(*region);
+            format!("region {region} is not in zone {name}: select its own zones with --zone")
+        })?;
+        ensure!(
+            zone.standby != Some(*region),
+            "this region is joining or leaving, so it may lack rows: use the --config of another"
+        );
+        let mut access = ZoneAccess {
+            world: world.clone(),
+            zone: zone.clone(),
+            region: *region,
+            raw: cluster.store().await?,
+            bulk: cluster.bulk(zone.id).await?,
+            kms: store::kms(config, world)?,
+            places: Vec::new(),
+            ledgers: Vec::new(),
+        };
+        let services = Services::read(config.services.file.as_deref())?;
+        let folders = |of: RegionId| {
+            let dir = services.data_dir();
+            let is_here = of == *region && (creates || dir.exists());
+            is_here.then(|| Folders { services: dir.clone(), ledger_parent: dir, creates })
+        };
+        let mut warnings =
+            Box::pin(backup_zone::add_files(&mut access, &services, folders)).await?;
+        let enabled =
+            [("media", services.media.is_some()), ("compliance", services.compliance.is_some())];
+        for (service, _) in enabled.iter().filter(|(_, is_enabled)| !is_enabled) {
+            warnings.push(format!("no {service} files are included: --config lacks that service"));
+        }
+        Ok((access, warnings))
+    }
+}

@@ -1,0 +1,395 @@
+//! `hearth up`: runs the whole mesh on this machine, using the embedded store and real QUIC and TCP
+//! sockets on loopback.
+//!
+//! Each node has its own runtime ([`node`]), so killing a node or a region ([`region`]) drops its
+//! tasks and sockets abruptly, like a process crash. The state that nodes share is in
+//! [`resources`]. Other commands locate the mesh through the files in [`data`] and operate it
+//! through [`control`].
+
+pub(crate) mod backups;
+mod banner;
+mod certificates;
+mod console;
+mod control;
+mod data;
+mod doctor;
+pub(crate) mod export;
+mod node;
+mod region;
+mod replica;
+mod residency;
+mod resources;
+mod scrape;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use admin::Readiness;
+use admin::console::{Traffic, TrafficCheck};
+use admin::{Admin, AdminOptions};
+use anyhow::{Context as _, bail};
+use control_api::discovery::{DataDir, LocalMesh, LocalRegion, LocalTenant, Ready};
+use control_api::out;
+use net::Net as _;
+use serde_json::Value;
+use store::embedded::{Finding, OpenReport};
+use tasks::{Signals, Tasks};
+use wire::{NodeId, NodeRole, RegionId};
+
+use self::data::Data;
+use self::region::Region;
+use self::resources::{ResourceOptions, Resources};
+use crate::assembly::{Node, panic_problem};
+use crate::limits::UpLimits;
+use crate::services::Services;
+use crate::traces::{self, Endpoint, Exporter};
+
+/// Timeout for all shards to get an owner at startup.
+const SERVING_WAIT: Duration = Duration::from_secs(60);
+
+/// Run a complete multi-region mesh on this machine, using the embedded store
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "Examples:\n  hearth up\n  hearth up --world six-regions --data /tmp/six --wan\n\nCtrl-C shuts the mesh down gracefully. After a crash, run the same command again to \
+        recover from the data directory."
+)]
+pub struct Options {
+    /// World file that defines the regions, zones and tenants, or a built-in world: three-regions,
+    /// six-regions or one-region [default: the world last used with this data directory, otherwise
+    /// three-regions]
+    #[arg(long, value_name = "FILE")]
+    world: Option<PathBuf>,
+    #[command(flatten)]
+    data: DataDir,
+    /// Simulate the world's inter-region latency on mesh links and store replication
+    #[arg(long)]
+    wan: bool,
+    /// Serve clients over TLS with a certificate from a local CA. The path of the CA certificate is
+    /// printed at startup, and other hearth commands trust it automatically
+    #[arg(long)]
+    tls: bool,
+    /// Start even if this region's replica has lost acknowledged records that no other replica
+    /// holds
+    #[arg(long, value_name = "REGION")]
+    accept_loss: Vec<String>,
+    /// TOML file of resource limits. Its `[edge]` and `[core]` sections take the `[limits]` keys
+    /// shown by `hearth admin config edge` and `hearth admin config core`. In `[store]`,
+    /// `reserve_bytes` sets the disk space to keep free
+    #[arg(long, value_name = "FILE")]
+    limits: Option<PathBuf>,
+    /// Store a zone's connection registry and rate-limit counters in Redis instead of in memory.
+    /// Repeat for each zone; zones cannot share a server
+    #[arg(long, value_name = "ZONE=HOST:PORT", value_parser = zone_and_server)]
+    redis: Vec<(String, String)>,
+    /// Configuration file for push, search, media, hooks, moderation and compliance. Omitted
+    /// settings use their defaults
+    #[arg(long, value_name = "FILE")]
+    services: Option<PathBuf>,
+    /// Disable push, search, media, hooks, moderation and compliance (erasure, retention and purges)
+    #[arg(long, conflicts_with = "services")]
+    no_services: bool,
+    /// Disable the development login, which gives local clients a token for any user. `hearth
+    /// token` still works
+    #[arg(long)]
+    no_dev_login: bool,
+    /// Export traces to this OTLP/HTTP collector, such as `http://127.0.0.1:4318`
+    #[arg(long, value_name = "URL")]
+    otlp: Option<Endpoint>,
+    /// Fraction of requests to trace, from 0 to 1
+    #[arg(long, value_name = "RATIO", default_value = "1", requires = "otlp", value_parser = traces::parse_ratio)]
+    trace_ratio: f64,
+    /// Print one line of JSON when the mesh is ready, and nothing else to stdout
+    #[arg(long)]
+    json: bool,
+    /// Exit when stdin closes. For use by a parent process
+    #[arg(long, hide = true)]
+    supervised: bool,
+}
+
+/// Generates the console's demo traffic on the mesh in a data directory. The binary passes it in,
+/// so that this crate does not depend on the load generator.
+pub type DemoTraffic = fn(&Path, Traffic) -> anyhow::Result<TrafficCheck>;
+
+/// The running local mesh.
+struct LocalWorld {
+    resources: Arc<Resources>,
+    regions: Vec<Arc<Region>>,
+}
+
+/// Runs the mesh until Ctrl-C, SIGTERM, or its terminal closes.
+///
+/// # Errors
+/// Fails if the mesh cannot start.
+pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
+    let control =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    // Install the handlers before changing anything, so that a signal causes a graceful shutdown
+    // even during startup.
+    let mut signals = control.block_on(async { Signals::listen() }).context("signals")?;
+    if options.supervised {
+        control_api::interrupt::terminate_when_stdin_closes()?;
+    }
+    admin::telemetry::init(
+        admin::telemetry::LogFormat::Text,
+        if options.json { "warn" } else { "error" },
+    );
+    admin::telemetry::metrics();
+    let mut data = Data::open(&options.data.path()?)?;
+    let world = data.world(options.world.as_deref())?;
+    admin::telemetry::name_regions(&world);
+    crate::authority::warn_without_system_roots();
+    crate::gauges::declare(&world, &world.nodes());
+    let world_dir =
+        options.world.as_deref().and_then(Path::parent).unwrap_or(data.dir()).to_owned();
+    let ports = control.block_on(data.ports(&world))?;
+    let limits = options.limits.as_deref().map(UpLimits::read).transpose()?.unwrap_or_default();
+    let Options { wan, tls, accept_loss, redis, .. } = &options;
+    let mut services = Services::read(options.services.as_deref())?;
+    services.egress.is_local_mesh = true;
+    let services = if options.no_services { services } else { services.with_defaults() };
+    let settings = ResourceOptions {
+        limits,
+        services,
+        world_dir: &world_dir,
+        wan: *wan,
+        tls: *tls,
+        dev_login: !options.no_dev_login,
+        accept_loss,
+        redis,
+    };
+    let (mut resources, report) = Resources::open(&data, world, ports, &settings)?;
+    print_recovery_findings(&report);
+    control.block_on(resources.unlock())?;
+    let (otlp, trace_ratio) = (options.otlp.clone(), options.trace_ratio);
+    let telemetry = traces::Config { otlp, trace_ratio, ..traces::Config::default() };
+    let traces =
+        control.block_on(async { Exporter::start(&telemetry, resources.world.clone()) })?;
+    for zone in &resources.world.zones {
+        control.block_on(backup::status::publish(&*resources.store.store(zone.regions[0]), zone));
+    }
+    let mesh = Arc::new(LocalWorld::new(resources));
+    let started = mesh.regions.iter().try_for_each(|region| region.start());
+    let outcome = match started {
+        Ok(()) => control.block_on(serve(&mesh, &data, &options, traffic, &mut signals)),
+        Err(error) => Err(error),
+    };
+    let stopped = control.block_on(mesh.stop());
+    control.block_on(traces.stop());
+    control.shutdown_timeout(Duration::from_secs(1));
+    mesh.resources.store.close();
+    outcome.and(stopped)
+}
+
+fn zone_and_server(text: &str) -> Result<(String, String), String> {
+    let (zone, server) = text.split_once('=').ok_or("expected ZONE=HOST:PORT")?;
+    Ok((zone.to_owned(), server.to_owned()))
+}
+
+/// Prints the problems found while opening the store. A newly created replica is not reported.
+fn print_recovery_findings(report: &OpenReport) {
+    for region in &report.regions {
+        for finding in region.findings.iter().filter(|finding| **finding != Finding::Created) {
+            out::note(format_args!("{}: {finding}", region.name));
+        }
+    }
+}
+
+/// Starts the control API and the admin listeners, announces the mesh when it is ready, and waits
+/// for a shutdown signal.
+async fn serve(
+    mesh: &Arc<LocalWorld>,
+    data: &Data,
+    options: &Options,
+    traffic: DemoTraffic,
+    signals: &mut Signals,
+) -> anyhow::Result<()> {
+    let tasks = Tasks::new("up");
+    let sockets = net::OsNet;
+    let bind = mesh.resources.ports.control();
+    let listener =
+        sockets.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
+    let mut secret = [0; 16];
+    getrandom::fill(&mut secret)
+        .map_err(|error| anyhow::anyhow!("cannot generate random bytes: {error}"))?;
+    let token = format!("{:032x}", u128::from_be_bytes(secret));
+    let console = mesh.console(token.clone(), tasks.clone(), data.dir().to_owned(), traffic);
+    let router = control::router(Arc::clone(mesh), Arc::clone(&console), token.clone());
+    tasks.spawn("control", admin::serve(listener, router, tasks.stopping()));
+    let (store, world) = (Arc::clone(&mesh.resources.store), Arc::clone(&mesh.resources.world));
+    tasks.spawn("copies", replica::export_metrics(store, world, tasks.stopping()));
+    for region in &mesh.regions {
+        let bind = mesh.resources.ports.admin(&region.info.name);
+        let listener =
+            sockets.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
+        let (handle, supervised) = (Arc::clone(region), tasks.clone());
+        let readiness = Arc::new(move || {
+            let mut problems = handle.problems();
+            problems.extend(supervised.panicked().into_iter().map(panic_problem));
+            Readiness::from_reasons(problems)
+        });
+        let handle = Arc::clone(region);
+        let status = Arc::new(move || handle.admin_status());
+        let (control, console, hosts) = (None, Some(Arc::clone(&console)), Vec::new());
+        let (scraped, id, dir) = (Arc::clone(mesh), region.id, data.dir().to_owned());
+        let refresh_metrics = Arc::new(move || scraped.refresh_metrics(id, &dir));
+        Admin::start(AdminOptions {
+            listener,
+            readiness,
+            status,
+            refresh_metrics,
+            control,
+            console,
+            hosts,
+        })?;
+    }
+    tokio::select! {
+        served = mesh.wait_until_served() => served?,
+        _ = signals.next() => return Ok(()),
+    }
+    let local = LocalMesh {
+        pid: std::process::id(),
+        control: format!("http://{bind}"),
+        control_token: token,
+        ca: mesh.resources.certificates.as_ref().map(|certificates| certificates.ca.clone()),
+        regions: mesh.regions.iter().map(|region| region.info.clone()).collect(),
+        tenants: mesh.tenants(),
+        wan: options.wan,
+    };
+    local
+        .publish(data.dir())
+        .with_context(|| format!("cannot write to {}", data.dir().display()))?;
+    if options.json {
+        out::json(&ready(&local))?;
+    } else {
+        banner::print(mesh, &local, data.dir(), options.wan)?;
+    }
+    signals.next().await;
+    if !options.json {
+        out::note("shutting down: closing sessions and flushing shards");
+    }
+    local.unpublish(data.dir())?;
+    tasks.begin_stop();
+    Ok(())
+}
+
+fn ready(local: &LocalMesh) -> Ready {
+    Ready {
+        ready: true,
+        tenant: local.tenants.first().map(|tenant| tenant.name.clone()).unwrap_or_default(),
+        tenants: local.tenants.clone(),
+        regions: local.regions.clone(),
+        ca: local.ca.clone(),
+    }
+}
+
+impl LocalWorld {
+    fn new(resources: Resources) -> Self {
+        let resources = Arc::new(resources);
+        let world = Arc::clone(&resources.world);
+        let regions = world.regions.iter().map(|region| {
+            let edges: Vec<_> = region.nodes().filter(|node| node.role == NodeRole::Edge).collect();
+            let edges: Vec<_> = edges.iter().map(|edge| resources.edge_url(edge)).collect();
+            let info = LocalRegion {
+                name: region.name.clone(),
+                zones: world.zones_of(region.id).map(|zone| zone.name.clone()).collect(),
+                edge: edges.first().cloned().unwrap_or_default(),
+                mqtt: edges.first().and_then(|url| resources.mqtt_address(url)).unwrap_or_default(),
+                edges,
+                admin: format!("http://{}", resources.ports.admin(&region.name)),
+            };
+            Arc::new(Region::new(&resources, region.id, info))
+        });
+        let regions = regions.collect();
+        Self { resources, regions }
+    }
+
+    /// Stops all nodes gracefully. The edges of all regions stop first, because they may be waiting
+    /// for a response from any core.
+    async fn stop(&self) -> anyhow::Result<()> {
+        for region in &self.regions {
+            region.stop_redirects();
+        }
+        let edges = self.regions.iter().map(|region| region.stop_edges());
+        futures_util::future::try_join_all(edges).await?;
+        let all = self.regions.iter().map(|region| region.stop());
+        futures_util::future::try_join_all(all).await.map(drop)
+    }
+
+    fn region(&self, name: &str) -> anyhow::Result<Arc<Region>> {
+        match self.regions.iter().find(|region| region.info.name == name) {
+            Some(region) => Ok(Arc::clone(region)),
+            None => {
+                let known: Vec<_> =
+                    self.regions.iter().map(|region| region.info.name.as_str()).collect();
+                bail!("no region {name:?}; this mesh has: {}", known.join(", "))
+            }
+        }
+    }
+
+    fn region_of(&self, node: &NodeId) -> anyhow::Result<Arc<Region>> {
+        let nodes = self.resources.world.nodes();
+        let name = |node: &NodeId| self.resources.world.name_of(node);
+        let known = || nodes.iter().map(name).collect::<Vec<_>>().join(", ");
+        let found =
+            self.regions.iter().find(|region| region.id == node.region && nodes.contains(node));
+        found
+            .cloned()
+            .with_context(|| format!("no node {}; this mesh has: {}", name(node), known()))
+    }
+
+    /// Runs `work` on a running core, preferring regions that satisfy `is_best`.
+    async fn on_core<F>(
+        &self,
+        is_best: impl Fn(&Region) -> bool,
+        work: impl Fn(Node) -> F,
+    ) -> anyhow::Result<Value>
+    where
+        F: Future<Output = anyhow::Result<Value>> + Send + 'static,
+    {
+        let mut regions: Vec<_> = self.regions.iter().collect();
+        regions.sort_by_key(|region| !is_best(region));
+        let task =
+            regions.iter().find_map(|region| region.with_running_core(|core| core.run(&work)));
+        task.context("no core is running")?.await
+    }
+
+    /// Returns whether `other` is a different region that shares a zone with `region`.
+    fn are_peers(&self, region: RegionId, other: RegionId) -> bool {
+        let mut zones = self.resources.world.zones_of(region);
+        other != region && zones.any(|zone| zone.regions.contains(&other))
+    }
+
+    fn tenants(&self) -> Vec<LocalTenant> {
+        let world = &self.resources.world;
+        let tenants = world.tenants.iter().map(|tenant| LocalTenant {
+            name: tenant.id.to_string(),
+            zone: world.zone(tenant.zone).map(|zone| zone.name.clone()).unwrap_or_default(),
+            durability: tenant.durability,
+        });
+        tenants.collect()
+    }
+
+    /// Waits until every shard has an owner.
+    async fn wait_until_served(&self) -> anyhow::Result<()> {
+        let total = self.resources.world.all_shards().len();
+        let started = Instant::now();
+        loop {
+            let served: usize =
+                self.regions.iter().map(|region| region.status().shards.len()).sum();
+            // Edges withhold a restored tenant anyway, so a long restore does not fail the start.
+            let is_restoring = self.regions.iter().any(|region| region.is_restoring());
+            let is_late = started.elapsed() > SERVING_WAIT;
+            if served >= total && (is_late || !is_restoring) {
+                return Ok(());
+            }
+            if is_late {
+                bail!(
+                    "only {served} of {total} shards had an owner after {} s",
+                    SERVING_WAIT.as_secs()
+                );
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}

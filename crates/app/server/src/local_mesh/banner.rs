@@ -1,0 +1,107 @@
+//! The banner that `hearth up` prints when it is ready: the running regions and tenants, and
+//! commands to try.
+
+use std::io;
+use std::path::Path;
+
+use control_api::discovery::LocalMesh;
+use control_api::out;
+
+use super::LocalWorld;
+
+/// Prints the banner.
+///
+/// # Errors
+/// Fails if stdout cannot be written.
+pub(super) fn print(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::Result<()> {
+    pages(local)?;
+    overview(mesh, local, dir, wan)?;
+    commands(local)
+}
+
+/// Prints login URLs for two users, in the first and the last region.
+fn pages(local: &LocalMesh) -> io::Result<()> {
+    out::line("\n  Hearth is up. To chat, open these URLs in two browser windows:\n")?;
+    for (user, region) in [("ann", local.regions.first()), ("bob", local.regions.last())] {
+        let Some(region) = region else { continue };
+        out::line(format_args!("    {}/#/login/{user}    {user} in {}", region.edge, region.name))?;
+    }
+    Ok(())
+}
+
+fn overview(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::Result<()> {
+    let world = &mesh.resources.world;
+    let latency =
+        if wan { "with simulated WAN latency" } else { "no simulated latency (add it with --wan)" };
+    out::line(format_args!(
+        "\n  World {}, {latency}. Data directory: {}\n",
+        world.name,
+        dir.display()
+    ))?;
+    out::line(format_args!(
+        "  {:<12} {:<24} {:<16} {:<23} {:<12} cores, edges",
+        "region", "edge", "mqtt", "admin", "zones"
+    ))?;
+    for region in &mesh.regions {
+        let info = &region.info;
+        let counts = world.region(region.id).map_or((0, 0), |region| (region.cores, region.edges));
+        out::line(format_args!(
+            "  {:<12} {:<24} {:<16} {:<23} {:<12} {}, {}",
+            info.name,
+            info.edge,
+            info.mqtt,
+            info.admin,
+            info.zones.join(" "),
+            counts.0,
+            counts.1
+        ))?;
+    }
+    out::line("")?;
+    for tenant in &local.tenants {
+        let guarantee = match tenant.durability {
+            wire::Durability::MultiRegion => {
+                "an acknowledged message survives the loss of any region"
+            }
+            wire::Durability::Region => "an acknowledged message is durable in its home region",
+        };
+        let zone = &tenant.zone;
+        out::line(format_args!(
+            "  tenant {:<10} zone {zone:<8} {:<13} {guarantee}",
+            tenant.name,
+            tenant.durability.to_string()
+        ))?;
+    }
+    if let Some(ca) = &local.ca {
+        let ca = ca.display();
+        out::line(format_args!(
+            "\n  The edges use a certificate from a local CA. Clients must trust {ca}:\n\
+             \x20   curl --cacert {ca} …"
+        ))?;
+    }
+    Ok(())
+}
+
+fn commands(local: &LocalMesh) -> io::Result<()> {
+    let [near, far] = [local.regions.first(), local.regions.last()]
+        .map(|region| region.map(|region| region.name.as_str()).unwrap_or_default());
+    let hearth = program();
+    out::line(format_args!(
+        "\n  Try these commands, each in its own terminal:\n\
+         \x20   {hearth} console        view the mesh on a map\n\
+         \x20   {hearth} chat --user ann --region {near} @bob\n\
+         \x20   {hearth} chat --user bob --region {far} @ann"
+    ))?;
+    // With a single region, no other region could take over.
+    if near != far {
+        out::line(format_args!(
+            "    {hearth} region kill {near}        simulate an outage and keep chatting, then:\n\
+             \x20   {hearth} region restore {near}"
+        ))?;
+    }
+    out::line("\n  Press Ctrl-C to shut down.\n")
+}
+
+/// Returns the name by which this program was invoked, so that the printed commands can be pasted.
+fn program() -> String {
+    std::env::args().next().unwrap_or_else(|| "hearth".into())
+}

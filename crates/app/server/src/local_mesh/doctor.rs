@@ -1,0 +1,131 @@
+//! The checks of `hearth doctor` for the local mesh. They run in its process, which alone knows its
+//! command line, environment and simulated network.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use control_api::RegionState;
+use mesh::Prober;
+use topology::World;
+use wire::{NodeId, NodeRole};
+
+use super::LocalWorld;
+use super::region::Region;
+use super::resources::Resources;
+use crate::doctor::{self, Check, Checks};
+
+/// Gives running regions time to become ready, because a takeover in progress is not a fault.
+pub(super) async fn settle(mesh: &LocalWorld) {
+    for _ in 0..50 {
+        if mesh
+            .regions
+            .iter()
+            .all(|it| it.status().state != RegionState::Up || it.problems().is_empty())
+        {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Runs the checks on a runtime of their own, so that no connection outlives them. Blocks.
+pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
+    let (resources, world) = (&*mesh.resources, &*mesh.resources.world);
+    let egress = resources.services.egress_client(world)?;
+    // The first core of a region runs all of its services.
+    let cores = world
+        .regions
+        .iter()
+        .filter_map(|region| region.nodes().filter(|node| node.role == NodeRole::Core).min());
+    let cores: Vec<_> = cores.map(|core| (resources.services(&core), core)).collect();
+    let mut checks = Checks::default();
+    checks.record(Check::passed("config", "accepted by the running mesh"));
+    for region in &mesh.regions {
+        check_region(&mut checks, world, region);
+        doctor::check_redis(&mut checks, region.id, resources.redis_servers(region.id));
+    }
+    for (services, core) in &cores {
+        doctor::check_services(&mut checks, world, core.region, services, &egress);
+        if mesh.region_of(core)?.status().state != RegionState::Killed {
+            check_peers(&mut checks, resources, core)?;
+        }
+    }
+    if let Some(certificates) = &resources.certificates {
+        let tls = &certificates.tls;
+        checks.record(doctor::check_expiry(
+            "the edge certificate",
+            tls.expires_at(),
+            tls.lifetime_s(),
+        ));
+    }
+    doctor::check_issuers(&mut checks, world);
+    let mut results = Vec::new();
+    control_api::runtime::block_on(async {
+        results = checks.run().await;
+        Ok(())
+    })?;
+    Ok(results)
+}
+
+fn check_region(checks: &mut Checks<'_>, world: &World, region: &Region) {
+    let (name, status) = (&region.info.name, region.status());
+    checks.record(Check::passed("node", "all nodes are ready"));
+    let killed = status.killed_nodes.iter().map(|node| {
+        let node = node.parse::<NodeId>().map_or_else(|_| node.clone(), |id| world.name_of(&id));
+        format!("{node} is killed")
+    });
+    for problem in region.problems().into_iter().chain(killed) {
+        let hint =
+            "see `hearth region status`, then `hearth region restore` or `hearth node restore`";
+        checks.record(Check::failed("node", format!("{name}: {problem}"), hint));
+    }
+    for other in &status.cut_from {
+        let detail = format!("the link from {name} to {other} is cut");
+        checks.record(Check::failed("reachability", detail, "run `hearth link heal`"));
+    }
+    let Some(replica) = status.store else { return };
+    let detail = format!("the replica in {name} is {}", replica.state);
+    if replica.state == "open" {
+        checks.record(Check::passed("store", detail));
+    } else {
+        let hint = "restore the region, or free or repair its disk";
+        checks.record(Check::failed("store", detail, hint));
+    }
+    if let Some(free) = replica.free_bytes {
+        let detail = format!("the replica in {name} has {} MiB free", free >> 20);
+        checks.record(if free >= replica.reserve_bytes && replica.state != "full" {
+            Check::passed("disk", detail)
+        } else {
+            Check::failed(
+                "disk",
+                detail,
+                "free disk space, or lower [store] reserve_bytes in --limits",
+            )
+        });
+    }
+}
+
+fn check_peers(
+    checks: &mut Checks<'_>,
+    resources: &Resources,
+    core: &NodeId,
+) -> anyhow::Result<()> {
+    let (identity, source) = (resources.identity(core), resources.ports.mesh(core).ip());
+    checks.record(doctor::check_expiry(
+        "the mesh certificate",
+        identity.expires_at(),
+        identity.lifetime_s(),
+    ));
+    let prober = Arc::new(Prober::new(core.clone(), identity, resources.net(core.region), source)?);
+    // This covers every node and every pair of regions. All pairs of nodes could overload the one
+    // machine that they share.
+    let is_probed = |peer: &NodeId| {
+        let is_counterpart = peer.role == core.role && peer.name == core.name;
+        if is_counterpart { peer.region != core.region } else { peer.region == core.region }
+    };
+    for peer in resources.world.nodes().into_iter().filter(is_probed) {
+        let address = std::future::ready(Ok(resources.ports.mesh(&peer)));
+        doctor::check_peer(checks, &resources.world, (core, &prober), peer, address);
+    }
+    Ok(())
+}

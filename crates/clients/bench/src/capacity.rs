@@ -1,0 +1,351 @@
+//! `hearth capacity`: estimates the resources that a deployment needs from the unit costs measured
+//! by `hearth bench`. The output lists its assumptions.
+
+mod curve;
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use clap::value_parser;
+use control_api::out;
+use serde::Serialize;
+use serde_json::Value;
+
+use self::curve::Curve;
+use super::range_parser;
+
+const DAY_S: f64 = 86_400.0;
+/// Default value of a zone's `log_days`.
+const LOG_DAYS: f64 = 14.0;
+/// Default value of a zone's `shards`.
+const SHARDS_MIN: f64 = 4.0;
+/// A region has at least two nodes per role, so that one can fail.
+const NODES_MIN: f64 = 2.0;
+/// The assumed limit of one shard, whose projections wait for a quorum in other regions.
+const SHARD_MESSAGES_PER_S: f64 = 1_800.0;
+/// A busy shard starts a frame every 10 ms. Below this rate, each message has its own frame.
+const SHARD_FRAMES_PER_S: f64 = 100.0;
+/// Store requests that the home region makes for a message, apart from the votes for its frame.
+const STORE_REQUESTS_PER_MESSAGE: f64 = 3.0;
+/// Store requests that every region makes for a frame: one write and one read of the fence.
+const STORE_REQUESTS_PER_FRAME: f64 = 2.0;
+
+/// Estimate the nodes, memory, disk and bandwidth that each region of a deployment needs
+#[derive(clap::Args, Debug, Serialize)]
+#[command(after_help = "Examples:\n  hearth capacity --users 500e6 --messages-per-day 40e9\n  \
+    hearth bench throughput --json > mine.json; hearth capacity --users 1e6 --messages-per-day 5e7 --costs mine.json")]
+pub struct Options {
+    /// Total number of users in all regions
+    #[arg(long, value_name = "N", value_parser = range_parser(1.0, 1e11))]
+    users: f64,
+    /// Total number of messages sent per day
+    #[arg(long, value_name = "N", value_parser = range_parser(1.0, 1e14))]
+    messages_per_day: f64,
+    /// Ratio of the peak message rate to the average rate
+    #[arg(long, value_name = "X", default_value_t = 1.5, value_parser = range_parser(1.0, 1e3))]
+    peak: f64,
+    /// Open sessions per user at peak
+    #[arg(long, value_name = "X", default_value_t = 0.2, value_parser = range_parser(0.0, 10.0))]
+    online: f64,
+    /// Sessions that receive each message, excluding the sender's
+    #[arg(long, value_name = "N", default_value_t = 4.0, value_parser = range_parser(0.0, 1e6))]
+    receivers: f64,
+    /// Number of regions. Each stores all data; with two or more, the estimate allows for the loss
+    /// of one
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u8).range(1..=64))]
+    regions: u8,
+    /// Message retention in days
+    #[arg(long, value_name = "DAYS", default_value_t = 365.0, value_parser = range_parser(1.0, 36_500.0))]
+    history_days: f64,
+    /// CPU cores per node
+    #[arg(long, value_name = "N", default_value_t = 16.0, value_parser = range_parser(1.0, 1_024.0))]
+    node_cpus: f64,
+    /// Maximum sessions per edge (its `sessions` limit)
+    #[arg(long, value_name = "N", default_value_t = 200_000.0, value_parser = range_parser(1.0, 1e8))]
+    edge_sessions: f64,
+    /// Target CPU utilisation at peak, from 0.01 to 1
+    #[arg(long, value_name = "X", default_value_t = 0.5, value_parser = range_parser(0.01, 1.0))]
+    utilisation: f64,
+    /// Replace the built-in unit costs with the --json output of `hearth bench throughput`,
+    /// `fanout` or `idle`
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    #[serde(skip)]
+    costs: Vec<PathBuf>,
+    /// Print the estimate as one line of JSON
+    #[arg(long)]
+    #[serde(skip)]
+    json: bool,
+}
+
+/// Unit costs per message, per delivery or per session.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+struct Costs {
+    edge_cpu_us: Curve,
+    core_cpu_us: Curve,
+    delivery_cpu_us: f64,
+    session_kib: f64,
+    delivery_bytes: f64,
+    crossing_bytes: f64,
+    history_bytes: f64,
+    log_bytes: f64,
+}
+
+/// The built-in unit costs, measured with `hearth bench`.
+fn measured() -> Costs {
+    Costs {
+        edge_cpu_us: Curve(vec![(694.0, 220.0), (6_214.0, 36.0)]),
+        core_cpu_us: Curve(vec![(694.0, 355.0), (6_214.0, 35.0)]),
+        delivery_cpu_us: 9.0,
+        session_kib: 22.7,
+        delivery_bytes: 580.0,
+        crossing_bytes: 630.0,
+        history_bytes: 369.0,
+        log_bytes: 185.0,
+    }
+}
+
+/// Requirements of one region while it also carries its share of a failed region's load.
+#[derive(Debug, PartialEq, Serialize)]
+struct Requirements {
+    messages_per_s: f64,
+    sessions: f64,
+    edge_cpus: f64,
+    core_cpus: f64,
+    edges: f64,
+    cores: f64,
+    /// The cost of a message at the rate of one edge, and of one core.
+    edge_cpu_us: f64,
+    core_cpu_us: f64,
+    /// The value for the zone's `shards`.
+    shards: f64,
+    store_requests_per_s: f64,
+    session_memory_gib: f64,
+    /// Size of one replica. The store's replication factor determines the number of replicas.
+    disk_tib: f64,
+    egress_gbit_per_s: f64,
+    ocean_gbit_per_s: f64,
+}
+
+/// Prints the estimate.
+///
+/// # Errors
+/// Fails if a `--costs` file is not the output of `hearth bench`.
+pub fn run(options: &Options) -> anyhow::Result<()> {
+    let mut costs = measured();
+    for file in &options.costs {
+        let name = || file.display().to_string();
+        for line in std::fs::read_to_string(file).with_context(name)?.lines() {
+            let result = serde_json::from_str(line).unwrap_or_default();
+            let error_message = || {
+                format!("{} is not a result of the throughput, fanout or idle benchmark", name())
+            };
+            costs.update(&result).with_context(error_message)?;
+            if result["trusted"] != true {
+                out::note(format_args!("warning: {} comes from an unreliable run", name()));
+            }
+        }
+    }
+    let requirements = estimate(options, &costs);
+    if options.json {
+        out::json(
+            &serde_json::json!({"region": requirements, "assumed": options, "costs": costs}),
+        )?;
+    } else {
+        out::line(to_text(options, &costs, &requirements))?;
+    }
+    Ok(())
+}
+
+impl Costs {
+    /// Updates the costs from a benchmark result: from every rate of `throughput`, and otherwise
+    /// from the last row, which for `idle` is the TLS measurement.
+    fn update(&mut self, result: &Value) -> Option<()> {
+        let rows = result["rows"].as_array()?;
+        let row = rows.last()?;
+        let value = |key: &str| row[key].as_f64().filter(|value| *value > 0.0);
+        match result["bench"].as_str()? {
+            "throughput" => {
+                (self.edge_cpu_us, self.core_cpu_us) = Curve::from_rows(rows, "edge_cpu_us")
+                    .zip(Curve::from_rows(rows, "core_cpu_us"))?;
+            }
+            "fanout" => {
+                self.delivery_cpu_us = value("cpu_us")?;
+                self.crossing_bytes = value("bytes_per_crossing").unwrap_or(self.crossing_bytes);
+            }
+            "idle" => self.session_kib = value("user_kib")? + value("kernel_kib")?,
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+/// Returns how many nodes keep `rate` within the target utilisation. Adding nodes lowers the rate
+/// of each, which raises `cost_us`, so the count is repeated until it suffices.
+fn nodes_for(options: &Options, rate: f64, at_least: f64, cost_us: impl Fn(f64) -> f64) -> f64 {
+    let mut nodes = at_least.max(NODES_MIN);
+    loop {
+        let cpus = rate * cost_us(rate / nodes) / 1e6;
+        let needed = (cpus / options.node_cpus / options.utilisation).ceil();
+        if needed <= nodes {
+            return nodes;
+        }
+        nodes = needed;
+    }
+}
+
+fn estimate(options: &Options, costs: &Costs) -> Requirements {
+    let others = f64::from(options.regions - 1);
+    let share = 1.0 / others.max(1.0);
+    let zone_per_s = options.messages_per_day / DAY_S * options.peak;
+    let messages_per_s = zone_per_s * share;
+    let sessions = options.users * options.online * share;
+    let deliveries_us = options.receivers * costs.delivery_cpu_us;
+    let for_sessions = (sessions / options.edge_sessions).ceil();
+    let edges = nodes_for(options, messages_per_s, for_sessions, |rate| {
+        costs.edge_cpu_us.cost_us(rate) + deliveries_us
+    });
+    let cores =
+        nodes_for(options, messages_per_s, NODES_MIN, |rate| costs.core_cpu_us.cost_us(rate));
+    let edge_cpu_us = costs.edge_cpu_us.cost_us(messages_per_s / edges);
+    let core_cpu_us = costs.core_cpu_us.cost_us(messages_per_s / cores);
+    // A failed region's shards move with their load, so a failure does not raise a shard's rate.
+    let regions = f64::from(options.regions);
+    let shards = (zone_per_s / regions / SHARD_MESSAGES_PER_S / options.utilisation).ceil();
+    let shards = shards.max(cores).max(SHARDS_MIN);
+    let frames_per_s = zone_per_s.min(regions * shards * SHARD_FRAMES_PER_S);
+    let stored = costs.history_bytes * options.history_days + costs.log_bytes * LOG_DAYS;
+    let gbit_per_s = |bytes: f64| messages_per_s * bytes * 8.0 / 1e9;
+    Requirements {
+        messages_per_s,
+        sessions,
+        edge_cpus: messages_per_s * (edge_cpu_us + deliveries_us) / 1e6,
+        core_cpus: messages_per_s * core_cpu_us / 1e6,
+        edges,
+        cores,
+        edge_cpu_us,
+        core_cpu_us,
+        shards,
+        store_requests_per_s: messages_per_s * STORE_REQUESTS_PER_MESSAGE
+            + frames_per_s * STORE_REQUESTS_PER_FRAME,
+        session_memory_gib: sessions * costs.session_kib / 2_f64.powi(20),
+        disk_tib: options.messages_per_day * stored / 2_f64.powi(40),
+        egress_gbit_per_s: gbit_per_s((options.receivers + 1.0) * costs.delivery_bytes),
+        ocean_gbit_per_s: gbit_per_s(
+            others * (costs.crossing_bytes + costs.log_bytes + costs.history_bytes),
+        ),
+    }
+}
+
+fn to_text(options: &Options, costs: &Costs, requirements: &Requirements) -> String {
+    let Options {
+        peak, online, receivers, regions, history_days, node_cpus, edge_sessions, ..
+    } = options;
+    let Requirements { edge_cpu_us, core_cpu_us, shards, store_requests_per_s, .. } = requirements;
+    let Costs { delivery_cpu_us, session_kib, .. } = costs;
+    let Costs { delivery_bytes, crossing_bytes, history_bytes, log_bytes, .. } = costs;
+    let Requirements { messages_per_s, sessions, edge_cpus, core_cpus, edges, cores, .. } =
+        requirements;
+    let Requirements { session_memory_gib, disk_tib, egress_gbit_per_s, ocean_gbit_per_s, .. } =
+        requirements;
+    let (mean, percent) = (options.messages_per_day / DAY_S, options.utilisation * 100.0);
+    let heading = match regions {
+        1 => "Requirements for a single region".into(),
+        _ => format!(
+            "Requirements for each of {regions} regions, allowing for the loss of one region"
+        ),
+    };
+    format!(
+        "{heading}:
+  load      {messages_per_s:.0} messages per second, {sessions:.0} sessions
+  edges     {edges} nodes, {edge_cpus:.1} CPUs in use
+  cores     {cores} nodes, {core_cpus:.1} CPUs in use
+  shards    {shards} per home region
+  store     {store_requests_per_s:.0} requests per second
+  memory    {session_memory_gib:.1} GiB for sessions, across all edges
+  disk      {disk_tib:.2} TiB per store replica
+  egress    {egress_gbit_per_s:.3} Gbit/s to clients
+  WAN       {ocean_gbit_per_s:.3} Gbit/s to other regions
+
+Assumptions:
+  {mean:.0} messages per second on average, {peak} times that at peak; {receivers} receivers per message, spread over all regions
+  {online} sessions per user, {edge_sessions} per edge; {node_cpus} CPUs per node at {percent:.0} % utilisation; {history_days} days of history
+  per message: {edge_cpu_us:.0} us of edge CPU, {core_cpu_us:.0} us of core CPU at each node's rate; {history_bytes:.0} bytes of history, {log_bytes:.0} of log, {crossing_bytes:.0} per cross-region transfer
+  per delivery: {delivery_cpu_us:.1} us, {delivery_bytes:.0} bytes; per session: {session_kib:.1} KiB
+  store: {STORE_REQUESTS_PER_MESSAGE} requests per message, and {STORE_REQUESTS_PER_FRAME} per frame in every region; per shard: up to {SHARD_MESSAGES_PER_S} messages and {SHARD_FRAMES_PER_S} frames per second
+
+Not included: the CPUs of database servers, core caches, reads, receipts, presence and services.
+The built-in costs were measured on a machine with two CPUs and the embedded store."
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, FromArgMatches as _};
+    use serde_json::json;
+
+    use super::*;
+
+    fn options(line: &str) -> Options {
+        let command = Options::augment_args(clap::Command::new("capacity")).no_binary_name(true);
+        Options::from_arg_matches(&command.get_matches_from(line.split(' '))).unwrap()
+    }
+
+    #[test]
+    fn two_of_three_regions_carry_the_whole_peak() {
+        let costs = Costs {
+            edge_cpu_us: Curve(vec![(1.0, 20.0)]),
+            core_cpu_us: Curve(vec![(1.0, 100.0)]),
+            delivery_cpu_us: 5.0,
+            ..measured()
+        };
+        let requirements =
+            estimate(&options("--users 500e6 --messages-per-day 43.2e9 --peak 2"), &costs);
+        assert_eq!((requirements.messages_per_s, requirements.sessions), (500_000.0, 50e6));
+        assert_eq!((requirements.edge_cpus, requirements.core_cpus), (20.0, 50.0));
+        assert_eq!(
+            (requirements.edges, requirements.cores),
+            (250.0, 7.0),
+            "the session limit determines the number of edges"
+        );
+    }
+
+    #[test]
+    fn nodes_are_sized_with_the_cost_at_their_own_rate() {
+        let core_cpu_us = Curve(vec![(2_500.0, 1_000.0), (5_000.0, 200.0)]);
+        let options = options("--users 1 --messages-per-day 864e6 --peak 2 --node-cpus 1");
+        let needs = estimate(&options, &Costs { core_cpu_us, ..measured() });
+        // The cost at saturation suggests four nodes, but four are no longer saturated.
+        assert_eq!((needs.cores, needs.core_cpu_us, needs.core_cpus), (20.0, 1_000.0, 10.0));
+    }
+
+    #[test]
+    fn messages_share_frames_only_in_busy_shards() {
+        for (per_day, shards, frames) in [("864e3", 4.0, 15.0), ("1555.2e6", 10.0, 3_000.0)] {
+            let options = options(&format!("--users 1 --messages-per-day {per_day}"));
+            let needs = estimate(&options, &measured());
+            let for_frames =
+                needs.store_requests_per_s - needs.messages_per_s * STORE_REQUESTS_PER_MESSAGE;
+            assert_eq!((needs.shards, for_frames), (shards, frames * STORE_REQUESTS_PER_FRAME));
+        }
+    }
+
+    #[test]
+    fn a_single_region_has_no_cross_region_traffic_and_a_spare_node_per_role() {
+        let requirements =
+            estimate(&options("--users 10 --messages-per-day 100 --regions 1"), &measured());
+        assert_eq!(
+            (requirements.ocean_gbit_per_s, requirements.edges, requirements.cores),
+            (0.0, 2.0, 2.0)
+        );
+    }
+
+    #[test]
+    fn a_benchmark_result_replaces_only_the_costs_it_measured() {
+        let mut costs = measured();
+        let rows = json!([{"user_kib": 1, "kernel_kib": 1}, {"user_kib": 5, "kernel_kib": 4}]);
+        assert_eq!(costs.update(&json!({"bench": "idle", "rows": rows})), Some(()));
+        assert_eq!(costs, Costs { session_kib: 9.0, ..measured() });
+        assert_eq!(costs.update(&json!({"bench": "latency", "rows": rows})), None);
+        assert_eq!(costs.update(&json!({"bench": "throughput", "rows": rows})), None);
+    }
+}

@@ -1,0 +1,218 @@
+//! The admin listener, a separate port for operators only.
+//!
+//! `/healthz` reports that the process is responsive, `/readyz` whether it should receive work and
+//! why not, `/status` its detailed state, and `/metrics` its metrics in the Prometheus text format.
+//! The listener also serves admin commands ([`operator`]) and the [`console`].
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::telemetry::requests::{ADMIN, Outcome};
+use axum::extract::Request;
+use axum::extract::connect_info::Connected;
+use axum::http::{StatusCode, header};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::serve::IncomingStream;
+use axum::{Json, Router};
+use serde::Serialize;
+use tasks::{Stopped, Tasks};
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+
+use crate::access::{self, Caller};
+use crate::console::{self, Console};
+use crate::operator::{self, NodeControl};
+use crate::telemetry;
+
+/// Interval at which histogram samples are folded into their buckets, so that they do not
+/// accumulate without scrapes.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay after a failed accept, for example when file descriptors are exhausted.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
+
+/// Whether a node should receive work.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Readiness {
+    pub ready: bool,
+    /// The reasons why the node is not ready. A ready node may list warnings here.
+    pub reasons: Vec<String>,
+}
+
+impl Readiness {
+    /// Returns a readiness that is ready only if `reasons` is empty.
+    #[must_use]
+    pub fn from_reasons(reasons: Vec<String>) -> Self {
+        Self { ready: reasons.is_empty(), reasons }
+    }
+}
+
+/// Options for [`Admin::start`].
+pub struct AdminOptions {
+    pub listener: net::Listener,
+    /// Called for each request to `/readyz`. Must not block.
+    pub readiness: Arc<dyn Fn() -> Readiness + Send + Sync>,
+    /// Called for each request to `/status`. Must not block.
+    pub status: Arc<dyn Fn() -> serde_json::Value + Send + Sync>,
+    /// Called before each scrape, to update the gauges that are derived from the node's state.
+    pub refresh_metrics: Arc<dyn Fn() + Send + Sync>,
+    /// Enables the routes for admin commands, drain and reload.
+    pub control: Option<NodeControl>,
+    /// Enables the console.
+    pub console: Option<Arc<Console>>,
+    /// Host names allowed for `/status` and the console, in addition to IP addresses and
+    /// `localhost`.
+    pub hosts: Vec<String>,
+}
+
+/// A running admin listener. If dropped, it keeps running until its runtime shuts down.
+#[derive(Debug)]
+pub struct Admin {
+    addr: SocketAddr,
+    tasks: Tasks,
+}
+
+impl Admin {
+    /// Starts serving on the current runtime.
+    ///
+    /// # Errors
+    /// Fails if the listener's local address cannot be read.
+    pub fn start(options: AdminOptions) -> io::Result<Self> {
+        let addr = options.listener.local_addr()?;
+        let tasks = Tasks::new("admin");
+        let router = router(&options, &tasks);
+        tasks.spawn("serve", serve(options.listener, router, tasks.stopping()));
+        tasks.spawn_until_stop("upkeep", upkeep());
+        Ok(Self { addr, tasks })
+    }
+
+    /// Returns the listen address.
+    #[must_use]
+    pub fn local_addr(&self) -> SocketAddr {
+        self.addr
+    }
+
+    /// Stops accepting requests and waits up to `deadline` for those in flight.
+    pub async fn stop(&self, deadline: Duration) -> Stopped {
+        self.tasks.stop(deadline).await
+    }
+}
+
+/// Serves `router` until `stop` is cancelled, then finishes the requests in flight. Intended for
+/// operators and local tools; the edge has its own server for client traffic.
+pub async fn serve(listener: net::Listener, router: Router, stop: CancellationToken) {
+    let router = router.layer(middleware::from_fn(measure));
+    let service = router.into_make_service_with_connect_info::<Caller>();
+    let served = axum::serve(AxumListener(listener), service)
+        .with_graceful_shutdown(stop.cancelled_owned())
+        .await;
+    if let Err(error) = served {
+        tracing::error!(%error, "admin listener failed");
+    }
+}
+
+/// Wraps `readiness` so that a panic in one of the listener's own tasks also makes the node
+/// unready.
+fn with_panics(
+    readiness: Arc<dyn Fn() -> Readiness + Send + Sync>,
+    tasks: &Tasks,
+) -> Arc<dyn Fn() -> Readiness + Send + Sync> {
+    let tasks = tasks.clone();
+    Arc::new(move || {
+        let mut readiness = readiness();
+        for task in tasks.panicked() {
+            readiness.ready = false;
+            readiness.reasons.push(format!("task {task} has panicked; restart the node"));
+        }
+        readiness
+    })
+}
+
+/// Builds the router. Health probes and `/metrics` accept any `Host`, and so do the [`operator`]
+/// routes, which require a token.
+fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
+    telemetry::metrics();
+    let readiness = with_panics(Arc::clone(&options.readiness), tasks);
+    let status = Arc::clone(&options.status);
+    let console = options.console.clone().map(|it| console::routes::router(it, tasks.stopping()));
+    let views =
+        console.unwrap_or_default().route("/status", get(move || async move { Json(status()) }));
+    let control = options.control.clone().map(|it| operator::router(it, options.console.clone()));
+    let (probe, refresh_node) = (Arc::clone(&readiness), Arc::clone(&options.refresh_metrics));
+    let refresh = move || {
+        metrics::gauge!("hearth_ready").set(u8::from(probe().ready));
+        refresh_node();
+    };
+    Router::new()
+        .route("/healthz", get(|| async { "ok\n" }))
+        .route("/readyz", get(move || async move { ready(readiness()) }))
+        .route("/metrics", get(move || scrape(refresh)))
+        .merge(access::with_hosts(views, options.hosts.clone()))
+        .merge(control.unwrap_or_default())
+}
+
+async fn scrape(refresh: impl FnOnce() + Send + 'static) -> Response {
+    match telemetry::scrape(refresh).await {
+        Some(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response(),
+        None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
+}
+
+async fn measure(request: Request, next: Next) -> Response {
+    if matches!(request.uri().path(), "/healthz" | "/readyz" | "/metrics") {
+        return next.run(request).await;
+    }
+    let timer = ADMIN.start(if request.method().is_safe() { "read" } else { "command" });
+    let response = next.run(request).await;
+    timer.finish(Outcome::of_status(response.status().as_u16()));
+    response
+}
+
+fn ready(readiness: Readiness) -> impl IntoResponse {
+    let status = if readiness.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, Json(readiness))
+}
+
+async fn upkeep() {
+    let mut tick = tokio::time::interval(UPKEEP_INTERVAL);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tick.tick().await;
+        telemetry::upkeep().await;
+    }
+}
+
+struct AxumListener(net::Listener);
+
+impl axum::serve::Listener for AxumListener {
+    type Io = net::Stream;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (net::Stream, SocketAddr) {
+        loop {
+            match self.0.accept().await {
+                Ok(accepted) => return accepted,
+                Err(error) => {
+                    tracing::warn!(%error, "accept failed");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+}
+
+impl Connected<IncomingStream<'_, AxumListener>> for Caller {
+    fn connect_info(stream: IncomingStream<'_, AxumListener>) -> Self {
+        Self(stream.remote_addr().ip())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,289 @@
+//! Executes one request: admission, retries and classification of the driver's errors.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use scylla::deserialize::row::DeserializeRow;
+use scylla::errors::{DbError, ExecutionError, RequestAttemptError};
+use scylla::response::{PagingState, PagingStateResponse};
+use scylla::serialize::row::SerializeRow;
+use scylla::statement::bound::BoundStatement;
+use scylla::statement::prepared::PreparedStatement;
+use store::contract::StoreError;
+use tokio::time::{Instant, sleep};
+
+use super::Scylla;
+use super::routing::Routing;
+use super::speculation;
+
+/// Maximum number of attempts of an unconditional request, including the first.
+const ATTEMPTS_MAX: u32 = 3;
+/// No attempt is started after this time.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
+/// Delay between attempts. Connection errors occur immediately, but reconnecting takes a moment.
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The effect of a failed request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Failure {
+    /// The request was not applied. `answering` is the number of reachable replicas.
+    NotApplied { answering: usize },
+    /// The request may have been applied.
+    InDoubt { answering: usize },
+}
+
+impl Failure {
+    pub(super) fn answering(self) -> usize {
+        match self {
+            Self::NotApplied { answering } | Self::InDoubt { answering } => answering,
+        }
+    }
+}
+
+pub(super) fn unavailable(routing: &Routing, answering: usize) -> StoreError {
+    StoreError::Unavailable { zone: routing.zone, needed: routing.needed, reachable: answering }
+}
+
+/// Classifies a driver error. Only errors raised before anything was sent to a replica count as
+/// [`Failure::NotApplied`].
+pub(super) fn classify(error: &ExecutionError) -> Failure {
+    let count = |answering: i32| usize::try_from(answering).unwrap_or(0);
+    match error {
+        // No coordinator was available or connected.
+        ExecutionError::ConnectionPoolError(_)
+        | ExecutionError::EmptyPlan
+        | ExecutionError::BadQuery(_) => Failure::NotApplied { answering: 0 },
+        ExecutionError::LastAttemptError(RequestAttemptError::DbError(error, server_message)) => {
+            match error {
+                DbError::Unavailable { alive, .. } => {
+                    Failure::NotApplied { answering: count(*alive) }
+                }
+                DbError::IsBootstrapping => Failure::NotApplied { answering: 0 },
+                DbError::ReadTimeout { received, .. }
+                | DbError::WriteTimeout { received, .. }
+                | DbError::ReadFailure { received, .. }
+                | DbError::WriteFailure { received, .. } => {
+                    Failure::InDoubt { answering: count(*received) }
+                }
+                DbError::Invalid
+                | DbError::SyntaxError
+                | DbError::Unauthorized
+                | DbError::ConfigError => {
+                    tracing::warn!(%error, server_message, "cluster rejected a statement, check the schema");
+                    Failure::NotApplied { answering: 0 }
+                }
+                _ => Failure::InDoubt { answering: 0 },
+            }
+        }
+        ExecutionError::LastAttemptError(
+            RequestAttemptError::SerializationError(_)
+            | RequestAttemptError::CqlRequestSerialization(_)
+            | RequestAttemptError::UnableToAllocStreamId,
+        ) => Failure::NotApplied { answering: 0 },
+        _ => Failure::InDoubt { answering: 0 },
+    }
+}
+
+/// Like [`classify`], for a request that the driver may have sent twice through speculative
+/// execution. The driver reports only one of the errors.
+fn classify_speculative(started: Instant, error: &ExecutionError) -> Failure {
+    match classify(error) {
+        Failure::NotApplied { answering } if started.elapsed() >= speculation::DELAY_MIN => {
+            Failure::InDoubt { answering }
+        }
+        failure => failure,
+    }
+}
+
+impl Scylla {
+    /// Returns the number of requests that this connection's store handles have made. A batch
+    /// counts as one. Retries and further pages of a result do not count.
+    #[must_use]
+    pub fn requests(&self) -> u64 {
+        self.admission.requests.load(Ordering::Relaxed)
+    }
+
+    /// Binds values to a statement. Both are defined in this crate, so a mismatch means that the
+    /// table has a different schema.
+    pub(super) fn bind(
+        &self,
+        statement: &PreparedStatement,
+        values: &impl SerializeRow,
+    ) -> Result<BoundStatement, StoreError> {
+        statement.clone().bind(values).map_err(|error| StoreError::Corrupt {
+            region: self.options.region,
+            detail: format!("a table does not match this version's schema: {error}"),
+        })
+    }
+
+    /// Executes an unconditional write, retrying it unchanged until it is confirmed or
+    /// [`RETRY_TIMEOUT`] has passed.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Unavailable`] only if no attempt can have written anything, and
+    /// otherwise [`StoreError::Unknown`].
+    pub(super) async fn write(
+        &self,
+        routing: &Routing,
+        mut bound: BoundStatement,
+    ) -> Result<(), StoreError> {
+        bound.set_execution_profile_handle(Some(routing.profile.clone()));
+        bound.set_is_idempotent(true);
+        let request =
+            || -> BoxFuture<'_, _> { Box::pin(self.session.execute_bound_unpaged(&bound)) };
+        self.retry_idempotent(routing, request).await
+    }
+
+    /// Like [`Scylla::write`], for any idempotent request.
+    pub(super) async fn retry_idempotent<'a, T>(
+        &self,
+        routing: &Routing,
+        request: impl Fn() -> BoxFuture<'a, Result<T, ExecutionError>>,
+    ) -> Result<(), StoreError> {
+        let _permit = self.admission.acquire(routing).await?;
+        let started = Instant::now();
+        let (mut outcome_unknown, mut attempt) = (false, 0);
+        loop {
+            attempt += 1;
+            let attempt_started = Instant::now();
+            let Err(error) = request().await else {
+                routing.record_success(attempt_started);
+                return Ok(());
+            };
+            let failure = classify_speculative(attempt_started, &error);
+            tracing::debug!(%error, ?failure, attempt, "write attempt failed");
+            outcome_unknown |= matches!(failure, Failure::InDoubt { .. });
+            if attempt == ATTEMPTS_MAX || started.elapsed() >= RETRY_TIMEOUT {
+                return Err(if outcome_unknown {
+                    StoreError::Unknown
+                } else {
+                    unavailable(routing, failure.answering())
+                });
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    /// Executes a query and returns at most `limit` rows, fetched in pages of the statement's page
+    /// size.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Unavailable`], or [`StoreError::Corrupt`] if the rows do not have the
+    /// expected column types.
+    pub(super) async fn rows<R>(
+        &self,
+        routing: &Routing,
+        mut bound: BoundStatement,
+        limit: usize,
+    ) -> Result<Vec<R>, StoreError>
+    where
+        R: for<'frame> DeserializeRow<'frame, 'frame>,
+    {
+        bound.set_execution_profile_handle(Some(routing.profile.clone()));
+        bound.set_is_idempotent(true);
+        let _permit = self.admission.acquire(routing).await?;
+        let mut state = PagingState::start();
+        let mut rows = Vec::new();
+        while rows.len() < limit {
+            let (page, next) = self.fetch_page(routing, &bound, &state).await?;
+            let malformed = |error: &dyn std::error::Error| StoreError::Corrupt {
+                region: self.options.region,
+                detail: format!("unexpected result format: {error}"),
+            };
+            let page = page.into_rows_result().map_err(|error| malformed(&error))?;
+            for row in page.rows::<R>().map_err(|error| malformed(&error))? {
+                rows.push(row.map_err(|error| malformed(&error))?);
+            }
+            match next {
+                PagingStateResponse::HasMorePages { state: next } => state = next,
+                PagingStateResponse::NoMorePages => break,
+            }
+        }
+        rows.truncate(limit);
+        Ok(rows)
+    }
+
+    pub(super) async fn fetch_page(
+        &self,
+        routing: &Routing,
+        bound: &BoundStatement,
+        state: &PagingState,
+    ) -> Result<(scylla::response::query_result::QueryResult, PagingStateResponse), StoreError>
+    {
+        let started = Instant::now();
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            let attempt_started = Instant::now();
+            let error = match self.session.execute_bound_single_page(bound, state.clone()).await {
+                Ok(page) => {
+                    routing.record_success(attempt_started);
+                    return Ok(page);
+                }
+                Err(error) => error,
+            };
+            let failure = classify(&error);
+            tracing::debug!(%error, ?failure, attempt, "read attempt failed");
+            if attempt == ATTEMPTS_MAX || started.elapsed() >= RETRY_TIMEOUT {
+                return Err(unavailable(
+                    routing,
+                    failure.answering().min(routing.needed.saturating_sub(1)),
+                ));
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    /// Executes a query and returns its only row, if any.
+    ///
+    /// # Errors
+    /// Same as [`Scylla::rows`].
+    pub(super) async fn row<R>(
+        &self,
+        routing: &Routing,
+        bound: BoundStatement,
+    ) -> Result<Option<R>, StoreError>
+    where
+        R: for<'frame> DeserializeRow<'frame, 'frame>,
+    {
+        Ok(self.rows(routing, bound, 1).await?.pop())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use scylla::statement::Consistency;
+
+    use super::*;
+
+    fn db(error: DbError) -> ExecutionError {
+        ExecutionError::LastAttemptError(RequestAttemptError::DbError(error, String::new()))
+    }
+
+    #[test]
+    fn only_errors_before_sending_count_as_not_applied() {
+        let consistency = Consistency::Quorum;
+        let refused = db(DbError::Unavailable { consistency, required: 2, alive: 1 });
+        assert_eq!(classify(&refused), Failure::NotApplied { answering: 1 });
+        assert_eq!(classify(&ExecutionError::EmptyPlan), Failure::NotApplied { answering: 0 });
+        let write_type = scylla::errors::WriteType::Simple;
+        let timeout =
+            db(DbError::WriteTimeout { consistency, required: 2, received: 0, write_type });
+        assert_eq!(classify(&timeout), Failure::InDoubt { answering: 0 });
+        for error in [DbError::Overloaded, DbError::ServerError, DbError::Other(0x1700)] {
+            assert_eq!(classify(&db(error)), Failure::InDoubt { answering: 0 });
+        }
+        let client_timeout = ExecutionError::RequestTimeout(Duration::from_secs(3));
+        assert_eq!(classify(&client_timeout), Failure::InDoubt { answering: 0 });
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_error_after_speculative_execution_leaves_the_outcome_in_doubt() {
+        let error = ExecutionError::EmptyPlan;
+        let started = Instant::now();
+        assert_eq!(classify_speculative(started, &error), Failure::NotApplied { answering: 0 });
+        tokio::time::advance(speculation::DELAY_MIN).await;
+        assert_eq!(classify_speculative(started, &error), Failure::InDoubt { answering: 0 });
+    }
+}

@@ -1,0 +1,111 @@
+//! The part of a purge that CQL can do, which is deleting log rows. Only compaction removes data
+//! from the servers' files, so the rest is a list of commands for the operator.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use store::contract::{Purge, PurgeOutcome, SettledLog, Store as _, StoreError};
+use wire::limits::SLOTS_PER_CHUNK;
+use wire::{RegionId, ShardId, Slot};
+
+use super::ScyllaOptions;
+use super::handle::{Handle, shard_key};
+use super::schema::{keyspaces, row_table_graces};
+
+const ROWS_PER_READ: usize = 256;
+/// Added to the timestamp of a trim's tombstone, so that it also covers a late write by a
+/// stalled voter. Cassandra keeps the tombstone for about this long.
+const TOMBSTONE_LEAD: Duration = Duration::from_secs(3 * 60 * 60);
+
+impl Handle {
+    /// Writes one range tombstone for each chunk that still has rows before the slot.
+    pub(super) async fn delete_log_before(
+        &self,
+        shard: ShardId,
+        before: Slot,
+    ) -> Result<(), StoreError> {
+        let (routing, statements) = self.routing(shard)?;
+        let (home, class, n) = shard_key(shard);
+        let last = before.0 / SLOTS_PER_CHUNK;
+        let mut first = last;
+        while first > 0 && !self.read_chunk(shard, first - 1, Slot(0), 1).await?.is_empty() {
+            first -= 1;
+        }
+        let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default() + TOMBSTONE_LEAD;
+        let timestamp_us = self.signed(timestamp.as_secs() * 1_000_000)?;
+        // Oldest first, so that the search above finds what an interrupted call has left.
+        for chunk in first..=last {
+            let values =
+                (timestamp_us, home, class, n, self.signed(chunk)?, self.signed(before.0)?);
+            self.scylla.write(&routing, self.bind(&statements.deletes.before, &values)?).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn prepare_compaction(
+        &self,
+        request: &Purge,
+    ) -> Result<PurgeOutcome, StoreError> {
+        self.statements(request.zone)?;
+        let options = &self.scylla.options;
+        let mut outcome =
+            PurgeOutcome { commands: commands(options, request), ..Default::default() };
+        for &region in options.zone(request.zone).unwrap_or_default() {
+            for log in &request.logs {
+                if let Err(error) = self.delete_void_rows(log, region).await {
+                    outcome.failed.insert(region, error.to_string());
+                    break;
+                }
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Deletes the rows that earlier terms have left beyond the end of the log in a region.
+    async fn delete_void_rows(&self, log: &SettledLog, region: RegionId) -> Result<(), StoreError> {
+        let (routing, statements) = self.routing(log.shard)?;
+        let (home, class, n) = shard_key(log.shard);
+        let (replica, mut from) = (self.local().at(region), log.end.slot);
+        loop {
+            let rows = replica.read_log(log.shard, from, ROWS_PER_READ).await?;
+            for row in &rows {
+                from = row.at.slot;
+                if log.is_void(row.at) {
+                    let (slot, epoch) = (self.signed(from.0)?, self.signed(row.at.epoch.0)?);
+                    let key = (home, class, n, self.signed(from.0 / SLOTS_PER_CHUNK)?, slot, epoch);
+                    self.scylla.write(&routing, self.bind(&statements.deletes.row, &key)?).await?;
+                }
+            }
+            if rows.len() < ROWS_PER_READ {
+                return Ok(());
+            }
+        }
+    }
+}
+
+fn commands(options: &ScyllaOptions, request: &Purge) -> Vec<String> {
+    let (_, z) = keyspaces(options, request.zone);
+    let tables = row_table_graces(options, request.zone);
+    let alter = |table: &str, seconds: &str| {
+        format!("cqlsh -e \"ALTER TABLE {z}.{table} WITH gc_grace_seconds = {seconds}\"")
+    };
+    // Later tombstones keep their grace period, because the repair may have missed them.
+    let age = format!("$(( $(date +%s) - {} ))", request.now_ms / 1000);
+    let mut lines = vec![
+        "# On every server of the zone: spread the deletions to all replicas.".to_owned(),
+        format!("nodetool repair -full {z}"),
+        format!("# On ScyllaDB that skips tablets, so also run once: nodetool cluster repair {z}"),
+        "# Once: let compaction drop the tombstones, whose keys contain user ids.".to_owned(),
+    ];
+    lines.extend(tables.iter().map(|(table, _)| alter(table, &age)));
+    lines.extend([
+        "# On every server: rewrite the files.".to_owned(),
+        format!("nodetool flush {z}"),
+        format!("nodetool compact {z}"),
+        "# Once: restore the grace periods. Cores do not start until then.".to_owned(),
+    ]);
+    lines.extend(tables.iter().map(|(table, seconds)| alter(table, &seconds.to_string())));
+    lines.push(
+        "# Drain and restart one server at a time, which discards its commit log.".to_owned(),
+    );
+    lines
+}

@@ -1,0 +1,114 @@
+//! Schema migrations.
+//!
+//! Every statement is idempotent, and a version is recorded in `schema_version` after all of its
+//! statements. The next run therefore completes an interrupted one, and there is no lock to clear.
+//!
+//! A migration must leave the schema usable by the previous release, which ignores versions that it
+//! does not know. One that removes something may follow a release later. It deletes the rows of the
+//! versions that it breaks, and programs that know no later version then reject the zone.
+
+use std::time::Duration;
+
+use scylla::policies::load_balancing::{NodeIdentifier, SingleTargetLoadBalancingPolicy};
+use scylla::statement::Statement;
+use wire::ZoneId;
+
+use super::tables::{GC_AFTER_GRACE, KEY_RECORD, TABLES};
+use super::{Dialect, FORMAT, Schema, SchemaError, Step, keyspaces, schema_error};
+use crate::ScyllaOptions;
+
+type Migration = fn(&ScyllaOptions, Dialect, ZoneId) -> Vec<String>;
+
+/// The versions after [`FORMAT`], in order. Only append to this list.
+const MIGRATIONS: &[Migration] = &[version_3];
+
+pub(super) const NEWEST: i32 = FORMAT + MIGRATIONS.len() as i32;
+/// The version without which nodes do not start.
+pub(super) const REQUIRED: i32 = 2;
+
+/// A table that a concurrent run has just created is briefly unknown to some of its replicas.
+const ATTEMPTS: u32 = 5;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Adds the key table to zones that predate it, and makes ScyllaDB follow `gc_grace_seconds`.
+fn version_3(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<String> {
+    let tables = TABLES.iter().filter(|table| table.needs_gc_mode(dialect));
+    let names = tables.map(|table| table.qualified_name(options, zone));
+    let changes = names.map(|name| format!("ALTER TABLE {name} WITH {GC_AFTER_GRACE}"));
+    changes.chain([KEY_RECORD.create(options, dialect, zone)]).collect()
+}
+
+pub(super) fn steps(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<Step> {
+    let step = |(version, migration): (i32, &Migration)| Step {
+        zone,
+        version,
+        statements: migration(options, dialect, zone),
+    };
+    (FORMAT + 1..).zip(MIGRATIONS).map(step).collect()
+}
+
+impl Schema<'_> {
+    /// Executes the missing steps and returns them. Several processes may call this concurrently.
+    /// A dropped future leaves the schema partly applied, and the next call completes it.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not execute a statement, or if a zone has other founding
+    /// parameters.
+    pub async fn apply(&self) -> Result<Vec<Step>, SchemaError> {
+        let (mut applied, mut attempt) = (Vec::new(), 1);
+        while let Err(error) = Box::pin(self.apply_missing(&mut applied)).await {
+            let may_pass =
+                matches!(error, SchemaError::Cluster { .. } | SchemaError::Rejected { .. });
+            if !may_pass || attempt == ATTEMPTS {
+                return Err(error);
+            }
+            attempt += 1;
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        Ok(applied)
+    }
+
+    async fn apply_missing(&self, applied: &mut Vec<Step>) -> Result<(), SchemaError> {
+        let dialect = self.dialect().await?;
+        for step in self.plan().await? {
+            for statement in &step.statements {
+                if !statement.starts_with("INSERT") {
+                    self.change(dialect, statement).await?;
+                } else if !self.versions(step.zone).await?.contains(&step.version) {
+                    // Once a faster run has finished the step, nodes may depend on its rows.
+                    self.execute(statement).await?;
+                }
+            }
+            if let Some(issue) = self.check_founding(step.zone).await? {
+                return Err(SchemaError::Datacenters(issue));
+            }
+            let ((_, z), version) = (keyspaces(self.options, step.zone), step.version);
+            self.execute(&format!("INSERT INTO {z}.schema_version (version) VALUES ({version})"))
+                .await?;
+            applied.push(step);
+        }
+        Ok(())
+    }
+
+    /// Executes a schema change and waits until the servers agree on the schema.
+    ///
+    /// Two Cassandra servers that create the same table concurrently give it different IDs, which
+    /// needs a manual repair (CASSANDRA-10699). Every process therefore uses the reachable server
+    /// with the lowest host ID, which serializes the changes. ScyllaDB orders them with Raft.
+    pub(super) async fn change(&self, dialect: Dialect, text: &str) -> Result<(), SchemaError> {
+        let mut statement = Statement::new(text);
+        let state = self.session.get_cluster_state();
+        let reachable = state.get_nodes_info().iter().filter(|node| node.is_connected());
+        let first = reachable.min_by_key(|node| node.host_id);
+        if let (Dialect::Cassandra, Some(node)) = (dialect, first) {
+            let target = NodeIdentifier::Node(node.clone());
+            let policy = SingleTargetLoadBalancingPolicy::new(target, None);
+            statement.set_load_balancing_policy(Some(policy));
+        }
+        let result = self.session.query_unpaged(statement, ()).await;
+        result.map_err(|source| schema_error(text, source))?;
+        // The driver does not wait by itself if another process has already made the change.
+        let agreed = self.session.await_schema_agreement().await;
+        agreed.map(drop).map_err(|source| schema_error(text, source.into()))
+    }
+}

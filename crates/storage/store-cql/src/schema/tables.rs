@@ -1,0 +1,369 @@
+//! The tables of a zone.
+
+use std::collections::BTreeMap;
+
+use scylla::DeserializeRow;
+use wire::ZoneId;
+
+use super::{Dialect, SchemaIssue, keyspaces};
+use crate::ScyllaOptions;
+
+/// Reads query an additional replica after this time. It is fixed because a percentile would rise
+/// with the latency of a dead replica.
+const SPECULATIVE_RETRY: &str = "15ms";
+
+/// Cassandra discards hints that are older than `gc_grace_seconds`, so this equals its default
+/// hint window instead of zero.
+const GC_GRACE_SECS: i32 = 3 * 60 * 60;
+
+/// Makes ScyllaDB follow `gc_grace_seconds`, whether or not the table has been repaired.
+pub(super) const GC_AFTER_GRACE: &str = "tombstone_gc = {'mode': 'timeout'}";
+
+pub(super) struct Table {
+    pub(super) conditional: bool,
+    pub(super) name: &'static str,
+    pub(super) columns: &'static str,
+    /// Default TTL of the rows, in days.
+    ttl_days: Option<u32>,
+    with: &'static str,
+}
+
+impl Table {
+    /// Returns the table's TTL in seconds. The world file sets the TTL of the log
+    /// ([`ScyllaOptions::log_retention`]).
+    fn ttl_secs(&self, options: &ScyllaOptions, zone: ZoneId) -> Option<u64> {
+        let log = options.log_retention.iter().find(|(id, _)| self.name == LOG && *id == zone);
+        log.map(|(_, retention)| retention.as_secs())
+            .or(self.ttl_days.map(|days| u64::from(days) * 24 * 60 * 60))
+    }
+
+    pub(super) fn qualified_name(&self, options: &ScyllaOptions, zone: ZoneId) -> String {
+        let (ctl, z) = keyspaces(options, zone);
+        format!("{}.{}", if self.conditional { ctl } else { z }, self.name)
+    }
+
+    pub(super) fn create(&self, options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> String {
+        let (name, with) =
+            (self.qualified_name(options, zone), self.options(options, dialect, zone));
+        format!("CREATE TABLE IF NOT EXISTS {name} ({}) WITH {with}", self.columns)
+    }
+
+    /// Returns the `WITH` clause that creates the table.
+    pub(super) fn options(
+        &self,
+        options: &ScyllaOptions,
+        dialect: Dialect,
+        zone: ZoneId,
+    ) -> String {
+        let mut with = vec![format!("speculative_retry = '{SPECULATIVE_RETRY}'")];
+        with.extend(
+            self.ttl_secs(options, zone).map(|ttl| format!("default_time_to_live = {ttl}")),
+        );
+        with.extend(self.only_expires().then(|| expiry_option(dialect)));
+        with.extend(self.keeps_removals().then(|| removal_option(options, zone)));
+        with.extend(self.needs_gc_mode(dialect).then(|| GC_AFTER_GRACE.to_owned()));
+        with.extend((!self.with.is_empty()).then(|| self.with.to_owned()));
+        with.join(" AND ")
+    }
+
+    /// Returns whether tombstones may be dropped early, because every replica expires its own copy
+    /// of a row.
+    fn only_expires(&self) -> bool {
+        self.ttl_days.is_some() && !self.conditional && !self.keeps_removals()
+    }
+
+    /// Returns whether only a tombstone keeps a replay or a repair from restoring a removed row.
+    fn keeps_removals(&self) -> bool {
+        self.name.starts_with(ROW_TABLES)
+    }
+
+    /// Returns whether the table needs [`GC_AFTER_GRACE`]. In ScyllaDB's default mode, a repair
+    /// drops removals before the log has expired, and expired rows stay until there is one.
+    pub(super) fn needs_gc_mode(&self, dialect: Dialect) -> bool {
+        matches!(dialect, Dialect::Scylla { .. })
+            && (self.keeps_removals() || self.conditional && self.ttl_days.is_some())
+    }
+
+    /// Compares the options of the existing table with the expected ones.
+    pub(super) fn check(
+        &self,
+        name: &str,
+        actual: &ExistingTable,
+        options: &ScyllaOptions,
+        dialect: Dialect,
+        zone: ZoneId,
+    ) -> Vec<SchemaIssue> {
+        let mut issues = Vec::new();
+        let mut report = |problem: String, option: String| {
+            issues.push(SchemaIssue {
+                problem: format!("table {name} {problem}"),
+                hint: format!("ALTER TABLE {name} WITH {option}"),
+            });
+        };
+        let retry = actual.speculative_retry.as_deref().unwrap_or_default();
+        // Servers format a fixed time differently: 15ms, 15.0ms, 15.00ms.
+        if !retry.to_lowercase().ends_with("ms") {
+            report(
+                format!("has speculative_retry = '{retry}'"),
+                format!("speculative_retry = '{SPECULATIVE_RETRY}'"),
+            );
+        }
+        let ttl = actual.default_time_to_live.and_then(|ttl| u64::try_from(ttl).ok()).unwrap_or(0);
+        let expected = self.ttl_secs(options, zone).unwrap_or(0);
+        if ttl != expected {
+            report(
+                format!("has default_time_to_live = {ttl}, not {expected}"),
+                format!("default_time_to_live = {expected}"),
+            );
+        }
+        if self.only_expires() && !actual.drops_expired_rows(dialect) {
+            report("keeps expired rows on disk".to_owned(), expiry_option(dialect));
+        }
+        if self.needs_gc_mode(dialect) && actual.drops_expired_rows(dialect) {
+            report("drops removals immediately".to_owned(), GC_AFTER_GRACE.to_owned());
+        }
+        if self.needs_gc_mode(dialect) && self.keeps_removals() && actual.has_gc_mode("repair") {
+            report("drops removals after a repair".to_owned(), GC_AFTER_GRACE.to_owned());
+        }
+        let grace = actual.gc_grace_seconds.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
+        if self.keeps_removals() && grace <= log_secs(options, zone) {
+            report(
+                format!("has gc_grace_seconds = {grace}, which does not exceed log_days"),
+                removal_option(options, zone),
+            );
+        }
+        issues
+    }
+}
+
+/// A row of `system_schema.tables`.
+#[derive(Default, DeserializeRow)]
+pub(super) struct ExistingTable {
+    pub(super) table_name: String,
+    speculative_retry: Option<String>,
+    default_time_to_live: Option<i32>,
+    gc_grace_seconds: Option<i32>,
+    extensions: Option<BTreeMap<String, Vec<u8>>>,
+}
+
+impl ExistingTable {
+    fn drops_expired_rows(&self, dialect: Dialect) -> bool {
+        match dialect {
+            Dialect::Cassandra => self.gc_grace_seconds.is_some_and(|it| it <= GC_GRACE_SECS),
+            Dialect::Scylla { .. } => self.has_gc_mode("immediate"),
+        }
+    }
+
+    fn has_gc_mode(&self, mode: &str) -> bool {
+        // The extension is a serialized map of strings, in which only the mode is a word.
+        let extension = self.extensions.as_ref().and_then(|it| it.get("tombstone_gc"));
+        extension.is_some_and(|value| String::from_utf8_lossy(value).contains(mode))
+    }
+}
+
+/// Returns the table option that lets compaction drop expired rows promptly. By default, Cassandra
+/// keeps them for 10 more days, and ScyllaDB until the next repair.
+fn expiry_option(dialect: Dialect) -> String {
+    match dialect {
+        Dialect::Cassandra => format!("gc_grace_seconds = {GC_GRACE_SECS}"),
+        Dialect::Scylla { .. } => "tombstone_gc = {'mode': 'immediate'}".to_owned(),
+    }
+}
+
+fn log_secs(options: &ScyllaOptions, zone: ZoneId) -> u64 {
+    let log = TABLES.iter().find(|table| table.name == LOG);
+    log.and_then(|log| log.ttl_secs(options, zone)).expect("the log has a TTL")
+}
+
+/// Returns how long a removal is kept. It outlives every frame that could write its row again, and
+/// leaves at least the servers' default of 10 days for a repair.
+fn removal_secs(options: &ScyllaOptions, zone: ZoneId) -> u64 {
+    const DAY: u64 = 24 * 60 * 60;
+    (log_secs(options, zone) + DAY).max(10 * DAY)
+}
+
+fn removal_option(options: &ScyllaOptions, zone: ZoneId) -> String {
+    format!("gc_grace_seconds = {}", removal_secs(options, zone))
+}
+
+/// Returns the tables of projection rows, each with its normal `gc_grace_seconds`.
+pub(crate) fn row_table_graces(options: &ScyllaOptions, zone: ZoneId) -> Vec<(&'static str, u64)> {
+    let tables = TABLES.iter().filter(|table| table.keeps_removals());
+    tables.map(|table| (table.name, removal_secs(options, zone))).collect()
+}
+
+const LOG: &str = "shard_log";
+const ROW_TABLES: &str = "row_by_";
+
+const fn table(name: &'static str, columns: &'static str) -> Table {
+    Table { conditional: false, name, columns, ttl_days: None, with: "" }
+}
+
+/// The wrapped encryption keys. It is not required, because only a new zone can be encrypted.
+pub(super) const KEY_RECORD: Table =
+    Table { conditional: true, ..table("key_record", "zone int PRIMARY KEY, record blob") };
+
+pub(super) const TABLES: &[Table] = &[
+    Table {
+        conditional: true,
+        ..table(
+            "shard_lease",
+            "home int, class tinyint, n int, epoch bigint, owner text, nonce uuid, sealed boolean, \
+             starts frozen<map<bigint, bigint>>, fence_mode tinyint, acting int, acting_mode tinyint, released bigint, \
+             forks blob, PRIMARY KEY ((home, class, n))",
+        )
+    },
+    Table {
+        conditional: true,
+        ttl_days: Some(1),
+        ..table(
+            "core_lease",
+            "region int, incarnation uuid, node text, beat bigint, broken boolean, PRIMARY KEY (region, incarnation)",
+        )
+    },
+    // A row means that the region is failed over.
+    Table {
+        conditional: true,
+        ..table("failed_over", "zone int, region int, PRIMARY KEY (zone, region)")
+    },
+    // The write timestamp is the epoch.
+    table(
+        "shard_fence",
+        "home int, class tinyint, grp int, n int, epoch bigint, PRIMARY KEY ((home, class, grp), n)",
+    ),
+    // The write timestamp is the wall-clock time. A row is only ever written with the same content,
+    // and compaction drops whole days at once.
+    Table {
+        ttl_days: Some(14),
+        with: "compaction = {'class': 'TimeWindowCompactionStrategy', 'compaction_window_unit': 'DAYS', \
+               'compaction_window_size': 1}",
+        ..table(
+            LOG,
+            "home int, class tinyint, n int, chunk bigint, slot bigint, epoch bigint, frame blob, \
+             PRIMARY KEY ((home, class, n, chunk), slot, epoch)",
+        )
+    },
+    // The write timestamp is the row's `as_of_ms`.
+    table(
+        "fresh_as_of",
+        "home int, class tinyint, n int, region int, as_of_ms bigint, \
+         PRIMARY KEY ((home, class, n), region)",
+    ),
+    // In the remaining tables, the write timestamp is the log position.
+    table(
+        "shard_mark",
+        "home int, class tinyint, n int, kind tinyint, id text, epoch bigint, slot bigint, \
+         PRIMARY KEY ((home, class, n), kind, id)",
+    ),
+    // Projection rows, with one table per partition layout. Each row is one cell with its own write
+    // timestamp, identified by kind and key.
+    table(
+        "row_by_conversation",
+        "conv blob, kind tinyint, key blob, value blob, PRIMARY KEY (conv, kind, key)",
+    ),
+    // A page of history spans one or two partitions.
+    table(
+        "row_by_bucket",
+        "conv blob, bucket int, kind tinyint, key blob, value blob, \
+         PRIMARY KEY ((conv, bucket), kind, key)",
+    ),
+    Table {
+        ttl_days: Some(30),
+        ..table(
+            "row_by_sender",
+            "conv blob, sender text, part tinyint, kind tinyint, key blob, value blob, \
+             PRIMARY KEY ((conv, sender, part), kind, key)",
+        )
+    },
+];
+
+#[cfg(test)]
+mod tests {
+    use wire::RegionId;
+
+    use super::*;
+
+    fn hints(dialect: Dialect, gc_grace_seconds: i32, mode: Option<&str>) -> Vec<String> {
+        let extension = |mode| format!("\x02\0\0\0\x04\0\0\0mode\x06\0\0\0{mode}").into_bytes();
+        let actual = ExistingTable {
+            speculative_retry: Some("15.00ms".into()),
+            default_time_to_live: Some(14 * 86_400),
+            gc_grace_seconds: Some(gc_grace_seconds),
+            extensions: mode.map(|mode| [("tombstone_gc".to_owned(), extension(mode))].into()),
+            ..ExistingTable::default()
+        };
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let log = TABLES.iter().find(|table| table.name == LOG).unwrap();
+        let issues = log.check("log", &actual, &options, dialect, ZoneId(1));
+        issues.into_iter().map(|issue| issue.hint).collect()
+    }
+
+    #[test]
+    fn a_table_that_drops_removals_before_the_log_expires_is_reported() {
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let table = TABLES.iter().find(|table| table.name == "row_by_bucket").unwrap();
+        let check = |days: i32| {
+            let actual = ExistingTable {
+                speculative_retry: Some("15ms".into()),
+                gc_grace_seconds: Some(days * 86_400),
+                ..ExistingTable::default()
+            };
+            table.check("rows", &actual, &options, Dialect::Cassandra, ZoneId(1))
+        };
+        assert_eq!(check(14)[0].hint, "ALTER TABLE rows WITH gc_grace_seconds = 1296000");
+        assert_eq!(check(15), []);
+    }
+
+    #[test]
+    fn a_dedupe_table_that_drops_removals_early_is_reported() {
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let table = TABLES.iter().find(|table| table.name == "row_by_sender").unwrap();
+        let actual = ExistingTable {
+            speculative_retry: Some("15ms".into()),
+            default_time_to_live: Some(30 * 86_400),
+            gc_grace_seconds: Some(GC_GRACE_SECS),
+            extensions: Some([("tombstone_gc".to_owned(), b"immediate".to_vec())].into()),
+            ..ExistingTable::default()
+        };
+        let grace = "gc_grace_seconds = 1296000";
+        for (dialect, expected) in [
+            (Dialect::Cassandra, vec![grace]),
+            (Dialect::Scylla { tablets_enforced: false }, vec![GC_AFTER_GRACE, grace]),
+        ] {
+            let issues = table.check("rows", &actual, &options, dialect, ZoneId(1));
+            assert_eq!(issues.len(), expected.len());
+            for (issue, option) in issues.iter().zip(expected) {
+                assert_eq!(issue.hint, format!("ALTER TABLE rows WITH {option}"));
+                assert!(table.options(&options, dialect, ZoneId(1)).contains(option));
+            }
+        }
+    }
+
+    #[test]
+    fn scylladb_keeps_the_removals_of_every_row_table_despite_repairs() {
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let scylla = Dialect::Scylla { tablets_enforced: false };
+        let actual = ExistingTable {
+            extensions: Some([("tombstone_gc".to_owned(), b"repair".to_vec())].into()),
+            ..ExistingTable::default()
+        };
+        for table in TABLES.iter().filter(|table| table.keeps_removals()) {
+            assert!(table.create(&options, scylla, ZoneId(1)).contains(GC_AFTER_GRACE));
+            let issues = table.check("rows", &actual, &options, scylla, ZoneId(1));
+            assert!(issues.iter().any(|it| it.hint.ends_with(GC_AFTER_GRACE)), "{}", table.name);
+        }
+    }
+
+    #[test]
+    fn a_log_that_keeps_expired_rows_is_reported() {
+        let scylla = Dialect::Scylla { tablets_enforced: false };
+        assert!(hints(scylla, 864_000, Some("immediate")).is_empty());
+        for mode in [Some("repair"), Some("timeout"), None] {
+            let expected = "ALTER TABLE log WITH tombstone_gc = {'mode': 'immediate'}";
+            assert_eq!(hints(scylla, 864_000, mode), [expected]);
+        }
+        assert!(hints(Dialect::Cassandra, GC_GRACE_SECS, None).is_empty());
+        let expected = "ALTER TABLE log WITH gc_grace_seconds = 10800";
+        assert_eq!(hints(Dialect::Cassandra, 864_000, None), [expected]);
+    }
+}
