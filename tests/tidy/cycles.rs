@@ -8,10 +8,6 @@ use super::finding::{Finding, assert_no_findings};
 use super::sources::{Paths, product_sources};
 use super::tree::{Member, files, members};
 
-/// Crates whose top-level modules still form a cycle. Do not add to this list.
-const CYCLIC_CRATES: &[&str] =
-    &["bench", "client", "config", "consumer", "conversation", "hooks", "mesh", "topology", "wire"];
-
 /// The maximum number of files in one cycle, in any crate.
 const CYCLE_FILES_MAX: usize = 3;
 
@@ -27,12 +23,7 @@ fn top_level_modules_form_no_cycle() {
     let mut findings = Vec::new();
     for member in members() {
         let graph = top_level_graph(&parse(&member, &files));
-        let cycles = cycles(&graph);
-        if !CYCLIC_CRATES.contains(&member.name.as_str()) {
-            findings.extend(cycles.iter().map(|cycle| finding(&member, &graph, cycle)));
-        } else if cycles.is_empty() {
-            findings.push(Finding::new(&member.dir, "has no cycle; remove it from CYCLIC_CRATES"));
-        }
+        findings.extend(cycles(&graph).iter().map(|cycle| finding(&member, &graph, cycle)));
     }
     assert_no_findings("the top-level modules of a crate form no cycle", HINT, findings);
 }

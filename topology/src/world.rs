@@ -12,12 +12,10 @@ mod tenancy;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::ConfigErrors;
 use serde::Deserialize;
 use wire::ids::NodeName;
 use wire::{Durability, NodeId, NodeRole, RegionId, ShardId, TenantId, ZoneId};
 
-use crate::file;
 pub use lifecycle::{ChangeRefused, RegionState};
 pub use limits::TenantLimits;
 pub use naming::NodeNameError;
@@ -225,27 +223,6 @@ pub const SHIPPED: [(&str, &str); 3] = [
 ];
 
 impl World {
-    /// Parses and validates a world file.
-    ///
-    /// # Errors
-    /// Returns all errors in the file, each with its line and a hint.
-    pub fn parse(text: &str) -> Result<Self, ConfigErrors> {
-        file::parse(text)
-    }
-
-    /// Returns the three-region world that `hearth up` uses by default.
-    #[must_use]
-    pub fn default_world() -> Self {
-        Self::shipped(SHIPPED[0].0).expect("the first built-in world exists")
-    }
-
-    /// Returns the built-in world with this name.
-    #[must_use]
-    pub fn shipped(name: &str) -> Option<Self> {
-        let (_, text) = SHIPPED.iter().find(|(shipped, _)| *shipped == name)?;
-        Some(Self::parse(text).expect("the built-in worlds are validated by a test"))
-    }
-
     /// Returns the region with this ID.
     #[must_use]
     pub fn region(&self, id: RegionId) -> Option<&Region> {

@@ -5,8 +5,6 @@
 //! instead: updates of the same conversation are merged, and only the latest connection state is
 //! kept.
 
-mod stream;
-
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +21,6 @@ use wire::client::mls::MlsEvent;
 use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload, UserPayload};
 use wire::{ConversationId, Era};
 
-pub use self::stream::Events;
 use crate::Position;
 
 /// An event delivered to the application.
@@ -96,7 +93,8 @@ pub enum Event {
         /// The `seq` of its latest message, or 0 if there is none.
         head_seq: u64,
     },
-    /// An edge has listed the user's conversations, which may have extended [`Events::position`].
+    /// An edge has listed the user's conversations, which may have extended
+    /// [`Events::position`](crate::Events::position).
     Listed,
     /// A user started or stopped typing. Delivery is best effort.
     Typing {
@@ -303,7 +301,7 @@ impl Queue {
     }
 
     /// Returns the position to store. A client that starts from it repeats unread `Rewound` events.
-    fn checkpoint(&self) -> Position {
+    pub(crate) fn checkpoint(&self) -> Position {
         let inner = self.inner.lock();
         let mut position = inner.position.clone();
         for (id, former) in &inner.unread_rewinds {
@@ -323,7 +321,26 @@ impl Queue {
         self.room.notified().await;
     }
 
-    fn pop(&self) -> Option<Event> {
+    pub(crate) fn has_ended(&self) -> bool {
+        self.inner.lock().ended
+    }
+
+    /// Waits until an event has been added or the queue has ended.
+    pub(crate) async fn wait_until_readable(&self) {
+        self.readable.notified().await;
+    }
+
+    /// Discards all present and future events.
+    pub(crate) fn close_reader(&self) {
+        let mut inner = self.inner.lock();
+        inner.reader_gone = true;
+        inner.events.clear();
+        inner.messages = 0;
+        drop(inner);
+        self.room.notify_one();
+    }
+
+    pub(crate) fn pop(&self) -> Option<Event> {
         let mut inner = self.inner.lock();
         let event = inner.events.pop_front();
         if let Some(Event::Rewound { conversation, .. }) = &event {

@@ -1,5 +1,7 @@
 //! The [`Client`] handle, which is the SDK's main entry point.
 
+mod stream;
+
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -14,32 +16,12 @@ use wire::client::event::ReceiptKind;
 use wire::client::request::PresenceChoice;
 use wire::{ClientMsgId, ConversationId, ErrorCode, UserId};
 
+pub use self::stream::Events;
 use crate::e2ee::Device;
 use crate::events::Queue;
 use crate::presence::Presences;
 use crate::service::{Draft, Follows, Inputs, Receipts, Service, State, Typing};
-use crate::{Ack, Events, Http, Options};
-
-/// The reason a message was not acknowledged.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SendError {
-    /// The message exceeds a limit, or the edge rejected it permanently. This call did not append
-    /// it.
-    #[error("{code}: {message}")]
-    Refused {
-        /// Machine-readable error code.
-        code: ErrorCode,
-        /// Human-readable description.
-        message: String,
-    },
-    /// The outbox is full ([`Options::outbox_messages`]). Nothing was sent.
-    #[error("the outbox is full")]
-    Full,
-    /// The client stopped before an acknowledgement arrived, so the message may or may not have
-    /// been appended. Resend it with the same `client_msg_id` to find out.
-    #[error("the client has stopped: {0}")]
-    Closed(String),
-}
+use crate::{Ack, Http, Options, SendError};
 
 /// A client for one user on one device. Cheap to clone. The connection closes when the last clone
 /// and the [`Events`] are dropped, or on [`Client::close`].
@@ -51,7 +33,7 @@ pub struct Client {
 }
 
 #[derive(Debug)]
-pub(crate) struct Shared {
+struct Shared {
     drafts: mpsc::Sender<Draft>,
     follows: Arc<Follows>,
     typing: Arc<Typing>,

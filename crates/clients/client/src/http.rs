@@ -37,7 +37,7 @@ use wire::client::http::{Problem, StreamTokenRequest, StreamTokenResponse};
 use wire::{ClientMsgId, ConversationId, ErrorCode};
 
 use crate::rotation::Rotation;
-use crate::{Ack, Endpoints, Options, Tokens, Trust};
+use crate::{Ack, Endpoints, Tokens, Trust};
 pub(crate) use encryption::{Encryption, NO_KEYS};
 pub use hooks::{Bot, DeliveryError, Hook, Subscription, SubscriptionTest};
 pub use media::TransferError;
@@ -103,19 +103,21 @@ enum Outcome {
     Elsewhere { reason: String, alternatives: Vec<String>, retry_after: Option<Duration> },
 }
 
+/// The part of the client's options that applies to HTTP requests.
+pub(crate) struct Settings {
+    pub(crate) net: Arc<dyn net::Net>,
+    pub(crate) trust: Trust,
+    pub(crate) endpoints: Arc<dyn Endpoints>,
+    pub(crate) tokens: Arc<dyn Tokens>,
+    pub(crate) timeout: Duration,
+    pub(crate) backoff_max: Duration,
+}
+
 impl Http {
-    /// Creates a client with the edges, tokens and timeout from `options`. Connects on the first
-    /// request.
-    #[must_use]
-    pub fn new(options: &Options) -> Self {
-        Self {
-            transport: Transport::new(options.net.clone(), options.trust.clone()),
-            endpoints: options.endpoints.clone(),
-            tokens: options.tokens.clone(),
-            timeout: options.http_timeout,
-            backoff_max: options.backoff_max,
-            encryption: None,
-        }
+    pub(crate) fn with_settings(settings: Settings) -> Self {
+        let Settings { net, trust, endpoints, tokens, timeout, backoff_max } = settings;
+        let transport = Transport::new(net, trust);
+        Self { transport, endpoints, tokens, timeout, backoff_max, encryption: None }
     }
 
     /// Returns a copy that uses different edges, for example to query a specific region.

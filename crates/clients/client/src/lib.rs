@@ -23,7 +23,7 @@
 //! | `order` | `seq` order per conversation: drops duplicates and repairs gaps |
 //! | `changes` | edits, deletions, reactions and membership changes, in `ver` order |
 //! | [`Position`] | how far the application has read each conversation, for use after a restart |
-//! | `events` | [`Events`], the stream that the application reads |
+//! | `events` | the queue that the application reads through [`Events`] |
 //! | [`http`](mod@http) | groups, members, history, inbox, push, search, files, hooks and reports |
 //! | [`e2ee`] | end-to-end encrypted conversations |
 //!
@@ -64,16 +64,18 @@ mod outbox;
 mod position;
 mod presence;
 mod rotation;
+mod send_error;
 mod service;
 mod trust;
 
 pub use endpoint::{Endpoints, TokenError, Tokens, fixed, fixed_token};
-pub use events::{Event, Events};
-pub use handle::{Client, Pending, SendError};
+pub use events::Event;
+pub use handle::{Client, Events, Pending};
 pub use http::{Http, HttpError};
 pub use nearest::Nearest;
 pub use options::{Options, Read};
 pub use position::Position;
+pub use send_error::SendError;
 pub use service::State;
 pub use trust::{Trust, TrustError};
 pub use wire::client::event::AckPayload as Ack;

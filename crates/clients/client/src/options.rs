@@ -7,6 +7,7 @@ use std::time::Duration;
 use wire::{ConversationId, DeviceId};
 
 use crate::e2ee::Keys;
+use crate::http::{Http, Settings};
 use crate::{Endpoints, Position, Tokens, Trust};
 
 /// Selects the frames that a client processes.
@@ -103,5 +104,21 @@ impl Options {
             http_timeout: Duration::from_secs(30),
             seed: None,
         }
+    }
+}
+
+impl Http {
+    /// Creates a client with the edges, tokens and timeout from `options`. Connects on the first
+    /// request.
+    #[must_use]
+    pub fn new(options: &Options) -> Self {
+        Self::with_settings(Settings {
+            net: options.net.clone(),
+            trust: options.trust.clone(),
+            endpoints: options.endpoints.clone(),
+            tokens: options.tokens.clone(),
+            timeout: options.http_timeout,
+            backoff_max: options.backoff_max,
+        })
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
 use crate::context::NodeContext;
-use crate::review;
+use crate::{dial, review};
 
 /// Clock skew above which a warning is logged, in milliseconds.
 const WARN_SKEW_MS: i64 = 10_000;
@@ -49,7 +49,7 @@ pub(crate) async fn watch(ctx: Arc<NodeContext>) {
         ctx.wall_clock.correct(ahead);
         if tick.is_multiple_of(TICKS_PER_EXPIRY_CHECK) {
             let unix_s = ctx.wall_clock.unix_ms() / 1000;
-            review::replace_expiring_links(&ctx, unix_s);
+            dial::replace_expiring_links(&ctx, unix_s);
             review::close_expired_link(&ctx, unix_s);
         }
         #[expect(

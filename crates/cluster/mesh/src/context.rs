@@ -18,7 +18,7 @@ use wire::version::Features;
 
 use crate::admission::Admission;
 use crate::channel::Channel;
-use crate::gossip::handle::GossipHandle;
+use crate::gossip_handle::GossipHandle;
 use crate::membership::Membership;
 use crate::options::Timings;
 use crate::peer_feedback::PeerFeedback;

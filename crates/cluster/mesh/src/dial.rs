@@ -274,3 +274,18 @@ pub(crate) fn install(
     }
     ctx.spawn("link", link_driver::serve(ctx.clone(), link, control));
 }
+
+/// Dials a replacement for each link that is due. Existing channels stay on the old link.
+pub(crate) fn replace_expiring_links(ctx: &Arc<NodeContext>, unix_s: u64) {
+    for link in ctx.peers.links() {
+        if link.replace_at.lock().take_if(|due| *due <= unix_s).is_none() {
+            continue;
+        }
+        let (task, peer) = (ctx.clone(), link.peer.clone());
+        ctx.spawn("replace", async move {
+            if let Err(error) = Box::pin(dial(&task, &peer)).await {
+                tracing::info!(node = %task.node, %peer, %error, "cannot replace an expiring link");
+            }
+        });
+    }
+}

@@ -17,7 +17,6 @@
 mod filter;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
-pub(crate) mod handle;
 mod member;
 mod pool;
 mod view;
@@ -29,10 +28,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 use wire::NodeId;
 
-use self::handle::Event;
 use crate::context::NodeContext;
 use crate::dial;
 use crate::edge_pool;
+use crate::gossip_handle::Event;
 use crate::incarnation;
 use crate::membership::Membership;
 use filter::LocalView;

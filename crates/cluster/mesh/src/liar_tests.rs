@@ -120,7 +120,7 @@ async fn an_expiring_link_is_replaced_while_in_use_and_can_still_be_revoked() {
     let (old, mut changes) = (active(), one.ctx().peers.changes());
 
     two.renew(ca.issue(two.node()).unwrap()).unwrap();
-    crate::review::replace_expiring_links(one.ctx(), two.certificate_expiry() - 60);
+    crate::dial::replace_expiring_links(one.ctx(), two.certificate_expiry() - 60);
     while active().id == old.id {
         timeout(DEADLINE, changes.changed()).await.unwrap().unwrap();
     }

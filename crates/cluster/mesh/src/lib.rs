@@ -55,6 +55,7 @@ mod frames;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod gossip;
+mod gossip_handle;
 mod handshake;
 mod handshake_limiter;
 #[cfg(test)]
@@ -80,6 +81,7 @@ mod review;
 mod routes;
 mod sampler;
 mod socket;
+mod stream_header;
 mod streams;
 mod tls;
 mod transport;

@@ -24,7 +24,7 @@ use crate::channel::Channel;
 use crate::context::{ACCEPT_QUEUE, Arrival, NodeContext, RELAYED_MAX};
 use crate::error::{OpenError, StartError};
 use crate::gossip::Gossip;
-use crate::gossip::handle::GossipHandle;
+use crate::gossip_handle::GossipHandle;
 use crate::membership::Membership;
 use crate::open::{self, Route};
 use crate::options::MeshOptions;

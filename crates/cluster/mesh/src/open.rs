@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout, timeout_at};
 use wire::NodeId;
-use wire::stream::{Purpose, StreamHeader};
+use wire::stream::Purpose;
 
 use crate::channel::Channel;
 use crate::context::NodeContext;
@@ -14,6 +14,7 @@ use crate::link::Link;
 use crate::peer_table::Routes;
 use crate::relay;
 use crate::routes::{Detour, prefers_detour};
+use crate::stream_header::open_header;
 
 /// Total timeout for opening a channel.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(8);
@@ -130,12 +131,6 @@ async fn try_route(
             }
         }
     }
-}
-
-/// Encodes the stream header, with the channel's purpose and this node's features.
-pub(crate) fn open_header(ctx: &NodeContext, purpose: &Purpose) -> bytes::Bytes {
-    let (purpose, features) = (purpose.clone(), ctx.features.clone());
-    StreamHeader::Open { purpose, features }.to_bytes()
 }
 
 async fn direct(ctx: &NodeContext, link: &Arc<Link>, purpose: &Purpose) -> Result<Channel, String> {

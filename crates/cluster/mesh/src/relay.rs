@@ -21,8 +21,7 @@ use crate::channel::Channel;
 use crate::codes;
 use crate::context::NodeContext;
 use crate::link::Link;
-use crate::open::open_header;
-use crate::streams::HEADER_TIMEOUT;
+use crate::stream_header::{HEADER_TIMEOUT, open_header};
 use crate::{edge_pool, tls, wildcard};
 
 /// Maximum number of chunks forwarded per read.

@@ -1,7 +1,5 @@
 //! Enforces the operator's [`Admission`](crate::Admission) on new connections, and on existing ones
-//! whenever it changes. Also replaces and closes links whose certificates expire.
-
-use std::sync::Arc;
+//! whenever it changes. Also decides when to replace or close a link whose certificate expires.
 
 use quinn::Connection;
 use rustls_pki_types::CertificateDer;
@@ -10,7 +8,7 @@ use wire::NodeId;
 use crate::admission::NotAdmitted;
 use crate::context::NodeContext;
 use crate::link::Link;
-use crate::{codes, dial, edge_pool, proof, tls};
+use crate::{codes, edge_pool, proof, tls};
 
 /// A link is replaced this long before its certificate expires, so that its calls can finish.
 const REPLACEMENT_LEAD_S: u64 = 600;
@@ -47,21 +45,6 @@ pub(crate) fn schedule_replacement(ctx: &NodeContext, link: &Link) {
     let due = expires_at.saturating_sub(REPLACEMENT_LEAD_S);
     // A new link that is already due has a certificate that was not renewed.
     *link.replace_at.lock() = (due > ctx.wall_clock.unix_ms() / 1000).then_some(due);
-}
-
-/// Dials a replacement for each link that is due. Existing channels stay on the old link.
-pub(crate) fn replace_expiring_links(ctx: &Arc<NodeContext>, unix_s: u64) {
-    for link in ctx.peers.links() {
-        if link.replace_at.lock().take_if(|due| *due <= unix_s).is_none() {
-            continue;
-        }
-        let (task, peer) = (ctx.clone(), link.peer.clone());
-        ctx.spawn("replace", async move {
-            if let Err(error) = Box::pin(dial::dial(&task, &peer)).await {
-                tracing::info!(node = %task.node, %peer, %error, "cannot replace an expiring link");
-            }
-        });
-    }
 }
 
 /// Closes one link that was authenticated with a certificate that has since expired. A peer that

@@ -2,7 +2,6 @@
 //! its type.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use quinn::{RecvStream, SendStream};
 use tokio::time::timeout;
@@ -14,9 +13,7 @@ use crate::codes;
 use crate::context::NodeContext;
 use crate::link::Link;
 use crate::relay;
-
-/// A stream is reset if its header does not arrive within this time.
-pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::stream_header::HEADER_TIMEOUT;
 
 /// Reads a stream's header and dispatches the stream. Any error resets only this stream.
 pub(crate) async fn serve(

@@ -15,7 +15,7 @@ use conversation::rebuild::Gap;
 use conversation::shard::Starts;
 use futures_util::FutureExt as _;
 use smol_str::SmolStr;
-use store::{Mark, Store, StoreError};
+use store::{Mark, Store};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
@@ -25,15 +25,13 @@ use wire::{Epoch, Position, ShardId, Slot};
 use super::pages::{Pages, ROWS_MAX};
 use crate::Projected;
 use crate::rebuild::{REBUILD_AFTER, Rebuild};
-use crate::retry::retry_forever;
+use crate::retry::retry_read;
 
 /// Number of committed frames kept in memory for readers. Older frames are read from the store.
 const RING_FRAMES_MAX: usize = 256;
 const CURSOR_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay before the log is read again after a missing row.
 const GAP_BACKOFF: Duration = Duration::from_secs(1);
-/// Delay before retrying a read that found corrupt data.
-const CORRUPT_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Returns a timer for writing progress marks. It ticks immediately, and then at multiples of
 /// `period` after `origin`, so that timers with the same origin tick together.
@@ -246,7 +244,8 @@ impl LogTail {
             return self.next_rebuilt(rebuild).await;
         }
         let mut consumer = self.consumer;
-        let rows = self.log.pages.read(&self.log, consumer.next_slot()).await;
+        let CommittedLog { pages, store, shard, committed, .. } = &self.log;
+        let rows = pages.read(store.as_ref(), *shard, consumer.next_slot(), committed).await;
         let committed = Position { epoch: self.log.epoch, slot: *self.log.committed.borrow() };
         let batch = consumer.consume(&rows, rows.len() < ROWS_MAX, &self.log.starts, committed);
         let page = batch.rows.iter().map(|row| (row.at, LogFrame::from_row(row))).collect();
@@ -324,22 +323,6 @@ impl LogTail {
         match self.log.store.write_mark(self.log.shard, mark, cursor).await {
             Ok(()) => self.written = Some(cursor),
             Err(error) => tracing::debug!(%error, ?mark, "failed to write the consumer cursor"),
-        }
-    }
-}
-
-/// Retries a read until it succeeds. Corrupt data is logged and retried too, because a log reader
-/// can afford to wait.
-pub(super) async fn retry_read<T, F: Future<Output = Result<T, StoreError>>>(
-    mut read: impl FnMut() -> F,
-) -> T {
-    loop {
-        match retry_forever(&mut read).await {
-            Ok(value) => return value,
-            Err(error) => {
-                tracing::error!(%error, "read found corrupt data, retrying");
-                tokio::time::sleep(CORRUPT_BACKOFF).await;
-            }
         }
     }
 }

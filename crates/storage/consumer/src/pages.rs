@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use conversation::log::LogRow;
-use tokio::sync::Mutex;
-use wire::Slot;
+use store::Store;
+use tokio::sync::{Mutex, watch};
+use wire::{ShardId, Slot};
 
-use super::log_tail::{CommittedLog, retry_read};
+use crate::retry::retry_read;
 
 /// Number of log rows per page.
 pub(super) const ROWS_MAX: usize = 64;
@@ -24,15 +25,21 @@ pub(super) struct Pages {
 impl Pages {
     /// Returns a page of rows starting at `from`. Reads are serialized, so a concurrent caller
     /// finds the page in the cache.
-    pub(super) async fn read(&self, log: &CommittedLog, from: Slot) -> Arc<Vec<LogRow>> {
+    pub(super) async fn read(
+        &self,
+        store: &dyn Store,
+        shard: ShardId,
+        from: Slot,
+        committed: &watch::Receiver<Slot>,
+    ) -> Arc<Vec<LogRow>> {
         let mut latest = self.latest.lock().await;
         if let Some((_, rows)) = latest.iter().find(|(first, _)| *first == from) {
             return rows.clone();
         }
-        let read = || log.store.read_log(log.shard, from, ROWS_MAX);
+        let read = || store.read_log(shard, from, ROWS_MAX);
         let rows = Arc::new(retry_read(read).await);
         metrics::counter!("hearth_log_pages_read_total").increment(1);
-        if is_cacheable(&rows, from, *log.committed.borrow()) {
+        if is_cacheable(&rows, from, *committed.borrow()) {
             latest.push_back((from, rows.clone()));
             if latest.len() > PAGES_MAX {
                 latest.pop_front();

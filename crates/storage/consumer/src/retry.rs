@@ -6,6 +6,8 @@ use store::StoreError;
 use tasks::{Backoff, retry};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+/// Delay before retrying a read that found corrupt data.
+const CORRUPT_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Retries a read until it succeeds or fails with a permanent error.
 pub async fn retry_forever<T, F>(read: impl FnMut() -> F) -> Result<T, StoreError>
@@ -25,6 +27,22 @@ where
 
 fn is_transient(error: &StoreError) -> bool {
     matches!(error, StoreError::Unavailable { .. } | StoreError::Unknown | StoreError::Closed)
+}
+
+/// Retries a read until it succeeds. Corrupt data is logged and retried too, because a log reader
+/// can afford to wait.
+pub(super) async fn retry_read<T, F: Future<Output = Result<T, StoreError>>>(
+    mut read: impl FnMut() -> F,
+) -> T {
+    loop {
+        match retry_forever(&mut read).await {
+            Ok(value) => return value,
+            Err(error) => {
+                tracing::error!(%error, "read found corrupt data, retrying");
+                tokio::time::sleep(CORRUPT_BACKOFF).await;
+            }
+        }
+    }
 }
 
 #[cfg(test)]

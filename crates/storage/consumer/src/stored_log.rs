@@ -19,8 +19,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use wire::{Durability, Position, ShardId, Slot};
 
-use super::log_tail::{CommittedLog, LogTail, Page, Publisher, retry_read};
+use super::log_tail::{CommittedLog, LogTail, Page, Publisher};
 use crate::Projected;
+use crate::retry::retry_read;
 
 /// Polling interval for a progress mark that a reader is waiting for.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -13,9 +13,9 @@ use wire::{ConversationId, ErrorCode};
 
 use super::{SessionEnd, SessionState, describe_error};
 use crate::Ack;
+use crate::SendError;
 use crate::changes::ChangeVersion;
 use crate::events::Event;
-use crate::handle::SendError;
 use crate::options::Read;
 use crate::outbox::RejectOutcome;
 use crate::service::Service;

@@ -6,10 +6,10 @@ use futures_util::FutureExt as _;
 use tokio::task::{JoinError, JoinHandle};
 use wire::ConversationId;
 
-use super::{Event, Queue};
+use super::Shared;
 use crate::Position;
 use crate::e2ee::Device;
-use crate::handle::Shared;
+use crate::events::{Event, Queue};
 
 /// A client's event stream, for a single reader. After it is dropped, the client discards all
 /// events.
@@ -32,7 +32,7 @@ struct Decrypting {
 }
 
 impl Events {
-    pub(crate) fn new(queue: Arc<Queue>, device: Option<Device>, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(queue: Arc<Queue>, device: Option<Device>, shared: Arc<Shared>) -> Self {
         Self { queue, device, decrypting: None, _shared: shared }
     }
 
@@ -50,10 +50,10 @@ impl Events {
                     None => continue,
                 }
             }
-            if self.queue.inner.lock().ended {
+            if self.queue.has_ended() {
                 return None;
             }
-            self.queue.readable.notified().await;
+            self.queue.wait_until_readable().await;
         }
     }
 
@@ -103,11 +103,6 @@ impl Events {
 
 impl Drop for Events {
     fn drop(&mut self) {
-        let mut inner = self.queue.inner.lock();
-        inner.reader_gone = true;
-        inner.events.clear();
-        inner.messages = 0;
-        drop(inner);
-        self.queue.room.notify_one();
+        self.queue.close_reader();
     }
 }
