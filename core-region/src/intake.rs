@@ -69,7 +69,7 @@ pub(crate) async fn run(intake: Arc<Intake>) {
             }
             Purpose::Votes { shard, voters } => {
                 let span = tracing::debug_span!("voter", %shard, %peer);
-                let run = voter::run(intake, (shard, voters), peer, channel);
+                let run = voter::run(intake, shard, voters, peer, channel);
                 tasks.spawn_until_stop("voter", run.instrument(span));
             }
             // The mesh rejects unknown purposes. Cores do not serve the others, and dropping a

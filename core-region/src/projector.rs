@@ -60,7 +60,8 @@ impl Projector {
     pub(crate) fn start(
         tasks: &Tasks,
         store: Arc<dyn Store>,
-        (shard, region): (ShardId, RegionId),
+        shard: ShardId,
+        region: RegionId,
         Position { epoch, slot: start }: Position,
         marks_origin: Instant,
         limits: &Arc<Limits>,

@@ -79,7 +79,7 @@ impl VoteCollector {
     ) -> Arc<Self> {
         let phase = watch::Sender::new(Phase::Claiming);
         let region = |id| {
-            let link = || Link::start(mesh, tasks, (shard, voters), id, rtt_min, phase.subscribe());
+            let link = || Link::start(mesh, tasks, shard, voters, id, rtt_min, phase.subscribe());
             let store = store::votes::in_region(&**store, id);
             Region { id, store, link: (id != mesh.node().region).then(link) }
         };

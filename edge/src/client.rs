@@ -6,7 +6,7 @@ pub(crate) mod history_access;
 pub(crate) mod mqtt;
 pub(crate) mod receipts;
 pub(crate) mod registry;
-mod send_queues;
+pub(crate) mod send_queues;
 pub(crate) mod typing;
 
 use std::sync::Arc;

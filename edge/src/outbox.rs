@@ -125,20 +125,21 @@ impl Outbox {
 
     /// Queues an event in a lane.
     pub(crate) fn push_to(&self, lane: Lane, event: Queued, bound: Bound) -> Pushed {
-        self.enqueue(lane, (event, None), bound)
+        self.enqueue(lane, event, None, bound)
     }
 
     /// Queues a change in a lane, unless the client received it before a late `resume`.
     pub(crate) fn push_change(
         &self,
         lane: Lane,
-        (event, id): (Queued, ChangeId),
+        event: Queued,
+        id: ChangeId,
         bound: Bound,
     ) -> Pushed {
-        self.enqueue(lane, (event, Some(id)), bound)
+        self.enqueue(lane, event, Some(id), bound)
     }
 
-    fn enqueue(&self, lane: Lane, (event, id): (Queued, Option<ChangeId>), bound: Bound) -> Pushed {
+    fn enqueue(&self, lane: Lane, event: Queued, id: Option<ChangeId>, bound: Bound) -> Pushed {
         let mut state = self.state.lock();
         if state.closed {
             return Pushed::Closed;

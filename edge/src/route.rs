@@ -264,13 +264,14 @@ impl<F: Feed> Route<F> {
     /// Like [`Route::signal`], for a receipt of the session with the given number, or of an HTTP request.
     pub(crate) fn receipt(
         self: &Arc<Self>,
-        (session, actor): (Option<u64>, &Actor),
+        session: Option<u64>,
+        actor: &Actor,
         conversation: ConversationId,
         signal: Signal,
     ) {
         let _guard = self.lock_shared();
         let link = self.link(&self.homes.shard_of(&conversation));
-        link.signals().push_receipt((session, actor), conversation, signal);
+        link.signals().push_receipt(session, actor, conversation, signal);
         link.wake();
     }
 

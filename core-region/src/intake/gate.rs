@@ -37,7 +37,8 @@ pub(crate) fn may_own(world: &World, shard: &ShardId, node: &NodeId) -> bool {
 #[must_use]
 pub(crate) fn may_feed(
     world: &World,
-    (shard, owner): (&ShardId, &NodeId),
+    shard: &ShardId,
+    owner: &NodeId,
     local: &NodeId,
     peer: &NodeId,
 ) -> bool {
@@ -515,7 +516,7 @@ mod tests {
             (1, "r2/core/1", "r2/edge/1", false),
         ] {
             let (shard, local, peer) = (shard(zone), node(local), node(peer));
-            let is_allowed = may_feed(&world(), (&shard, &owner), &local, &peer);
+            let is_allowed = may_feed(&world(), &shard, &owner, &local, &peer);
             assert_eq!(is_allowed, allowed, "from {local} to {peer} and zone {zone}");
         }
     }

@@ -79,9 +79,7 @@ async fn serve(
     let (world, local, peer) = (&intake.world, intake.mesh.node(), outbox.peer());
     let may_open = match stream_kind {
         StreamKind::All(shard) => gate::may_open(world, shard, peer),
-        StreamKind::FeedBatch { shard, owner } => {
-            gate::may_feed(world, (shard, owner), local, peer)
-        }
+        StreamKind::FeedBatch { shard, owner } => gate::may_feed(world, shard, owner, local, peer),
     };
     if !may_open {
         tracing::warn!("rejected a stream from a node that may not carry this zone's data");

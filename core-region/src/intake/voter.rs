@@ -33,7 +33,8 @@ const OPERATIONS_MAX: usize = 64;
 /// Serves the stream until the peer closes it.
 pub(super) async fn run(
     intake: Arc<Intake>,
-    (shard, voters): (ShardId, Vec<RegionId>),
+    shard: ShardId,
+    voters: Vec<RegionId>,
     owner: NodeId,
     channel: Channel,
 ) {

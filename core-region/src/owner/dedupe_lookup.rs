@@ -114,7 +114,7 @@ impl DedupeLookups {
         Some(Box::pin(async move {
             let read = || store.dedupe(id, &sender, &client_msg_id);
             let correct =
-                |overlay: &Overlay, seen| overlay.dedupe(id, (&sender, &client_msg_id), seen);
+                |overlay: &Overlay, seen| overlay.dedupe(id, &sender, &client_msg_id, seen);
             let seen = if let Some(early) = early
                 && let Some(seen) = early.run(id, read(), correct).await
             {

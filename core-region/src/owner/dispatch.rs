@@ -53,7 +53,8 @@ impl Dispatch {
         relocation: Relocation,
         log: CommittedLog,
         replays: mpsc::Sender<replay::Done>,
-        (loader, lookups): (Loader, DedupeLookups),
+        loader: Loader,
+        lookups: DedupeLookups,
     ) -> Self {
         let OwnerOptions { shard, store, limits, tasks, .. } = options;
         let region = options.node.region;

@@ -75,7 +75,8 @@ impl Requests {
         id: ConversationId,
         input: Input,
         reads: &EarlyReads,
-        (loader, lookups): (&Loader, &mut DedupeLookups),
+        loader: &Loader,
+        lookups: &mut DedupeLookups,
     ) {
         let (slot, is_known) = self.cache.slot(id);
         if !is_known {
@@ -150,7 +151,7 @@ impl Requests {
                 id
             }
             Fetched::Expected { id, ticket, offer, loaded } => {
-                self.on_expected_loaded((id, ticket), offer, loaded, dispatch);
+                self.on_expected_loaded(id, ticket, offer, loaded, dispatch);
                 id
             }
             Fetched::Announced { id, hold } => {

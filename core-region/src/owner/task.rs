@@ -69,7 +69,8 @@ impl OwnerTask {
         let projector = Projector::start(
             tasks,
             store.clone(),
-            (*shard, region),
+            *shard,
+            region,
             term.committed(),
             options.marks_origin,
             limits,
@@ -78,7 +79,8 @@ impl OwnerTask {
         let (publisher, mut log) = Publisher::start(
             store.clone(),
             *shard,
-            (term.starts.clone(), term.epoch),
+            term.starts.clone(),
+            term.epoch,
             projector.committed(),
             projected,
         );
@@ -95,7 +97,7 @@ impl OwnerTask {
         let (replays, replayed) = mpsc::channel(INPUTS_PER_ITERATION);
         let relocation = Relocation::new(moves, watermark, options.shard_client.clone());
         let Inherited { inputs, requests, loader, lookups, deferred } = warmup.finish(term);
-        let dispatch = Dispatch::new(&options, term, relocation, log, replays, (loader, lookups));
+        let dispatch = Dispatch::new(&options, term, relocation, log, replays, loader, lookups);
         let OwnerOptions {
             shard, store, limits, progress, wall_clock, timed_lease, collector, ..
         } = options;
@@ -163,7 +165,9 @@ impl OwnerTask {
             let result = tokio::select! {
                 biased;
                 Some(append) = self.pipeline.appends.next() => self.on_append(append),
-                Some(votes) = self.pipeline.ballots.next() => self.pipeline.on_votes(votes).and_then(|()| self.check_term()),
+                Some((slot, votes)) = self.pipeline.ballots.next() => {
+                    self.pipeline.on_votes(slot, votes).and_then(|()| self.check_term())
+                }
                 Some(read) = self.pipeline.fence_reads.next() => self.on_fence(read),
                 () = pipeline::lease_changed(&mut self.pipeline.lease) => self.pipeline.on_lease_change(),
                 Some(fetched) = self.dispatch.loader.next() => {

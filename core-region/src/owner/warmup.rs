@@ -96,7 +96,7 @@ impl Warmup {
             | OwnerRequest::Watch { conversation, .. }
             | OwnerRequest::Unwatch { conversation } => {
                 let Self { requests, loader, lookups, .. } = self;
-                requests.submit_early(conversation, input, reads, (loader, lookups));
+                requests.submit_early(conversation, input, reads, loader, lookups);
             }
             OwnerRequest::Attach
             | OwnerRequest::Detach

@@ -42,7 +42,8 @@ impl Link {
     pub(super) fn start(
         mesh: &Mesh,
         tasks: &Tasks,
-        (shard, voters): (ShardId, Voters),
+        shard: ShardId,
+        voters: Voters,
         region: RegionId,
         rtt_min: Duration,
         mut phase: watch::Receiver<Phase>,

@@ -45,7 +45,7 @@ pub(crate) async fn receipt(
     }
     let is_away = shared.presences.is_away(actor);
     for signal in receipts::signals(kind, seq, is_shared, is_away) {
-        shared.route.receipt((None, actor), id, signal);
+        shared.route.receipt(None, actor, id, signal);
     }
     if private.is_some_and(|private| Marks(private.marked_unread).take(id)) {
         let stream = people::own_stream(&shared, actor)?;

@@ -10,9 +10,12 @@ use wire::ConversationId;
 use wire::command::{Answer, Refusal, UserCommand};
 use wire::trace::TraceContext;
 
-/// A command, its span, and the callback for its response.
-pub(crate) type QueuedCommand =
-    (UserCommand, Option<TraceContext>, Box<dyn FnOnce(Result<Answer, Refusal>) + Send>);
+pub(crate) struct QueuedCommand {
+    pub(crate) command: UserCommand,
+    /// The span of the client's request.
+    pub(crate) parent: Option<TraceContext>,
+    pub(crate) reply: Box<dyn FnOnce(Result<Answer, Refusal>) + Send>,
+}
 
 #[derive(Default)]
 pub(crate) struct SendQueues(Mutex<BTreeMap<ConversationId, VecDeque<QueuedCommand>>>);
@@ -30,7 +33,7 @@ impl SendQueues {
             queue.push_back(queued);
             return None;
         }
-        if !matches!(&queued.0, UserCommand::Send(draft) if !draft.attachments.is_empty()) {
+        if !matches!(&queued.command, UserCommand::Send(draft) if !draft.attachments.is_empty()) {
             return Some(queued);
         }
         queues.insert(conversation, [queued].into());

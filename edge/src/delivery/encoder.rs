@@ -186,7 +186,7 @@ impl EncodedEvent {
         let is_own_stream = conversation.kind == ConversationKind::User;
         let lane = if is_own_stream { Lane::Receipts } else { Lane::Messages };
         let id = ChangeId { ver: self.ver(), epoch: self.epoch() };
-        match session.outbox.push_change(lane, (queued, id), effects.bound) {
+        match session.outbox.push_change(lane, queued, id, effects.bound) {
             outbox::Pushed::Full => Pushed::Full,
             outbox::Pushed::Queued | outbox::Pushed::Shed | outbox::Pushed::Closed => {
                 Pushed::Queued

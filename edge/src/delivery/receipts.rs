@@ -38,7 +38,8 @@ impl Dispatcher {
         &self,
         session: &Arc<Session>,
         conversation: ConversationId,
-        (kind, seq): (ReceiptKind, u64),
+        kind: ReceiptKind,
+        seq: u64,
     ) {
         if kind == ReceiptKind::Read {
             let mut gate = session.read_gate.lock();
@@ -60,7 +61,7 @@ impl Dispatcher {
         let is_away = session.is_away.load(Ordering::Relaxed);
         let send = move |route: &Arc<Route<Self>>, actor: &Actor, seq| {
             for signal in receipts::signals(kind, seq, is_shared, is_away) {
-                route.receipt((Some(number), actor), conversation, signal);
+                route.receipt(Some(number), actor, conversation, signal);
             }
         };
         if head_seq.is_none_or(|head_seq| seq <= head_seq) {

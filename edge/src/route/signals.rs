@@ -47,7 +47,8 @@ impl Outgoing {
     /// Queues a receipt of the session with the given number, or of an HTTP request.
     pub(crate) fn push_receipt(
         &mut self,
-        (session, actor): (Option<u64>, &Actor),
+        session: Option<u64>,
+        actor: &Actor,
         conversation: ConversationId,
         signal: Signal,
     ) {

@@ -13,7 +13,7 @@ use telemetry::trace::Span;
 use wire::client::event::{AckPayload, PongPayload, TokenRenewedPayload};
 use wire::client::request::{RequestBody, SyncAfter};
 use wire::client::{Request, RequestError};
-use wire::command::{Answer, Draft, Query, Refusal, UserCommand};
+use wire::command::{Answer, Query, Refusal, UserCommand};
 use wire::signal::Signal;
 use wire::trace::TraceParent;
 use wire::{ConversationId, ErrorCode, MessageId, UserId};
@@ -23,6 +23,7 @@ use super::resume;
 use crate::admission::rates::{self, RequestKind};
 use crate::attachments;
 use crate::backfill;
+use crate::client::send_queues::QueuedCommand;
 use crate::client::{Session, TOKEN_WITHDRAWN};
 use crate::outbox::frame::{self, Echo};
 use crate::problem::internal;
@@ -45,6 +46,24 @@ pub(crate) enum Handled {
     Malformed,
 }
 
+/// A parsed request from any transport.
+pub(crate) struct TracedRequest {
+    pub(crate) request: Request,
+    /// The client's `traceparent`, if it sent one.
+    pub(crate) parent: Option<TraceParent>,
+}
+
+/// A message or amendment on its way to the home.
+struct Submission {
+    conversation: ConversationId,
+    command: UserCommand,
+    echo: Echo,
+    /// Set for new messages.
+    message_id: Option<MessageId>,
+    span: Span,
+    timer: Timer,
+}
+
 /// Handles one text frame.
 pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &str) -> Handled {
     let is_first = session.is_first_frame();
@@ -59,32 +78,33 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
             return reject(session, error);
         }
     };
-    handle_request(sessions, session, (request, parent), is_first, &WEBSOCKET)
+    handle_request(sessions, session, TracedRequest { request, parent }, is_first, &WEBSOCKET)
 }
 
 /// Handles a parsed request, and counts it at `entry_point`.
 pub(crate) fn handle_request(
     sessions: &Arc<Sessions>,
     session: &Arc<Session>,
-    (Request { id, body }, parent): (Request, Option<TraceParent>),
+    traced: TracedRequest,
     is_first: bool,
     entry_point: &'static EntryPoint,
 ) -> Handled {
-    let timer = entry_point.start(operation(&body));
+    let body = &traced.request.body;
+    let timer = entry_point.start(operation(body));
     // Amendments cost as much log space as messages, so they are charged as sends.
     let is_send = matches!(body, RequestBody::Send { .. } | RequestBody::Amend { .. });
     if !is_send
         && let Err(refusal) = sessions.admission.rates.acquire(&session.actor, RequestKind::Frame)
     {
         timer.finish(refusal.code.into());
-        let echo = Echo { re: id, ..Echo::default() };
+        let echo = Echo { re: traced.request.id, ..Echo::default() };
         session.outbox.respond(frame::error(echo, refusal));
         return Handled::Wasted;
     }
-    if is_first && continues_a_session(&body) {
+    if is_first && continues_a_session(body) {
         metrics::counter!("hearth_reconnects_total").increment(1);
     }
-    let handled = dispatch(sessions, session, Request { id, body }, is_first, (parent, timer));
+    let handled = dispatch(sessions, session, traced, is_first, timer);
     let is_refused = is_send && session.sends_refused_ms(sessions.env.now_ms()).is_some();
     if is_refused { Handled::Wasted } else { handled }
 }
@@ -113,15 +133,26 @@ fn continues_a_session(body: &RequestBody) -> bool {
 fn dispatch(
     sessions: &Arc<Sessions>,
     session: &Arc<Session>,
-    Request { id, body }: Request,
+    traced: TracedRequest,
     is_first: bool,
-    (parent, timer): (Option<TraceParent>, Timer),
+    timer: Timer,
 ) -> Handled {
-    let (mut outcome, mut handled) = (Outcome::Ok, Handled::Request);
+    let TracedRequest { request: Request { id, body }, parent } = traced;
+    let mut outcome = Outcome::Ok;
+    let mut handled = Handled::Request;
     match body {
         RequestBody::Send { conversation, draft } => {
             let span = Span::request("message.send", &sessions.env.node, parent);
-            send(sessions, session, (id, span, timer), conversation, draft);
+            let echo = Echo {
+                re: id,
+                conversation_id: Some(conversation.to_string()),
+                client_msg_id: Some(draft.client_msg_id.to_string()),
+            };
+            let message_id =
+                Some(MessageId::derive(&conversation, &session.actor.user, &draft.client_msg_id));
+            let command = UserCommand::Send(draft);
+            let submission = Submission { conversation, command, echo, message_id, span, timer };
+            submit_command(sessions, session, submission);
             return handled;
         }
         RequestBody::Amend { conversation, client_msg_id, seq, amendment } => {
@@ -132,7 +163,9 @@ fn dispatch(
             };
             let command = UserCommand::Amend { client_msg_id, seq, amendment };
             let span = Span::request("message.amend", &sessions.env.node, parent);
-            submit_command(sessions, session, (echo, None, span, timer), conversation, command);
+            let submission =
+                Submission { conversation, command, echo, message_id: None, span, timer };
+            submit_command(sessions, session, submission);
             return handled;
         }
         RequestBody::Typing { conversation, active } => {
@@ -140,7 +173,7 @@ fn dispatch(
         }
         RequestBody::Receipt { conversation, kind, seq } => {
             if check_signal(sessions, session, id, conversation) {
-                sessions.dispatcher.send_receipt(session, conversation, (kind, seq));
+                sessions.dispatcher.send_receipt(session, conversation, kind, seq);
             } else {
                 outcome = Outcome::Rejected;
             }
@@ -304,36 +337,9 @@ async fn renew_token(
     Ok(TokenRenewedPayload { expires_at_ms })
 }
 
-fn send(
-    sessions: &Arc<Sessions>,
-    session: &Arc<Session>,
-    (re, span, timer): (Option<String>, Span, Timer),
-    conversation: ConversationId,
-    draft: Draft,
-) {
-    let echo = Echo {
-        re,
-        conversation_id: Some(conversation.to_string()),
-        client_msg_id: Some(draft.client_msg_id.to_string()),
-    };
-    let message_id = MessageId::derive(&conversation, &session.actor.user, &draft.client_msg_id);
-    submit_command(
-        sessions,
-        session,
-        (echo, Some(message_id), span, timer),
-        conversation,
-        UserCommand::Send(draft),
-    );
-}
-
 /// Sends the home a command whose response is a `message.ack`.
-fn submit_command(
-    sessions: &Arc<Sessions>,
-    session: &Arc<Session>,
-    (echo, message_id, mut span, timer): (Echo, Option<MessageId>, Span, Timer),
-    conversation: ConversationId,
-    mut command: UserCommand,
-) {
+fn submit_command(sessions: &Arc<Sessions>, session: &Arc<Session>, submission: Submission) {
+    let Submission { conversation, mut command, echo, message_id, mut span, timer } = submission;
     let attempt = message_id.map(|id| {
         let attempt = sessions.env.sends.start();
         attempt.identify(&session.actor.tenant, id);
@@ -359,8 +365,8 @@ fn submit_command(
         let draining = drain_sends(sessions.clone(), session.clone(), conversation);
         sessions.env.tasks.spawn_unboxed_until_stop("attachments", draining);
     };
-    if let Some((command, parent, reply)) =
-        session.send_queues.push(conversation, (command, parent, reply), drain)
+    if let Some(QueuedCommand { command, parent, reply }) =
+        session.send_queues.push(conversation, QueuedCommand { command, parent, reply }, drain)
     {
         sessions.route.submit(
             conversation,
@@ -373,7 +379,9 @@ fn submit_command(
 /// Resolves attachments and submits the queued commands in order.
 async fn drain_sends(sessions: Arc<Sessions>, session: Arc<Session>, conversation: ConversationId) {
     let mut outcome = Ok(());
-    while let Some((mut command, parent, reply)) = session.send_queues.pop(&conversation) {
+    while let Some(QueuedCommand { mut command, parent, reply }) =
+        session.send_queues.pop(&conversation)
+    {
         if let (Ok(()), UserCommand::Send(draft)) = (&outcome, &mut command) {
             outcome =
                 attachments::resolve(&sessions.env, &session.actor, conversation, draft).await;

@@ -212,10 +212,7 @@ impl Pipeline {
         Ok(())
     }
 
-    pub(in crate::owner) fn on_votes(
-        &mut self,
-        (slot, votes): (Slot, Votes),
-    ) -> Result<(), Stopped> {
+    pub(in crate::owner) fn on_votes(&mut self, slot: Slot, votes: Votes) -> Result<(), Stopped> {
         votes.iter().try_for_each(|(region, vote)| self.owner.on_vote(slot, *region, vote.fence))
     }
 

@@ -99,7 +99,8 @@ impl Requests {
     /// Handles the completed load of a conversation whose move was announced.
     pub(super) fn on_expected_loaded(
         &mut self,
-        (id, ticket): (ConversationId, u64),
+        id: ConversationId,
+        ticket: u64,
         offer: Option<PendingOffer>,
         loaded: Loaded,
         dispatch: &mut Dispatch,

@@ -274,7 +274,7 @@ impl RowBuilder {
         let conversation = change.conversation;
         let (seq, ts_ms) = (message.seq, change.ts_ms);
         self.put(&LastMessageRow { conversation, seq, ts_ms, at }, at);
-        self.dedupe(change, (seq, fingerprint_of_message(message)), at);
+        self.dedupe(change, seq, fingerprint_of_message(message), at);
         self.sent(conversation, message, at);
         self.mentions(conversation, message, at);
         if let (Some(root), Some(replies)) = (message.draft.thread, message.reply_no) {
@@ -284,7 +284,7 @@ impl RowBuilder {
     }
 
     /// Adds the dedupe row from which retries of this change's request are answered.
-    fn dedupe(&mut self, change: &Change, (seq, fingerprint): (u64, u64), at: Position) {
+    fn dedupe(&mut self, change: &Change, seq: u64, fingerprint: u64, at: Position) {
         let Change { conversation, ver, epoch, ts_ms, .. } = *change;
         if let Some((user, client_msg_id)) = change.event.request() {
             let entry = DedupeEntry { seq, epoch, ts_ms, fingerprint, at: self.position, ver };
@@ -323,7 +323,7 @@ impl RowBuilder {
         if let Some(pins) = &revised.pins {
             self.pins(conversation, pins, at);
         }
-        self.dedupe(change, (seq, revised.fingerprint), at);
+        self.dedupe(change, seq, revised.fingerprint, at);
     }
 
     fn reacted(&mut self, change: &Change, reacted: &Reacted, at: Position) {
@@ -339,7 +339,7 @@ impl RowBuilder {
             self.put(&row, at);
             self.put(&ReactorIndexRow(row), at);
         }
-        self.dedupe(change, (seq, reacted.fingerprint), at);
+        self.dedupe(change, seq, reacted.fingerprint, at);
     }
 
     fn pins(&mut self, conversation: ConversationId, pins: &[u64], at: Position) {

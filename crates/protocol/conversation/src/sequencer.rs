@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 use smol_str::SmolStr;
 use wire::change::{Change, Created, Event, Home, MembersChanged, Message, Recorded, Role};
-use wire::command::Refusal;
+use wire::command::{Actor, Refusal};
 use wire::{
     ConversationId, ConversationKind, Epoch, ErrorCode, Position, ShardId, TenantId, UserId,
 };
@@ -162,6 +162,14 @@ pub struct Gap {
     pub head: u64,
     /// The `ver` of the change.
     pub found: u64,
+}
+
+/// The actor of a send or an amendment, and the role in which it acts.
+#[derive(Clone, Copy)]
+struct Caller<'a> {
+    actor: &'a Actor,
+    /// `None` for a non-member.
+    role: Option<Role>,
 }
 
 impl Conversation {
@@ -311,14 +319,14 @@ impl Conversation {
             Event::MovedOut(out) => self.location = Location::after_move_out(change, out),
             Event::MovedIn(moved) => self.location = Location::after_move_in(moved),
             Event::Revised(revised) => {
-                self.record_dedupe(change, (revised.message.seq, revised.fingerprint), at);
+                self.record_dedupe(change, revised.message.seq, revised.fingerprint, at);
                 self.targets.on_revised(change, revised);
                 if let Some(pins) = &revised.pins {
                     self.pins.clone_from(pins);
                 }
             }
             Event::Reacted(reacted) => {
-                self.record_dedupe(change, (reacted.seq, reacted.fingerprint), at);
+                self.record_dedupe(change, reacted.seq, reacted.fingerprint, at);
                 self.targets.on_reacted(change, reacted);
             }
             Event::SettingsChanged(changed) => self.settings.apply(change, changed),
@@ -338,7 +346,7 @@ impl Conversation {
             Event::Expired(expired) => self.apply_expired(expired),
             Event::Mls(changed) => {
                 if let Some(request) = &changed.request {
-                    self.record_dedupe(change, (request.seq, request.fingerprint), at);
+                    self.record_dedupe(change, request.seq, request.fingerprint, at);
                 }
                 self.mls.apply(changed);
             }
@@ -364,14 +372,14 @@ impl Conversation {
 
     fn apply_message(&mut self, change: &Change, message: &Message, at: Position) {
         self.head_seq = message.seq;
-        self.record_dedupe(change, (message.seq, fingerprint_of_message(message)), at);
+        self.record_dedupe(change, message.seq, fingerprint_of_message(message), at);
         if let (Some(root), Some(reply_no)) = (message.draft.thread, message.reply_no) {
             self.targets.on_reply(change, root, reply_no);
         }
     }
 
     /// Records the dedupe entry used to respond to a retry of the request that produced `change`.
-    fn record_dedupe(&mut self, change: &Change, (seq, fingerprint): (u64, u64), at: Position) {
+    fn record_dedupe(&mut self, change: &Change, seq: u64, fingerprint: u64, at: Position) {
         let Change { epoch, ts_ms, ver, .. } = *change;
         if let Some((user, client_msg_id)) = change.event.request() {
             let entry = DedupeEntry { seq, epoch, ts_ms, fingerprint, at, ver };

@@ -83,7 +83,8 @@ impl Publisher {
     pub fn start(
         store: Arc<dyn Store>,
         shard: ShardId,
-        (starts, epoch): (Starts, Epoch),
+        starts: Starts,
+        epoch: Epoch,
         committed: watch::Receiver<Slot>,
         projected: Projected,
     ) -> (Self, CommittedLog) {

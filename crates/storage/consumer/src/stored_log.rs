@@ -162,7 +162,7 @@ impl StoredLog {
         let (committed, committed_rx) = watch::channel(Slot(0));
         let (tracker, projected, wanted) = Projected::channel(Slot(0));
         let (publisher, mut log) =
-            Publisher::start(source, shard, (lease.starts, epoch), committed_rx, tracker);
+            Publisher::start(source, shard, lease.starts, epoch, committed_rx, tracker);
         log.is_stored = true;
         Self {
             log,

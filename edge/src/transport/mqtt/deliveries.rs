@@ -158,7 +158,7 @@ impl Deliveries {
             }
         };
         let mut event = Unsettled { packet_id: None, step, is_published: false, receipt: None };
-        let packet = self.publish(version, (&json, &frame, &fields), &mut event);
+        let packet = self.publish(version, &json, &frame, &fields, &mut event);
         if event.packet_id.is_some() || event.step.is_some() {
             self.unsettled.push_back(event);
         }
@@ -168,7 +168,9 @@ impl Deliveries {
     fn publish(
         &mut self,
         version: Version,
-        (json, frame, fields): (&[u8], &Frame<'_>, &Fields<'_>),
+        json: &[u8],
+        frame: &Frame<'_>,
+        fields: &Fields<'_>,
         event: &mut Unsettled,
     ) -> Option<Vec<u8>> {
         let (topic, options) = self.route(frame, fields)?;
@@ -246,7 +248,7 @@ impl Deliveries {
         {
             if let Some((id, seq)) = receipt {
                 let OpenSession { shared, session, .. } = self.open();
-                shared.dispatcher.send_receipt(session, id, (ReceiptKind::Delivered, seq));
+                shared.dispatcher.send_receipt(session, id, ReceiptKind::Delivered, seq);
             }
             let (Source::Persistent(cursors), Some(step)) = (&mut self.source, step) else {
                 continue;

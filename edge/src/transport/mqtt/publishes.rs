@@ -24,6 +24,7 @@ use super::packet::encode::Properties;
 use super::packet::{Publish, Version};
 use super::topics::Topic;
 use crate::admission::rates::RETRY_MIN;
+use crate::session::requests::TracedRequest;
 
 #[derive(Default)]
 pub(crate) struct Publishes {
@@ -143,17 +144,14 @@ impl Publishes {
     }
 
     /// Returns the next request to submit.
-    pub(super) fn next_request(
-        &mut self,
-        version: Version,
-    ) -> Option<(Request, Option<TraceParent>)> {
+    pub(super) fn next_request(&mut self, version: Version) -> Option<TracedRequest> {
         let (number, pending) =
             (self.first..).zip(&mut self.pending).find(|(_, pending)| !pending.is_submitted)?;
         pending.is_submitted = true;
         let may_wait = version == Version::V3 || pending.packet_id.is_none();
         let (body, parent) =
             *if may_wait { pending.request.clone() } else { pending.request.take() }?;
-        Some((Request { id: Some(number.to_string()), body }, parent))
+        Some(TracedRequest { request: Request { id: Some(number.to_string()), body }, parent })
     }
 
     /// Records the response to a request. Returns a delay if it must be submitted again.

@@ -28,7 +28,7 @@ use crate::client::Session;
 use crate::outbox::Bound;
 use crate::outbox::encoded::Encoded;
 use crate::problem::internal;
-use crate::session::requests::{Handled, handle_request};
+use crate::session::requests::{Handled, TracedRequest, handle_request};
 use crate::shared::Shared;
 use crate::transport::flood::{Flood, throttle};
 use ending::End;
@@ -280,7 +280,7 @@ impl Pump {
             }
             Packet::Auth { token } => {
                 let (id, body) = (Some(AUTH_REQUEST.to_owned()), RequestBody::RenewToken { token });
-                let request = (Request { id, body }, None);
+                let request = TracedRequest { request: Request { id, body }, parent: None };
                 handle_request(&self.shared.sessions, &self.session, request, false, &MQTT);
                 return Ok(false);
             }

@@ -95,7 +95,7 @@ impl RowBuilder {
         }
         self.put(&MlsGroupRow { conversation, group, at }, at);
         if let Some(request) = request {
-            self.dedupe(change, (request.seq, request.fingerprint), at);
+            self.dedupe(change, request.seq, request.fingerprint, at);
         }
     }
 }

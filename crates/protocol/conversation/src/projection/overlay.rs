@@ -61,7 +61,8 @@ impl Overlay {
     pub fn dedupe(
         &self,
         id: ConversationId,
-        (sender, client_msg_id): (&UserId, &ClientMsgId),
+        sender: &UserId,
+        client_msg_id: &ClientMsgId,
         read: Option<DedupeEntry>,
     ) -> Option<DedupeEntry> {
         let key = ClusteringKey::Send(client_msg_id.clone());

@@ -361,7 +361,7 @@ fn an_overlay_corrects_a_read_of_any_subset_of_its_rows() {
         for subset in 0..1 << rows.len() {
             let seen = (0..rows.len()).filter(|n| subset >> n & 1 == 1).map(|n| &rows[n]);
             let (loaded, entry) = read_back(earlier.iter().chain(seen).collect());
-            let entry = overlay.dedupe(group, (&user("ann"), &key), entry);
+            let entry = overlay.dedupe(group, &user("ann"), &key, entry);
             assert_eq!((overlay.conversation(group, loaded), entry), complete, "{name}");
         }
     }

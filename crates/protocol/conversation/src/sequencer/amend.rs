@@ -16,7 +16,7 @@ use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 
 use super::reactions::{self, ReactionChange};
 use super::targets::{LoadedMessage, MessageMeta, Target};
-use super::{Conversation, Decision, Outcome, check_draft, not_found};
+use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
 use crate::dedupe::{DedupeEntry, FORGOTTEN, fingerprint_of_amendment, is_anonymized};
 use crate::moving::DecisionContext;
 use crate::redact::without_content;
@@ -126,8 +126,9 @@ impl Conversation {
     pub(super) fn decide_amend(
         &self,
         context: DecisionContext<'_>,
-        (actor, role): (&Actor, Option<Role>),
-        (client_msg_id, seq): (ClientMsgId, u64),
+        Caller { actor, role }: Caller<'_>,
+        client_msg_id: ClientMsgId,
+        seq: u64,
         mut amendment: Amendment,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
@@ -178,15 +179,15 @@ impl Conversation {
             Amendment::Edit(edit) => {
                 self.may_mention(role, &edit.draft.mentions)?;
                 self.check_encryption(actor, &edit.draft.body, require_current_epoch)?;
-                let by = (&actor.user, client_msg_id, fingerprint);
+                let by = Requester { by: &actor.user, client_msg_id, fingerprint };
                 Event::Revised(revise(ts_ms, sent, by, Some(edited(sent, edit))))
             }
             Amendment::Delete => {
-                let by = (&actor.user, client_msg_id, fingerprint);
+                let by = Requester { by: &actor.user, client_msg_id, fingerprint };
                 self.without_pins(revise(ts_ms, sent, by, None))
             }
             Amendment::React { emoji, active } => {
-                let by = (&actor.user, client_msg_id, fingerprint);
+                let by = Requester { by: &actor.user, client_msg_id, fingerprint };
                 let change = ReactionChange::Own { active };
                 let emoji = self.resolve_reaction(context, &change, target, &actor.user, &emoji)?;
                 Event::Reacted(change.event(target, sent, by, emoji)?)
@@ -271,7 +272,11 @@ impl Conversation {
             !sent.message.is_deleted() || sent.message.revision == message.revision
         })?;
         let draft = (!revision.deleted).then(|| message.draft.clone());
-        let by = (&revision.by, client_msg_id.clone(), *fingerprint);
+        let by = Requester {
+            by: &revision.by,
+            client_msg_id: client_msg_id.clone(),
+            fingerprint: *fingerprint,
+        };
         let detached = stranded.detached.clone();
         Some(Revised { detached, ..revise(self.ts_ms(context), sent, by, draft) })
     }
@@ -294,7 +299,7 @@ impl Conversation {
         let target = self.recoverable(by, client_msg_id, stored, |state| {
             state.current_seq(*seq, &stranded.author, &stranded.sent_as, first_seq)
         })?;
-        let by = (by, client_msg_id.clone(), *fingerprint);
+        let by = Requester { by, client_msg_id: client_msg_id.clone(), fingerprint: *fingerprint };
         let sent = target.meta.as_ref().filter(|sent| !sent.message.is_deleted())?;
         ReactionChange::of(stranded).event(target, sent, by, emoji.clone()).ok()
     }
@@ -340,7 +345,11 @@ fn is_retraction(amendment: &Amendment) -> bool {
 }
 
 /// The user who requests an amendment, and the request's `client_msg_id` and fingerprint.
-pub(super) type Requester<'a> = (&'a UserId, ClientMsgId, u64);
+pub(super) struct Requester<'a> {
+    pub(super) by: &'a UserId,
+    pub(super) client_msg_id: ClientMsgId,
+    pub(super) fingerprint: u64,
+}
 
 /// Returns the content of a message after an edit.
 fn edited(sent: &MessageMeta, Edit { mut draft, keeps_mentions, keeps_meta }: Edit) -> Draft {
@@ -357,7 +366,7 @@ fn edited(sent: &MessageMeta, Edit { mut draft, keeps_mentions, keeps_meta }: Ed
 pub(super) fn revise(
     ts_ms: u64,
     sent: &MessageMeta,
-    (by, client_msg_id, request): Requester<'_>,
+    Requester { by, client_msg_id, fingerprint: request }: Requester<'_>,
     content: Option<Draft>,
 ) -> Revised {
     let before = &sent.message;

@@ -13,7 +13,7 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, User
 
 use super::closed::check_not_reserved;
 use super::settings::check_name;
-use super::{Conversation, Decision, Member, Outcome, check_draft, not_found};
+use super::{Caller, Conversation, Decision, Member, Outcome, check_draft, not_found};
 use crate::dedupe::{DedupeEntry, Preload, fingerprint, is_anonymized};
 use crate::moving::DecisionContext;
 use crate::roles::{self, MembershipRequest};
@@ -93,9 +93,12 @@ impl Conversation {
             self.check_not_third_party(&actor.user)?;
         }
         match command {
-            UserCommand::Send(draft) => {
-                self.decide_send(context, (actor, self.member_role(actor)), draft, stored)
-            }
+            UserCommand::Send(draft) => self.decide_send(
+                context,
+                Caller { actor, role: self.member_role(actor) },
+                draft,
+                stored,
+            ),
             UserCommand::CreateGroup { name, members } => {
                 self.decide_group(context, actor, name, members)
             }
@@ -106,8 +109,8 @@ impl Conversation {
                 MembershipRequest { add: &add, remove: &remove, roles: &roles },
             ),
             UserCommand::Amend { client_msg_id, seq, amendment } => {
-                let by = (actor, self.member_role(actor));
-                self.decide_amend(context, by, (client_msg_id, seq), amendment, stored)
+                let by = Caller { actor, role: self.member_role(actor) };
+                self.decide_amend(context, by, client_msg_id, seq, amendment, stored)
             }
             UserCommand::Register => self.decide_register(context, actor),
             UserCommand::ChangeSettings(settings) => self.decide_settings(context, actor, settings),
@@ -176,11 +179,11 @@ impl Conversation {
             // A hook is created by an admin, so it may post wherever admins may.
             MeshCommand::Post(draft) => {
                 let role = actor.user.is_hook().then_some(Role::Admin);
-                self.decide_send(context, (actor, role), draft, stored)
+                self.decide_send(context, Caller { actor, role }, draft, stored)
             }
             MeshCommand::Remove { client_msg_id, seq } => {
-                let by = (actor, Some(Role::Admin));
-                self.decide_amend(context, by, (client_msg_id, seq), Amendment::Delete, stored)
+                let by = Caller { actor, role: Some(Role::Admin) };
+                self.decide_amend(context, by, client_msg_id, seq, Amendment::Delete, stored)
             }
             MeshCommand::Close => self.decide_close(context, actor),
             // The driver reads a page and calls `decide_scrub` instead.
@@ -234,11 +237,10 @@ impl Conversation {
         self.members.get(&actor.user).map(|member| member.role)
     }
 
-    /// Decides a send by an actor with the given role, which is `None` for a non-member.
     fn decide_send(
         &self,
         context: DecisionContext<'_>,
-        (actor, role): (&Actor, Option<Role>),
+        Caller { actor, role }: Caller<'_>,
         mut draft: Draft,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {

@@ -88,7 +88,7 @@ impl ReactionChange {
         self,
         target: &Target,
         sent: &MessageMeta,
-        (by, client_msg_id, fingerprint): Requester<'_>,
+        Requester { by, client_msg_id, fingerprint }: Requester<'_>,
         emoji: SmolStr,
     ) -> Result<Reacted, Refusal> {
         let (active, generation) = (self.is_addition(), target.generation_of(&emoji));
@@ -174,7 +174,7 @@ impl Conversation {
         let (target, sent) = self.amendable(&actor.user, seq)?;
         let change = ReactionChange::Remove(of);
         let emoji = self.resolve_reaction(context, &change, target, &actor.user, emoji)?;
-        let by = (&actor.user, client_msg_id, fingerprint);
+        let by = Requester { by: &actor.user, client_msg_id, fingerprint };
         Ok(self.commit(context, Event::Reacted(change.event(target, sent, by, emoji)?)))
     }
 }

@@ -8,7 +8,7 @@ use wire::change::{Change, Event, MembersChanged, Reactors, Revised};
 use wire::command::ScrubTarget;
 use wire::limits::MEMBERS_PER_CHANGE;
 
-use super::amend::revise;
+use super::amend::{Requester, revise};
 use super::reactions::ReactionChange;
 use super::targets::{MessageMeta, Targets};
 use super::{Conversation, LoadedMessage, Member};
@@ -89,7 +89,9 @@ impl Conversation {
 
 fn deletion(sent: &Change, (ver, ts_ms): (u64, u64), pins: &mut Vec<u64>) -> Option<Event> {
     let sent = MessageMeta::from_change(sent.clone())?;
-    let revised = revise(ts_ms, &sent, (&UserId::erased(), request_id(ver), FORGOTTEN), None);
+    let by =
+        Requester { by: &UserId::erased(), client_msg_id: request_id(ver), fingerprint: FORGOTTEN };
+    let revised = revise(ts_ms, &sent, by, None);
     let was_pinned = pins.contains(&sent.message.seq);
     pins.retain(|seq| *seq != sent.message.seq);
     Some(Event::Revised(Revised { pins: was_pinned.then(|| pins.clone()), ..revised }))
@@ -108,7 +110,11 @@ fn reaction_removals(
     let sent =
         target.meta.as_ref().filter(|it| !it.message.is_deleted() && it.message.sender != *user)?;
     let removals = (first_ver..).zip(target.reactions_of(user)?).map(|(ver, emoji)| {
-        let by = (&UserId::erased(), request_id(ver), FORGOTTEN);
+        let by = Requester {
+            by: &UserId::erased(),
+            client_msg_id: request_id(ver),
+            fingerprint: FORGOTTEN,
+        };
         let change = ReactionChange::Remove(Reactors::User(user.clone()));
         change.event(target, sent, by, emoji.clone()).ok().map(Event::Reacted)
     });
