@@ -68,8 +68,8 @@ fn exit_on_panic() {
 }
 
 /// Returns a channel of key, paste and resize events. They are read on a dedicated thread, because
-/// crossterm loops forever once the terminal is closed (crossterm #793) and would block the task
-/// that has to detect the hangup.
+/// crossterm loops forever once the terminal is closed and would block the task that has to detect
+/// the hangup (<https://github.com/crossterm-rs/crossterm/issues/793>).
 pub(super) fn keys() -> mpsc::Receiver<io::Result<Event>> {
     let (out, keys) = mpsc::channel(KEYS_MAX);
     tokio::task::spawn_blocking(move || {

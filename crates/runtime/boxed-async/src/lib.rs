@@ -3,8 +3,8 @@
 //!
 //! It differs from `async-trait` in that all borrowed arguments share one lifetime, so the function
 //! needs no `where` clause. rustc caches a proof of `Send` separately for each set of such clauses
-//! (rust-lang/rust#87012), which took most of the time of checking the store, the server and the
-//! services.
+//! (<https://github.com/rust-lang/rust/issues/87012>), which took most of the time of checking the
+//! store, the server and the services.
 
 use proc_macro::TokenStream;
 use quote::{ToTokens as _, format_ident, quote};

@@ -34,7 +34,7 @@ pub(super) struct Handle {
     /// The region in which single-region shards are read and written. It is the handle's own region
     /// unless the caller selected another.
     pub(super) target_region: RegionId,
-    /// Whether multi-region shards are also read and written in `at` alone.
+    /// Whether multi-region shards are also read and written in `target_region` alone.
     pub(super) is_local: bool,
     /// The prepared statements for each of the region's zones.
     pub(super) zones: Arc<HashMap<ZoneId, Statements>>,

@@ -190,7 +190,7 @@ pub struct Follower {
     pub last_ts_ms: Option<u64>,
 }
 
-/// An event that a node observed or caused. `docs/console.md` lists the kinds.
+/// An event that a node observed or caused. `docs/reference/console-api.md` lists the kinds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Event {
