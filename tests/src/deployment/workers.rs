@@ -1,4 +1,4 @@
-//! Adds workers to a running deployment for one test, following `docs/workers.md`.
+//! Adds workers to a running deployment for one test, following `docs/guides/workers.md`.
 
 use std::fs;
 

@@ -3,11 +3,13 @@
 
 use std::time::{Duration, Instant};
 
+use hearth_bench::load::{Flow, Pace, Sends};
+use hearth_bench::sessions::{Login, Role};
 use hearth_stories::mesh::{Mesh, load_world};
 use hearth_stories::{eventually_within, http};
 use serde_json::{Value, json};
 
-use crate::wires::WsClient;
+use crate::rounds::Clients;
 use crate::{median, people};
 
 const READERS: usize = 100_000;
@@ -33,22 +35,25 @@ pub(crate) async fn run() {
 
     let edges = http::get(&home, "/v1/config", &owner).await.body["edges"].take();
     let edges = edges.as_array().unwrap().iter().map(|edge| edge["url"].as_str().unwrap());
-    let open = |(n, edge)| WsClient::open(edge, &people::token(mesh.dir(), &format!("reader-{n}")));
-    let mut sockets = Vec::new();
-    for reader in (0..CONNECTED).zip(edges.cycle()) {
-        sockets.push(open(reader));
-        if sockets.len() % 1_000 == 0 {
-            sockets.iter_mut().for_each(ping);
-        }
-    }
+    let login = |edge: &str, user: &str| Login {
+        url: edge.to_owned(),
+        token: people::token(mesh.dir(), user),
+    };
+    let logins: Vec<_> = (0..CONNECTED)
+        .zip(edges.cycle())
+        .map(|(n, edge)| login(edge, &format!("reader-{n}")))
+        .collect();
+    let mut clients = Clients::default();
+    clients.open(&[login(&home, "admin-0")], Role::Sender).await;
+    clients.open(&logins, Role::Receiver).await;
     for (name, channel) in [("control", &small), ("channel", &large)] {
-        sockets.iter_mut().for_each(ping);
-        let (before, mut times_ms) = (http::counter(&admin, CROSSINGS).await, Vec::new());
-        for n in 0..MESSAGES {
-            let started_at = Instant::now();
-            send_message(&home, &owner, channel, n).await;
-            sockets.iter_mut().for_each(wait_for_message);
-            times_ms.push(started_at.elapsed().as_secs_f64() * 1_000.0);
+        let sends = Sends::Messages(channel.clone());
+        clients.flows = vec![Flow { session: 0, sends, receivers: CONNECTED }];
+        let before = http::counter(&admin, CROSSINGS).await;
+        let mut times_ms = Vec::new();
+        for _ in 0..MESSAGES {
+            let outcome = clients.run(Pace::Once, Duration::ZERO).await;
+            times_ms.extend(outcome.complete.p50());
         }
         let crossings = http::counter(&admin, CROSSINGS).await - before;
         println!(
@@ -58,12 +63,13 @@ pub(crate) async fn run() {
             crossings as f64 / f64::from(MESSAGES)
         );
     }
-    drop(sockets);
+    drop(clients);
 
     mesh.run_ok(&["region", "kill", &regions[0]]);
     let (started_at, away) = (Instant::now(), mesh.edge(&regions[1]));
-    let pause = async |channel| {
-        send_message(&away, &owner, channel, MESSAGES).await;
+    let pause = async |channel: &str| {
+        let send = json!({"conversation_id": channel, "client_msg_id": "last", "body": "hi"});
+        post(&away, "/v1/messages", &owner, send).await;
         started_at.elapsed()
     };
     let (control, channel) = tokio::join!(pause(&small), pause(&large));
@@ -103,27 +109,4 @@ async fn post(edge: &str, path: &str, token: &str, body: Value) -> Value {
     let response = http::post(edge, path, token, body).await;
     assert!(response.status < 300, "{}", response.body);
     response.body
-}
-
-async fn send_message(edge: &str, token: &str, channel: &str, n: u32) {
-    let send = json!({"conversation_id": channel, "client_msg_id": format!("m{n}"), "body": "hi"});
-    post(edge, "/v1/messages", token, send).await;
-}
-
-/// Keeps the session alive. These clients do not respond to the edge's pings, so the edge would
-/// otherwise disconnect them.
-fn ping(socket: &mut WsClient) {
-    socket.send(r#"{"type":"ping"}"#);
-}
-
-/// Waits for the next message.
-fn wait_for_message(socket: &mut WsClient) {
-    let mut received = false;
-    loop {
-        socket.drain(|text| received |= text.windows(11).any(|window| window == b"message.new"));
-        if received {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(1));
-    }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use hearth_bench::load::Pace;
 use hearth_bench::samples::Samples;
 use hearth_stories::deployment::{Deployment, NodeRole};
 use hearth_stories::http;
@@ -18,11 +19,10 @@ use scylla::policies::load_balancing::DefaultPolicy;
 use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
 
-use crate::senders::Senders;
+use crate::rounds::{Clients, ROUND};
 use crate::{machine, median};
 
 const ROUNDS: usize = 5;
-const ROUND: Duration = Duration::from_secs(6);
 const CONCURRENCY: usize = 64;
 /// Size in bytes of a log frame that contains one benchmark message.
 const FRAME: usize = 400;
@@ -46,22 +46,27 @@ pub(crate) fn run() {
 }
 
 /// Compares a core's append, fence read and acknowledgement with the two raw statements. Sends one
-/// message at a time, with a pause of `pause` in between.
+/// message at a time, `pause` apart.
 fn one_sender(
     deployment: &Deployment,
     runtime: &tokio::runtime::Runtime,
     bare: &Arc<Bare>,
     pause: Duration,
 ) {
-    let mut senders = Senders::new(deployment.dir(), &deployment.edges_from(1)[0], 1);
+    let mut senders = Clients::senders(runtime, deployment.dir(), &deployment.edges_from(1)[0], 1);
+    let pace = if pause.is_zero() {
+        Pace::Closed { window: 1 }
+    } else {
+        Pace::Open { rate: 1.0 / pause.as_secs_f64() }
+    };
     let (mut control, mut commits, mut acks) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         control.push(runtime.block_on(bare.round(1, pause)).mean_ms);
         let before = runtime.block_on(Sum::scrape(deployment, "hearth_commit_seconds"));
-        let acked = senders.round_with_pauses(pause, || f64::NAN);
+        let acked = runtime.block_on(senders.run(pace, ROUND));
         let after = runtime.block_on(Sum::scrape(deployment, "hearth_commit_seconds"));
         commits.push((after - before).mean() * 1_000.0);
-        acks.push(acked.mean_ms);
+        acks.push(acked.complete.mean().unwrap());
     }
     let (control, commit, ack) = (median(control), median(commits), median(acks));
     println!("  sequential, {pause:?} apart: two raw statements {control:.2} ms");
@@ -71,13 +76,14 @@ fn one_sender(
 
 /// Measures acknowledged messages per second, and the CPU time that the nodes spend on them.
 fn many_senders(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare: &Arc<Bare>) {
-    let mut senders = Senders::new(deployment.dir(), &deployment.edges_from(1)[0], CONCURRENCY);
+    let mut senders =
+        Clients::senders(runtime, deployment.dir(), &deployment.edges_from(1)[0], CONCURRENCY);
     let cpu = || deployment.nodes.iter().map(|node| node.cpu_seconds()).sum::<f64>();
     let (mut control, mut rates, mut costs, mut p99s) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         control.push(runtime.block_on(bare.round(CONCURRENCY, Duration::ZERO)).per_s);
-        let acked = senders.round(cpu);
+        let acked = runtime.block_on(senders.round(ROUND, cpu));
         rates.push(acked.acks_per_s);
         p99s.push(acked.p99_ms);
         costs.push(acked.cpu_ms_per_1000);

@@ -11,7 +11,7 @@ use hearth_stories::socket::Socket;
 use hearth_stories::{HANG_TIMEOUT, eventually_within};
 use serde_json::{Value, json};
 
-use crate::senders::{Senders, mean_rate};
+use crate::rounds::{Clients, ROUND, mean_rate};
 use crate::{cpu_s, median_of};
 
 const SENDERS: usize = 64;
@@ -38,8 +38,8 @@ pub(crate) fn run(args: &[String]) {
         })
         .await;
     });
-    let mut senders = Senders::new(mesh.dir(), &admin.edge, SENDERS);
-    let mut round = || senders.round(|| cpu_s(mesh.pid()));
+    let mut senders = Clients::senders(&runtime, mesh.dir(), &admin.edge, SENDERS);
+    let mut round = || runtime.block_on(senders.round(ROUND, || cpu_s(mesh.pid())));
 
     let before: Vec<_> = (0..CONTROL_ROUNDS).map(|_| round()).collect();
     let mut erasure = runtime.block_on(request(&admin, json!({"user_id": "leaver"})));

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use hearth_bench::usage::resident_kib;
 use hearth_stories::mesh::Mesh;
+use hearth_stories::socket::Socket;
+use serde_json::json;
 
 use crate::people;
-use crate::wires::WsClient;
 
 const ROUNDS: usize = 3;
 const USERS: usize = 40;
@@ -34,18 +35,15 @@ pub(crate) fn run() {
         (0..USERS).map(|n| people::token(mesh.dir(), &format!("user-{n}"))).collect();
     let members: Vec<_> = (1..USERS).map(|n| format!("user-{n}")).collect();
     let group = people::group(&edge, &tokens[0], &members);
-    fill(&edge, &tokens[0], &group);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(fill(&edge, &tokens[0], &group));
     let before = mib(pid);
     let mut peak: f64 = 0.0;
     for _ in 0..ROUNDS {
         let pages: Vec<_> =
             (0..PAGES).map(|n| request_history(&edge, &tokens[n % USERS], &group)).collect();
         let syncs: Vec<_> = (0..SYNCS)
-            .map(|n| {
-                let mut socket = WsClient::open(&edge, &tokens[n % USERS]);
-                socket.send(&format!(r#"{{"type":"sync","payload":{{"after":{{"{group}":0}}}}}}"#));
-                socket
-            })
+            .map(|n| runtime.block_on(request_sync(&edge, &tokens[n % USERS], &group)))
             .collect();
         let started_at = Instant::now();
         while started_at.elapsed() < BURST {
@@ -70,19 +68,19 @@ fn mib(pid: u32) -> f64 {
     resident_kib(pid).unwrap() / 1024.0
 }
 
-fn fill(edge: &str, token: &str, group: &str) {
-    let mut socket = WsClient::open(edge, token);
+async fn fill(edge: &str, token: &str, group: &str) {
+    let mut socket = Socket::session(edge, token).await;
     let body = "y".repeat(BODY_BYTES);
     for n in 0..MESSAGES {
-        socket.send(&format!(
-            r#"{{"type":"message.send","conversation_id":"{group}","client_msg_id":"m-{n}","payload":{{"body":"{body}"}}}}"#
-        ));
-        let mut acked = false;
-        while !acked {
-            socket.drain(|text| acked |= text.windows(11).any(|window| window == b"message.ack"));
-            std::thread::yield_now();
-        }
+        socket.send_message(group, &format!("m-{n}"), &body).await.unwrap();
+        socket.next_of("message.ack").await;
     }
+}
+
+async fn request_sync(edge: &str, token: &str, group: &str) -> Socket {
+    let mut socket = Socket::session(edge, token).await;
+    socket.send(json!({"type": "sync", "payload": {"after": {group: 0}}})).await.unwrap();
+    socket
 }
 
 fn request_history(edge: &str, token: &str, group: &str) -> TcpStream {

@@ -1,17 +1,14 @@
 //! TLS clients that skip certificate verification, because only the server is being measured.
 
-use std::net::TcpStream;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme, StreamOwned,
-};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
@@ -25,22 +22,6 @@ pub(crate) fn client() -> Arc<ClientConfig> {
         .with_no_client_auth();
     config.resumption = Resumption::disabled();
     Arc::new(config)
-}
-
-/// A connection with a completed TLS handshake.
-pub(crate) struct TlsConnection(pub(crate) StreamOwned<ClientConnection, TcpStream>);
-
-impl TlsConnection {
-    pub(crate) fn connect(server: &str, config: &Arc<ClientConfig>) -> Self {
-        let mut stream = TcpStream::connect(server).unwrap();
-        stream.set_nodelay(true).unwrap();
-        let name = ServerName::try_from("localhost").unwrap();
-        let mut connection = ClientConnection::new(config.clone(), name).unwrap();
-        while connection.is_handshaking() {
-            connection.complete_io(&mut stream).unwrap();
-        }
-        Self(StreamOwned::new(connection, stream))
-    }
 }
 
 #[derive(Debug)]

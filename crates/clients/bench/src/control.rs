@@ -2,14 +2,13 @@
 //! runs as a separate process on the same CPUs and disk as the mesh, and is driven by the same load
 //! generator.
 
-pub(super) mod child;
 pub(super) mod server;
 
 use anyhow::Context as _;
 use client::Trust;
 
-use self::child::Child;
 use super::Run;
+use super::child::Child;
 use super::sessions::{Login, Role, Sessions};
 use super::target::Target;
 

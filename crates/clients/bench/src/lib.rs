@@ -1,25 +1,27 @@
-//! `hearth bench`: a mesh measured from outside, each figure beside a control of the same run.
+//! `hearth bench`: benchmarks a mesh through its public protocol. Each result is compared with a
+//! *control*, which is a minimal baseline measured in the same run.
 //!
-//! | module | in the order of a run |
+//! | module | purpose, in the order of a run |
 //! |---|---|
-//! | [`options`] | what to measure, and where |
-//! | [`target`] | the mesh: the local one, a deployment, or one that is started for this run |
-//! | [`sessions`], [`pacer`], [`load`] | the generator: bare WebSockets, in an open or a closed loop |
-//! | [`control`], [`path`], [`distances`] | the controls: a bare server, and the round trips of the route |
-//! | [`latency`], [`throughput`], [`fanout`], [`idle`], [`storm`], [`presence`], [`failover`], [`history`] | the benchmarks |
-//! | [`controls`] | each part of the route alone, without a mesh |
-//! | [`population`] | the many sessions of `idle` and `storm` |
-//! | [`samples`], [`usage`], [`admin`] | times; CPU and memory; what the nodes count |
-//! | [`warnings`] | when a run is not to be trusted |
-//! | [`progress`], [`report`] | what is shown during a run, and after it |
+//! | `options` | defines the command line |
+//! | `target`, `child` | connect to the local mesh or a deployment, or start a temporary mesh |
+//! | [`sessions`], `pacer`, [`load`] | generate open-loop or closed-loop load over raw WebSockets |
+//! | `control`, `path`, `distances` | provide the controls: a bare server, and a route's minimum latency |
+//! | `latency`, `throughput`, `fanout`, `idle`, `storm`, `presence`, `failover`, `history` | implement one benchmark each |
+//! | `controls` | measures this machine's network and disk, without a mesh |
+//! | `population` | creates the users and groups for `idle` and `storm` |
+//! | [`samples`], [`usage`], `admin` | collect latencies, CPU and memory use, and node metrics |
+//! | `warnings` | detects unreliable runs |
+//! | `progress`, `report` | print the progress and the results |
 //!
 //! The crate also implements two related commands: [`replay`] and [`capacity`].
-//! The benchmarks in `benches/` are built only by `cargo bench`.
+//! The benchmarks in `benches/` use the same load generator, and are built only by `cargo bench`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod admin;
 pub mod capacity;
+mod child;
 mod control;
 mod controls;
 mod distances;
@@ -28,7 +30,7 @@ mod fanout;
 mod history;
 mod idle;
 mod latency;
-mod load;
+pub mod load;
 mod options;
 mod pacer;
 mod path;
@@ -38,7 +40,7 @@ mod progress;
 pub mod replay;
 mod report;
 pub mod samples;
-mod sessions;
+pub mod sessions;
 mod storm;
 mod target;
 mod throughput;

@@ -7,8 +7,11 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use tokio_util::sync::CancellationToken;
+
 use super::Run;
 use super::pacer::Pacer;
+use super::progress::Progress;
 use super::samples::Samples;
 use super::sessions::{Arrival, ArrivalKind, Sessions};
 use super::usage;
@@ -25,15 +28,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A session and the frames that it sends repeatedly.
 #[derive(Clone)]
-pub(super) struct Flow {
-    pub(super) session: usize,
-    pub(super) sends: Sends,
+pub struct Flow {
+    pub session: usize,
+    pub sends: Sends,
     /// Number of receivers expected for each send.
-    pub(super) receivers: usize,
+    pub receivers: usize,
 }
 
 #[derive(Clone)]
-pub(super) enum Sends {
+pub enum Sends {
     /// Messages to this conversation.
     Messages(String),
     Pings,
@@ -44,7 +47,7 @@ pub(super) enum Sends {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Pace {
+pub enum Pace {
     /// Open loop: `rate` sends per second, rotating through the flows.
     Open { rate: f64 },
     /// Closed loop: `window` sends in flight.
@@ -53,14 +56,14 @@ pub(super) enum Pace {
     Once,
 }
 
-pub(super) struct Load<'a> {
+pub struct Load<'a> {
     /// Label for the progress bar.
-    pub(super) name: &'a str,
-    pub(super) flows: &'a [Flow],
-    pub(super) pace: Pace,
+    pub name: &'a str,
+    pub flows: &'a [Flow],
+    pub pace: Pace,
     /// Sends scheduled during the warm-up are made but not measured.
-    pub(super) warm_up: Duration,
-    pub(super) duration: Duration,
+    pub warm_up: Duration,
+    pub duration: Duration,
 }
 
 /// A measured response or delivery.
@@ -73,35 +76,35 @@ pub(super) struct Sample {
 }
 
 #[derive(Default)]
-pub(super) struct Outcome {
+pub struct Outcome {
     /// Number of sends, including the warm-up.
-    pub(super) sent: u64,
+    pub sent: u64,
     /// Time from a send's scheduled time to its last response or delivery.
-    pub(super) complete: Samples,
+    pub complete: Samples,
     /// Time from a send's first delivery to its last.
-    pub(super) spread: Samples,
+    pub spread: Samples,
     /// Time from a send's scheduled time until it was actually sent.
-    pub(super) lateness: Samples,
+    pub lateness: Samples,
     /// Number of rejected sends, by error code.
-    pub(super) rejected: BTreeMap<String, u64>,
+    pub rejected: BTreeMap<String, u64>,
     /// Number of sends with a missing response or delivery.
-    pub(super) incomplete: usize,
+    pub incomplete: usize,
     /// Number of duplicate arrivals at a session. Duplicates are detected only while the send is
     /// still outstanding.
-    pub(super) duplicates: usize,
-    pub(super) closed: usize,
+    pub duplicates: usize,
+    pub closed: usize,
     /// Number of sends that completed between the warm-up and the end, regardless of when they were
     /// scheduled.
-    pub(super) completed: u64,
+    pub completed: u64,
     /// Length of the measured period. Shorter than planned if the run was stopped.
-    pub(super) elapsed: Duration,
+    pub elapsed: Duration,
     /// CPU use of the load generator, as a fraction of one CPU.
-    pub(super) generator_cpu: Option<f64>,
+    pub generator_cpu: Option<f64>,
 }
 
 impl Outcome {
     /// Returns the number of completed sends per second.
-    pub(super) fn rate(&self) -> f64 {
+    pub fn rate(&self) -> f64 {
         self.completed as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
     }
 }
@@ -135,9 +138,24 @@ impl Load<'_> {
         &self,
         run: &Run<'_>,
         sessions: &mut Sessions,
+        observe: impl FnMut(Sample),
+    ) -> Outcome {
+        self.drive(&run.progress, &run.stop, sessions, observe).await
+    }
+
+    /// Sends for the whole duration without showing progress, then waits for outstanding responses.
+    pub async fn run_to_end(&self, sessions: &mut Sessions) -> Outcome {
+        self.drive(&Progress::none(), &CancellationToken::new(), sessions, drop).await
+    }
+
+    async fn drive(
+        &self,
+        progress: &Progress,
+        stop: &CancellationToken,
+        sessions: &mut Sessions,
         mut observe: impl FnMut(Sample),
     ) -> Outcome {
-        run.progress.timed_step(self.name, self.warm_up + self.duration);
+        progress.timed_step(self.name, self.warm_up + self.duration);
         let (start, cpu_before) = (Instant::now(), usage::own_cpu());
         let (measured_from, end) = (start + self.warm_up, start + self.warm_up + self.duration);
         let mut running = Running::new(self.flows, sessions, measured_from..end);
@@ -157,7 +175,7 @@ impl Load<'_> {
             let is_done_sending = pacer.is_none() && now >= end;
             let is_over = is_done_sending
                 && (running.outstanding.is_empty() || now - last_response > DRAIN_TIMEOUT);
-            if is_over || is_full || run.stop.is_cancelled() {
+            if is_over || is_full || stop.is_cancelled() {
                 break;
             }
             tokio::select! {
@@ -175,12 +193,12 @@ impl Load<'_> {
                         last_response = at;
                     }
                 }
-                _ = progress_timer.tick() => run.progress.set_elapsed(start.elapsed()),
+                _ = progress_timer.tick() => progress.set_elapsed(start.elapsed()),
             }
         }
         let cpu = usage::own_cpu().zip(cpu_before).map(|(now, before)| now - before);
         Outcome {
-            incomplete: if run.stop.is_cancelled() { 0 } else { running.outstanding.len() },
+            incomplete: if stop.is_cancelled() { 0 } else { running.outstanding.len() },
             elapsed: Instant::now().min(end).saturating_duration_since(measured_from),
             generator_cpu: cpu.map(|cpu| cpu.div_duration_f64(start.elapsed())),
             ..running.outcome

@@ -6,7 +6,6 @@ use std::time::Duration;
 use clap::value_parser;
 use control_api::discovery::DataDir;
 
-use super::control;
 use crate::range_parser;
 
 /// Benchmark a mesh and compare each result with a baseline measured in the same run
@@ -31,7 +30,7 @@ pub(super) enum Command {
     Controls(Controls),
     /// Run the minimal server that benchmarks use as their baseline
     #[command(hide = true, after_help = "Example:\n  hearth bench bare-server --dir .")]
-    BareServer(control::server::Options),
+    BareServer(BareServerOptions),
 }
 
 #[derive(clap::Subcommand, Debug)]
@@ -86,6 +85,16 @@ pub(super) struct Output {
     /// Write a self-contained HTML report
     #[arg(long, value_name = "FILE.html")]
     pub(super) report: Option<PathBuf>,
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct BareServerOptions {
+    /// Directory in which to create the temporary log file
+    #[arg(long)]
+    pub(super) dir: PathBuf,
+    /// Serve clients over TLS
+    #[arg(long)]
+    pub(super) tls: bool,
 }
 
 #[derive(clap::Args, Debug)]
@@ -161,6 +170,9 @@ pub(super) struct TemporaryMeshOptions {
     /// Also run push, search, media, hooks, moderation and compliance
     #[arg(long)]
     pub(super) services: bool,
+    /// Enable tracing, but sample no requests
+    #[arg(long)]
+    pub(super) tracing: bool,
     /// Pin the mesh and the baseline server to these CPUs, in taskset's list format
     #[arg(long, value_name = "LIST")]
     pub(super) server_cpus: Option<String>,

@@ -19,7 +19,8 @@ use super::{usage, warnings};
 /// A column's key in the JSON row, and its heading.
 pub(super) type Column = (&'static str, &'static str);
 
-/// The result of a run. Its JSON form is the last output line specified in PROTOCOL.md 9.
+/// The result of a run. `--json` prints it in the format described in
+/// `docs/guides/benchmarking.md`.
 #[derive(Default, Serialize)]
 pub(super) struct Report {
     bench: &'static str,

@@ -30,14 +30,14 @@ pub(super) const READ_BUFFER_BYTES: usize = 2_048;
 
 /// The edge URL and token of a session.
 #[derive(Clone)]
-pub(crate) struct Login {
-    pub(super) url: String,
-    pub(super) token: String,
+pub struct Login {
+    pub url: String,
+    pub token: String,
 }
 
 /// A session's role. Every session receives the responses to its own frames.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
+pub enum Role {
     Sender,
     /// Also reports the messages and presence changes that it receives.
     Receiver,
@@ -63,7 +63,7 @@ pub(super) enum ArrivalKind {
 }
 
 /// A set of open sessions, identified by index. Dropping it disconnects them all.
-pub(super) struct Sessions {
+pub struct Sessions {
     /// Prefix of every frame ID, so that frames from other clients are ignored.
     prefix: String,
     issued: u64,
@@ -89,8 +89,14 @@ pub(super) struct Hello {
     resume: String,
 }
 
+impl Default for Sessions {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Sessions {
-    pub(super) fn new() -> Self {
+    pub fn new() -> Self {
         let (arrivals_tx, arrivals) = mpsc::channel(ARRIVALS_MAX);
         let prefix = format!("{:x}-", tasks::clock::unix_time().as_micros());
         let (frames, tickets, tasks) = (Vec::new(), Vec::new(), JoinSet::new());
@@ -101,7 +107,7 @@ impl Sessions {
     ///
     /// # Errors
     /// Fails if a session is rejected permanently or does not receive `hello` in time.
-    pub(super) async fn open(
+    pub async fn open(
         &mut self,
         trust: &Trust,
         logins: &[Login],
@@ -133,7 +139,7 @@ impl Sessions {
     }
 
     /// Queues a frame. Returns `false` if the session is closed or its queue is full.
-    pub(super) fn send(&self, session: usize, frame: String) -> bool {
+    pub fn send(&self, session: usize, frame: String) -> bool {
         self.frames[session].as_ref().is_some_and(|frames| frames.try_send(frame).is_ok())
     }
 

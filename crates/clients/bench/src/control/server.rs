@@ -11,7 +11,6 @@
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use control_api::out;
@@ -26,6 +25,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{self, Message, WebSocket, accept_with_config};
 
 use super::super::load::BODY;
+use super::super::options::BareServerOptions;
 use super::super::sessions::{Frame, READ_BUFFER_BYTES};
 
 /// ID of the conversation that includes every session.
@@ -36,16 +36,6 @@ const ENVELOPE_BYTES: usize = 250;
 const BACKLOG: i32 = 4_096;
 const LISTENER: Token = Token(usize::MAX - 1);
 const STDIN: Token = Token(usize::MAX - 2);
-
-#[derive(clap::Args, Debug)]
-pub(crate) struct Options {
-    /// Directory in which to create the temporary log file
-    #[arg(long)]
-    dir: PathBuf,
-    /// Serve clients over TLS
-    #[arg(long)]
-    tls: bool,
-}
 
 /// The first line that the server prints, once it is listening.
 #[derive(Serialize, Deserialize)]
@@ -78,7 +68,7 @@ struct Server {
 }
 
 /// Runs the server until stdin closes.
-pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+pub(crate) fn run(options: &BareServerOptions) -> anyhow::Result<()> {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None)?;
     socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
     socket.listen(BACKLOG)?;

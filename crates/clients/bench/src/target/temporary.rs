@@ -10,7 +10,7 @@ use toml::Table;
 use topology::World;
 use wire::ZoneId;
 
-use super::super::control::child::Child;
+use super::super::child::Child;
 use super::super::options::{Common, MeshDefaults};
 
 /// The tenant rate limits that a benchmark could reach.
@@ -25,6 +25,9 @@ const LIMITS: [&str; 9] = [
     "open_requests_per_user",
     "presence_watches_per_user",
 ];
+
+/// Every request takes the sampling decision, but none is expected to reach the collector.
+const TRACING: [&str; 4] = ["--otlp", "http://127.0.0.1:9", "--trace-ratio", "0.000000001"];
 
 /// A running temporary mesh. Dropping it kills the process and removes its directory.
 pub(super) struct TemporaryMesh {
@@ -55,7 +58,10 @@ impl TemporaryMesh {
             (tls, "--tls"),
             (!options.services, "--no-services"),
         ];
-        let flags: Vec<_> = flags.iter().filter_map(|(on, flag)| on.then_some(*flag)).collect();
+        let mut flags: Vec<_> = flags.iter().filter_map(|(on, flag)| on.then_some(*flag)).collect();
+        if options.tracing {
+            flags.extend(TRACING);
+        }
         let mut command = Child::command(common)?;
         command.args(["up", "--json", "--supervised"]).args(&flags).arg("--data").arg(dir.path());
         let (up, _ready) = Child::start(command).await.context("the mesh did not start")?;

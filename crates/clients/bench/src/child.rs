@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, ensure};
 
-use super::super::options::Common;
+use super::options::Common;
 
 /// A child process that is killed on drop. It also exits when its stdin closes, so it does not
 /// outlive a parent that was killed.
