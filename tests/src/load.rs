@@ -2,11 +2,10 @@
 //!
 //! There is one group per home region. Each region has one writer per group: an SDK client that
 //! sends messages one at a time, retries, and switches edges. Each region also has a watcher that
-//! follows all groups. At the end, all sends, acks, live events and the history of every region go
-//! to the checker that the replay and the simulator also use.
+//! follows all groups. The clients and their verification are those of `hearth replay`; see
+//! [`workload`].
 
-mod ledger;
-
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,16 +13,15 @@ use std::time::{Duration, Instant};
 
 use auth::DevIssuer;
 use checker::Report;
-use client::{Client, Event, Events, Http, Read, TokenError, Tokens};
+use client::{Http, TokenError, Tokens};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use wire::client::MessageContent;
 use wire::client::http::CreateGroup;
-use wire::{ClientMsgId, ConversationId, DeviceId, Durability, TenantId, UserId};
+use wire::{ClientMsgId, ConversationId, Durability, TenantId, UserId};
+use workload::{Acked, Ledger, Message, Sender, Watchers};
 
-use self::ledger::{Ledger, WriterState};
 use crate::deployment::{Deployment, REGIONS};
-use crate::{eventually, eventually_within};
+use crate::{HANG_TIMEOUT, eventually, eventually_within};
 
 /// Maximum time for live delivery to bring every watcher up to date. After that, the test fails.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,19 +47,6 @@ impl Group {
     }
 }
 
-/// The timing of an acknowledged message.
-#[derive(Clone, Debug)]
-pub struct Acked {
-    /// Number of the group's home region, starting at 1.
-    pub home: usize,
-    /// Number of the writer's region, starting at 1.
-    pub from: usize,
-    /// When the writer passed the message to its client.
-    pub sent: Instant,
-    /// When the client received the acknowledgement.
-    pub acked: Instant,
-}
-
 /// A running load of writers and watchers.
 pub struct Load {
     /// One group per home region.
@@ -69,9 +54,10 @@ pub struct Load {
     ledger: Arc<Ledger>,
     stop: CancellationToken,
     writers: JoinSet<()>,
-    watchers: JoinSet<()>,
-    readers: Vec<Client>,
-    histories: Vec<(String, Http)>,
+    writers_per_group: usize,
+    watchers: Watchers,
+    /// The client that reads the final history in each region.
+    histories: Vec<Http>,
 }
 
 /// The rate and kind of the messages.
@@ -135,46 +121,30 @@ impl Load {
     pub async fn start_at(keys: &Path, edges: Vec<Vec<String>>, pace: Pace) -> Self {
         let issuer = DevIssuer::load(keys).expect("the development key exists");
         let clients = ClientFactory { issuer, edges };
-        let ledger = Arc::new(Ledger::default());
+        let groups = create_groups(&clients, pace).await;
+        let ledger = Arc::new(Ledger::new(groups.iter().map(|group| group.conversation).collect()));
+        if pace.durability == Durability::Region {
+            ledger.allow_forks();
+        }
+        let options = |index: usize, device| client::Options {
+            device: Some(device),
+            ..clients.options(&watcher(pace), index + 1)
+        };
+        let watchers = Watchers::connect(&ledger, &REGIONS, HANG_TIMEOUT, options).await;
+        let history = |region| {
+            let edge = clients.edges(region)[0].clone();
+            Http::new(&clients.options(&watcher(pace), region)).at(client::fixed(vec![edge]))
+        };
         let mut load = Self {
-            groups: Vec::new(),
+            groups,
             ledger,
             stop: CancellationToken::new(),
             writers: JoinSet::new(),
-            watchers: JoinSet::new(),
-            readers: Vec::new(),
-            histories: Vec::new(),
+            writers_per_group: REGIONS.len() * pace.writers,
+            watchers: watchers.expect("an edge accepts each watcher"),
+            histories: (1..=REGIONS.len()).map(history).collect(),
         };
-        load.create_groups(&clients, pace).await;
-        load.watch(&clients, pace).await;
-        for group in &load.groups {
-            for from in 1..=REGIONS.len() {
-                for n in 0..pace.writers {
-                    let user = writer(group.home, from, n);
-                    let options = client::Options {
-                        read: Read::Acks,
-                        ..clients.options(user.as_str(), from)
-                    };
-                    let lane =
-                        u64::try_from((group.home * REGIONS.len() + from) * pace.writers + n)
-                            .expect("the lane number fits");
-                    load.ledger
-                        .lock()
-                        .lanes
-                        .insert(lane, WriterState { home: group.home, sent_last_acked: None });
-                    let writer = Writer {
-                        user,
-                        lane,
-                        group: group.clone(),
-                        from,
-                        pause: pace.pause,
-                        ledger: Arc::clone(&load.ledger),
-                        stop: load.stop.clone(),
-                    };
-                    load.writers.spawn(writer.write(options));
-                }
-            }
-        }
+        load.start_writers(&clients, pace);
         let started = Instant::now();
         for home in 1..=REGIONS.len() {
             load.until_acked(home, started).await;
@@ -182,45 +152,23 @@ impl Load {
         load
     }
 
-    async fn create_groups(&mut self, clients: &ClientFactory, pace: Pace) {
-        for home in 1..=REGIONS.len() {
-            let writers = (1..=REGIONS.len())
-                .flat_map(|from| (0..pace.writers).map(move |n| writer(home, from, n)));
-            let request = CreateGroup {
-                encryption: None,
-                history_visibility: None,
-                name: format!("room {home}"),
-                kind: None,
-                members: writers.map(|user| user.to_string()).collect(),
-                home_region: Some(REGIONS[home - 1].to_owned()),
-                durability: Some(pace.durability),
-            };
-            let http = Http::new(&clients.options(&watcher(pace), home));
-            let created = http.create_group(&request).await.expect("a group");
-            if pace.durability == Durability::Region {
-                self.ledger.lock().checker.may_fork(created.conversation_id);
+    fn start_writers(&mut self, clients: &ClientFactory, pace: Pace) {
+        for group in &self.groups {
+            for from in 1..=REGIONS.len() {
+                for n in 0..pace.writers {
+                    let user = writer(group.home, from, n);
+                    let options = clients.options(user.as_str(), from);
+                    let writer = Writer {
+                        user,
+                        lane: self.writers.len() as u64,
+                        conversation: group.conversation,
+                        pause: pace.pause,
+                        ledger: Arc::clone(&self.ledger),
+                        stop: self.stop.clone(),
+                    };
+                    self.writers.spawn(writer.write(options));
+                }
             }
-            self.groups.push(Group { home, conversation: created.conversation_id });
-        }
-    }
-
-    async fn watch(&mut self, clients: &ClientFactory, pace: Pace) {
-        for (n, region) in REGIONS.iter().enumerate() {
-            let options = client::Options {
-                device: DeviceId::new(format!("watch-{n}")).ok(),
-                ..clients.options(&watcher(pace), n + 1)
-            };
-            self.histories.push((
-                (*region).to_owned(),
-                Http::new(&options).at(client::fixed(vec![clients.edges(n + 1)[0].clone()])),
-            ));
-            let (client, events) = Client::connect(options);
-            for group in &self.groups {
-                client.follow(group.conversation, 0).expect("a new client accepts a follow");
-            }
-            client.ready().await.expect("an edge accepts the watcher");
-            self.watchers.spawn(watch(n, (*region).to_owned(), events, Arc::clone(&self.ledger)));
-            self.readers.push(client);
         }
     }
 
@@ -230,11 +178,9 @@ impl Load {
         let description =
             format!("acknowledgements of all writers in the group of {}", REGIONS[home - 1]);
         eventually(&description, || async {
-            self.ledger
-                .lock()
-                .writers(home)
-                .all(|writer| writer.sent_last_acked >= Some(since))
-                .then_some(())
+            let acks = self.acks_after(home, since).filter(|ack| ack.sent >= since);
+            let lanes: BTreeSet<u64> = acks.map(|ack| ack.lane).collect();
+            (lanes.len() == self.writers_per_group).then_some(())
         })
         .await;
     }
@@ -243,27 +189,30 @@ impl Load {
     /// messages sent earlier, the wait is measured from `since`.
     #[must_use]
     pub fn longest_stall(&self, home: usize, since: Instant) -> Duration {
-        let ledger = self.ledger.lock();
-        let waited = ledger.acks.iter().filter(|ack| ack.home == home && ack.acked > since);
+        let waited = self.acks_after(home, since);
         waited.map(|ack| ack.acked - ack.sent.max(since)).max().unwrap_or_default()
     }
 
     /// Returns the number of messages acknowledged so far.
     #[must_use]
     pub fn acked(&self) -> usize {
-        self.ledger.lock().acks.len()
+        self.ledger.counts().acked as usize
     }
 
     /// Returns the number of acknowledged messages in the group of `home` that were sent after
     /// `since`.
     #[must_use]
     pub fn acked_since(&self, home: usize, since: Instant) -> usize {
-        self.ledger.lock().acks.iter().filter(|ack| ack.home == home && ack.sent > since).count()
+        self.acks_after(home, since).filter(|ack| ack.sent > since).count()
+    }
+
+    fn acks_after(&self, home: usize, since: Instant) -> impl Iterator<Item = Acked> {
+        self.ledger.acks_after(self.groups[home - 1].conversation, since).into_iter()
     }
 
     /// Reads the final history of a region's watcher at another edge, because its own is gone.
     pub fn read_history_at(&mut self, region: usize, edge: String) {
-        let (_, http) = &mut self.histories[region - 1];
+        let http = &mut self.histories[region - 1];
         *http = http.at(client::fixed(vec![edge]));
     }
 
@@ -276,52 +225,28 @@ impl Load {
         self.stop.cancel();
         let writers = async { while self.writers.join_next().await.is_some() {} };
         if tokio::time::timeout(ACK_TIMEOUT, writers).await.is_err() {
-            panic!("messages were never acknowledged: {:?}", self.ledger.lock().errors);
+            panic!("messages were never acknowledged: {:?}", self.ledger.errors());
         }
-        let conversations: Vec<_> = self.groups.iter().map(|group| group.conversation).collect();
-        let mut observers: Vec<String> = REGIONS.iter().map(|region| watcher_in(region)).collect();
-        for (region, http) in &self.histories {
-            let observer = format!("the history at {region}");
-            for &conversation in &conversations {
-                let messages = http
-                    .history_after(conversation, 0)
-                    .await
-                    .unwrap_or_else(|error| panic!("{observer}: {error}"));
-                for message in &messages {
-                    self.ledger.observe(&observer, conversation, message);
-                }
-            }
-            observers.push(observer);
+        let ledger = self.ledger;
+        for (region, http) in REGIONS.iter().zip(&self.histories) {
+            let read = ledger.read_history(region, http).await;
+            read.unwrap_or_else(|error| panic!("the history at {region}: {error}"));
         }
-        // Every watcher must have seen everything in the histories.
+        // Every watcher must receive everything in the histories, without requesting it again.
         eventually_within(DELIVERY_TIMEOUT, "every watcher to receive all messages", || async {
-            let ledger = self.ledger.lock();
-            let seen = |n: usize, of| ledger.seen.get(&(n, of)) >= ledger.heads.get(&of);
-            conversations.iter().all(|&of| (0..REGIONS.len()).all(|n| seen(n, of))).then_some(())
+            ledger.is_delivered().then_some(())
         })
         .await;
-        for reader in &self.readers {
-            reader.close().await;
-        }
-        while self.watchers.join_next().await.is_some() {}
-        let mut ledger = self.ledger.lock();
-        for &conversation in &conversations {
-            for observer in &observers {
-                ledger.checker.complete(observer, conversation, 1);
-            }
-        }
+        self.watchers.close().await;
+        let counts = ledger.counts();
+        assert_eq!(counts.malformed, 0, "every message has an id and a sender");
         Outcome {
-            report: ledger.checker.report(),
-            acks: std::mem::take(&mut ledger.acks),
-            recovered: ledger.recovered.len(),
-            missing_since_ms: ledger
-                .recovered
-                .iter()
-                .filter_map(|id| ledger.acked_ms.get(id))
-                .min()
-                .copied(),
-            reconnects: ledger.reconnects,
-            client_errors: std::mem::take(&mut ledger.client_errors),
+            report: ledger.report(),
+            acks: ledger.acks(),
+            recovered: counts.recovered,
+            missing_since_ms: ledger.earliest_recovered_ms(),
+            reconnects: counts.reconnects,
+            client_errors: ledger.client_errors(),
         }
     }
 }
@@ -348,6 +273,25 @@ impl fmt::Display for Outcome {
     }
 }
 
+async fn create_groups(clients: &ClientFactory, pace: Pace) -> Vec<Group> {
+    let mut groups = Vec::new();
+    for home in 1..=REGIONS.len() {
+        let writers = (1..=REGIONS.len())
+            .flat_map(|from| (0..pace.writers).map(move |n| writer(home, from, n)));
+        let request = CreateGroup {
+            name: format!("room {home}"),
+            members: writers.map(|user| user.to_string()).collect(),
+            home_region: Some(REGIONS[home - 1].to_owned()),
+            durability: Some(pace.durability),
+            ..CreateGroup::default()
+        };
+        let http = Http::new(&clients.options(&watcher(pace), home));
+        let created = http.create_group(&request).await.expect("a group");
+        groups.push(Group { home, conversation: created.conversation_id });
+    }
+    groups
+}
+
 fn writer(home: usize, from: usize, n: usize) -> UserId {
     UserId::new(format!("writer-{home}-{from}-{n}")).expect("a short name")
 }
@@ -355,10 +299,6 @@ fn writer(home: usize, from: usize, n: usize) -> UserId {
 /// Each durability class has its own user, so that two loads can run at once.
 fn watcher(pace: Pace) -> String {
     format!("watcher-{}", pace.durability)
-}
-
-fn watcher_in(region: &str) -> String {
-    format!("the watcher in {region}")
 }
 
 /// Creates client options and tokens for the load's users.
@@ -398,8 +338,7 @@ fn now_ms() -> u64 {
 struct Writer {
     user: UserId,
     lane: u64,
-    group: Group,
-    from: usize,
+    conversation: ConversationId,
     pause: Duration,
     ledger: Arc<Ledger>,
     stop: CancellationToken,
@@ -407,51 +346,23 @@ struct Writer {
 
 impl Writer {
     async fn write(self, options: client::Options) {
-        let (client, mut events) = Client::connect(options);
-        let listening = async {
-            while let Some(event) = events.next().await {
-                self.ledger.record_event(self.user.as_str(), &event);
-            }
-            std::future::pending::<()>().await;
-        };
-        tokio::select! {
-            () = self.send_all(&client) => {}
-            () = listening => {}
-        }
-        client.close().await;
+        let (sender, events) = Sender::connect(&self.user, options, &self.ledger);
+        sender.run(events, self.send_all(&sender)).await;
     }
 
-    async fn send_all(&self, client: &Client) {
+    async fn send_all(&self, sender: &Sender<'_>) {
         let mut n = 0u64;
         while !self.stop.is_cancelled() {
             n += 1;
             let body = format!("{} says {n}", self.user);
             let id =
                 ClientMsgId::new(format!("{}-{n}", self.user)).expect("the message id is valid");
-            let sent = self.ledger.record_send(self, &id, &body);
-            let payload = MessageContent::text(body);
-            let acked = match client.queue(self.group.conversation, id.clone(), payload).await {
-                Ok(pending) => pending.await,
-                Err(error) => Err(error),
-            };
-            match acked {
-                Ok(ack) => self.ledger.record_ack(self, &id, sent, &ack),
-                Err(error) => return self.ledger.record_error(format!("{}: {error}", self.user)),
+            let message =
+                Message { lane: self.lane, conversation: self.conversation, id: &id, text: &body };
+            if let Err(error) = sender.send(message).await {
+                return self.ledger.record_error(format!("{}: {error}", self.user));
             }
             _ = tokio::time::timeout(self.pause, self.stop.cancelled()).await;
-        }
-    }
-}
-
-async fn watch(watcher: usize, region: String, mut events: Events, ledger: Arc<Ledger>) {
-    let name = watcher_in(&region);
-    while let Some(event) = events.next().await {
-        ledger.record_event(&name, &event);
-        if let Event::Message { conversation, message } = event {
-            ledger.observe(&name, conversation, &message);
-            let mut ledger = ledger.lock();
-            let seen = ledger.seen.entry((watcher, conversation)).or_default();
-            *seen = (message.epoch, message.seq).max(*seen);
         }
     }
 }

@@ -151,6 +151,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     ("control-api", &["auth", "client", "net", "tasks", "topology", "wire"]),
     ("server", ALL_CRATES),
     ("tui", &["client", "control-api", "wire"]),
+    ("workload", &["checker", "client", "wire"]),
     (
         "bench",
         &[
@@ -165,6 +166,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
             "tasks",
             "topology",
             "wire",
+            "workload",
         ],
     ),
     ("test-cluster", &[]),
@@ -231,6 +233,7 @@ const ALL_CRATES: &[&str] = &[
     "topology",
     "tui",
     "wire",
+    "workload",
 ];
 
 /// Dependencies that are forbidden even as dev-dependencies, because they would pull in code that

@@ -5,34 +5,30 @@
 //! | [`log`] | parses the log files |
 //! | [`plan`] | assigns each message a sender, a send time and an ID |
 //! | [`setup`] | creates one group per file, with its authors as members |
-//! | [`ledger`] | records sends, acks and deliveries, and detects stalls |
-//! | [`senders`] | clients that send the messages |
-//! | [`watchers`] | one client per region that receives every conversation |
+//! | [`driver`] | sends the messages as a [`workload`], waits for their delivery, and detects stalls |
 //! | [`verdict`] | reads history from every region, checks the invariants and builds the summary |
 //!
 //! [`demo`] replays generated logs as the console's demo traffic.
 
 pub mod demo;
-mod ledger;
+mod driver;
 pub mod log;
 mod plan;
-mod senders;
 mod setup;
 mod verdict;
-mod watchers;
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use control_api::access::Access;
 use control_api::discovery::DataDir;
 use control_api::out;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio_util::sync::CancellationToken;
+use workload::Counts;
 
-use self::ledger::Ledger;
+use self::driver::Driver;
 use self::plan::Plan;
 
 /// Replay IRC logs through the local mesh and verify that every message is delivered
@@ -94,14 +90,15 @@ async fn replay(options: Options) -> anyhow::Result<()> {
     let progress = progress_bar(options.json);
     progress.set_message("preparing groups and members");
     let plan = Plan::new(logs, options.speed)?;
-    let plan = Arc::new(setup::create_groups(&access, plan, quiet_timeout).await?);
-    let ledger = Arc::new(Ledger::new(plan.clone(), access.regions().len(), quiet_timeout));
-    let bar = tokio::spawn(show_progress(progress.clone(), ledger.clone()));
-    let result = send_and_wait(&access, &plan, &ledger).await;
+    let plan = setup::create_groups(&access, plan, quiet_timeout).await?;
+    let driver = Driver::new(plan, quiet_timeout);
+    let watchers = access.regions().len() as u64;
+    let bar = tokio::spawn(show_progress(progress.clone(), driver.clone(), watchers));
+    let result = send_and_wait(&access, &driver).await;
     bar.abort();
     progress.finish_and_clear();
     let seconds = result?;
-    let verdict = verdict::verify(&access, &dir, &plan, &ledger, seconds).await?;
+    let verdict = verdict::verify(&access, &dir, &driver, seconds).await?;
     if options.json {
         out::json(&verdict.summary)?
     } else {
@@ -112,23 +109,19 @@ async fn replay(options: Options) -> anyhow::Result<()> {
 
 /// Sends all messages and waits until every watcher has received them. Returns the elapsed time in
 /// seconds.
-async fn send_and_wait(
-    access: &Access,
-    plan: &Arc<Plan>,
-    ledger: &Arc<Ledger>,
-) -> anyhow::Result<f64> {
-    let watchers = watchers::Watchers::start(access, plan, ledger).await?;
-    ledger.begin();
+async fn send_and_wait(access: &Access, driver: &Driver) -> anyhow::Result<f64> {
+    let watchers = driver.watch(access).await?;
+    let started_at = Instant::now();
     tokio::select! {
-        done = senders::send_all(access, plan, ledger, CancellationToken::new()) => done?,
-        error = ledger.wait_for_stall() => return Err(error),
+        done = driver.send_all(access, CancellationToken::new()) => done?,
+        error = driver.wait_for_stall() => return Err(error),
     }
     tokio::select! {
-        done = watchers.catch_up() => done?,
-        error = ledger.wait_for_stall() => return Err(error),
+        done = driver.catch_up(&watchers) => done?,
+        error = driver.wait_for_stall() => return Err(error),
     }
-    let seconds = ledger.elapsed().as_secs_f64();
-    watchers.stop().await;
+    let seconds = started_at.elapsed().as_secs_f64();
+    watchers.close().await;
     Ok(seconds)
 }
 
@@ -143,20 +136,28 @@ fn progress_bar(json: bool) -> ProgressBar {
 
 /// Updates the progress bar until aborted. Without a terminal, prints a line on stderr whenever
 /// more messages have been acknowledged.
-async fn show_progress(bar: ProgressBar, ledger: Arc<Ledger>) {
-    let (has_terminal, mut last_reported) = (std::io::stderr().is_terminal(), 0);
+async fn show_progress(bar: ProgressBar, driver: Driver, watchers: u64) {
+    let has_terminal = std::io::stderr().is_terminal();
+    let planned = driver.plan.sends.len() as u64;
+    let mut last_reported = 0;
     loop {
-        let snapshot = ledger.snapshot();
-        if !has_terminal && snapshot.acked != last_reported {
-            last_reported = snapshot.acked;
-            out::note(format_args!(
-                "replay: {last_reported} of {} messages acknowledged",
-                snapshot.planned
-            ));
+        let Counts { acked, delivered, reconnects, .. } = driver.ledger.counts();
+        if !has_terminal && acked != last_reported {
+            last_reported = acked;
+            out::note(format_args!("replay: {acked} of {planned} messages acknowledged"));
         }
-        bar.set_length(snapshot.planned);
-        bar.set_position(snapshot.acked);
-        bar.set_message(snapshot.to_string());
+        let mut parts =
+            vec![format!("{delivered}/{} received by {watchers} watchers", planned * watchers)];
+        if reconnects > 0 {
+            parts.push(format!("{reconnects} reconnects"));
+        }
+        let stalled_s = driver.ledger.stalled_for().as_secs();
+        if stalled_s >= 2 {
+            parts.push(format!("no progress for {stalled_s} s"));
+        }
+        bar.set_length(planned);
+        bar.set_position(acked);
+        bar.set_message(parts.join(", "));
         tokio::time::sleep(Duration::from_millis(150)).await;
     }
 }

@@ -2,20 +2,19 @@
 //! the first tenant.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use admin::console::{Traffic, TrafficCheck};
+use admin::console::{Traffic, TrafficCheck, TrafficProgress};
 use anyhow::ensure;
 use control_api::access::Access;
 use tokio::time::{sleep, timeout};
 use wire::UserId;
+use workload::{Counts, Ledger};
 
-use super::ledger::Ledger;
+use super::driver::Driver;
 use super::log::{Line, Log, Skipped};
 use super::plan::Plan;
-use super::watchers::Watchers;
-use super::{senders, setup, verdict};
+use super::{setup, verdict};
 
 /// Messages per second in each group. It determines the resolution of the measured pause.
 const RATE: u64 = 8;
@@ -41,10 +40,10 @@ async fn send_and_verify(dir: &Path, traffic: Traffic) -> anyhow::Result<Traffic
     let access = Access::open(dir, None)?;
     let logs = access.regions().iter().map(|region| log(region, traffic.seconds));
     let plan = Plan::new(logs.collect::<anyhow::Result<_>>()?, Some(SPEED))?;
-    let plan = Arc::new(setup::create_groups(&access, plan, STEP_TIMEOUT).await?);
-    let ledger = Arc::new(Ledger::new(plan.clone(), access.regions().len(), STEP_TIMEOUT));
-    let watchers = Watchers::start(&access, &plan, &ledger).await?;
-    ledger.begin();
+    let plan = setup::create_groups(&access, plan, STEP_TIMEOUT).await?;
+    let driver = Driver::new(plan, STEP_TIMEOUT);
+    let watchers = driver.watch(&access).await?;
+    let started_at = Instant::now();
     // Unlike a replay, a drill continues through an outage of any length.
     let deadline = async {
         traffic.stop.run_until_cancelled(sleep(Duration::from_secs(traffic.seconds))).await;
@@ -52,17 +51,18 @@ async fn send_and_verify(dir: &Path, traffic: Traffic) -> anyhow::Result<Traffic
         sleep(STEP_TIMEOUT).await;
     };
     tokio::select! {
-        sent = senders::send_all(&access, &plan, &ledger, traffic.stop.clone()) => sent?,
+        sent = driver.send_all(&access, traffic.stop.clone()) => sent?,
         () = deadline => {}
-        () = report_progress(&traffic, &ledger) => {}
+        () = report_progress(&traffic, &driver.ledger) => {}
     }
     traffic.stop.cancel();
-    let (progress, seconds) = (ledger.traffic_progress(), ledger.elapsed().as_secs_f64());
+    let progress = progress(&driver.ledger);
+    let seconds = started_at.elapsed().as_secs_f64();
     (traffic.on_progress)(progress);
     ensure!(progress.sent > 0, "the traffic was stopped before its first message");
     // After a timeout, the checker reports the messages that are missing.
-    timeout(STEP_TIMEOUT, watchers.catch_up()).await.unwrap_or(Ok(()))?;
-    let verdict = verdict::verify(&access, dir, &plan, &ledger, seconds).await?;
+    timeout(STEP_TIMEOUT, driver.catch_up(&watchers)).await.unwrap_or(Ok(()))?;
+    let verdict = verdict::verify(&access, dir, &driver, seconds).await?;
     ensure!(!verdict.summary.history_read_from.is_empty(), "no region is up to serve the history");
     let summary = serde_json::to_value(&verdict.summary)?;
     Ok(TrafficCheck { has_passed: verdict.check().is_ok(), summary })
@@ -70,9 +70,15 @@ async fn send_and_verify(dir: &Path, traffic: Traffic) -> anyhow::Result<Traffic
 
 async fn report_progress(traffic: &Traffic, ledger: &Ledger) {
     loop {
-        (traffic.on_progress)(ledger.traffic_progress());
+        (traffic.on_progress)(progress(ledger));
         sleep(PROGRESS_INTERVAL).await;
     }
+}
+
+fn progress(ledger: &Ledger) -> TrafficProgress {
+    let Counts { sent, acked, .. } = ledger.counts();
+    let pause_ms = ledger.longest_wait().as_micros().div_ceil(1_000) as u64;
+    TrafficProgress { sent, acked, pause_ms }
 }
 
 fn log(region: &str, seconds: u64) -> anyhow::Result<Log> {

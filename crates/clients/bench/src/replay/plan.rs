@@ -1,10 +1,10 @@
 //! Assigns each message a sender, a send time and an ID. Pure, except for generating the run ID.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use wire::{ClientMsgId, ConversationId, MessageId, UserId, limits};
+use wire::{ClientMsgId, ConversationId, UserId, limits};
 
 use super::log::{Line, Log, Skipped};
 
@@ -18,7 +18,6 @@ pub(super) struct Plan {
     /// Ordered by their first message.
     pub(super) authors: Vec<Author>,
     pub(super) skipped: Skipped,
-    by_message: HashMap<String, usize>,
 }
 
 /// A log file and its group.
@@ -85,26 +84,12 @@ impl Plan {
         }
         let authors = authors(&sends, files.len());
         let observer = observer(&files)?;
-        Ok(Self { observer, files, sends, authors, skipped, by_message: HashMap::new() })
-    }
-
-    /// Derives the ID of every message. Call this once every file has its conversation.
-    pub(super) fn derive_message_ids(&mut self) {
-        let ids = self.sends.iter().enumerate().filter_map(|(n, send)| {
-            let conversation = self.files[send.file].conversation?;
-            Some((MessageId::derive(&conversation, &send.author, &send.id).to_string(), n))
-        });
-        self.by_message = ids.collect();
+        Ok(Self { observer, files, sends, authors, skipped })
     }
 
     /// Returns the conversation to which a message is sent.
     pub(super) fn conversation(&self, send: &Send) -> ConversationId {
         self.files[send.file].conversation.expect("groups are created before any message is sent")
-    }
-
-    /// Returns the index in [`Plan::sends`] of the message with this ID.
-    pub(super) fn send_index(&self, message_id: &str) -> Option<usize> {
-        self.by_message.get(message_id).copied()
     }
 }
 

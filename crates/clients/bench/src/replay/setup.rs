@@ -47,6 +47,5 @@ pub(super) async fn create_groups(
         }
         file.conversation = Some(group.conversation_id);
     }
-    plan.derive_message_ids();
     Ok(plan)
 }

@@ -14,10 +14,9 @@ use control_api::out;
 use serde::Serialize;
 use wire::{ConversationId, DeviceId, UserId};
 
-use super::ledger::Ledger;
+use super::driver::Driver;
 use super::log::Skipped;
-use super::plan::Plan;
-use super::watchers;
+use crate::samples::Samples;
 
 /// Maximum number of findings in the summary.
 const FINDINGS_SHOWN: usize = 20;
@@ -56,6 +55,14 @@ struct Percentiles {
     p99: f64,
 }
 
+impl Percentiles {
+    fn of(latencies: impl IntoIterator<Item = Duration>) -> Self {
+        let mut samples = Samples::default();
+        latencies.into_iter().for_each(|latency| samples.record(latency));
+        Self { p50: samples.p50().unwrap_or(0.0), p99: samples.p99().unwrap_or(0.0) }
+    }
+}
+
 pub(super) struct Verdict {
     pub(super) summary: Summary,
     is_clean: bool,
@@ -68,20 +75,17 @@ pub(super) struct Verdict {
 pub(super) async fn verify(
     access: &Access,
     dir: &Path,
-    plan: &Plan,
-    ledger: &Ledger,
+    driver: &Driver,
     seconds: f64,
 ) -> anyhow::Result<Verdict> {
-    let mut observers: Vec<_> =
-        access.regions().iter().map(|region| watchers::name(region)).collect();
     let mut regions = Vec::new();
     for region in access.regions() {
         if !is_up(dir, region).await {
             out::note(format_args!("{region} is not up; skipping its history check"));
             continue;
         }
-        match read_history(access, region, plan, ledger).await {
-            Ok(observer) => observers.push(observer),
+        match read_history(access, region, driver).await {
+            Ok(()) => {}
             // The region failed during the read. The messages received so far are checked, but they
             // may be incomplete.
             Err(error) if !is_up(dir, region).await => {
@@ -92,10 +96,10 @@ pub(super) async fn verify(
         }
         regions.push(region.clone());
     }
-    let report = ledger.report(&observers);
+    let report = driver.ledger.report();
     Ok(Verdict {
         is_clean: report.is_clean(),
-        summary: summarise(access, plan, ledger, seconds, regions, &report),
+        summary: summarise(access, driver, seconds, regions, &report),
     })
 }
 
@@ -107,40 +111,28 @@ async fn is_up(dir: &Path, name: &str) -> bool {
     states.iter().all(|state| state.name != name || state.state == RegionState::Up)
 }
 
-async fn read_history(
-    access: &Access,
-    region: &str,
-    plan: &Plan,
-    ledger: &Ledger,
-) -> anyhow::Result<String> {
-    let observer = format!("the history at {region}");
+async fn read_history(access: &Access, region: &str, driver: &Driver) -> anyhow::Result<()> {
     let device = DeviceId::new("reader")?;
-    let quiet_timeout = ledger.quiet_timeout().min(Duration::from_secs(60));
+    let quiet_timeout = driver.quiet_timeout.min(Duration::from_secs(60));
     let options = client::Options {
         http_timeout: quiet_timeout,
-        ..access.options(&plan.observer, Some(&device), region)
+        ..access.options(&driver.plan.observer, Some(&device), region)
     };
     let http = Http::new(&options).at(access.edges_of(region));
-    for conversation in plan.files.iter().filter_map(|file| file.conversation) {
-        let messages = http.history_after(conversation, 0).await;
-        let messages =
-            messages.map_err(|error| anyhow::anyhow!("failed to read {observer}: {error}"))?;
-        for message in &messages {
-            ledger.observe(&observer, conversation, message);
-        }
-    }
-    Ok(observer)
+    let read = driver.ledger.read_history(region, &http).await;
+    read.map_err(|error| anyhow::anyhow!("failed to read the history at {region}: {error}"))
 }
 
 fn summarise(
     access: &Access,
-    plan: &Plan,
-    ledger: &Ledger,
+    driver: &Driver,
     seconds: f64,
     history_read_from: Vec<String>,
     report: &Report,
 ) -> Summary {
-    let [ack_ms, deliver_ms] = ledger.latencies_ms().map(|(p50, p99)| Percentiles { p50, p99 });
+    let Driver { plan, ledger, .. } = driver;
+    let ack_ms = Percentiles::of(ledger.acks().iter().map(|ack| ack.acked - ack.sent));
+    let deliver_ms = Percentiles::of(ledger.delivery_latencies());
     let files = plan.files.iter().filter_map(|file| {
         let conversation_id = file.conversation?;
         Some(FileSummary {
@@ -168,7 +160,7 @@ fn summarise(
         tenant: access.tenant().to_string(),
         history_read_from,
         skipped: plan.skipped,
-        reconnects: ledger.reconnects(),
+        reconnects: ledger.counts().reconnects,
         findings: found.chain(unacked).take(FINDINGS_SHOWN).collect(),
     }
 }
