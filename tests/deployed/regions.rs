@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use auth::DevIssuer;
 use hearth_stories::deployment::{Deployment, FOURTH_REGION, Node, NodeRole, REGIONS, world};
 use hearth_stories::load::{Load, Pace};
-use hearth_stories::media::{User, fetch};
+use hearth_stories::media::fetch;
+use hearth_stories::user::User;
 use hearth_stories::{eventually_within, http};
 use serde_json::{Value, json};
 use wire::Durability;
@@ -178,7 +179,7 @@ impl Operator {
         let (roles, now_ms) = (["compliance".to_owned()], tasks::clock::unix_ms());
         let token = issuer.issue_with_roles(&tenant, &ann, None, &roles, 3_600, now_ms);
         let edge = self.deployment.nodes_of(region).find(|it| it.role == NodeRole::Edge).unwrap();
-        User { edge: edge.url(), token }
+        User::with_token(edge.url(), token)
     }
 }
 

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use auth::DevIssuer;
 use hearth_stories::deployment::{Deployment, REGIONS};
 use hearth_stories::erasure::{group, send};
-use hearth_stories::media::User;
 use hearth_stories::media::servers::Server;
 use hearth_stories::mesh::{Mesh, small_world, with_encryption};
+use hearth_stories::user::User;
 use hearth_stories::{deployment, eventually, http, markers};
 use serde_json::{Value, json};
 use wire::NodeRole;
@@ -206,7 +206,7 @@ async fn a_busy_deployment_is_restored_from_a_bucket_into_new_keyspaces_and_buck
     let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
     let (tenant, ann) = ("demo".parse().unwrap(), "ann".parse().unwrap());
     let token = issuer.issue_with_roles(&tenant, &ann, None, &[], 3_600, tasks::clock::unix_ms());
-    let user = User { edge: deployment.edges_from(2).remove(0), token };
+    let user = User::with_token(deployment.edges_from(2).remove(0), token);
     let content = Content::new(user, &["multi-region", "region"], noise(6 << 20)).await;
     for _ in 0..300 {
         content.send().await;

@@ -1,9 +1,9 @@
 //! Tests that `history_visibility` binds every way of reading a group, in every region.
 
 use hearth_stories::eventually;
-use hearth_stories::media::User;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use serde_json::{Value, json};
 
 /// The text of every message from before eve joins.

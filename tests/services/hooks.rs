@@ -10,68 +10,12 @@ mod outgoing;
 mod previews;
 mod receiver;
 
-use hearth_stories::eventually;
-use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
-use serde_json::{Value, json};
+use hearth_stories::user::{Retry, User, text};
 
-/// A user at an edge.
-#[derive(Clone)]
-struct User {
-    edge: String,
-    token: String,
-}
-
-impl User {
-    fn new(mesh: &Mesh, tenant: &str, name: &str, roles: &[&str]) -> Self {
-        Self { edge: mesh.edge("eu-west"), token: mesh.token_with_roles(tenant, name, roles) }
-    }
-
-    fn in_region(&self, mesh: &Mesh, region: &str) -> Self {
-        Self { edge: mesh.edge(region), token: self.token.clone() }
-    }
-
-    /// Sends a request, and retries while the mesh is overloaded or failing over.
-    async fn request(&self, method: &str, path: &str, body: Value) -> HttpResponse {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        eventually(path, || async {
-            let response = http::request(method, &self.edge, path, Some(&self.token), body.clone());
-            response.await.ok().filter(|response| ![429, 503].contains(&response.status))
-        })
-        .await
-    }
-
-    async fn request_ok(&self, method: &str, path: &str, body: Value) -> Value {
-        let response = self.request(method, path, body).await;
-        assert!(response.status < 300, "{method} {path}: {response:?}");
-        response.body
-    }
-
-    async fn get(&self, path: &str) -> Value {
-        self.request_ok("GET", path, Value::Null).await
-    }
-
-    async fn group(&self, members: &[&str]) -> String {
-        let group =
-            self.request_ok("POST", "/v1/groups", json!({"name": "g", "members": members})).await;
-        text(&group["conversation_id"])
-    }
-
-    async fn send(&self, conversation: &str, body: &str) {
-        let id = rand::random::<u64>().to_string();
-        let message = json!({"conversation_id": conversation, "client_msg_id": id, "body": body});
-        self.request_ok("POST", "/v1/messages", message).await;
-    }
-
-    /// Returns the newest page of history, as of version `ver` or later.
-    async fn history(&self, conversation: &str, ver: u64) -> Vec<Value> {
-        let path = format!("/v1/conversations/{conversation}/messages?at_least_ver={ver}");
-        self.get(&path).await["messages"].as_array().unwrap().clone()
-    }
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_else(|| panic!("not a string: {value}")).to_owned()
+/// Returns a user in `eu-west` who retries while the mesh is overloaded or failing over.
+fn sign_in(mesh: &Mesh, tenant: &str, name: &str, roles: &[&str]) -> User {
+    User::with_roles(mesh, tenant, name, roles).retrying(Retry::RateLimited)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,9 +4,10 @@ use std::io::Cursor;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use hearth_stories::media::{User, announcement};
+use hearth_stories::media::announcement;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::silent_server::SilentServer;
+use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
 use image::{DynamicImage, ImageFormat};
 use serde_json::{Value, json};

@@ -11,7 +11,8 @@ use std::path::Path;
 
 use hearth_stories::eventually;
 use hearth_stories::http::HttpResponse;
-use hearth_stories::media::{User, connect, put, slice};
+use hearth_stories::media::{connect, put, slice};
+use hearth_stories::user::User;
 use image::ImageEncoder as _;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;

@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::opensearch::OpenSearch;
+use hearth_stories::user::search::snippets;
 use hearth_stories::{eventually, http};
 use serde_json::json;
 
-use self::user::User;
+use self::user::{seq_of, sign_in};
 
 const EU: &str = "eu-west";
 
@@ -52,10 +53,9 @@ async fn both_engines_return_the_same_results_and_a_lost_index_is_rebuilt() {
         Box::pin(conformance::run(&mesh, "demo-eu", "opensearch")),
     );
 
-    let (pinned, other) =
-        (User::in_region(&mesh, EU, "demo-eu", "zoe"), User::in_region(&mesh, EU, "demo", "zoe"));
+    let (pinned, other) = (sign_in(&mesh, EU, "demo-eu", "zoe"), sign_in(&mesh, EU, "demo", "zoe"));
     for (user, word) in [(&pinned, "inside"), (&other, "outside")] {
-        user.send(&user.group(&[]).await, word).await;
+        user.send_spaced(&user.group(&[]).await, word).await;
         user.expect_hits(word, &[word]).await;
     }
     let request =
@@ -75,7 +75,7 @@ async fn both_engines_return_the_same_results_and_a_lost_index_is_rebuilt() {
     // working.
     drop(server);
     assert_eq!(pinned.search("inside").await.code(), "home_unavailable");
-    pinned.send(&pinned.group(&[]).await, "still here").await;
+    pinned.send_spaced(&pinned.group(&[]).await, "still here").await;
     other.expect_hits("outside", &["outside"]).await;
 }
 
@@ -88,8 +88,7 @@ async fn other_spellings_symbols_unfinished_words_and_file_names_are_found() {
 async fn every_region_finds_a_message_after_moves_crashes_and_index_corruption() {
     let mut mesh = Mesh::with_services("[search]\npurge_after_s = 1\nlanguages.demo-eu = 'german'");
     let regions = mesh.regions();
-    let in_each_region =
-        |mesh: &Mesh| [0, 1, 2].map(|n| User::in_region(mesh, &regions[n], "demo", "ann"));
+    let in_each_region = |mesh: &Mesh| [0, 1, 2].map(|n| sign_in(mesh, &regions[n], "demo", "ann"));
     let ann = in_each_region(&mesh);
     for (ann, region) in ann.iter().zip(&regions) {
         ann.expect_hits("lamp", &[]).await;
@@ -102,29 +101,29 @@ async fn every_region_finds_a_message_after_moves_crashes_and_index_corruption()
 
     let group = ann[0].group(&[]).await;
     let request = json!({"name": "local", "members": [], "durability": "region"});
-    let local = ann[2].create("/v1/groups", request).await;
-    ann[2].send(&local, "lamp local").await;
-    let first = ann[0].send(&group, "candle one").await;
+    let local = ann[2].create_group(request).await;
+    ann[2].send_spaced(&local, "lamp local").await;
+    let first = ann[0].send_spaced(&group, "candle one").await;
     mesh.run_ok(&["conversation", "move", &group, "--to", &regions[1]]);
-    ann[0].edit(&group, &first, "lamp one").await;
+    ann[0].edit(&group, seq_of(&first), "lamp one").await;
     for ann in &ann {
         ann.expect_hits("lamp", &["lamp one", "lamp local"]).await;
     }
 
     // With its home region down, results from the single-region group cannot be verified.
     mesh.run_ok(&["region", "kill", &regions[2]]);
-    ann[0].send(&group, "lamp two").await;
+    ann[0].send_spaced(&group, "lamp two").await;
     eventually("the hits from the surviving regions", || async {
         let page = ann[0].search("lamp").await.body;
         assert_ne!(page["complete"], true, "{page}");
-        (user::snippets(&page) == ["lamp two", "lamp one"]).then_some(())
+        (snippets(&page) == ["lamp two", "lamp one"]).then_some(())
     })
     .await;
     mesh.run_ok(&["region", "restore", &regions[2]]);
     ann[2].expect_hits("lamp", &["lamp two", "lamp one", "lamp local"]).await;
 
     // One index resumes from its last commit, one is corrupt, and one is only partially created.
-    ann[0].send(&group, "lamp three").await;
+    ann[0].send_spaced(&group, "lamp three").await;
     mesh.kill_9();
     for (region, suffix, content) in
         [(&regions[1], ".idx", "garbage"), (&regions[2], "meta.json", "")]
@@ -143,25 +142,25 @@ async fn every_region_finds_a_message_after_moves_crashes_and_index_corruption()
 async fn a_pinned_tenant_is_indexed_in_its_zone_alone(mesh: &Mesh) {
     let (secret, control) = ("драгоценность", "λογαριασμο");
     let (pinned, namesake) =
-        (User::in_region(mesh, EU, "demo-eu", "ann"), User::in_region(mesh, EU, "demo", "ann"));
+        (sign_in(mesh, EU, "demo-eu", "ann"), sign_in(mesh, EU, "demo", "ann"));
     let group = pinned.group(&[]).await;
-    let sent = pinned.send(&group, secret).await;
-    pinned.send(&group, "Häuser").await;
-    namesake.send(&namesake.group(&[]).await, control).await;
+    let sent = pinned.send_spaced(&group, secret).await;
+    pinned.send_spaced(&group, "Häuser").await;
+    namesake.send_spaced(&namesake.group(&[]).await, control).await;
     pinned.expect_hits("Haus", &["Häuser"]).await;
     pinned.expect_hits(secret, &[secret]).await;
     pinned.expect_hits(control, &[]).await;
     assert_eq!(namesake.search(&format!("{secret}&conversation_id={group}")).await.status, 404);
     for region in &mesh.regions() {
-        let namesake = User::in_region(mesh, region, "demo", "ann");
+        let namesake = sign_in(mesh, region, "demo", "ann");
         namesake.expect_hits(control, &[control]).await;
         namesake.expect_hits(secret, &[]).await;
         assert!(is_indexed_in(mesh, region, control), "in {region}");
         assert_eq!(is_indexed_in(mesh, region, secret), region == EU, "in {region}");
-        let response = User::in_region(mesh, region, "demo-eu", "ann").search(secret).await;
+        let response = sign_in(mesh, region, "demo-eu", "ann").search(secret).await;
         assert_eq!(response.status == 421, region != EU);
     }
-    pinned.delete(&group, &sent).await;
+    pinned.unsend(&group, seq_of(&sent)).await;
     eventually("a purged index", || async { (!is_indexed_in(mesh, EU, secret)).then_some(()) })
         .await;
 }
@@ -172,13 +171,13 @@ async fn a_user_with_the_same_id_in_another_tenant_finds_nothing_in_a_shared_ind
     let rival = "\n[[tenant]]\nname = 'rival'\nzone = 'global'\ndurability = 'region'\n";
     fs::write(world.path(), hearth_stories::mesh::load_world("three-regions") + rival).unwrap();
     let mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
-    let [ann, rival] = ["demo", "rival"].map(|tenant| User::in_region(&mesh, EU, tenant, "ann"));
+    let [ann, rival] = ["demo", "rival"].map(|tenant| sign_in(&mesh, EU, tenant, "ann"));
     let group = ann.group(&[]).await;
-    rival.send(&rival.group(&[]).await, "plan b").await;
-    ann.send(&group, "plan a1").await;
-    ann.send(&group, "plan a2").await;
+    rival.send_spaced(&rival.group(&[]).await, "plan b").await;
+    ann.send_spaced(&group, "plan a1").await;
+    ann.send_spaced(&group, "plan a2").await;
     ann.expect_hits("plan", &["plan a2", "plan a1"]).await;
-    let cursor = ann.page("plan&limit=1").await["next"].as_str().unwrap().to_owned();
+    let cursor = ann.search_page("plan&limit=1").await["next"].as_str().unwrap().to_owned();
     for q in ["plan", "pl*&sender=ann", &format!("plan&cursor={cursor}")] {
         rival.expect_hits(q, &["plan b"]).await;
     }

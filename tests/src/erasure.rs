@@ -3,8 +3,9 @@
 
 use serde_json::{Value, json};
 
-use crate::media::{self, User};
+use crate::media;
 use crate::socket::Socket;
+use crate::user::{User, text};
 use crate::{HANG_TIMEOUT, eventually, eventually_within, http};
 
 /// The id of the user who is erased.
@@ -241,8 +242,4 @@ fn assert_history(before: &[Value], after: &[Value]) {
 async fn hits(reader: &User, word: &str) -> usize {
     let page = reader.request_ok("GET", &format!("/v1/search?q={word}"), Value::Null).await;
     page["hits"].as_array().map_or(0, Vec::len)
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_else(|| panic!("not a string: {value}")).to_owned()
 }

@@ -4,6 +4,7 @@
 //!   a production-like deployment.
 //! - [`http`], [`socket`], [`events`] and [`mqtt`] are raw protocol clients. They share no code with
 //!   the SDK, so that they can reveal its bugs.
+//! - [`user`] calls the API as one user, through those clients.
 //! - [`load`] sends messages through the SDK while faults are injected.
 //! - [`e2ee`] runs SDK devices for end-to-end encrypted conversations.
 //! - [`replay`] replays and verifies real chat logs.
@@ -44,6 +45,7 @@ pub mod silent_server;
 pub mod soak;
 pub mod socket;
 pub mod terminal;
+pub mod user;
 
 use std::path::Path;
 use std::process::Command;

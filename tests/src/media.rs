@@ -8,45 +8,11 @@ use hyper::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
-use crate::http::{self, HttpResponse};
-use crate::mesh::Mesh;
+use crate::http::HttpResponse;
+use crate::user::User;
 use crate::{HANG_TIMEOUT, eventually, eventually_within};
 
-/// A user at one edge.
-pub struct User {
-    pub edge: String,
-    pub token: String,
-}
-
 impl User {
-    #[must_use]
-    pub fn new(mesh: &Mesh, region: &str, tenant: &str, name: &str) -> Self {
-        Self { edge: mesh.edge(region), token: mesh.tenant_token(tenant, name) }
-    }
-
-    /// Returns a user in `eu-west` whose token has these roles.
-    #[must_use]
-    pub fn with_roles(mesh: &Mesh, tenant: &str, name: &str, roles: &[&str]) -> Self {
-        Self { edge: mesh.edge("eu-west"), token: mesh.token_with_roles(tenant, name, roles) }
-    }
-
-    /// Sends a request, and retries on 503 as a client would.
-    pub async fn request(&self, method: &str, path: &str, body: Value) -> HttpResponse {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        eventually(path, || async {
-            let response = http::request(method, &self.edge, path, Some(&self.token), body.clone());
-            response.await.ok().filter(|response| response.status != 503)
-        })
-        .await
-    }
-
-    /// Sends a request that must succeed, and returns the response body.
-    pub async fn request_ok(&self, method: &str, path: &str, body: Value) -> Value {
-        let response = self.request(method, path, body).await;
-        assert!(response.status < 300, "{method} {path}: {response:?}");
-        response.body
-    }
-
     /// Announces an upload, and returns the media id and the `upload` object.
     pub async fn announce(&self, query: &str, body: Value) -> (String, Value) {
         let created = self.request_ok("POST", &format!("/v1/media{query}"), body).await;

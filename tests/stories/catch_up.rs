@@ -8,10 +8,10 @@ use futures_util::FutureExt as _;
 use hearth_stories::events::Events;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::{Received, Socket};
+use hearth_stories::user::{Retry, User};
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
-use crate::user::User;
 use crate::{group, text};
 
 /// Longer than an edge holds events for a client that has not announced a `resume`.
@@ -32,8 +32,9 @@ impl Room {
 
     /// Sends a request as the owner. `{id}` in the path stands for the group.
     pub(crate) async fn call(&self, method: &str, path: &str, body: Value) -> Value {
-        let owner = User { edge: self.edge.clone(), token: self.owner.clone() };
-        owner.ok(method, &path.replace("{id}", &self.id), body).await
+        let owner =
+            User { edge: self.edge.clone(), token: self.owner.clone(), retry: Retry::RateLimited };
+        owner.request_ok(method, &path.replace("{id}", &self.id), body).await
     }
 
     pub(crate) async fn send(&self, mut message: Value) -> Value {

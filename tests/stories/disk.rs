@@ -5,9 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use hearth_stories::media::{self, User};
+use hearth_stories::media;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 

@@ -4,27 +4,28 @@ use std::time::Duration;
 
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
-use crate::user::User;
+use crate::user::sign_in;
 use crate::{group, make_group, text};
 
 async fn mention_bob(sender: &User, id: &str, key: &str) {
     let message =
         json!({"conversation_id": id, "client_msg_id": key, "body": key, "mentions": ["bob"]});
-    sender.ok("POST", "/v1/messages", message).await;
+    sender.request_ok("POST", "/v1/messages", message).await;
 }
 
 async fn mark_read(reader: &User, id: &str, seq: u64) {
     let path = format!("/v1/conversations/{id}/receipts");
-    reader.ok("POST", &path, json!({"kind": "read", "seq": seq})).await;
+    reader.request_ok("POST", &path, json!({"kind": "read", "seq": seq})).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_receipt_shows_in_the_next_read() {
     let mesh = Mesh::up_with(&["--no-services"]);
-    let (ann, bob) = (User::new(&mesh, 0, "ann"), User::new(&mesh, 1, "bob"));
+    let (ann, bob) = (sign_in(&mesh, 0, "ann"), sign_in(&mesh, 1, "bob"));
     let id = group(&ann.edge, &ann.token, "tea", &["bob"]).await;
     for key in ["a", "b", "c"] {
         mention_bob(&ann, &id, key).await;
@@ -45,7 +46,7 @@ async fn a_read_receipt_shows_in_the_next_read() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_send_or_an_edit_shows_in_the_next_read() {
     let mesh = Mesh::up_with(&["--wan", "--no-services"]);
-    let ann = User::new(&mesh, 0, "ann");
+    let ann = sign_in(&mesh, 0, "ann");
     let mut groups = Vec::new();
     for home in &mesh.regions()[..2] {
         for durability in ["multi-region", "region"] {
@@ -67,7 +68,7 @@ async fn a_send_or_an_edit_shows_in_the_next_read() {
         mention_bob(&ann, &id, "sent").await;
         expect("sent").await;
         let edit = json!({"client_msg_id": "e", "body": "edited"});
-        ann.ok("PATCH", &format!("{path}/1"), edit).await;
+        ann.request_ok("PATCH", &format!("{path}/1"), edit).await;
         expect("edited").await;
     }
 }
@@ -83,7 +84,7 @@ fn types(page: &Value) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_poll_returns_the_signals_since_the_previous_one_once() {
     let mesh = Mesh::up_with(&["--no-services"]);
-    let (ann, bob) = (User::new(&mesh, 0, "ann"), User::new(&mesh, 1, "bob"));
+    let (ann, bob) = (sign_in(&mesh, 0, "ann"), sign_in(&mesh, 1, "bob"));
     // The socket shows when an event has reached Ann's edge.
     let mut socket = Socket::session(&ann.edge, &ann.token).await;
     let id = group(&ann.edge, &ann.token, "tea", &["bob"]).await;
@@ -99,7 +100,8 @@ async fn a_poll_returns_the_signals_since_the_previous_one_once() {
     socket.next_of("message.new").await;
     mark_read(&bob, &id, 1).await;
     socket.next_of("receipt").await;
-    bob.ok("POST", &format!("/v1/conversations/{id}/typing"), json!({"state": "start"})).await;
+    bob.request_ok("POST", &format!("/v1/conversations/{id}/typing"), json!({"state": "start"}))
+        .await;
     socket.next_of("typing").await;
     let mut received = Vec::new();
     for _ in 0..3 {
@@ -112,9 +114,10 @@ async fn a_poll_returns_the_signals_since_the_previous_one_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_presence_change_between_polls_ends_the_next_one_at_any_edge() {
     let mesh = Mesh::up_with(&["--no-services"]);
-    let (ann, bob) = (User::new(&mesh, 0, "ann"), User::new(&mesh, 1, "bob"));
-    bob.ok("PATCH", "/v1/users/me", json!({"settings": {"show_presence": "everyone"}})).await;
-    let first = User::new(&mesh, 2, "ann").get("/v1/poll?wait_ms=0&watch=bob").await;
+    let (ann, bob) = (sign_in(&mesh, 0, "ann"), sign_in(&mesh, 1, "bob"));
+    bob.request_ok("PATCH", "/v1/users/me", json!({"settings": {"show_presence": "everyone"}}))
+        .await;
+    let first = sign_in(&mesh, 2, "ann").get("/v1/poll?wait_ms=0&watch=bob").await;
     let mut socket = Socket::session(&ann.edge, &ann.token).await;
     socket.send(json!({"type": "presence.watch", "payload": {"user_ids": ["bob"]}})).await.unwrap();
     let _online = Socket::session(&bob.edge, &bob.token).await;

@@ -8,13 +8,14 @@ use data_encoding::BASE64;
 use futures_util::future::join_all;
 use hearth_stories::mesh::{Mesh, load_world, small_world};
 use hearth_stories::socket::Socket;
+use hearth_stories::user::{Retry, User};
 use hearth_stories::{eventually, http, markers};
 use ring::hmac;
 use serde_json::{Value, json};
 
 use self::device::{Commit, Device, decode, decrypt, encode, encrypt};
 use crate::text;
-use crate::user::User;
+use crate::user::sign_in;
 
 /// Returns a published phone for each of the users.
 async fn phones<const N: usize>(mesh: &Mesh, names: [&str; N]) -> [Device; N] {
@@ -109,7 +110,7 @@ async fn messages_are_checked_against_the_epoch(mesh: &Mesh) {
         "hello"
     );
     let edit = json!({"client_msg_id": "e", "ciphertext": encrypt(&mut group, "edited")});
-    ann.user.ok("PATCH", &format!("/v1/conversations/{id}/messages/1"), edit).await;
+    ann.user.request_ok("PATCH", &format!("/v1/conversations/{id}/messages/1"), edit).await;
     let edited = socket.next_of("message.edited").await["payload"]["ciphertext"].take();
     assert_eq!(decrypt(&mut bobs, &edited), "edited");
     let history = bob.user.get(&format!("/v1/conversations/{id}/messages")).await;
@@ -171,12 +172,12 @@ async fn invalid_commits_leave_no_trace(mesh: &Mesh) {
 async fn removed_members_and_deleted_devices_must_leave(mesh: &Mesh) {
     let [fay, gus, hal] = phones(mesh, ["fay", "gus", "hal"]).await;
     let (id, mut group) = fay.create(&["gus", "hal"]).await;
-    fay.user.ok("PUT", &format!("/v1/groups/{id}/bans/gus"), json!({"kind": "ban"})).await;
+    fay.user.request_ok("PUT", &format!("/v1/groups/{id}/bans/gus"), json!({"kind": "ban"})).await;
     eventually("the inbox to list the group", || async {
         hal.user.get("/v1/inbox").await["conversations"].get(0).map(drop)
     })
     .await;
-    hal.user.ok("DELETE", "/v1/devices/phone", Value::Null).await;
+    hal.user.request_ok("DELETE", "/v1/devices/phone", Value::Null).await;
     let proposals = fay.events(&id, "mls.proposal").await;
     let proposed: Vec<_> = proposals.iter().map(|it| [&it["kind"], &it["user_id"]]).collect();
     assert_eq!(proposed, [["remove", "gus"], ["remove", "hal"]]);
@@ -220,7 +221,7 @@ async fn devices_rejoin_and_groups_reset(mesh: &Mesh) {
     assert_eq!((late.code(), &late.body["mls_epoch"]), ("mls_stale_epoch", &json!(0)));
     tablet.start(&id, &[]).await;
     // No device would be left to commit the removal.
-    tablet.user.ok("POST", &format!("/v1/groups/{id}/leave"), json!({})).await;
+    tablet.user.request_ok("POST", &format!("/v1/groups/{id}/leave"), json!({})).await;
     assert_eq!(ida.events(&id, "mls.reset").await.len(), 2);
 }
 
@@ -238,7 +239,9 @@ async fn reports_are_verified_by_franking(mesh: &Mesh) {
         assert_eq!(ned.user.request("POST", "/v1/reports", report).await.status, status);
     }
     let token = mesh.token_with_roles("demo", "mod", &["moderator"]);
-    let reports = User { edge: ned.user.edge, token }.get("/v1/moderation/reports").await;
+    let reports = User { edge: ned.user.edge, token, retry: Retry::RateLimited }
+        .get("/v1/moderation/reports")
+        .await;
     assert_eq!(reports["reports"][0]["message"]["body"], "a threat");
 }
 
@@ -250,21 +253,25 @@ async fn creation_follows_settings_and_blocks(mesh: &Mesh) {
         ("strict", "group", None, "forbidden"),
         ("strict", "group", Some("mls"), ""),
     ] {
-        let user = User { edge: oli.user.edge.clone(), token: mesh.tenant_token(tenant, "oli") };
+        let user = User {
+            edge: oli.user.edge.clone(),
+            token: mesh.tenant_token(tenant, "oli"),
+            retry: Retry::RateLimited,
+        };
         let request = json!({"name": "g", "kind": kind, "encryption": encryption});
         assert_eq!(user.request("POST", "/v1/groups", request).await.code(), code, "{tenant}");
     }
     let direct = |with, encryption: Option<&str>| json!({"kind": "direct", "user_id": with, "encryption": encryption});
-    let plain = oli.user.ok("POST", "/v1/conversations", direct("pam", None)).await;
-    oli.user.ok("PUT", "/v1/blocks/pam", Value::Null).await;
+    let plain = oli.user.request_ok("POST", "/v1/conversations", direct("pam", None)).await;
+    oli.user.request_ok("PUT", "/v1/blocks/pam", Value::Null).await;
     let refused = pam.user.request("POST", "/v1/conversations", direct("oli", Some("mls"))).await;
     assert_eq!(refused.code(), "blocked");
-    let opened = oli.user.ok("POST", "/v1/conversations", direct("pam", Some("mls"))).await;
+    let opened = oli.user.request_ok("POST", "/v1/conversations", direct("pam", Some("mls"))).await;
     let id = text(&opened["conversation_id"]);
     assert_ne!(plain["conversation_id"], id);
     let mut group = pam.start(&id, &["oli"]).await;
     assert_eq!(pam.send(&id, encrypt(&mut group, "hi"), true).await.code(), "blocked");
-    oli.user.ok("DELETE", "/v1/blocks/pam", Value::Null).await;
+    oli.user.request_ok("DELETE", "/v1/blocks/pam", Value::Null).await;
     assert_eq!(pam.send(&id, encrypt(&mut group, "hi"), true).await.code(), "");
     let misplaced =
         pam.send(&text(&plain["conversation_id"]), encrypt(&mut group, "hi"), true).await;
@@ -283,12 +290,12 @@ async fn one_commit_wins_and_large_ones_survive_a_crash(mesh: &mut Mesh) {
     let (name, group) = if first.status < 300 { ("ray", rays.after) } else { ("sue", sues.after) };
 
     let large = Commit::padded(&group, &[], &[], 760 * 1024);
-    ray.user = User::new(mesh, 0, name);
+    ray.user = sign_in(mesh, 0, name);
     let mut ack = ray.post(&id, "", &large.body).await.body;
     assert_eq!(ray.events(&id, "mls.commit").await[2].get("commit"), None);
     mesh.kill_9();
     mesh.start();
-    ray.user = User::new(mesh, 1, name);
+    ray.user = sign_in(mesh, 1, name);
     ack["duplicate"] = true.into();
     assert_eq!(ray.post(&id, "", &large.body).await.body, ack);
     let stored = ray.user.get(&format!("/v1/conversations/{id}/mls/commits/{}", ack["ver"])).await;
@@ -310,8 +317,8 @@ async fn an_erased_user_is_in_no_handshake_or_key_package() {
     markers::assert_present(mesh.dir(), &[ERASED]);
 
     let token = mesh.token_with_roles("demo", "ada", &["tenant_admin"]);
-    let admin = User { edge: ann.user.edge.clone(), token };
-    let erasure = admin.ok("POST", "/v1/erasures", json!({"user_id": ERASED})).await;
+    let admin = User { edge: ann.user.edge.clone(), token, retry: Retry::RateLimited };
+    let erasure = admin.request_ok("POST", "/v1/erasures", json!({"user_id": ERASED})).await;
     eventually("the proposal", || async { ann.state(&active).await["proposals"].get(0).map(drop) })
         .await;
     let group = ann.commit(&active, Commit::new(&group, &[], &[&leaver])).await;

@@ -7,10 +7,11 @@ mod sessions;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::mqtt::{self, Connect, Mqtt, PUBACK, VERSIONS, string};
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
-use crate::user::User;
+use crate::user::sign_in;
 use crate::{group, text};
 
 /// A group of ann, who uses HTTP, and bob, who uses MQTT.
@@ -28,9 +29,9 @@ impl Chat {
     }
 
     async fn with(mesh: &Mesh, member: &str) -> Self {
-        let ann = User::new(mesh, 0, "ann");
+        let ann = sign_in(mesh, 0, "ann");
         let id = group(&ann.edge, &ann.token, "sensors", &[member]).await;
-        let bob = User::new(mesh, 0, member);
+        let bob = sign_in(mesh, 0, member);
         let is_listed = || async { bob.get("/v1/inbox").await.to_string().contains(&id) };
         eventually("the membership", || async { is_listed().await.then_some(()) }).await;
         Self { ann, topic: format!("c/{id}"), id, bob: bob.token }
@@ -39,7 +40,7 @@ impl Chat {
     /// Posts a message whose body is also its ID.
     async fn post(&self, body: &str) {
         let send = json!({"conversation_id": self.id, "client_msg_id": body, "body": body});
-        self.ann.ok("POST", "/v1/messages", send).await;
+        self.ann.request_ok("POST", "/v1/messages", send).await;
     }
 
     /// Returns the bodies of all messages, once there are at least `count`.
@@ -108,10 +109,12 @@ async fn both_versions_chat_with_a_websocket_user_in_another_region() {
         );
 
         let path = format!("/v1/conversations/{}/messages/2", chat.id);
-        chat.ann.ok("PATCH", &path, json!({"client_msg_id": "edit", "body": "edited"})).await;
+        chat.ann
+            .request_ok("PATCH", &path, json!({"client_msg_id": "edit", "body": "edited"}))
+            .await;
         let (_, seq, body) = bob.next_event("message.edited").await.event();
         assert_eq!((seq, body.as_str()), (2, "edited"));
-        chat.ann.ok("DELETE", &format!("{path}?client_msg_id=delete"), Value::Null).await;
+        chat.ann.request_ok("DELETE", &format!("{path}?client_msg_id=delete"), Value::Null).await;
         assert_eq!(bob.next_event("message.deleted").await.event().1, 2);
     }
 }
@@ -135,7 +138,7 @@ async fn deliveries_follow_subscriptions_and_membership() {
     assert_eq!(bob.next_of(mqtt::UNSUBACK).await.payload, [0, 0x11]);
     assert_eq!(bob.subscribe(&[("c/+", 1), (&other.topic, 1)]).await, [1, 1]);
     let members = format!("/v1/groups/{}/members", one.id);
-    one.ann.ok("POST", &members, json!({"remove": ["bob"]})).await;
+    one.ann.request_ok("POST", &members, json!({"remove": ["bob"]})).await;
     one.post("after-removal").await;
     assert_eq!(bob.next_event("conversation.left").await.topic, one.topic);
     for body in ["once", "last"] {

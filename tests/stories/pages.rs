@@ -13,7 +13,7 @@ use tokio_tungstenite::tungstenite::Message;
 
 use crate::catch_up::{Room, run_cases};
 use crate::text;
-use crate::user::User;
+use crate::user::sign_in;
 
 const HISTORY: &str = "/v1/conversations/{id}/messages";
 
@@ -162,7 +162,7 @@ async fn a_removed_device_loses_its_sessions_in_every_region() {
 #[tokio::test]
 async fn a_device_removal_reaches_a_cut_off_edge_later_and_spares_newer_sessions() {
     let mesh = Mesh::up_with(&["--no-services"]);
-    let (ann, far) = (User::new(&mesh, 0, "ann"), mesh.edge(&mesh.regions()[2]));
+    let (ann, far) = (sign_in(&mesh, 0, "ann"), mesh.edge(&mesh.regions()[2]));
     let connect = async || {
         let stream = http::post(&far, "/v1/ws/token", &ann.token, json!({"device_id": "phone-1"}));
         Socket::session(&far, &text(&stream.await.body["token"])).await
@@ -175,7 +175,7 @@ async fn a_device_removal_reaches_a_cut_off_edge_later_and_spares_newer_sessions
     };
     let mut old = connect().await;
     set_links("cut");
-    ann.ok("DELETE", "/v1/devices/phone-1", Value::Null).await;
+    ann.request_ok("DELETE", "/v1/devices/phone-1", Value::Null).await;
     // The removal is dated by its age, which is accurate only to the time that it is in transit.
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     let mut new = connect().await;

@@ -4,36 +4,11 @@ use hearth_stories::events::Events;
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use serde_json::{Value, json};
 
-use crate::user::User;
+use crate::user::sign_in;
 use crate::{group, make_group};
-
-impl User {
-    async fn connect(&self) -> Socket {
-        Socket::session(&self.edge, &self.token).await
-    }
-
-    async fn show_presence(&self, audience: &str) {
-        let patch = json!({"settings": {"show_presence": audience}});
-        let me = self.ok("PATCH", "/v1/users/me", patch).await;
-        assert_eq!(me["settings"]["show_presence"], audience);
-    }
-
-    async fn change_members(&self, group: &str, change: &Value) {
-        self.ok("POST", &format!("/v1/groups/{group}/members"), change.clone()).await;
-    }
-
-    async fn look_up(&self, user: &str) -> Value {
-        let found = self.get(&format!("/v1/presence?ids={user}")).await;
-        found["presence"][0].clone()
-    }
-
-    async fn wait_until_sees(&self, user: &str, state: &str) {
-        let poll = || async { Some(self.look_up(user).await).filter(|it| it["state"] == state) };
-        eventually(&format!("{user} to be {state}"), poll).await;
-    }
-}
 
 /// Watches a user and returns the reply.
 async fn watch(socket: &mut Socket, user: &str) -> Value {
@@ -71,7 +46,7 @@ async fn presence_and_profile_changes_reach_only_the_users_who_may_see_them() {
 }
 
 async fn a_watch_follows_memberships(mesh: &Mesh) {
-    let (ann, bob) = (User::new(mesh, 0, "ann"), User::new(mesh, 2, "bob"));
+    let (ann, bob) = (sign_in(mesh, 0, "ann"), sign_in(mesh, 2, "bob"));
     let channel = json!({"name": "news", "kind": "channel", "members": ["bob"]});
     make_group(&ann.edge, &ann.token, channel).await;
     let (_ann, mut watcher) = (ann.connect().await, bob.connect().await);
@@ -81,13 +56,13 @@ async fn a_watch_follows_memberships(mesh: &Mesh) {
 
     let tea = group(&ann.edge, &ann.token, "tea", &["bob"]).await;
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "online"));
-    ann.change_members(&tea, &json!({"remove": ["bob"]})).await;
+    ann.change_members(&tea, json!({"remove": ["bob"]})).await;
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "offline"));
-    ann.change_members(&tea, &json!({"add": ["bob"]})).await;
+    ann.change_members(&tea, json!({"add": ["bob"]})).await;
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "online"));
-    ann.ok("POST", &format!("/v1/groups/{tea}/leave"), Value::Null).await;
+    ann.request_ok("POST", &format!("/v1/groups/{tea}/leave"), Value::Null).await;
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "offline"));
-    ann.ok("POST", "/v1/conversations", json!({"kind": "direct", "user_id": "bob"})).await;
+    ann.request_ok("POST", "/v1/conversations", json!({"kind": "direct", "user_id": "bob"})).await;
     assert_eq!(next_presence(&mut watcher).await, presence("ann", "online"));
     bob.wait_until_sees("ann", "online").await;
     ann.show_presence("nobody").await;
@@ -96,7 +71,7 @@ async fn a_watch_follows_memberships(mesh: &Mesh) {
 }
 
 async fn a_watch_follows_the_setting(mesh: &Mesh) {
-    let (cid, eve) = (User::new(mesh, 1, "cid"), User::new(mesh, 0, "eve"));
+    let (cid, eve) = (sign_in(mesh, 1, "cid"), sign_in(mesh, 0, "eve"));
     let (_cid, mut watcher) = (cid.connect().await, eve.connect().await);
     cid.wait_until_sees("cid", "online").await;
     assert_eq!(watch(&mut watcher, "cid").await, presence("cid", "offline"));
@@ -106,7 +81,7 @@ async fn a_watch_follows_the_setting(mesh: &Mesh) {
         assert_eq!(next_presence(&mut watcher).await, presence("cid", state), "{audience}");
         assert_eq!(eve.look_up("cid").await, presence("cid", state), "{audience}");
     }
-    cid.ok("PUT", "/v1/blocks/eve", Value::Null).await;
+    cid.request_ok("PUT", "/v1/blocks/eve", Value::Null).await;
     assert_eq!(next_presence(&mut watcher).await, presence("cid", "offline"));
     assert_eq!(eve.look_up("cid").await, presence("cid", "offline"));
 
@@ -120,14 +95,14 @@ async fn a_watch_follows_the_setting(mesh: &Mesh) {
 }
 
 async fn last_seen_ends_with_the_membership(mesh: &Mesh) {
-    let (dan, fay) = (User::new(mesh, 2, "dan"), User::new(mesh, 1, "fay"));
+    let (dan, fay) = (sign_in(mesh, 2, "dan"), sign_in(mesh, 1, "fay"));
     let tea = group(&fay.edge, &fay.token, "tea", &["dan"]).await;
     let socket = dan.connect().await;
     fay.wait_until_sees("dan", "online").await;
     drop(socket);
     let last_seen = || async { fay.look_up("dan").await["last_seen_ms"].as_u64() };
     eventually("dan's last-seen time", last_seen).await;
-    assert_eq!(User::new(mesh, 2, "stranger").look_up("dan").await, presence("dan", "offline"));
+    assert_eq!(sign_in(mesh, 2, "stranger").look_up("dan").await, presence("dan", "offline"));
     let mut watcher = fay.connect().await;
     // If the hub is slow, the first reply has no last-seen time.
     let mut attempts = 0..100;
@@ -136,7 +111,7 @@ async fn last_seen_ends_with_the_membership(mesh: &Mesh) {
     }
 
     // No edge follows the stream of dan, so the hubs do not learn of this.
-    fay.change_members(&tea, &json!({"remove": ["dan"]})).await;
+    fay.change_members(&tea, json!({"remove": ["dan"]})).await;
     eventually("dan's stream to record the removal", || async {
         let inbox = dan.get("/v1/inbox").await;
         (inbox["conversations"] == json!([])).then_some(())
@@ -147,13 +122,13 @@ async fn last_seen_ends_with_the_membership(mesh: &Mesh) {
 }
 
 async fn http_transports_watch_too(mesh: &Mesh) {
-    let (gus, hal) = (User::new(mesh, 0, "gus"), User::new(mesh, 1, "hal"));
+    let (gus, hal) = (sign_in(mesh, 0, "gus"), sign_in(mesh, 1, "hal"));
     gus.show_presence("everyone").await;
     let mut events = Events::open_with(&hal.edge, "?watch=gus", &hal.token, None).await;
     assert_eq!(next_event(&mut events, "presence").await, presence("gus", "offline"));
     let mut socket = gus.connect().await;
     assert_eq!(next_event(&mut events, "presence").await, presence("gus", "online"));
-    gus.ok("PATCH", "/v1/users/me", json!({"status_text": "here"})).await;
+    gus.request_ok("PATCH", "/v1/users/me", json!({"status_text": "here"})).await;
     assert_eq!(next_event(&mut events, "user.updated").await["status_text"], "here");
 
     let polled = hal.get("/v1/poll?wait_ms=0&watch=gus,nobody").await;
@@ -180,15 +155,15 @@ async fn http_transports_watch_too(mesh: &Mesh) {
 }
 
 async fn watchers_receive_only_profile_changes(mesh: &Mesh) {
-    let ida = User::new(mesh, 0, "ida");
+    let ida = sign_in(mesh, 0, "ida");
     let mut watchers = Vec::new();
     for region in 0..3 {
-        let mut watcher = User::new(mesh, region, "jon").connect().await;
+        let mut watcher = sign_in(mesh, region, "jon").connect().await;
         watch(&mut watcher, "ida").await;
         watchers.push(watcher);
     }
     let mut rename = async |name: &str| {
-        ida.ok("PATCH", "/v1/users/me", json!({"display_name": name})).await;
+        ida.request_ok("PATCH", "/v1/users/me", json!({"display_name": name})).await;
         let expected = json!({
             "user_id": "ida", "display_name": name, "avatar_media_id": null, "status_text": null,
         });
@@ -208,7 +183,7 @@ async fn watchers_receive_only_profile_changes(mesh: &Mesh) {
 async fn a_name_must_have_a_visible_character() {
     let mesh = Mesh::for_load("one-region");
     let token = mesh.token_with_roles("demo", "ann", &["tenant_admin"]);
-    let ann = User { token, ..User::new(&mesh, 0, "ann") };
+    let ann = User { token, ..sign_in(&mesh, 0, "ann") };
     let tea = group(&ann.edge, &ann.token, "tea", &[]).await;
     let invisible = [
         " ",
@@ -242,6 +217,6 @@ async fn a_name_must_have_a_visible_character() {
             assert_eq!(ann.request(method, &path, body).await.code(), expected, "{path} {name:?}");
         }
     }
-    let cleared = ann.ok("PATCH", "/v1/users/me", json!({"display_name": ""})).await;
+    let cleared = ann.request_ok("PATCH", "/v1/users/me", json!({"display_name": ""})).await;
     assert_eq!(cleared["display_name"], Value::Null);
 }

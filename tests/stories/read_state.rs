@@ -3,7 +3,6 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
@@ -12,6 +11,7 @@ use hearth_stories::eventually;
 use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
+use hearth_stories::user::{Retry, User};
 use serde_json::{Value, json};
 use wire::client::event::ReceiptKind;
 
@@ -21,46 +21,47 @@ use crate::{group, text};
 #[derive(Clone)]
 struct Member {
     name: String,
-    edge: String,
-    token: String,
+    user: User,
     id: String,
 }
 
 /// Unlike [`Mesh::token`], this does not block the cases that run on the same thread.
-async fn token(edge: &str, user: &str) -> String {
-    let body = json!({"user": user}).to_string();
-    text(&http::request("POST", edge, "/v1/dev/token", None, body).await.unwrap().body["token"])
+async fn sign_in(edge: &str, name: &str) -> User {
+    let body = json!({"user": name}).to_string();
+    let response = http::request("POST", edge, "/v1/dev/token", None, body).await.unwrap();
+    User { edge: edge.to_owned(), token: text(&response.body["token"]), retry: Retry::Never }
 }
 
 /// Creates a group of the first user. The users are at different edges.
 async fn members<const N: usize>(mesh: &Mesh, names: [&str; N]) -> [Member; N] {
-    let mut regions = mesh.regions().into_iter().cycle();
-    let mut members = names.map(|name| Member {
-        name: name.to_owned(),
-        edge: mesh.edge(&regions.next().unwrap()),
-        token: String::new(),
-        id: String::new(),
-    });
-    for member in &mut members {
-        member.token = token(&member.edge, &member.name).await;
+    let mut users = Vec::new();
+    for (name, region) in names.iter().zip(mesh.regions().iter().cycle()) {
+        users.push(sign_in(&mesh.edge(region), name).await);
     }
-    let id = group(&members[0].edge, &members[0].token, "tea", &names[1..]).await;
-    members.iter_mut().for_each(|member| member.id.clone_from(&id));
-    members
+    let id = group(&users[0].edge, &users[0].token, "tea", &names[1..]).await;
+    std::array::from_fn(|n| Member {
+        name: names[n].to_owned(),
+        user: users[n].clone(),
+        id: id.clone(),
+    })
 }
 
 impl Member {
-    /// Sends a request. A path without a leading slash is relative to the conversation.
+    /// Resolves a path. One without a leading slash is relative to the conversation.
+    fn path(&self, path: &str) -> String {
+        if path.starts_with('/') {
+            path.to_owned()
+        } else {
+            format!("/v1/conversations/{}/{path}", self.id)
+        }
+    }
+
     async fn call(&self, method: &str, path: &str, body: Value) -> HttpResponse {
-        let base = format!("/v1/conversations/{}/", self.id);
-        let path = format!("{}{path}", if path.starts_with('/') { "" } else { &base });
-        http::call(method, &self.edge, &path, &self.token, body).await
+        self.user.request(method, &self.path(path), body).await
     }
 
     async fn ok(&self, method: &str, path: &str, body: Value) -> Value {
-        let response = self.call(method, path, body).await;
-        assert!(response.status < 300, "{method} {path}: {}", response.body);
-        response.body
+        self.user.request_ok(method, &self.path(path), body).await
     }
 
     async fn get(&self, path: &str) -> Value {
@@ -69,12 +70,8 @@ impl Member {
 
     /// Sends a message with these additional fields, and returns its seq.
     async fn say(&self, mut fields: Value) -> u64 {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let n = NEXT.fetch_add(1, Ordering::Relaxed);
-        fields["conversation_id"] = json!(self.id);
-        fields["client_msg_id"] = json!(format!("m{n}"));
         fields["body"] = fields.get("body").cloned().unwrap_or(json!("hi"));
-        self.ok("POST", "/v1/messages", fields).await["seq"].as_u64().unwrap()
+        self.user.send_fields(&self.id, fields).await["seq"].as_u64().unwrap()
     }
 
     async fn delete(&self, seq: u64) {
@@ -157,14 +154,14 @@ async fn signals_over_http_need_no_session(mesh: &Mesh) {
     let [ann, bob] = members(mesh, ["ann1", "bob1"]).await;
     ann.say(json!({})).await;
     ann.expect_counts([1, 1, 0, 0]).await;
-    let mut events = Events::open(&ann.edge, &ann.token, None).await;
+    let mut events = Events::open(&ann.user.edge, &ann.user.token, None).await;
     let requests =
         [("typing", json!({"state": "start"})), ("receipts", json!({"kind": "read", "seq": 9}))];
     let expected = [
         json!({"user_id": "bob1", "state": "start", "expires_ms": 6000}),
         json!({"user_id": "bob1", "kind": "read", "seq": 1}),
     ];
-    let eve = Member { token: token(&bob.edge, "eve1").await, ..bob.clone() };
+    let eve = Member { user: sign_in(&bob.user.edge, "eve1").await, ..bob.clone() };
     for ((path, body), payload) in requests.into_iter().zip(expected) {
         assert_eq!(bob.call("POST", path, body.clone()).await.status, 204);
         while events.next().await.unwrap()["payload"] != payload {}
@@ -193,8 +190,8 @@ async fn a_receipt_beyond_the_head_does_not_suppress_later_ones(mesh: &Mesh) {
     let [ann, bob] = members(mesh, ["ann2", "bob2"]).await;
     ann.say(json!({})).await;
     bob.expect_counts([1, 0, 1, 0]).await;
-    let mut phone = Socket::session(&bob.edge, &bob.token).await;
-    let mut desk = Socket::session(&bob.edge, &bob.token).await;
+    let mut phone = bob.user.connect().await;
+    let mut desk = bob.user.connect().await;
     bob.read(&mut phone, 999).await;
     expect_read(&mut desk, "bob2", 1).await;
     ann.say(json!({})).await;
@@ -209,8 +206,8 @@ async fn a_delayed_receipt_beyond_the_head_covers_no_later_message(mesh: &Mesh) 
     let [ann, bob] = members(mesh, ["ann-delayed", "bob-delayed"]).await;
     ann.say(json!({})).await;
     bob.expect_counts([1, 0, 1, 0]).await;
-    let mut phone = Socket::session(&bob.edge, &bob.token).await;
-    let mut desk = Socket::session(&bob.edge, &bob.token).await;
+    let mut phone = bob.user.connect().await;
+    let mut desk = bob.user.connect().await;
     ann.say(json!({})).await;
     phone.next_of("message.new").await;
     bob.read(&mut phone, 1).await;
@@ -248,7 +245,7 @@ async fn a_centred_page_is_full_at_the_start_of_a_restricted_history(mesh: &Mesh
     join_all((0..4).map(|_| ann.say(json!({})))).await;
     ann.ok("POST", &format!("{group}/members"), json!({"add": ["bob-joined"]})).await;
     join_all((0..6).map(|_| ann.say(json!({})))).await;
-    let bob = Member { token: token(&ann.edge, "bob-joined").await, ..ann.clone() };
+    let bob = Member { user: sign_in(&ann.user.edge, "bob-joined").await, ..ann.clone() };
     bob.expect_counts([10, 4, 6, 0]).await;
     for centre in ["around=1", "around=5", "around=6", "at_ms=0"] {
         assert_eq!(bob.seqs(&format!("{centre}&limit=4")).await, [5, 6, 7, 8], "{centre}");
@@ -259,7 +256,7 @@ async fn read_positions_are_hidden_as_soon_as_the_setting_is_off(mesh: &Mesh) {
     let [ann, reader, writer] = members(mesh, ["ann3", "bob3", "cid3"]).await;
     ann.say(json!({})).await;
     writer.say(json!({})).await;
-    let mut socket = Socket::session(&reader.edge, &reader.token).await;
+    let mut socket = reader.user.connect().await;
     reader.read(&mut socket, 2).await;
     reader.expect_counts([2, 2, 0, 0]).await;
     assert_eq!(ann.get("receipts?seq=1").await["read_count"], 3);
@@ -278,9 +275,10 @@ async fn a_private_receipt_is_shared_when_it_is_sent_again(mesh: &Mesh) {
     let setting = |is_on: bool| json!({"settings": {"read_receipts": is_on}});
     ann.say(json!({})).await;
     bob.ok("PATCH", "/v1/users/me", setting(false)).await;
-    let mut socket = Socket::session(&bob.edge, &bob.token).await;
+    let mut socket = bob.user.connect().await;
     bob.read(&mut socket, 1).await;
-    Member { edge: ann.edge.clone(), ..bob.clone() }.expect_counts([1, 1, 0, 0]).await;
+    let user = User { edge: ann.user.edge.clone(), ..bob.user.clone() };
+    Member { user, ..bob.clone() }.expect_counts([1, 1, 0, 0]).await;
     bob.ok("PATCH", "/v1/users/me", setting(true)).await;
     eventually("the receipt is shared", || async {
         bob.call("POST", "receipts", json!({"kind": "read", "seq": 1})).await;
@@ -296,7 +294,7 @@ async fn a_block_hides_the_delivery_that_a_read_implies(mesh: &Mesh) {
     bob.id.clone_from(&ann.id);
     ann.say(json!({})).await;
     bob.ok("PUT", "/v1/blocks/ann4", Value::Null).await;
-    let mut socket = Socket::session(&bob.edge, &bob.token).await;
+    let mut socket = bob.user.connect().await;
     bob.read(&mut socket, 1).await;
     bob.expect_counts([1, 1, 0, 0]).await;
     let seen = &ann.get("receipts").await["members"][1];
@@ -306,8 +304,8 @@ async fn a_block_hides_the_delivery_that_a_read_implies(mesh: &Mesh) {
 async fn any_read_receipt_clears_a_mark_on_all_devices(mesh: &Mesh) {
     let [ann, bob] = members(mesh, ["ann5", "bob5"]).await;
     bob.say(json!({})).await;
-    let mut phone = Socket::session(&bob.edge, &bob.token).await;
-    let mut desk = Socket::session(&ann.edge, &bob.token).await;
+    let mut phone = bob.user.connect().await;
+    let mut desk = Socket::session(&ann.user.edge, &bob.user.token).await;
     for over_http in [false, false, true] {
         let settings = bob.ok("PATCH", "settings", json!({"marked_unread": true})).await;
         for socket in [&mut phone, &mut desk] {
@@ -385,7 +383,10 @@ async fn a_deleted_root_keeps_its_thread_and_deleted_replies_do_not_count(mesh: 
 
 async fn totals_skip_muted_conversations(mesh: &Mesh) {
     let [ann, bob] = members(mesh, ["ann10", "bob10"]).await;
-    let other = Member { id: group(&ann.edge, &ann.token, "jam", &["bob10"]).await, ..ann.clone() };
+    let other = Member {
+        id: group(&ann.user.edge, &ann.user.token, "jam", &["bob10"]).await,
+        ..ann.clone()
+    };
     ann.say(json!({"mentions": ["bob10"]})).await;
     ann.say(json!({})).await;
     other.say(json!({})).await;
@@ -406,7 +407,7 @@ async fn pages_are_centred_on_a_seq_or_a_time(mesh: &Mesh) {
     {
         assert_eq!(ann.seqs(&format!("{query}&limit=5")).await, Vec::from_iter(first..first + 5));
     }
-    let all = http::history(&ann.edge, &ann.id, &ann.token).await;
+    let all = http::history(&ann.user.edge, &ann.id, &ann.user.token).await;
     let times: Vec<u64> = all.iter().map(|it| it["ts_ms"].as_u64().unwrap()).collect();
     for at_ms in [0, times[6], times[6] + 1, times[19], times[19] + 1] {
         let first = times.partition_point(|ts_ms| *ts_ms < at_ms).min(19) as u64 + 1;
@@ -429,7 +430,7 @@ async fn the_sdk_reads_and_marks_over_http(mesh: &Mesh) {
     for _ in 0..3 {
         ann.say(json!({})).await;
     }
-    let (edges, token) = (vec![bob.edge.clone()], client::fixed_token(bob.token.clone()));
+    let (edges, token) = (vec![bob.user.edge.clone()], client::fixed_token(bob.user.token.clone()));
     let options = client::Options::new(Arc::new(net::OsNet), client::fixed(edges), token);
     let (sdk, id) = (client::Http::new(&options), bob.id.parse().unwrap());
     assert_eq!(sdk.history_around(id, 2, 1).await.unwrap().messages[0].seq, 2);

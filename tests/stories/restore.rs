@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use hearth_stories::erasure::{self, group};
-use hearth_stories::media::User;
 use hearth_stories::mesh::{Mesh, hearth, small_world};
 use hearth_stories::terminal::Terminal;
+use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use hearth_stories::http::{self, HttpResponse};
+use hearth_stories::http::HttpResponse;
 use hearth_stories::mesh::Mesh;
+use hearth_stories::user::{Retry, User};
 use hearth_stories::{HANG_TIMEOUT, eventually, eventually_within};
 use serde_json::{Value, json};
 
@@ -18,21 +19,19 @@ type Request = (&'static str, String, Value);
 
 /// A user at one edge, and the group that the user works with.
 struct Caller {
-    edge: String,
-    token: String,
+    user: User,
     group: String,
 }
 
 impl Caller {
     fn new(mesh: &Mesh, region: &str, user: &str, group: &str) -> Self {
-        Self { edge: mesh.edge(region), token: mesh.token(user), group: group.to_owned() }
+        let user = User::new(mesh, region, "demo", user).retrying(Retry::RateLimited);
+        Self { user, group: group.to_owned() }
     }
 
     /// Returns the final response, or `None` if the request is retryable or stays unanswered.
     async fn attempt(&self, (method, path, body): &Request) -> Option<HttpResponse> {
-        let response = http::try_call(method, &self.edge, path, &self.token, body);
-        let response = tokio::time::timeout(PATIENCE, response).await.ok()?.ok()?;
-        (![429, 503].contains(&response.status)).then_some(response)
+        tokio::time::timeout(PATIENCE, self.user.attempt(method, path, body)).await.ok()?
     }
 
     /// Retries a request until it gets a final response, which must be a success.

@@ -1,16 +1,12 @@
 //! Tests the hash-chained audit log, and `hearth admin verify` on real evidence.
 
 use hearth_stories::eventually;
-use hearth_stories::media::User;
 use hearth_stories::mesh::Mesh;
+use hearth_stories::user::User;
 use serde_json::{Value, json};
 
-async fn get(user: &User, path: &str) -> Value {
-    user.request_ok("GET", path, Value::Null).await
-}
-
 async fn get_containing(user: &User, path: &str, text: &str) -> Value {
-    let read = || async { Some(get(user, path).await).filter(|it| it.to_string().contains(text)) };
+    let read = || async { Some(user.get(path).await).filter(|it| it.to_string().contains(text)) };
     eventually(text, read).await
 }
 
@@ -29,8 +25,8 @@ async fn the_audit_chain_names_no_user_and_survives_a_crash_an_erasure_and_a_pur
     let mut mesh = Mesh::for_load("one-region");
     let admin = User::with_roles(&mesh, "demo", "adminid", &["tenant_admin"]);
     let officer = User::with_roles(&mesh, "demo", "officer", &["compliance"]);
-    let keys = get(&officer, "/v1/attestation-keys").await;
-    assert_eq!(verify(&mesh, &get(&officer, "/v1/audit").await, &keys), Ok(()));
+    let keys = officer.get("/v1/attestation-keys").await;
+    assert_eq!(verify(&mesh, &officer.get("/v1/audit").await, &keys), Ok(()));
     assert_eq!(admin.request("GET", "/v1/audit", Value::Null).await.status, 403);
     assert_eq!(officer.request("GET", "/v1/audit?limit=1001", Value::Null).await.status, 400);
 
@@ -54,14 +50,14 @@ async fn the_audit_chain_names_no_user_and_survives_a_crash_an_erasure_and_a_pur
     assert_eq!(lines[0]["detail"]["subject"], erasure["subject"]);
     assert_eq!(lines[0]["by"], lines[1]["by"]);
     assert!(!log.to_string().contains("mallory") && !log.to_string().contains("adminid"));
-    let moderated = get(&admin, "/v1/moderation/audit").await;
+    let moderated = admin.get("/v1/moderation/audit").await;
     assert_eq!(moderated["entries"].as_array().unwrap().len(), 1);
     assert!(!moderated.to_string().contains("mallory"), "{moderated}");
 
-    let middle = get(&officer, "/v1/audit?after=1&limit=2").await;
+    let middle = officer.get("/v1/audit?after=1&limit=2").await;
     assert_eq!(middle["entries"], json!([log["entries"][1], log["entries"][2]]));
     let path = format!("/v1/erasures/{}", erasure["erasure_id"].as_str().unwrap());
-    for evidence in [&log, &middle, &get(&officer, &path).await] {
+    for evidence in [&log, &middle, &officer.get(&path).await] {
         assert_eq!(verify(&mesh, evidence, &keys), Ok(()));
     }
     log["entries"][2]["line"] = json!("{}");

@@ -8,9 +8,9 @@ use auth::DevIssuer;
 use hearth_stories::deployment::{Deployment, REGIONS};
 use hearth_stories::erasure::{self, ADMIN, CONTROL, DEVICE, MARKERS, Scenario, TEXT, USER};
 use hearth_stories::markers;
-use hearth_stories::media::User;
 use hearth_stories::media::servers::Server;
 use hearth_stories::opensearch::OpenSearch;
+use hearth_stories::user::User;
 use serde_json::{Value, json};
 use test_cluster::Cluster;
 
@@ -86,7 +86,7 @@ fn sign_in(deployment: &Deployment, user: &str, device: &str, roles: &[String]) 
         3_600,
         tasks::clock::unix_ms(),
     );
-    User { edge: deployment.edges_from(1).remove(0), token }
+    User::with_token(deployment.edges_from(1).remove(0), token)
 }
 
 /// Runs the printed commands, and then restarts the servers as their last line instructs.

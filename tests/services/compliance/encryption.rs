@@ -7,8 +7,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use hearth_stories::media::{User, fetch, filler};
+use hearth_stories::media::{fetch, filler};
 use hearth_stories::mesh::{Mesh, load_world, small_world, with_encryption};
+use hearth_stories::user::User;
 use hearth_stories::{HANG_TIMEOUT, eventually, markers};
 use serde_json::{Value, json};
 

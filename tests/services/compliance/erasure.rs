@@ -7,9 +7,9 @@ use futures_util::future::join_all;
 use hearth_stories::erasure::{
     ADMIN, CONTROL, DEVICE, MARKERS, Scenario, TEXT, USER, group, request, send, show, until_state,
 };
-use hearth_stories::media::User;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use hearth_stories::{eventually, http, markers};
 use serde_json::{Value, json};
 
@@ -21,7 +21,7 @@ const GROUP_MARKERS: [&str; 4] =
 fn users(mesh: &Mesh) -> (User, User) {
     let token = mesh.run_ok(&["token", "--user", USER, "--device", DEVICE]).trim().to_owned();
     (
-        User { edge: mesh.edge("us-east"), token },
+        User::with_token(mesh.edge("us-east"), token),
         User::with_roles(mesh, "demo", ADMIN, &["tenant_admin"]),
     )
 }

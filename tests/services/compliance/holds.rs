@@ -10,9 +10,10 @@ use std::fs;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use hearth_stories::media::{User, fetch};
+use hearth_stories::media::fetch;
 use hearth_stories::mesh::Mesh;
-use hearth_stories::{HANG_TIMEOUT, eventually, eventually_within, markers};
+use hearth_stories::user::User;
+use hearth_stories::{eventually, markers};
 use ring::digest;
 use serde_json::{Value, json};
 
@@ -20,98 +21,22 @@ const EU: &str = "eu-west";
 const COPY_FAILURES: &str = r#"hearth_consumer_failures_total{consumer="compliance-holds"}"#;
 const TAKEOUT_FAILURES: &str = r#"hearth_compliance_job_failures_total{job="takeouts"}"#;
 
-/// A user of the tenant `demo`.
-struct Person(User);
-
 /// Returns two members, an administrator and a compliance officer.
-fn people(mesh: &Mesh) -> [Person; 4] {
+fn people(mesh: &Mesh) -> [User; 4] {
     [("ann", None), ("bob", None), ("ada", Some("tenant_admin")), ("olga", Some("compliance"))]
-        .map(|(name, role)| Person(User::with_roles(mesh, "demo", name, role.as_slice())))
+        .map(|(name, role)| User::with_roles(mesh, "demo", name, role.as_slice()))
 }
 
-impl Person {
-    async fn get(&self, path: &str) -> Value {
-        self.0.request_ok("GET", path, Value::Null).await
-    }
-
-    async fn status(&self, method: &str, path: &str, body: Value) -> u16 {
-        self.0.request(method, path, body).await.status
-    }
-
-    async fn delete(&self, path: &str) {
-        self.0.request_ok("DELETE", path, Value::Null).await;
-    }
-
-    /// Starts a job of the given kind, such as `legal_hold`, and returns its path.
-    async fn start(&self, kind: &str, body: Value) -> String {
-        let path = format!("/v1/{}s", kind.replace('_', "-"));
-        let response = self.0.request("POST", &path, body).await;
-        assert_eq!(response.status, 202, "{response:?}");
-        format!("{path}/{}", response.body[format!("{kind}_id")].as_str().unwrap())
-    }
-
-    async fn until(&self, path: &str, state: &str) -> Value {
-        eventually_within(3 * HANG_TIMEOUT, &format!("{path} to be {state}"), || async {
-            Some(self.get(path).await).filter(|job| job["state"] == state)
-        })
-        .await
-    }
-
-    async fn group(&self, members: &[&str]) -> String {
-        let group = json!({"name": "<team>", "members": members});
-        let group = self.0.request_ok("POST", "/v1/groups", group).await;
-        group["conversation_id"].as_str().unwrap().to_owned()
-    }
-
-    async fn change_members(&self, group: &str, change: Value) {
-        self.0.request_ok("POST", &format!("/v1/groups/{group}/members"), change).await;
-    }
-
-    async fn set_avatar(&self, group: &str, content: &[u8]) -> String {
-        let (path, id) = (format!("/v1/groups/{group}"), self.0.upload(content).await);
-        self.0.request_ok("PATCH", &path, json!({"avatar_media_id": id})).await;
-        id
-    }
-
-    /// Sends a message and returns its path.
-    async fn send(&self, group: &str, body: &str, files: &[&str]) -> String {
-        let files: Vec<_> = files.iter().map(|id| json!({"media_id": id})).collect();
-        let message = json!({
-            "conversation_id": group, "client_msg_id": unique(), "body": body, "attachments": files,
-        });
-        let ack = self.0.request_ok("POST", "/v1/messages", message).await;
-        format!("/v1/conversations/{group}/messages/{}", ack["seq"])
-    }
-
-    async fn edit(&self, message: &str, body: &str) {
-        self.0.request_ok("PATCH", message, json!({"client_msg_id": unique(), "body": body})).await;
-    }
-
-    async fn unsend(&self, message: &str) {
-        self.delete(&format!("{message}?client_msg_id={}", unique())).await;
-    }
-
-    async fn download(&self, takeout: &str) -> Takeout {
-        let url = self.until(takeout, "ready").await["url"].take();
-        let response = fetch("GET", &url, &[], b"").await;
-        assert_eq!(response.status(), 200, "{response:?}");
-        Takeout::open(url, response.body())
-    }
-
-    async fn copy_of(&self, hold: &str) -> Takeout {
-        self.download(&self.start("takeout", json!({"legal_hold_id": id_of(hold)})).await).await
-    }
-
-    async fn until_audited(&self, action: &str, count: usize) {
-        eventually(&format!("{count} audit entries of {action}"), || async {
-            (self.get("/v1/audit").await.to_string().matches(action).count() == count).then_some(())
-        })
-        .await;
-    }
+async fn download(user: &User, takeout: &str) -> Takeout {
+    let url = user.until_job(takeout, "ready").await["url"].take();
+    let response = fetch("GET", &url, &[], b"").await;
+    assert_eq!(response.status(), 200, "{response:?}");
+    Takeout::open(url, response.body())
 }
 
-fn unique() -> String {
-    rand::random::<u64>().to_string()
+async fn copy_of(officer: &User, hold: &str) -> Takeout {
+    let takeout = officer.start_job("takeout", json!({"legal_hold_id": id_of(hold)})).await;
+    download(officer, &takeout).await
 }
 
 fn id_of(path: &str) -> &str {
@@ -205,43 +130,42 @@ async fn a_hold_copies_every_later_version_and_a_file_that_is_deleted_before_its
     let (present, former) = (bob.group(&["ann"]).await, bob.group(&["ann"]).await);
     let (future, named, other) = (bob.group(&[]).await, bob.group(&[]).await, bob.group(&[]).await);
     bob.change_members(&former, json!({"remove": ["ann"]})).await;
-    bob.unsend(&bob.send(&present, "deleted earlier", &[]).await).await;
-    let first = ann.send(&present, "version-1", &[&ann.0.upload(b"old-file").await]).await;
+    bob.unsend_at(&bob.post(&present, "deleted earlier", &[]).await).await;
+    let first = ann.post(&present, "version-1", &[&ann.upload(b"old-file").await]).await;
     for group in [&former, &future, &named, &other] {
-        bob.send(group, "earlier", &[]).await;
+        bob.post(group, "earlier", &[]).await;
     }
     bob.set_avatar(&named, b"avatar-1").await;
     bob.set_avatar(&named, b"avatar-2").await;
     let request = json!({"name": "matter-7", "user_ids": ["ann"], "conversation_ids": [named]});
-    let hold = officer.start("legal_hold", request).await;
+    let hold = officer.start_job("legal_hold", request).await;
     assert_rejections(&admin, &officer, &hold).await;
-    let active = officer.until(&hold, "active").await;
+    let active = officer.until_job(&hold, "active").await;
     assert_eq!(officer.get("/v1/legal-holds").await["legal_holds"], json!([active]));
 
     // The copy stalls while a file is posted and deleted.
     let repair = obstruct(&folder(&mesh, EU, &hold));
-    ann.edit(&first, "version-2").await;
-    ann.edit(&first, "version-3").await;
-    ann.unsend(&first).await;
-    let file = ann.0.upload(b"brief-file").await;
-    ann.unsend(&ann.send(&present, "brief", &[&file]).await).await;
+    ann.edit_at(&first, "version-2").await;
+    ann.edit_at(&first, "version-3").await;
+    ann.unsend_at(&first).await;
+    let file = ann.upload(b"brief-file").await;
+    ann.unsend_at(&ann.post(&present, "brief", &[&file]).await).await;
     until_increased(&mesh, COPY_FAILURES, 2).await;
-    assert_eq!(bob.0.metadata(&file).await.status, 404);
+    assert_eq!(bob.metadata(&file).await.status, 404);
     repair();
     bob.change_members(&future, json!({"add": ["ann"]})).await;
     bob.set_avatar(&named, b"avatar-3").await;
     // A file that does not exist must not stall the copy.
     for id in ["med_1".to_owned(), format!("med_0001{:028}", 0)] {
-        bob.0
-            .request_ok("PATCH", &format!("/v1/groups/{former}"), json!({"avatar_media_id": id}))
+        bob.request_ok("PATCH", &format!("/v1/groups/{former}"), json!({"avatar_media_id": id}))
             .await;
     }
     let created = ann.group(&["bob"]).await;
     for group in [&former, &future, &named, &created, &other] {
-        bob.unsend(&bob.send(group, "later", &[]).await).await;
+        bob.unsend_at(&bob.post(group, "later", &[]).await).await;
     }
 
-    let copy = officer.copy_of(&hold).await;
+    let copy = copy_of(&officer, &hold).await;
     assert_eq!(copy.texts(&present), ["version-1", "version-2", "version-3", "brief"]);
     for group in [&former, &future, &named] {
         assert_eq!(copy.texts(group), ["earlier", "later"]);
@@ -258,11 +182,11 @@ async fn a_hold_copies_every_later_version_and_a_file_that_is_deleted_before_its
     assert_eq!(fetch("GET", &copy.url, &[], b"").await.status(), 404);
     mesh.purge("eu");
     markers::assert_absent(mesh.dir(), &held, "earlier");
-    officer.until_audited("legal_hold.place", 1).await;
-    officer.until_audited("legal_hold.release", 1).await;
+    officer.until_audit_count("legal_hold.place", 1).await;
+    officer.until_audit_count("legal_hold.release", 1).await;
 }
 
-async fn assert_rejections(admin: &Person, officer: &Person, hold: &str) {
+async fn assert_rejections(admin: &User, officer: &User, hold: &str) {
     let all = "/v1/legal-holds";
     for (method, path) in [("POST", all), ("GET", all), ("GET", hold), ("DELETE", hold)] {
         assert_eq!(admin.status(method, path, Value::Null).await, 403);
@@ -273,7 +197,7 @@ async fn assert_rejections(admin: &Person, officer: &Person, hold: &str) {
         ("user_ids", json!({"name": "x", "user_ids": [""]})),
         ("conversation_ids", json!({"name": "x", "conversation_ids": ["x"]})),
     ] {
-        let response = officer.0.request("POST", all, body).await;
+        let response = officer.request("POST", all, body).await;
         assert!(
             response.status == 400 && response.body.to_string().contains(field),
             "{response:?}"

@@ -1,7 +1,8 @@
 //! Deleted and replaced values are in no file after a purge.
 
-use hearth_stories::media::{self, User};
+use hearth_stories::media;
 use hearth_stories::mesh::Mesh;
+use hearth_stories::user::{User, text};
 use hearth_stories::{eventually, markers};
 use serde_json::{Value, json};
 
@@ -22,10 +23,6 @@ const GONE: [&str; 10] = [
 const P256DH: &str =
     "BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcxaOzi6-AYWXvTBHm4bjyPjs7Vd8pZGH6SRpkNtoIAiw4";
 const AUTH: &str = "BTBZMqHH6r4Tts7J_aSIgg";
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap().to_owned()
-}
 
 async fn send(user: &User, group: &str, id: &str, mut message: Value) -> Value {
     (message["conversation_id"], message["client_msg_id"]) = (json!(group), json!(id));

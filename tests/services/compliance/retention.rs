@@ -1,8 +1,8 @@
 //! Tests that a retention policy hides messages in every region, and that a purge removes them.
 
-use hearth_stories::media::User;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use hearth_stories::{erasure, eventually, markers};
 use serde_json::{Value, json};
 
@@ -11,10 +11,6 @@ const POLICY: &str = "/v1/retention";
 const GONE: &str = "zqvanishing";
 const FORMER_NAME: &str = "zqformername";
 const KEPT: &str = "zqlasting";
-
-async fn get(user: &User, path: &str) -> Value {
-    user.request_ok("GET", path, Value::Null).await
-}
 
 async fn create(user: &User, name: &str) -> String {
     let group = json!({"name": name, "members": ["bob", "cat"]});
@@ -57,7 +53,7 @@ async fn sync(user: &User, payload: Value) -> (Option<u64>, usize) {
 
 async fn inbox_line(user: &User, id: &str) -> Value {
     eventually("the inbox line", || async {
-        let inbox = get(user, "/v1/inbox").await;
+        let inbox = user.get("/v1/inbox").await;
         inbox["conversations"].as_array()?.iter().find(|it| it["conversation_id"] == id).cloned()
     })
     .await
@@ -72,13 +68,13 @@ async fn assert_expired(bob: &User, id: &str) {
         ("messages?before=4", 0),
         ("threads/1/messages", 0),
     ] {
-        let page = get(bob, &format!("/v1/conversations/{id}/{rest}")).await;
+        let page = bob.get(&format!("/v1/conversations/{id}/{rest}")).await;
         assert_eq!(page["messages"].as_array().unwrap().len(), count, "{rest}: {page}");
         assert!(page["first_seq"] == 4 && page["has_more"] == false, "{rest}: {page}");
     }
-    let group = get(bob, &format!("/v1/groups/{id}")).await;
+    let group = bob.get(&format!("/v1/groups/{id}")).await;
     assert_eq!((&group["first_seq"], &group["pins"]), (&json!(4), &json!([])));
-    let changes = get(bob, &format!("/v1/conversations/{id}/changes")).await;
+    let changes = bob.get(&format!("/v1/conversations/{id}/changes")).await;
     assert_eq!(changes["ver"], changes["changes"].as_array().unwrap().len(), "{changes}");
     let text = changes.to_string();
     assert!(text.contains(KEPT) && !text.contains(GONE) && !text.contains('🫖'), "{text}");
@@ -100,7 +96,7 @@ async fn expired_messages_and_a_former_name_are_hidden_and_then_purged() {
     ann.request_ok("POST", &format!("{path}/members"), json!({"remove": ["cat"]})).await;
     ann.request_ok("PATCH", &path, json!({"name": "renamed"})).await;
     inbox_line(&bob, id).await;
-    let poll = get(&bob, "/v1/poll?wait_ms=0").await;
+    let poll = bob.get("/v1/poll?wait_ms=0").await;
     let file = populate(&ann, id).await;
     // The session keeps the conversation watched, and the syncs fill the edge's shared pages.
     let mut live = Socket::session(&bob.edge, &bob.token).await;
@@ -114,9 +110,9 @@ async fn expired_messages_and_a_former_name_are_hidden_and_then_purged() {
 
     let policy = json!({"keep_s": null, "kinds": {"group": 1}, "conversations": {exempt: null}});
     assert_eq!(bob.request("PUT", POLICY, policy.clone()).await.code(), "forbidden");
-    assert_eq!(get(&ann, POLICY).await, json!({"keep_s": null, "effective_ms": 0}));
+    assert_eq!(ann.get(POLICY).await, json!({"keep_s": null, "effective_ms": 0}));
     let set = ann.request_ok("PUT", POLICY, policy).await;
-    assert_eq!(get(&ann, POLICY).await, set);
+    assert_eq!(ann.get(POLICY).await, set);
     let update = live.next_where("the expiry", |it| it["payload"]["first_seq"] == 4).await;
     assert_eq!(update["type"], "conversation.updated");
     ann.request_ok("PUT", POLICY, json!({"keep_s": null})).await;
@@ -127,17 +123,17 @@ async fn expired_messages_and_a_former_name_are_hidden_and_then_purged() {
     live.next_where("the new message", |it| it["payload"]["body"] == KEPT).await;
     assert_expired(&bob, id).await;
     let far = User::new(&mesh, "ap-south", "demo", "bob");
-    let poll = get(&far, &format!("/v1/poll?cursor={}", poll["cursor"].as_str().unwrap())).await;
+    let poll = far.get(&format!("/v1/poll?cursor={}", poll["cursor"].as_str().unwrap())).await;
     let poll = poll.to_string();
     assert!(poll.contains("sync.reset") && poll.contains(r#""first_seq":4"#), "{poll}");
 
     mesh.purge("global");
     markers::assert_absent(mesh.dir(), &[GONE, FORMER_NAME], KEPT);
     assert_expired(&ann, id).await;
-    assert_eq!(get(&ann, &path).await["first_seq"], 1);
+    assert_eq!(ann.get(&path).await["first_seq"], 1);
     assert_eq!(inbox_line(&bob, exempt).await["name"], "renamed");
     eventually("the audit entries", || async {
-        let log = get(&ann, "/v1/audit").await.to_string();
+        let log = ann.get("/v1/audit").await.to_string();
         (log.matches("retention.set").count() == 2).then_some(())
     })
     .await;

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 
 use futures_util::FutureExt as _;
 use hearth_stories::erasure::{self, group, send};
-use hearth_stories::media::{User, fetch};
+use hearth_stories::media::fetch;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use hearth_stories::{eventually, markers};
 use serde_json::{Value, json};
 
@@ -112,7 +113,7 @@ impl Story {
             let id = ann.upload(FILES[3].as_bytes()).await;
             send(ann, doomed, "file", attached(&id, WORDS[3])).await;
         };
-        let abroad = User { edge: self.mesh.edge("us-east"), token: eve.token.clone() };
+        let abroad = User::with_token(self.mesh.edge("us-east"), eve.token.clone());
         let (repost, avatar, banner, unposted, ..) = tokio::join!(
             repost.boxed(),
             replace_avatar(ann, "/v1/users/me".into(), FILES[1]).boxed(),
@@ -204,7 +205,7 @@ impl Story {
 
     async fn until_indexed(&self) {
         for region in self.mesh.regions() {
-            let ann = User { edge: self.mesh.edge(&region), token: self.ann.token.clone() };
+            let ann = User::with_token(self.mesh.edge(&region), self.ann.token.clone());
             eventually("all words in the index", || async {
                 ann.request("GET", "/v1/search/status", Value::Null).await;
                 let terms = terms(&self.mesh.dir().join(&region))?;

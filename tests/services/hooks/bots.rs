@@ -13,19 +13,19 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::receiver::Receiver;
-use super::{User, text};
+use super::{User, sign_in, text};
 
 /// Creates a bot, and returns its id and a client for it.
 pub(super) async fn bot(admin: &User) -> (String, User) {
     let created = admin.request_ok("POST", "/v1/bots", json!({"name": "Echo"})).await;
-    (text(&created["user_id"]), User { edge: admin.edge.clone(), token: text(&created["token"]) })
+    (text(&created["user_id"]), User { token: text(&created["token"]), ..admin.clone() })
 }
 
 pub(super) async fn a_bot_works_at_every_edge_until_it_is_deleted(
     mesh: &Mesh,
     receiver: &Receiver,
 ) {
-    let ann = User::new(mesh, "demo", "ann", &["moderator"]);
+    let ann = sign_in(mesh, "demo", "ann", &["moderator"]);
     let dev =
         ann.request_ok("POST", "/v1/dev/token", json!({"user": "root", "roles": ["tenant_admin"]}));
     let admin = User { token: text(&dev.await["token"]), ..ann.clone() };
@@ -36,7 +36,7 @@ pub(super) async fn a_bot_works_at_every_edge_until_it_is_deleted(
             assert_eq!(user.request(method, path, Value::Null).await.code(), "forbidden");
         }
     }
-    let foreign = User::new(mesh, "demo-eu", "root", &["tenant_admin"]);
+    let foreign = sign_in(mesh, "demo-eu", "root", &["tenant_admin"]);
     assert_eq!(foreign.request("DELETE", &resource, Value::Null).await.status, 404);
     assert_eq!(admin.request("DELETE", "/v1/bots/ann", Value::Null).await.status, 404);
 
@@ -65,7 +65,7 @@ pub(super) async fn a_bot_works_at_every_edge_until_it_is_deleted(
 }
 
 /// Runs an example bot until it exits or the future is dropped. Returns whether it succeeded.
-async fn run_example(sdk: &str, User { edge, token }: User, file: &Path) -> bool {
+async fn run_example(sdk: &str, User { edge, token, .. }: User, file: &Path) -> bool {
     // The first edge is down.
     let edge = format!("http://127.0.0.1:1,{edge}");
     if sdk == "rust" {
@@ -78,7 +78,7 @@ async fn run_example(sdk: &str, User { edge, token }: User, file: &Path) -> bool
 }
 
 pub(super) async fn the_example_bot_of_each_sdk_replies(mesh: &Mesh) {
-    let admin = User::new(mesh, "demo", "root", &["tenant_admin"]);
+    let admin = sign_in(mesh, "demo", "root", &["tenant_admin"]);
     let dir = tempfile::tempdir().unwrap();
     for sdk in ["rust", "typescript"] {
         let ((id, bot), file) = (bot(&admin).await, dir.path().join(sdk));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::bots::bot;
 use super::incoming::{hook, post};
 use super::receiver::Receiver;
-use super::{User, text};
+use super::{User, sign_in, text};
 
 const BODY: &str = r#"{"body":"x"}"#;
 
@@ -18,7 +18,7 @@ async fn set_role(owner: &User, group: &str, user: &str, role: &str) {
 }
 
 async fn a_hook_works_only_while_its_creator_is_an_admin(mesh: &Mesh) {
-    let [ann, bob] = ["ann", "bob"].map(|name| User::new(mesh, "demo", name, &[]));
+    let [ann, bob] = ["ann", "bob"].map(|name| sign_in(mesh, "demo", name, &[]));
     let group = ann.group(&["bob"]).await;
     set_role(&ann, &group, "bob", "admin").await;
     let path = hook(&bob, &group, "CI").await;
@@ -36,7 +36,7 @@ async fn a_hook_works_only_while_its_creator_is_an_admin(mesh: &Mesh) {
 }
 
 async fn a_deleted_bots_hook_is_rejected(mesh: &Mesh) {
-    let admin = User::new(mesh, "demo", "root", &["tenant_admin"]);
+    let admin = sign_in(mesh, "demo", "root", &["tenant_admin"]);
     let (id, bot) = bot(&admin).await;
     let path = hook(&bot, &bot.group(&[]).await, "left behind").await;
     assert_eq!(post(&admin.edge, &path, BODY).await.status, 200);
@@ -45,7 +45,7 @@ async fn a_deleted_bots_hook_is_rejected(mesh: &Mesh) {
 }
 
 async fn a_bot_stops_while_its_creator_is_suspended(mesh: &Mesh) {
-    let [sam, root] = ["sam", "root"].map(|name| User::new(mesh, "demo", name, &["tenant_admin"]));
+    let [sam, root] = ["sam", "root"].map(|name| sign_in(mesh, "demo", name, &["tenant_admin"]));
     let (_, bot) = bot(&sam).await;
     let path = hook(&bot, &bot.group(&[]).await, "by proxy").await;
     let suspension = "/v1/moderation/suspensions/sam";
@@ -65,11 +65,10 @@ async fn a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(
     mesh: &Mesh,
     receiver: &Receiver,
 ) {
-    let [dan, root] =
-        ["dan", "root"].map(|name| User::new(mesh, "demo-eu", name, &["tenant_admin"]));
+    let [dan, root] = ["dan", "root"].map(|name| sign_in(mesh, "demo-eu", name, &["tenant_admin"]));
     let (paused, control) =
         tokio::join!(receiver.subscribe(&dan, None), receiver.subscribe(&root, None));
-    User::new(mesh, "demo-eu", "dan", &[]).get("/v1/limits").await;
+    sign_in(mesh, "demo-eu", "dan", &[]).get("/v1/limits").await;
     paused.until_state(&root, "demoted").await;
     // A change of the subscriptions returns when every node has dropped its older copy.
     receiver.subscribe_to(&root, None, &["reaction"]).await;

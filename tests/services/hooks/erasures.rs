@@ -5,7 +5,7 @@ use hearth_stories::{eventually, http, markers};
 use serde_json::json;
 
 use super::receiver::{DOWN, Receiver};
-use super::{User, text};
+use super::{Retry, User, text};
 
 const EVE: &str = "zqeve77";
 const WORDS: &str = "zqwords78";
@@ -19,6 +19,7 @@ async fn an_erasure_is_announced_across_a_crash_and_removes_the_users_integratio
     let [ann, eve] = ["ann", EVE].map(|name| User {
         edge: mesh.edge(&region),
         token: mesh.token_with_roles("demo", name, &["tenant_admin"]),
+        retry: Retry::RateLimited,
     });
     let group = eve.group(&["ann"]).await;
     let narrow = json!({"url": receiver.url, "events": ERASED, "conversation_id": group});

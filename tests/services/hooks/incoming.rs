@@ -5,7 +5,7 @@ use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
 use serde_json::{Value, json};
 
-use super::{User, text};
+use super::{User, sign_in, text};
 
 /// Creates a hook, and returns the path of its URL.
 pub(super) async fn hook(admin: &User, conversation: &str, name: &str) -> String {
@@ -23,10 +23,10 @@ pub(super) async fn post(edge: &str, path: &str, body: &str) -> HttpResponse {
 }
 
 pub(super) async fn a_hook_posts_until_it_is_deleted(mesh: &Mesh) {
-    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| User::new(mesh, "demo", name, &[]));
+    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| sign_in(mesh, "demo", name, &[]));
     let group = ann.group(&["bob"]).await;
     let hooks = format!("/v1/conversations/{group}/hooks");
-    let foreign = User::new(mesh, "demo-eu", "ann", &["tenant_admin"]);
+    let foreign = sign_in(mesh, "demo-eu", "ann", &["tenant_admin"]);
     for (user, code) in [(&bob, "forbidden"), (&eve, "not_a_member"), (&foreign, "not_found")] {
         for method in ["POST", "GET"] {
             assert_eq!(user.request(method, &hooks, Value::Null).await.code(), code);
@@ -69,7 +69,7 @@ pub(super) async fn a_hook_posts_until_it_is_deleted(mesh: &Mesh) {
 }
 
 pub(super) async fn a_flood_is_rate_limited(mesh: &Mesh) {
-    let ann = User::new(mesh, "demo", "ann", &[]);
+    let ann = sign_in(mesh, "demo", "ann", &[]);
     let group = ann.group(&[]).await;
     let (flooded, quiet) = (hook(&ann, &group, "loud").await, hook(&ann, &group, "quiet").await);
     let send = |path| post(&ann.edge, path, r#"{"body":"x"}"#);
@@ -79,7 +79,7 @@ pub(super) async fn a_flood_is_rate_limited(mesh: &Mesh) {
 }
 
 pub(super) async fn a_large_alert_is_split_once_or_truncated_visibly(mesh: &Mesh) {
-    let ann = User::new(mesh, "demo", "oncall", &[]);
+    let ann = sign_in(mesh, "demo", "oncall", &[]);
     let group = ann.group(&[]).await;
     let path = hook(&ann, &group, "Alertmanager").await;
     let line = |n| format!("*Alert {n}:* {}\n", "the disk is nearly full; ".repeat(8));

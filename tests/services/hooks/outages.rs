@@ -4,8 +4,8 @@ use hearth_stories::mesh::Mesh;
 use hearth_stories::{eventually, http};
 use serde_json::json;
 
-use super::User;
 use super::receiver::{DOWN, Receiver};
+use super::sign_in;
 
 /// More frames than a consumer may have in progress at once.
 const BACKLOG: usize = 270;
@@ -16,7 +16,7 @@ const BACKLOG: usize = 270;
 async fn a_receiver_that_was_down_gets_everything_in_order_across_a_crash_and_a_lost_region() {
     let Some(receiver) = Receiver::start().await else { return };
     let mut mesh = Mesh::with_services("hooks.retry_pause_ms_max = 200");
-    let ann = User::new(&mesh, "demo", "ann", &[]);
+    let ann = sign_in(&mesh, "demo", "ann", &[]);
     let group = ann.group(&[]).await;
     let subscribe = || receiver.subscribe(&ann, Some(&group));
     let (healthy, down) = tokio::join!(subscribe(), subscribe());
@@ -71,7 +71,7 @@ async fn has_no_lag(mesh: &Mesh) -> bool {
 
 /// Requires a mesh that gives up on a delivery after one attempt.
 pub(super) async fn given_up_events_are_listed_and_410_disables(mesh: &Mesh, receiver: &Receiver) {
-    let ann = User::new(mesh, "demo", "ann", &[]);
+    let ann = sign_in(mesh, "demo", "ann", &[]);
     let group = ann.group(&[]).await;
     let subscriber = receiver.subscribe(&ann, Some(&group)).await;
     subscriber.set_status(500).await;
@@ -95,7 +95,7 @@ pub(super) async fn errors_and_lag_are_listed_and_a_rejected_event_is_skipped(
     mesh: &Mesh,
     receiver: &Receiver,
 ) {
-    let ann = User::new(mesh, "demo", "integrator", &[]);
+    let ann = sign_in(mesh, "demo", "integrator", &[]);
     let group = ann.group(&[]).await;
     let subscriber = receiver.subscribe(&ann, Some(&group)).await;
     let remote = &ann.in_region(mesh, "ap-south");

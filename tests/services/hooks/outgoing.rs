@@ -5,13 +5,13 @@ use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
 
 use super::receiver::Receiver;
-use super::{User, incoming};
+use super::{incoming, sign_in};
 
 const EVENTS: [&str; 5] =
     ["message.new", "message.edited", "reaction", "message.deleted", "conversation.updated"];
 
 pub(super) async fn a_subscriber_gets_what_a_session_gets(mesh: &Mesh, receiver: &Receiver) {
-    let ann = User::new(mesh, "demo", "ann", &[]);
+    let ann = sign_in(mesh, "demo", "ann", &[]);
     let mut session = Socket::session(&ann.edge, &ann.token).await;
     let group = ann.group(&[]).await;
     ann.send(&group, "before").await;
@@ -48,7 +48,7 @@ pub(super) async fn a_subscriber_gets_what_a_session_gets(mesh: &Mesh, receiver:
 }
 
 async fn edits_of_hidden_messages_are_not_posted(mesh: &Mesh, receiver: &Receiver) {
-    let [ann, bob] = ["ann", "bob"].map(|name| User::new(mesh, "demo", name, &[]));
+    let [ann, bob] = ["ann", "bob"].map(|name| sign_in(mesh, "demo", name, &[]));
     let group = ann.group(&[]).await;
     let path = format!("/v1/groups/{group}");
     ann.request_ok("PATCH", &path, json!({"history_visibility": "joined"})).await;
@@ -64,9 +64,9 @@ async fn edits_of_hidden_messages_are_not_posted(mesh: &Mesh, receiver: &Receive
 }
 
 pub(super) async fn subscribers_receive_only_authorized_events(mesh: &Mesh, receiver: &Receiver) {
-    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| User::new(mesh, "demo", name, &[]));
+    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| sign_in(mesh, "demo", name, &[]));
     let [admin, foreign] =
-        ["demo", "demo-eu"].map(|it| User::new(mesh, it, "root", &["tenant_admin"]));
+        ["demo", "demo-eu"].map(|it| sign_in(mesh, it, "root", &["tenant_admin"]));
     let group = ann.group(&["bob"]).await;
     for (user, conversation, code) in [
         (&ann, None, "forbidden"),
@@ -106,7 +106,7 @@ pub(super) async fn a_suspension_stops_hooks_and_pauses_subscriptions(
     receiver: &Receiver,
 ) {
     let (sam, moderator) =
-        (User::new(mesh, "demo", "sam", &[]), User::new(mesh, "demo", "mod", &["moderator"]));
+        (sign_in(mesh, "demo", "sam", &[]), sign_in(mesh, "demo", "mod", &["moderator"]));
     let group = sam.group(&["mod"]).await;
     let hook = incoming::hook(&sam, &group, "spam").await;
     let (paused, control) = tokio::join!(
@@ -124,7 +124,7 @@ pub(super) async fn a_suspension_stops_hooks_and_pauses_subscriptions(
 }
 
 pub(super) async fn private_addresses_and_invalid_input_are_rejected(mesh: &Mesh) {
-    let admin = User::new(mesh, "demo", "root", &["tenant_admin"]);
+    let admin = sign_in(mesh, "demo", "root", &["tenant_admin"]);
     let urls = [
         "https://169.254.169.254/",
         "https://10.0.0.1/",
@@ -148,7 +148,7 @@ pub(super) async fn a_pinned_tenant_leaves_nothing_outside_its_zone(
     mesh: &mut Mesh,
     receiver: &Receiver,
 ) {
-    let ann = User::new(mesh, "demo-eu", "ann", &[]);
+    let ann = sign_in(mesh, "demo-eu", "ann", &[]);
     let group = ann.group(&[]).await;
     let outside_zone =
         json!({"url": "https://hooks.example.com/", "events": EVENTS, "conversation_id": group});

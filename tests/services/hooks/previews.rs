@@ -4,12 +4,11 @@ use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use serde_json::{Value, json};
 
-use super::User;
 use super::receiver::Receiver;
+use super::sign_in;
 
 pub(super) async fn links_are_previewed_within_the_egress_rules(mesh: &Mesh, site: &Receiver) {
-    let [ann, bob, eve] =
-        ["linker", "reader", "eve"].map(|name| User::new(mesh, "demo", name, &[]));
+    let [ann, bob, eve] = ["linker", "reader", "eve"].map(|name| sign_in(mesh, "demo", name, &[]));
     let group = ann.group(&["reader"]).await;
     let link = |page: &str| format!("{}/site/{page}#part", site.url);
     let path = |group: &str, seq: u64| format!("/v1/conversations/{group}/messages/{seq}/preview");
@@ -29,7 +28,7 @@ pub(super) async fn links_are_previewed_within_the_egress_rules(mesh: &Mesh, sit
     }
     ann.send(&group, &format!("{}/console/", mesh.admin("eu-west"))).await;
     assert_eq!(bob.get(&path(&group, 6)).await, none);
-    let pinned = User::new(mesh, "demo-eu", "linker", &[]);
+    let pinned = sign_in(mesh, "demo-eu", "linker", &[]);
     let pinned_group = pinned.group(&[]).await;
     pinned.send(&pinned_group, &link("page")).await;
     assert_eq!(pinned.get(&path(&pinned_group, 1)).await, none);

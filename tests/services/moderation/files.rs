@@ -1,8 +1,8 @@
 //! Tests of the files of reported messages.
 
 use hearth_stories::eventually;
-use hearth_stories::media::User;
 use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::user::User;
 use serde_json::{Value, json};
 
 use super::{REPORTS, RULES, text};

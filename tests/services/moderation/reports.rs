@@ -17,10 +17,11 @@ const REPORTS_PER_DAY: usize = 170;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_keeps_its_evidence_and_only_the_tenants_moderators_can_read_it() {
     let mut mesh = Mesh::with_services(&format!("moderation.reports_per_day = {REPORTS_PER_DAY}"));
-    let [ann, mal, eve] = ["ann", "mal", "eve"].map(|name| User::new(&mesh, "demo-eu", name, &[]));
-    let moderator = User::new(&mesh, "demo-eu", "mod", &["moderator"]);
-    let admin = User::new(&mesh, "demo-eu", "ada", &["tenant_admin"]);
-    let foreign = User::new(&mesh, "demo", "ann", &["tenant_admin"]);
+    let [ann, mal, eve] =
+        ["ann", "mal", "eve"].map(|name| User::with_roles(&mesh, "demo-eu", name, &[]));
+    let moderator = User::with_roles(&mesh, "demo-eu", "mod", &["moderator"]);
+    let admin = User::with_roles(&mesh, "demo-eu", "ada", &["tenant_admin"]);
+    let foreign = User::with_roles(&mesh, "demo", "ann", &["tenant_admin"]);
     let group = ann.group(&["mal"]).await;
     for n in 1..=6 {
         ann.send(&group, &n.to_string()).await;

@@ -14,7 +14,7 @@ async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
     let classifier = Classifier::start().await;
     let mut mesh = Mesh::with_services("egress.zones.eu = [\"*.example.eu\"]");
     let [ann, pinned] =
-        ["demo", "demo-eu"].map(|it| User::new(&mesh, it, "ann", &["tenant_admin"]));
+        ["demo", "demo-eu"].map(|it| User::with_roles(&mesh, it, "ann", &["tenant_admin"]));
     let (group, other_group) = (ann.group(&[]).await, pinned.group(&[]).await);
     let before = ann.send(&group, "a scam from before the rules").await;
 

@@ -13,9 +13,9 @@ const SUSPENDED_DETAIL: &str = "you are suspended: threats";
 #[tokio::test(flavor = "multi_thread")]
 async fn every_edge_rejects_a_suspended_user_until_the_suspension_is_lifted() {
     let mut mesh = Mesh::with_services("");
-    let [ann, mal] = ["ann", "mal"].map(|name| User::new(&mesh, "demo", name, &[]));
-    let namesake = User::new(&mesh, "demo-eu", "mal", &[]);
-    let moderator = User::new(&mesh, "demo", "mod", &["moderator"]);
+    let [ann, mal] = ["ann", "mal"].map(|name| User::with_roles(&mesh, "demo", name, &[]));
+    let namesake = User::with_roles(&mesh, "demo-eu", "mal", &[]);
+    let moderator = User::with_roles(&mesh, "demo", "mod", &["moderator"]);
     let group = ann.group(&["mal"]).await;
     let report = ann.report(&group, mal.send(&group, "a threat").await).await.body;
     let (mut sessions, mut others) = (Vec::new(), Vec::new());

@@ -4,18 +4,18 @@ use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::push::Receivers;
 
-use super::user::{User, android, has_seq};
+use super::user::{android, has_seq, sign_in, with_device};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pushes_and_retries_survive_sigkill_and_the_loss_of_a_region() {
     let Some(receivers) = Receivers::start(&[]) else { return };
     let mut mesh =
         Mesh::with_services(&format!("[push]\ngrace_ms = 500\n{}", receivers.services("")));
-    let ann = User::new(&mesh, "ann");
-    let bob = User::with_device(&mesh, "bob", receivers.browser("hanging")).await;
-    let cat = User::with_device(&mesh, "cat", receivers.browser("throttled")).await;
+    let ann = sign_in(&mesh, "ann");
+    let bob = with_device(&mesh, "bob", receivers.browser("hanging")).await;
+    let cat = with_device(&mesh, "cat", receivers.browser("throttled")).await;
     cat.register("tablet", android("unauthorized")).await;
-    let dan = User::with_device(&mesh, "dan", receivers.browser("read")).await;
+    let dan = with_device(&mesh, "dan", receivers.browser("read")).await;
     for (address, status) in
         [("hanging", 0), ("throttled", 429), ("unauthorized", 401), ("read", 503)]
     {
@@ -26,7 +26,7 @@ async fn pushes_and_retries_survive_sigkill_and_the_loss_of_a_region() {
 
     // After a retry, the message cursor has advanced, so these pushes exist only in the retry
     // queue.
-    ann.send(&retry_group, "later", &[]).await;
+    ann.send(&retry_group, "later").await;
     receivers.wait_for("read", |_| true).await;
     dan.send_receipt("dan", &retry_group, "read", 1).await;
     let tries = eventually("a retry", || async {
@@ -35,7 +35,7 @@ async fn pushes_and_retries_survive_sigkill_and_the_loss_of_a_region() {
     .await;
     let [first_ms, second_ms] = [0, 1].map(|n| tries[n]["at_ms"].as_u64().unwrap());
     assert!(second_ms >= first_ms + 1_900, "Retry-After is a lower bound");
-    ann.send(&group, "in flight", &[]).await;
+    ann.send(&group, "in flight").await;
     let unanswered = receivers.wait_for("hanging", |_| true).await;
     mesh.kill_9();
     for address in ["hanging", "throttled", "unauthorized"] {
@@ -58,7 +58,7 @@ async fn pushes_and_retries_survive_sigkill_and_the_loss_of_a_region() {
     // No push succeeds while the home region is up, so a successful push must come from the
     // successor.
     receivers.set_response("hanging", 0, 0).await;
-    let seq = User::new(&mesh, "ann").send(&group, "last words", &[]).await;
+    let seq = sign_in(&mesh, "ann").send(&group, "last words").await;
     mesh.run_ok(&["region", "kill", "eu-west"]);
     receivers.set_response("hanging", 200, 0).await;
     let notified =

@@ -6,7 +6,7 @@ use hearth_stories::push::Receivers;
 use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
 
-use super::user::{User, android, has_seq};
+use super::user::{android, has_seq, sign_in, sign_in_at, with_device};
 
 fn start(settings: &str) -> Option<(Mesh, Receivers)> {
     let receivers = Receivers::start(&[])?;
@@ -23,22 +23,22 @@ fn has(field: &'static str, value: &'static str) -> impl Fn(&Value) -> bool {
 async fn a_busy_group_is_deferred_across_a_crash_and_silences_nothing_else() {
     let settings = "grace_ms = 0\nbudget = { burst = 4, refill_s = 12 }";
     let Some((mut mesh, receivers)) = start(settings) else { return };
-    let ann = User::new(&mesh, "ann");
-    User::with_device(&mesh, "bob", receivers.browser("bob")).await;
+    let ann = sign_in(&mesh, "ann");
+    with_device(&mesh, "bob", receivers.browser("bob")).await;
     let (busy, quiet) = (ann.group(&["bob"]).await, ann.group(&["bob"]).await);
     let (direct, is_summary) = (ann.direct("bob").await, has("type", "summary"));
     while !receivers.sent_to("bob").iter().any(&is_summary) {
-        let seq = ann.send(&busy, "chatter", &[]).await;
+        let seq = ann.send(&busy, "chatter").await;
         receivers.wait_for("bob", |push| has_seq(seq)(push) || is_summary(push)).await;
     }
-    ann.send(&direct, "direct", &[]).await;
-    ann.send(&busy, "@all", &["all:"]).await;
-    ann.send(&quiet, "quiet", &[]).await;
+    ann.send(&direct, "direct").await;
+    ann.mention(&busy, "@all", &["all:"]).await;
+    ann.send(&quiet, "quiet").await;
     for body in ["direct", "@all", "quiet"] {
         receivers.wait_for("bob", has("body", body)).await;
     }
-    ann.send(&busy, "deferred", &[]).await;
-    ann.delete(&busy, ann.send(&busy, "deleted", &[]).await).await;
+    ann.send(&busy, "deferred").await;
+    ann.unsend(&busy, ann.send(&busy, "deleted").await).await;
     mesh.kill_9();
     mesh.start();
     receivers.wait_for("bob", has("body", "deferred")).await;
@@ -49,15 +49,15 @@ async fn a_busy_group_is_deferred_across_a_crash_and_silences_nothing_else() {
 #[ignore = "ci: push"]
 async fn an_unattended_session_cancels_neither_a_push_nor_its_retry() {
     let Some((mesh, receivers)) = start("grace_ms = 3000") else { return };
-    let ann = User::new(&mesh, "ann");
+    let ann = sign_in(&mesh, "ann");
     let forget_tab = async |state: &str| {
-        let user = User::with_device(&mesh, state, receivers.browser(state)).await;
+        let user = with_device(&mesh, state, receivers.browser(state)).await;
         let direct = ann.direct(state).await;
         user.until_joined(&direct).await;
         receivers.set_response(state, 503, 1).await;
         let mut tab = Socket::session(&user.edge, &user.token).await;
         tab.send(json!({"type": "presence.set", "payload": {"state": state}})).await.unwrap();
-        ann.send(&direct, "hello?", &[]).await;
+        ann.send(&direct, "hello?").await;
         tab.next_of("message.new").await;
         let receipt = json!({"type": "receipt.send", "conversation_id": direct,
                              "payload": {"kind": "delivered", "seq": 1}});
@@ -79,9 +79,9 @@ async fn an_unattended_session_cancels_neither_a_push_nor_its_retry() {
 #[ignore = "ci: push"]
 async fn an_address_belongs_to_the_user_who_registered_it_last_in_any_region() {
     let Some((mesh, receivers)) = start("grace_ms = 0") else { return };
-    let ann = User::new(&mesh, "ann");
-    let seller = User::with_device(&mesh, "seller", receivers.browser("kept")).await;
-    let buyer = User::in_region(&mesh, "us-east", "demo", "buyer");
+    let ann = sign_in(&mesh, "ann");
+    let seller = with_device(&mesh, "seller", receivers.browser("kept")).await;
+    let buyer = sign_in_at(&mesh, "us-east", "demo", "buyer");
     for user in [&seller, &buyer] {
         user.register("tablet", android("tablet")).await;
         user.register("laptop", receivers.browser("laptop")).await;
@@ -89,17 +89,17 @@ async fn an_address_belongs_to_the_user_who_registered_it_last_in_any_region() {
     // This must not give the address back to the seller.
     buyer.request_ok("DELETE", "/v1/devices/tablet/push", Value::Null).await;
     let direct = ann.direct("seller").await;
-    receivers.wait_for("kept", has_seq(ann.send(&direct, "private", &[]).await)).await;
+    receivers.wait_for("kept", has_seq(ann.send(&direct, "private").await)).await;
     assert_eq!(seller.devices().await, json!({"phone": "webpush"}));
     seller.request_ok("DELETE", "/v1/devices/laptop/push", Value::Null).await;
-    ann.send(&ann.direct("buyer").await, "welcome", &[]).await;
+    ann.send(&ann.direct("buyer").await, "welcome").await;
     receivers.wait_for("laptop", has("body", "welcome")).await;
     assert_eq!(["tablet", "laptop"].map(|it| receivers.sent_to(it).len()), [0, 1]);
 
     seller.register("tablet", android("tablet")).await;
-    ann.send(&direct, "bought back", &[]).await;
+    ann.send(&direct, "bought back").await;
     receivers.wait_for("tablet", |_| true).await;
-    User::in_region(&mesh, "eu-west", "demo-eu", "jon").register("tablet", android("tablet")).await;
+    sign_in_at(&mesh, "eu-west", "demo-eu", "jon").register("tablet", android("tablet")).await;
     assert_eq!(seller.devices().await, json!({"phone": "webpush"}), "another tenant has it");
 }
 
@@ -107,21 +107,21 @@ async fn an_address_belongs_to_the_user_who_registered_it_last_in_any_region() {
 #[ignore = "ci: push"]
 async fn deleting_a_message_recalls_its_notification_and_lowers_the_badge() {
     let Some((mesh, receivers)) = start("grace_ms = 500") else { return };
-    let ann = User::new(&mesh, "ann");
-    let bob = User::with_device(&mesh, "bob", receivers.browser("browser")).await;
+    let ann = sign_in(&mesh, "ann");
+    let bob = with_device(&mesh, "bob", receivers.browser("browser")).await;
     bob.register("tablet", android("android")).await;
     let direct = ann.direct("bob").await;
     bob.until_joined(&direct).await;
-    ann.send(&direct, "first", &[]).await;
-    let shown = receivers.wait_for("browser", has_seq(ann.send(&direct, "oops", &[]).await)).await;
+    ann.send(&direct, "first").await;
+    let shown = receivers.wait_for("browser", has_seq(ann.send(&direct, "oops").await)).await;
     let tag = &shown["collapse_id"];
 
-    ann.delete(&direct, 1).await;
+    ann.unsend(&direct, 1).await;
     let update = receivers.wait_for("browser", has("type", "badge")).await;
     assert_eq!(update["payload"]["badge"], 1);
     assert_ne!(&update["collapse_id"], tag, "the second message stays on the screen");
 
-    ann.delete(&direct, 2).await;
+    ann.unsend(&direct, 2).await;
     let expected = json!({"type": "clear", "reason": "deleted", "conversation_id": direct,
                           "seq": 2, "tag": tag, "badge": 0});
     assert_eq!(receivers.wait_for("browser", has("type", "clear")).await["payload"], expected);
@@ -130,8 +130,8 @@ async fn deleting_a_message_recalls_its_notification_and_lowers_the_badge() {
     assert_eq!(clear["payload"]["notification"], Value::Null);
 
     // A browser still shows a message that was read on another device.
-    receivers.wait_for("browser", has_seq(ann.send(&direct, "seen", &[]).await)).await;
+    receivers.wait_for("browser", has_seq(ann.send(&direct, "seen").await)).await;
     bob.send_receipt("bob", &direct, "read", 3).await;
-    ann.delete(&direct, 3).await;
+    ann.unsend(&direct, 3).await;
     receivers.wait_for("browser", |push| has_seq(3)(push) && has("type", "clear")(push)).await;
 }

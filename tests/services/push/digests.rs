@@ -3,10 +3,11 @@
 use hearth_stories::mesh::Mesh;
 use hearth_stories::push::Receivers;
 use hearth_stories::socket::Socket;
+use hearth_stories::user::{Retry, User};
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
-use super::user::User;
+use super::user::{sign_in, sign_in_at};
 
 const SETTINGS: &str = "[push]\ngrace_ms = 500\nemail_after_s = 3\n";
 
@@ -26,9 +27,9 @@ async fn subscribers_who_stay_offline_get_one_email_until_they_unsubscribe() {
 
     // After the server's temporary rejection, the digest exists only in the user's table.
     subscriber(&mesh, "demo", "grey").await;
-    let ann = User::new(&mesh, "ann");
+    let ann = sign_in(&mesh, "ann");
     for name in ["bob", "grey"] {
-        ann.send(&ann.direct(name).await, "later", &[]).await;
+        ann.send(&ann.direct(name).await, "later").await;
     }
     let failed = "hearth_push_digests_total{channel=\"email\",outcome=\"unavailable\"}";
     eventually("a temporary rejection", || async {
@@ -48,12 +49,12 @@ async fn the_webhook_needs_neither_smtp_nor_an_address() {
     let Some(receivers) = Receivers::start(&[]) else { return };
     let mesh = Mesh::with_services(&format!("{SETTINGS}{}", receivers.services("")));
     let token = mesh.token_with_roles("demo", "ann", &["tenant_admin"]);
-    let ann = User { edge: mesh.edge("eu-west"), token };
+    let ann = User { edge: mesh.edge("eu-west"), token, retry: Retry::Unavailable };
     let url = format!("{}/report/sms", receivers.url());
     let subscription = json!({"url": url, "events": ["user.offline_digest"]});
     ann.request_ok("POST", "/v1/subscriptions", subscription).await;
     let direct = ann.direct("bob").await;
-    ann.send(&direct, "call me", &[]).await;
+    ann.send(&direct, "call me").await;
     let event = receivers.wait_for("sms", |_| true).await["payload"].take();
     let listed = json!({"conversation_id": direct, "kind": "direct",
                         "unread": 1, "mentions": 0, "last_seq": 1});
@@ -67,7 +68,7 @@ async fn the_webhook_needs_neither_smtp_nor_an_address() {
 fn with_address(mesh: &Mesh, tenant: &str, name: &str, mailbox: &str) -> User {
     let email = format!("{mailbox}@example.org");
     let token = mesh.run_ok(&["token", "--tenant", tenant, "--user", name, "--email", &email]);
-    User { edge: mesh.edge("eu-west"), token: token.trim().to_owned() }
+    User { edge: mesh.edge("eu-west"), token: token.trim().to_owned(), retry: Retry::Unavailable }
 }
 
 async fn subscriber(mesh: &Mesh, tenant: &str, name: &str) -> User {
@@ -87,7 +88,7 @@ async fn email_to(receivers: &Receivers, mailbox: &str) -> Value {
 }
 
 async fn only_unread_personal_messages_are_mailed(mesh: &Mesh, receivers: &Receivers) {
-    let ann = User::new(mesh, "ann");
+    let ann = sign_in(mesh, "ann");
     subscriber(mesh, "demo", "bob").await;
     subscriber(mesh, "demo", "mover").await;
     let reader = subscriber(mesh, "demo", "reader").await;
@@ -101,10 +102,10 @@ async fn only_unread_personal_messages_are_mailed(mesh: &Mesh, receivers: &Recei
     blocker.request_ok("PUT", "/v1/blocks/ann", Value::Null).await;
     assert!(is_subscribed(&moved).await);
 
-    ann.send(&group, "chatter", &[]).await;
-    let seq = ann.send(&group, "@all ask @bob", &["all:", "bob"]).await;
-    ann.send(&direct, "Grüße\r\n.\r\n世界", &[]).await;
-    ann.delete(&direct, ann.send(&direct, "regretted", &[]).await).await;
+    ann.send(&group, "chatter").await;
+    let seq = ann.mention(&group, "@all ask @bob", &["all:", "bob"]).await;
+    ann.send(&direct, "Grüße\r\n.\r\n世界").await;
+    ann.unsend(&direct, ann.send(&direct, "regretted").await).await;
     reader.send_receipt("reader", &group, "read", seq).await;
 
     let email = email_to(receivers, "bob").await;
@@ -124,15 +125,15 @@ async fn only_unread_personal_messages_are_mailed(mesh: &Mesh, receivers: &Recei
 
 async fn a_pinned_tenant_mails_no_content(mesh: &Mesh, receivers: &Receivers) {
     subscriber(mesh, "demo-eu", "jon").await;
-    let sender = User::in_region(mesh, "eu-west", "demo-eu", "isabella");
-    sender.send(&sender.direct("jon").await, "the crown jewels", &[]).await;
+    let sender = sign_in_at(mesh, "eu-west", "demo-eu", "isabella");
+    sender.send(&sender.direct("jon").await, "the crown jewels").await;
     let email = email_to(receivers, "jon").await.to_string();
     let parts = ["1 direct message", "isabella", "jewels"];
     assert_eq!(parts.map(|it| email.contains(it)), [true, false, false], "{email}");
 }
 
 async fn one_click_unsubscribes(mesh: &Mesh, receivers: &Receivers) {
-    let (bob, email) = (User::new(mesh, "bob"), email_to(receivers, "bob").await);
+    let (bob, email) = (sign_in(mesh, "bob"), email_to(receivers, "bob").await);
     let click = "List-Unsubscribe=One-Click";
     assert_eq!(email["headers"]["list-unsubscribe-post"], click);
     let url = email["headers"]["list-unsubscribe"].as_str().unwrap().trim_matches(['<', '>']);

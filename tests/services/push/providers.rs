@@ -6,7 +6,7 @@ use hearth_stories::mesh::Mesh;
 use hearth_stories::push::Receivers;
 use serde_json::{Value, json};
 
-use super::user::{User, android, has_seq};
+use super::user::{android, has_seq, sign_in, sign_in_at, with_device};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: push"]
@@ -32,7 +32,7 @@ async fn offline_devices_are_notified_once_and_a_read_on_another_device_clears_t
 
 /// Returns the notification that FCM received.
 async fn notify_and_clear(mesh: &Mesh, receivers: &Receivers) -> Value {
-    let (ann, bob) = (User::new(mesh, "ann"), User::in_region(mesh, "us-east", "demo", "bob"));
+    let (ann, bob) = (sign_in(mesh, "ann"), sign_in_at(mesh, "us-east", "demo", "bob"));
     ann.request_ok("PATCH", "/v1/users/me", json!({"display_name": "Ann Lee"})).await;
     let [live, dead, once_dead] = ["a", "d", "e"].map(|digit| digit.repeat(64));
     for (device, token) in [("iphone", &live), ("sold", &dead), ("restored", &once_dead)] {
@@ -47,7 +47,7 @@ async fn notify_and_clear(mesh: &Mesh, receivers: &Receivers) -> Value {
     }
     let group = ann.group(&["bob"]).await;
     bob.until_joined(&group).await;
-    ann.send(&group, "at five?", &[]).await;
+    ann.send(&group, "at five?").await;
 
     let web = receivers.wait_for("browser", |_| true).await;
     let tag = &web["collapse_id"];
@@ -90,11 +90,11 @@ async fn an_iphone_replaces_a_deleted_message(mesh: &Mesh, receivers: &Receivers
     let token = "b".repeat(64);
     let iphone = json!({"provider": "apns", "token": token,
                         "topic": "org.example.chat", "environment": "production"});
-    User::with_device(mesh, "hal", iphone).await;
-    let gil = User::new(mesh, "gil");
+    with_device(mesh, "hal", iphone).await;
+    let gil = sign_in(mesh, "gil");
     let direct = gil.direct("hal").await;
-    let shown = receivers.wait_for(&token, has_seq(gil.send(&direct, "oops", &[]).await)).await;
-    gil.delete(&direct, 1).await;
+    let shown = receivers.wait_for(&token, has_seq(gil.send(&direct, "oops").await)).await;
+    gil.unsend(&direct, 1).await;
     let recall = receivers.wait_for(&token, |push| push["payload"]["reason"] == "deleted").await;
     let aps = &recall["payload"]["aps"];
     assert_eq!(
@@ -105,25 +105,25 @@ async fn an_iphone_replaces_a_deleted_message(mesh: &Mesh, receivers: &Receivers
 
 async fn firefox_decrypts(mesh: &Mesh, receivers: &Receivers) {
     // One region generates the key, and another region signs with it.
-    let (cat, fox) = (User::new(mesh, "cat"), User::in_region(mesh, "ap-south", "demo", "fox"));
+    let (cat, fox) = (sign_in(mesh, "cat"), sign_in_at(mesh, "ap-south", "demo", "fox"));
     let subscription = receivers.start_firefox(&fox.vapid().await).await;
     fox.register("desk", json!({"provider": "webpush", "subscription": subscription})).await;
-    cat.send(&cat.group(&["fox"]).await, "Grüße, 世界", &[]).await;
+    cat.send(&cat.group(&["fox"]).await, "Grüße, 世界").await;
     assert_eq!(receivers.wait_for("worker", |_| true).await["payload"]["body"], "Grüße, 世界");
 }
 
 async fn a_delivered_message_is_not_pushed(mesh: &Mesh, receivers: &Receivers) {
-    let dan = User::with_device(mesh, "dan", receivers.browser("dan")).await;
-    let eve = User::with_device(mesh, "eve", receivers.browser("eve")).await;
-    User::with_device(mesh, "witness", receivers.browser("witness")).await;
+    let dan = with_device(mesh, "dan", receivers.browser("dan")).await;
+    let eve = with_device(mesh, "eve", receivers.browser("eve")).await;
+    with_device(mesh, "witness", receivers.browser("witness")).await;
     let group = dan.group(&["eve", "witness"]).await;
     // On a busy machine a receipt may arrive after the grace period, in which case the test
     // retries.
     eventually("a receipt that cancels a push", || async {
-        let received = dan.send(&group, "received", &[]).await;
+        let received = dan.send(&group, "received").await;
         eve.send_receipt("eve", &group, "delivered", received).await;
         receivers.wait_for("witness", has_seq(received)).await;
-        receivers.wait_for("eve", has_seq(dan.send(&group, "missed", &[]).await)).await;
+        receivers.wait_for("eve", has_seq(dan.send(&group, "missed").await)).await;
         (!receivers.sent_to("eve").iter().any(has_seq(received))).then_some(())
     })
     .await;

@@ -11,7 +11,7 @@ use hearth_stories::socket::Socket;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
-use super::user::{User, android, has_seq};
+use super::user::{android, has_seq, sign_in, sign_in_at, with_device};
 
 const BURST: usize = 4;
 const PINNED_TOKEN: &str = "pinned-5e1c07d9";
@@ -66,15 +66,14 @@ fn kinds(receivers: &Receivers, address: &str) -> Vec<String> {
 
 async fn a_channel_costs_few_lookups(mesh: &Mesh, receivers: &Receivers) {
     let (editor, readers): (_, Vec<_>) =
-        (User::new(mesh, "editor"), (0..120).map(|n| format!("reader{n}")).collect());
-    join_all(
-        readers[..2].iter().map(|name| User::with_device(mesh, name, receivers.browser(name))),
-    )
-    .await;
-    let news = editor.create(json!({"name": "news", "kind": "channel", "members": readers})).await;
+        (sign_in(mesh, "editor"), (0..120).map(|n| format!("reader{n}")).collect());
+    join_all(readers[..2].iter().map(|name| with_device(mesh, name, receivers.browser(name))))
+        .await;
+    let news =
+        editor.create_group(json!({"name": "news", "kind": "channel", "members": readers})).await;
     for mentioned in ["reader1", "reader1", "reader0"] {
         receivers
-            .wait_for(mentioned, has_seq(editor.send(&news, "extra", &[mentioned]).await))
+            .wait_for(mentioned, has_seq(editor.mention(&news, "extra", &[mentioned]).await))
             .await;
     }
     let lookups = http::counter(&mesh.admin("eu-west"), "hearth_push_lookups_total").await;
@@ -92,12 +91,11 @@ async fn settings_silence(mesh: &Mesh, receivers: &Receivers) {
         "leaver",
         "newcomer",
     ];
-    let users =
-        join_all(names.map(|name| User::with_device(mesh, name, receivers.browser(name)))).await;
+    let users = join_all(names.map(|name| with_device(mesh, name, receivers.browser(name)))).await;
     let [muted, mentioned, blocker, asleep, removed, unregistered, ..] = &users[..] else {
         unreachable!()
     };
-    let ann = User::new(mesh, "ann");
+    let ann = sign_in(mesh, "ann");
     let group = ann.group(&names[..7]).await;
     for (user, settings) in [
         (muted, json!({"muted_until_ms": 1_u64 << 45})),
@@ -117,21 +115,21 @@ async fn settings_silence(mesh: &Mesh, receivers: &Receivers) {
         user.request_ok("DELETE", path, Value::Null).await;
         assert_eq!(user.devices().await, json!({}));
     }
-    let namesake = User::in_region(mesh, "eu-west", "demo-eu", "leaver");
+    let namesake = sign_in_at(mesh, "eu-west", "demo-eu", "leaver");
     assert_eq!(namesake.devices().await, json!({}));
     namesake.register("phone", receivers.browser("namesake")).await;
 
-    receivers.wait_for("leaver", has_seq(ann.send(&group, "to all", &[]).await)).await;
+    receivers.wait_for("leaver", has_seq(ann.send(&group, "to all").await)).await;
     let change = json!({"add": ["newcomer"], "remove": ["leaver"]});
     ann.request_ok("POST", &format!("/v1/groups/{group}/members"), change).await;
-    ann.send(&group, "to some", &names[..4]).await;
+    ann.mention(&group, "to some", &names[..4]).await;
     receivers.wait_for("newcomer", has_seq(2)).await;
     assert_eq!(receivers.wait_for("mentioned", has_seq(2)).await["payload"]["badge"], 1);
 }
 
 async fn previews_shrink(mesh: &Mesh, receivers: &Receivers) {
     let (cat, private) =
-        (User::new(mesh, "cat"), User::with_device(mesh, "shy", receivers.browser("shy")).await);
+        (sign_in(mesh, "cat"), with_device(mesh, "shy", receivers.browser("shy")).await);
     private
         .request_ok("PATCH", "/v1/users/me", json!({"settings": {"push_preview": "sender"}}))
         .await;
@@ -141,7 +139,7 @@ async fn previews_shrink(mesh: &Mesh, receivers: &Receivers) {
     for badge in 1..=2 {
         let group = cat.group(&["shy"]).await;
         private.until_joined(&group).await;
-        cat.send(&group, "private", &[]).await;
+        cat.send(&group, "private").await;
         for (address, shown) in [
             ("shy", json!(["tea", "cat", null, badge])),
             ("kiosk", json!([null, null, null, badge])),
@@ -161,9 +159,9 @@ async fn previews_shrink(mesh: &Mesh, receivers: &Receivers) {
 /// Sends 500 messages in ten groups. The groups' owners in three regions share the user's
 /// notification budget.
 async fn a_flood_gets_the_budget(mesh: &Mesh, receivers: &Receivers) {
-    User::with_device(mesh, "flooded", receivers.browser("flooded")).await;
+    with_device(mesh, "flooded", receivers.browser("flooded")).await;
     let flood = async |region: &String| {
-        let flooder = User::in_region(mesh, region, "demo", &format!("loud-{region}"));
+        let flooder = sign_in_at(mesh, region, "demo", &format!("loud-{region}"));
         let group = flooder.group(&["flooded"]).await;
         let mut socket = Socket::session(&flooder.edge, &flooder.token).await;
         for n in 0..50 {
@@ -186,20 +184,20 @@ async fn a_flood_gets_the_budget(mesh: &Mesh, receivers: &Receivers) {
 }
 
 async fn a_pinned_tenant_shows_nothing(mesh: &Mesh, receivers: &Receivers) {
-    let [ida, jon] = ["ida", "jon"].map(|name| User::in_region(mesh, "eu-west", "demo-eu", name));
+    let [ida, jon] = ["ida", "jon"].map(|name| sign_in_at(mesh, "eu-west", "demo-eu", name));
     let mut outside_zone = receivers.browser("abroad");
     outside_zone["subscription"]["endpoint"] = "https://push.example.com/abroad".into();
     assert_eq!(
         jon.request("PUT", "/v1/devices/desk/push", outside_zone).await.code(),
         "residency_denied"
     );
-    let travelling = User::in_region(mesh, "us-east", "demo-eu", "jon");
+    let travelling = sign_in_at(mesh, "us-east", "demo-eu", "jon");
     assert_eq!(
         travelling.request("PUT", "/v1/devices/phone/push", android("t")).await.code(),
         "wrong_zone"
     );
     jon.register("phone", android(PINNED_TOKEN)).await;
-    ida.send(&ida.group(&["jon"]).await, "the crown jewels", &[]).await;
+    ida.send(&ida.group(&["jon"]).await, "the crown jewels").await;
     let push = &receivers.wait_for(PINNED_TOKEN, |_| true).await["payload"];
     assert_eq!(push["notification"], json!({"body": "New message"}));
     let fields: BTreeSet<_> =
@@ -214,7 +212,7 @@ async fn invalid_input_is_rejected(mesh: &Mesh, receivers: &Receivers) {
         registration
     };
     let hours = json!({"from": "22:00", "to": "07:00", "time_zone": "Mars/Olympus"});
-    let mal = User::new(mesh, "mal");
+    let mal = sign_in(mesh, "mal");
     for garbage in [
         json!([]),
         json!({"provider": 0, "token": "t"}),

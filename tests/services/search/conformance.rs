@@ -2,11 +2,13 @@
 
 use futures_util::future::join_all;
 use hearth_stories::mesh::Mesh;
-use hearth_stories::{eventually, http, media};
+use hearth_stories::user::search::snippets;
+use hearth_stories::user::{Retry, User};
+use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
 use super::EU;
-use super::user::{User, snippets};
+use super::user::{seq_of, sign_in};
 
 const TEXTS: [&str; 10] = [
     "red fox",
@@ -54,7 +56,7 @@ const CASES: [(&str, &[usize]); 27] = [
 ];
 
 pub(super) async fn run(mesh: &Mesh, tenant: &str, engine: &str) {
-    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| User::in_region(mesh, EU, tenant, name));
+    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| sign_in(mesh, EU, tenant, name));
     tokio::join!(
         Box::pin(queries(&ann)),
         Box::pin(spellings_and_files(mesh, tenant)),
@@ -70,14 +72,19 @@ pub(super) async fn run(mesh: &Mesh, tenant: &str, engine: &str) {
         .await;
     let token =
         mesh.run_ok(&["token", "--user", "root", "--tenant", tenant, "--role", "tenant_admin"]);
-    rebuild(&User { edge: mesh.edge(EU), token: token.trim().to_owned() }, &ann, engine).await;
+    rebuild(
+        &User { edge: mesh.edge(EU), token: token.trim().to_owned(), retry: Retry::Unavailable },
+        &ann,
+        engine,
+    )
+    .await;
 }
 
 async fn queries(ann: &User) {
     let group = ann.group(&[]).await;
     let mut acks = Vec::new();
     for text in TEXTS {
-        acks.push(ann.send(&group, text).await);
+        acks.push(ann.send_spaced(&group, text).await);
     }
     ann.expect_hits("tango", &[TEXTS[9]]).await;
     cases(ann).await;
@@ -86,7 +93,7 @@ async fn queries(ann: &User) {
         "snippet": TEXTS[4], "highlights": [[3, 7], [15, 21]],
     });
     assert_eq!(
-        ann.page("stra* cafe").await,
+        ann.search_page("stra* cafe").await,
         json!({"hits": [hit], "next": null, "complete": true})
     );
 }
@@ -94,16 +101,16 @@ async fn queries(ann: &User) {
 async fn cases(ann: &User) {
     for (q, expected) in CASES {
         let expected: Vec<&str> = expected.iter().map(|n| TEXTS[*n]).collect();
-        assert_eq!(snippets(&ann.page(q).await), expected, "{q}");
+        assert_eq!(snippets(&ann.search_page(q).await), expected, "{q}");
     }
 }
 
 pub(super) async fn spellings_and_files(mesh: &Mesh, tenant: &str) {
-    let user = User::in_region(mesh, EU, tenant, "uma");
+    let user = sign_in(mesh, EU, tenant, "uma");
     let group = user.group(&[]).await;
     let texts = ["Işık w Łodzi", "C++ on Thursday", "C# on ASP.NET", "plan c: a net", "بالمَدْرَسَة"];
     for text in texts {
-        user.send(&group, text).await;
+        user.send_spaced(&group, text).await;
     }
     user.expect_hits("plan", &[texts[3]]).await;
     for (q, n, highlight) in [
@@ -121,34 +128,34 @@ pub(super) async fn spellings_and_files(mesh: &Mesh, tenant: &str) {
         assert_eq!(page["hits"][0]["highlights"], json!([highlight]), "{q}");
     }
 
-    let file = media::User::new(mesh, EU, tenant, "uma").upload(b"not a picture").await;
+    let file = User::new(mesh, EU, tenant, "uma").upload(b"not a picture").await;
     let message = json!({
         "conversation_id": group, "client_msg_id": "file", "body": "as promised",
         "attachments": [{"media_id": file}],
     });
     let sent = user.request_ok("POST", "/v1/messages", message).await;
     // These are more than a query for one hit verifies, so the engine has to apply `has` itself.
-    join_all((0..9).map(|_| user.send(&group, "later"))).await;
+    join_all((0..9).map(|_| user.send_spaced(&group, "later"))).await;
     user.expect_hits("later", &["later"; 9]).await;
     user.expect_hits("a.png", &["lamp ä.png"]).await;
     user.expect_hits("promised lamp", &["as promised\nlamp ä.png"]).await;
     user.expect_hits("lamp&has=image", &[]).await;
     let files = user.request_ok("GET", "/v1/search?has=file&limit=1", Value::Null).await;
     assert_eq!(files["hits"][0]["attachments"][0]["media_id"], file);
-    user.edit(&group, &sent, "revised").await;
+    user.edit(&group, seq_of(&sent), "revised").await;
     user.expect_hits("revised&has=file", &["revised"]).await;
-    user.delete(&group, &sent).await;
+    user.unsend(&group, seq_of(&sent)).await;
     user.expect_hits("lamp", &[]).await;
 }
 
 async fn filters_and_pages(ann: &User, bob: &User) {
     let group = ann.group(&["bob"]).await;
-    let direct = ann.create("/v1/conversations", json!({"kind": "direct", "user_id": "bob"})).await;
+    let direct = ann.direct("bob").await;
     let request = json!({"kind": "channel", "name": "news", "members": ["bob"]});
-    let channel = ann.create("/v1/groups", request).await;
-    ann.send(&group, "tea 1").await;
-    let ts_ms = bob.send(&direct, "tea 2").await["ts_ms"].clone();
-    ann.send(&channel, "tea 3").await;
+    let channel = ann.create_group(request).await;
+    ann.send_spaced(&group, "tea 1").await;
+    let ts_ms = bob.send_spaced(&direct, "tea 2").await["ts_ms"].clone();
+    ann.send_spaced(&channel, "tea 3").await;
     bob.expect_hits("tea", &["tea 3", "tea 2", "tea 1"]).await;
     bob.expect_hits("tea&sender=ann", &["tea 3", "tea 1"]).await;
     bob.expect_hits(&format!("tea&conversation_id={direct}"), &["tea 2"]).await;
@@ -157,20 +164,23 @@ async fn filters_and_pages(ann: &User, bob: &User) {
     bob.expect_hits(&format!("tea&before_ms=0&after_ms={}", u64::MAX), &[]).await;
 
     // Send concurrently, so that some messages have the same timestamp.
-    let first = bob.send(&group, "page first").await["ts_ms"].as_u64().unwrap();
+    let first = bob.send_spaced(&group, "page first").await["ts_ms"].as_u64().unwrap();
     let texts: Vec<_> =
         (0..23).map(|n| format!("{} {n}", ["page", "pages", "a page"][n % 3])).collect();
-    join_all(texts.iter().zip([&group, &direct].iter().cycle()).map(|(it, to)| ann.send(to, it)))
-        .await;
+    join_all(
+        texts.iter().zip([&group, &direct].iter().cycle()).map(|(it, to)| ann.send_spaced(to, it)),
+    )
+    .await;
     for order in ["newest", "best"] {
         let q = format!("page&order={order}");
         let all = eventually("all pages", || async {
-            Some(bob.page(&format!("{q}&limit=100")).await).filter(|it| snippets(it).len() == 24)
+            Some(bob.search_page(&format!("{q}&limit=100")).await)
+                .filter(|it| snippets(it).len() == 24)
         })
         .await;
         let mut cursor = String::new();
         for expected in snippets(&all).chunks(6) {
-            let page = bob.page(&format!("{q}&limit=6{cursor}")).await;
+            let page = bob.search_page(&format!("{q}&limit=6{cursor}")).await;
             assert_eq!(snippets(&page), expected, "{q}");
             cursor = page["next"].as_str().map(|it| format!("&cursor={it}")).unwrap_or_default();
         }
@@ -190,29 +200,30 @@ async fn filters_and_pages(ann: &User, bob: &User) {
 /// lags.
 async fn revisions(ann: &User) {
     let group = ann.group(&[]).await;
-    let (first, second) = (ann.send(&group, "apple 1").await, ann.send(&group, "apple 2").await);
+    let (first, second) =
+        (ann.send_spaced(&group, "apple 1").await, ann.send_spaced(&group, "apple 2").await);
     ann.expect_hits("apple", &["apple 2", "apple 1"]).await;
-    ann.edit(&group, &first, "pear").await;
+    ann.edit(&group, seq_of(&first), "pear").await;
     ann.expect_hits("apple", &["apple 2"]).await;
-    ann.delete(&group, &second).await;
+    ann.unsend(&group, seq_of(&second)).await;
     ann.expect_hits("apple", &[]).await;
     assert_eq!(ann.expect_hits("pear", &["pear"]).await["hits"][0]["ts_ms"], first["ts_ms"]);
 }
 
 async fn permissions(ann: &User, bob: &User, eve: &User) {
     let request = json!({"name": "talk", "members": ["bob"], "history_visibility": "joined"});
-    let group = ann.create("/v1/groups", request).await;
+    let group = ann.create_group(request).await;
     let members = format!("/v1/groups/{group}/members");
     let finds_nothing = async |user: &User| {
         user.expect_hits("vault&limit=1", &[]).await;
         user.expect_hits(&format!("va*&conversation_id={group}"), &[]).await;
     };
-    join_all((0..10).map(|_| bob.send(&group, "vault old"))).await;
+    join_all((0..10).map(|_| bob.send_spaced(&group, "vault old"))).await;
     bob.expect_hits("vault", &["vault old"; 10]).await;
     finds_nothing(eve).await;
 
     ann.request_ok("POST", &members, json!({"add": ["eve"]})).await;
-    ann.send(&group, "vault new").await;
+    ann.send_spaced(&group, "vault new").await;
     eve.expect_hits("vault&limit=1", &["vault new"]).await;
 
     ann.request_ok("POST", &members, json!({"remove": ["eve"]})).await;
@@ -244,8 +255,9 @@ async fn invalid_queries(ann: &User) {
 
 async fn rebuild(admin: &User, ann: &User, engine: &str) {
     let status = || admin.request_ok("GET", "/v1/search/status", Value::Null);
-    let request_rebuild =
-        async |user: &User| user.request("POST", "/v1/search/rebuild", &Value::Null).await.status;
+    let request_rebuild = async |user: &User| {
+        http::call("POST", &user.edge, "/v1/search/rebuild", &user.token, Value::Null).await.status
+    };
     let before = status().await;
     assert_eq!(before["engine"], engine);
     assert_eq!(
@@ -254,7 +266,7 @@ async fn rebuild(admin: &User, ann: &User, engine: &str) {
     );
     eventually("a new generation", || async {
         assert_eq!(
-            snippets(&ann.page("pear").await),
+            snippets(&ann.search_page("pear").await),
             ["pear"],
             "queries keep working during the rebuild"
         );

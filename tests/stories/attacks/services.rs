@@ -1,9 +1,10 @@
 //! Attacks on the services by authenticated users, at full speed.
 
 use hearth_stories::http;
-use hearth_stories::media::{User, announcement, fetch, filler};
+use hearth_stories::media::{announcement, fetch, filler};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::silent_server::SilentServer;
+use hearth_stories::user::User;
 use serde_json::json;
 use tokio::task::JoinSet;
 

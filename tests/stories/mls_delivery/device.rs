@@ -3,6 +3,7 @@
 use data_encoding::BASE64;
 use hearth_stories::http::HttpResponse;
 use hearth_stories::mesh::Mesh;
+use hearth_stories::user::User;
 use mls_rs::client_builder::{BaseConfig, WithCryptoProvider, WithIdentityProvider};
 use mls_rs::group::ReceivedMessage;
 use mls_rs::identity::SigningIdentity;
@@ -12,7 +13,7 @@ use mls_rs_crypto_rustcrypto::RustCryptoProvider;
 use serde_json::{Value, json};
 
 use crate::text;
-use crate::user::User;
+use crate::user::sign_in;
 
 type Config =
     WithIdentityProvider<BasicIdentityProvider, WithCryptoProvider<RustCryptoProvider, BaseConfig>>;
@@ -83,7 +84,7 @@ impl Device {
         let client = builder
             .signing_identity(SigningIdentity::new(credential, keys.1), keys.0, suite)
             .build();
-        Self { user: User::new(mesh, region, name), name: name.to_owned(), id, client }
+        Self { user: sign_in(mesh, region, name), name: name.to_owned(), id, client }
     }
 
     pub(super) fn key_package(&self) -> Value {
@@ -102,8 +103,10 @@ impl Device {
     }
 
     pub(super) async fn claim(&self, users: &[&str]) -> Vec<Value> {
-        let claimed =
-            self.user.ok("POST", "/v1/key-packages/claim", json!({"user_ids": users})).await;
+        let claimed = self
+            .user
+            .request_ok("POST", "/v1/key-packages/claim", json!({"user_ids": users}))
+            .await;
         claimed["key_packages"]
             .as_array()
             .unwrap()
@@ -115,7 +118,8 @@ impl Device {
     /// Creates an encrypted group with the published devices of `members`.
     pub(super) async fn create(&self, members: &[&str]) -> (String, Group) {
         let request = json!({"name": "secret", "members": members, "encryption": "mls"});
-        let id = text(&self.user.ok("POST", "/v1/groups", request).await["conversation_id"]);
+        let id =
+            text(&self.user.request_ok("POST", "/v1/groups", request).await["conversation_id"]);
         let group = self.start(&id, members).await;
         (id, group)
     }

@@ -5,7 +5,7 @@ use hearth_stories::mqtt::{self, AUTH, Connect, DISCONNECT, Mqtt, VERSIONS, pack
 use serde_json::Value;
 
 use super::{Chat, address, correlation};
-use crate::user::User;
+use crate::user::sign_in;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_are_rejected_with_the_standard_codes_and_redirected() {
@@ -109,7 +109,7 @@ async fn rejected_messages_and_subscriptions_have_reason_codes() {
 async fn silence_floods_and_device_removal_end_a_session() {
     let (_, world) = topology::world::SHIPPED.iter().find(|it| it.0 == "one-region").unwrap();
     let mesh = Mesh::in_world(world);
-    let (address, bob) = (address(&mesh, 0), User::new(&mesh, 0, "bob"));
+    let (address, bob) = (address(&mesh, 0), sign_in(&mesh, 0, "bob"));
     let mut stranger = Mqtt::dial(&address, 4).await;
     stranger.write(b"GET / HTTP/1.1\r\n\r\n".repeat(8).as_slice()).await;
     assert!(stranger.until_closed().await.is_empty());
@@ -126,7 +126,7 @@ async fn silence_floods_and_device_removal_end_a_session() {
     assert_eq!(silent.disconnect_reason().await, Some(0x8d));
 
     let (mut removed, _) = Mqtt::session(&address, &connect("lost")).await;
-    bob.ok("DELETE", "/v1/devices/lost", Value::Null).await;
+    bob.request_ok("DELETE", "/v1/devices/lost", Value::Null).await;
     assert_eq!(removed.disconnect_reason().await, Some(0x98));
 }
 

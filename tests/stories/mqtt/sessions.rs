@@ -7,7 +7,7 @@ use hearth_stories::mqtt::{self, Connect, Mqtt, PUBACK, VERSIONS};
 use serde_json::{Value, json};
 
 use super::{Chat, address};
-use crate::user::User;
+use crate::user::sign_in;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_persistent_session_continues_at_any_edge_with_what_was_not_acknowledged() {
@@ -194,8 +194,8 @@ async fn the_checkpoints_of_another_device_do_not_hide_a_leave() {
         open(&mesh, client_id).await.disconnect().await;
     }
     let members = format!("/v1/groups/{}/members", left.id);
-    left.ann.ok("POST", &members, json!({"remove": ["bob"]})).await;
-    let bob = User::new(&mesh, 0, "bob");
+    left.ann.request_ok("POST", &members, json!({"remove": ["bob"]})).await;
+    let bob = sign_in(&mesh, 0, "bob");
     let is_listed = || async { bob.get("/v1/inbox").await.to_string().contains(&left.id) };
     eventually("the leave", || async { (!is_listed().await).then_some(()) }).await;
     // Each SUBSCRIBE stores a checkpoint. An edge searches about 1,000 changes of a user's stream.
@@ -222,7 +222,7 @@ async fn the_checkpoints_of_another_device_do_not_hide_a_leave() {
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_a_device_deletes_its_stored_session() {
     let mesh = Mesh::for_load_with("one-region", &["--no-services"]);
-    let (address, bob) = (address(&mesh, 0), User::new(&mesh, 0, "bob"));
+    let (address, bob) = (address(&mesh, 0), sign_in(&mesh, 0, "bob"));
     let open = async |client_id| {
         Mqtt::session(&address, &Connect::new(5, client_id, &bob.token).persistent()).await
     };
@@ -230,7 +230,7 @@ async fn removing_a_device_deletes_its_stored_session() {
     open("offline-2").await.0.disconnect().await;
     let _online = open("online").await;
     for device in ["offline", "online"] {
-        bob.ok("DELETE", &format!("/v1/devices/{device}"), Value::Null).await;
+        bob.request_ok("DELETE", &format!("/v1/devices/{device}"), Value::Null).await;
         assert!(!open(device).await.1.is_resumed, "{device}");
     }
     assert!(open("offline-2").await.1.is_resumed);

@@ -3,6 +3,7 @@
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
+use hearth_stories::user::{Retry, User};
 use serde_json::{Value, json};
 
 use super::users;
@@ -14,23 +15,23 @@ pub(super) async fn a_blocked_user_cannot_add_the_blocker(mesh: &Mesh) {
     let uuid = "3f2b8c1e-9d4a-4e6f-8a7b-5c0d1e2f3a4b";
     let [pest, blocker, friend] = users(mesh, ["pest", uuid, "friend"]);
     let group = pest.create("group", &[]).await;
-    blocker.ok("PUT", "/v1/blocks/pest", NONE).await;
+    blocker.request_ok("PUT", "/v1/blocks/pest", NONE).await;
     for kind in ["group", "channel"] {
         let request = json!({"name": "g", "kind": kind, "members": ["friend", uuid]});
         assert_eq!(pest.code("POST", "/v1/groups", request).await, "blocked");
     }
-    assert_eq!(pest.members(&group, json!({"add": ["friend", uuid]})).await, "blocked");
+    assert_eq!(pest.try_change_members(&group, json!({"add": ["friend", uuid]})).await, "blocked");
     assert_eq!(pest.get(&format!("/v1/groups/{group}")).await["member_count"], 1);
     friend.create("group", &["pest", uuid]).await;
     blocker.create("group", &["pest"]).await;
-    blocker.ok("DELETE", "/v1/blocks/pest", NONE).await;
-    assert_eq!(pest.members(&group, json!({"add": [uuid]})).await, "ok");
+    blocker.request_ok("DELETE", "/v1/blocks/pest", NONE).await;
+    assert_eq!(pest.try_change_members(&group, json!({"add": [uuid]})).await, "ok");
 }
 
 pub(super) async fn a_ban_removes_and_keeps_out(mesh: &Mesh, kind: &str) {
     let [ann, adm, bob, eve] = users(mesh, ["ann", "adm", "bob", "eve"]);
     let group = ann.create(kind, &["adm", "bob"]).await;
-    ann.members(&group, json!({"roles": {"adm": "admin"}})).await;
+    ann.try_change_members(&group, json!({"roles": {"adm": "admin"}})).await;
     let (link, bans) = (ann.invite(&group).await, format!("/v1/groups/{group}/bans"));
     let ban = || json!({"kind": "ban"});
     assert_eq!(adm.code("PUT", &format!("{bans}/ann"), ban()).await, "forbidden");
@@ -42,14 +43,15 @@ pub(super) async fn a_ban_removes_and_keeps_out(mesh: &Mesh, kind: &str) {
     }
 
     let until_ms = 4_000_000_000_000_u64;
-    adm.ok("PUT", &format!("{bans}/bob"), ban()).await;
-    adm.ok("PUT", &format!("{bans}/eve"), json!({"kind": "ban", "until_ms": until_ms})).await;
+    adm.request_ok("PUT", &format!("{bans}/bob"), ban()).await;
+    adm.request_ok("PUT", &format!("{bans}/eve"), json!({"kind": "ban", "until_ms": until_ms}))
+        .await;
     assert_eq!(bob.code("GET", &format!("/v1/groups/{group}"), NONE).await, "not_a_member");
     let newer = ann.invite(&group).await;
     for (name, user) in [("bob", &bob), ("eve", &eve)] {
         assert_eq!([user.join(&link).await, user.join(&newer).await], ["forbidden"; 2]);
         assert_eq!(user.code("GET", &link, NONE).await, "forbidden");
-        assert_eq!(ann.members(&group, json!({"add": [name]})).await, "forbidden");
+        assert_eq!(ann.try_change_members(&group, json!({"add": [name]})).await, "forbidden");
     }
     let first = json!({"bans": [{"user_id": "bob", "kind": "ban", "by": "adm"}], "next": "bob"});
     assert_eq!(ann.get(&format!("{bans}?limit=1")).await, first);
@@ -57,7 +59,7 @@ pub(super) async fn a_ban_removes_and_keeps_out(mesh: &Mesh, kind: &str) {
     assert_eq!((&second["bans"][0]["until_ms"], &second["next"]), (&json!(until_ms), &NONE));
 
     for _ in 0..2 {
-        ann.ok("DELETE", &format!("{bans}/bob"), NONE).await;
+        ann.request_ok("DELETE", &format!("{bans}/bob"), NONE).await;
     }
     assert_eq!(bob.join(&link).await, "ok");
 }
@@ -65,27 +67,27 @@ pub(super) async fn a_ban_removes_and_keeps_out(mesh: &Mesh, kind: &str) {
 pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
     let [owner, loud, quiet] = users(mesh, ["owner", "loud", "quiet"]);
     let group = owner.create("group", &["loud", "quiet"]).await;
-    owner.members(&group, json!({"roles": {"loud": "admin"}})).await;
+    owner.try_change_members(&group, json!({"roles": {"loud": "admin"}})).await;
     let base = format!("/v1/conversations/{group}");
-    let hook = loud.ok("POST", &format!("{base}/hooks"), json!({"name": "CI"})).await;
+    let hook = loud.request_ok("POST", &format!("{base}/hooks"), json!({"name": "CI"})).await;
     let hook = text(&hook["url"]).strip_prefix(&loud.edge).unwrap().to_owned();
     let post = async || {
         let body = json!({"body": "x"}).to_string();
         http::request("POST", &loud.edge, &hook, None, body).await.unwrap().status
     };
     let reaction = format!("{base}/messages/1/reactions/%F0%9F%91%8D");
-    assert_eq!(loud.send(&group).await, "ok");
-    loud.ok("PUT", &reaction, NONE).await;
+    assert_eq!(loud.try_send(&group).await, "ok");
+    loud.request_ok("PUT", &reaction, NONE).await;
     let earlier_link = loud.invite(&group).await;
 
     let mute = format!("/v1/groups/{group}/bans/loud");
-    owner.ok("PUT", &mute, json!({"kind": "mute"})).await;
+    owner.request_ok("PUT", &mute, json!({"kind": "mute"})).await;
     let permissions = format!("/v1/groups/{group}/permissions");
     assert_eq!(loud.get(&permissions).await["may_post"], false);
     assert_eq!(quiet.get(&permissions).await["may_post"], true);
     let edit = json!({"client_msg_id": "e", "body": "louder"});
     let codes = [
-        loud.send(&group).await,
+        loud.try_send(&group).await,
         loud.code("PATCH", &format!("{base}/messages/1"), edit).await,
         loud.code("PUT", &reaction, NONE).await,
         loud.code("PUT", &format!("{base}/pins/1"), NONE).await,
@@ -97,16 +99,17 @@ pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
     assert_eq!(quiet.code("GET", &earlier_link, NONE).await, "not_found");
     assert_eq!(post().await, 403);
     loud.get(&format!("{base}/messages")).await;
-    loud.ok("DELETE", &reaction, NONE).await;
+    loud.request_ok("DELETE", &reaction, NONE).await;
     for whose in ["", "?user_id=quiet", "?all=true"] {
         let absent = format!("{reaction}{whose}");
         assert_eq!(loud.code("DELETE", &absent, NONE).await, "forbidden", "{absent}");
     }
-    loud.ok("DELETE", &format!("{base}/messages/1"), NONE).await;
+    loud.request_ok("DELETE", &format!("{base}/messages/1"), NONE).await;
 
     // Signals from one edge arrive in order, so the owner's marks the end of the muted user's.
     let mut watcher = Socket::session(&quiet.edge, &quiet.token).await;
-    let owner_nearby = super::User { edge: loud.edge.clone(), token: owner.token.clone() };
+    let owner_nearby =
+        User { edge: loud.edge.clone(), token: owner.token.clone(), retry: Retry::RateLimited };
     let typing = async {
         loop {
             for user in [&loud, &owner_nearby] {
@@ -123,9 +126,9 @@ pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
     tokio::select! { () = typing => {}, () = watch => {} }
 
     let link = owner.invite(&group).await;
-    loud.ok("POST", &format!("/v1/groups/{group}/leave"), NONE).await;
+    loud.request_ok("POST", &format!("/v1/groups/{group}/leave"), NONE).await;
     assert_eq!(loud.join(&link).await, "ok");
-    assert_eq!(loud.send(&group).await, "forbidden", "the mute outlasts the membership");
-    owner.ok("DELETE", &mute, NONE).await;
-    assert_eq!(loud.send(&group).await, "ok");
+    assert_eq!(loud.try_send(&group).await, "forbidden", "the mute outlasts the membership");
+    owner.request_ok("DELETE", &mute, NONE).await;
+    assert_eq!(loud.try_send(&group).await, "ok");
 }

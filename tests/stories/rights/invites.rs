@@ -1,9 +1,10 @@
 //! Who can use an invite link, and for how long.
 
 use hearth_stories::mesh::Mesh;
+use hearth_stories::user::{Retry, User};
 use serde_json::{Value, json};
 
-use super::{User, users};
+use super::users;
 use crate::text;
 
 const NONE: Value = Value::Null;
@@ -13,9 +14,9 @@ pub(super) async fn a_removed_member_needs_a_new_link(mesh: &Mesh) {
     let group = host.create("group", &[]).await;
     let link = host.invite(&group).await;
     assert_eq!(guest.join(&link).await, "ok");
-    guest.ok("POST", &format!("/v1/groups/{group}/leave"), NONE).await;
+    guest.request_ok("POST", &format!("/v1/groups/{group}/leave"), NONE).await;
     assert_eq!(guest.join(&link).await, "ok", "a user who left can return");
-    host.members(&group, json!({"remove": ["guest"]})).await;
+    host.try_change_members(&group, json!({"remove": ["guest"]})).await;
     assert_eq!(guest.join(&link).await, "forbidden");
     assert_eq!(other.join(&link).await, "ok");
     assert_eq!(guest.join(&host.invite(&group).await).await, "ok");
@@ -24,12 +25,14 @@ pub(super) async fn a_removed_member_needs_a_new_link(mesh: &Mesh) {
 pub(super) async fn a_link_stops_with_its_creators_role(mesh: &Mesh) {
     let [chief, deputy, late] = users(mesh, ["chief", "deputy", "late"]);
     let group = chief.create("group", &["deputy"]).await;
-    chief.members(&group, json!({"roles": {"deputy": "admin"}})).await;
+    chief.try_change_members(&group, json!({"roles": {"deputy": "admin"}})).await;
     let link = deputy.invite(&group).await;
-    chief.members(&group, json!({"roles": {"deputy": "member"}})).await;
+    chief.try_change_members(&group, json!({"roles": {"deputy": "member"}})).await;
     assert_eq!(late.join(&link).await, "not_found");
     for (policy, code) in [("link", "ok"), ("invite", "not_found")] {
-        chief.ok("PATCH", &format!("/v1/groups/{group}"), json!({"join_policy": policy})).await;
+        chief
+            .request_ok("PATCH", &format!("/v1/groups/{group}"), json!({"join_policy": policy}))
+            .await;
         assert_eq!(late.code("GET", &link, NONE).await, code);
     }
 }
@@ -37,20 +40,26 @@ pub(super) async fn a_link_stops_with_its_creators_role(mesh: &Mesh) {
 pub(super) async fn a_link_stops_with_its_creators_account(mesh: &Mesh) {
     let [keeper, sam, visitor] = users(mesh, ["keeper", "sam", "visitor"]);
     let token = mesh.token_with_roles("demo", "root", &["tenant_admin"]);
-    let root = User { edge: visitor.edge.clone(), token };
-    let created = root.ok("POST", "/v1/bots", json!({"name": "bot"})).await;
-    let bot = User { edge: visitor.edge.clone(), token: text(&created["token"]) };
+    let root = User { edge: visitor.edge.clone(), token, retry: Retry::RateLimited };
+    let created = root.request_ok("POST", "/v1/bots", json!({"name": "bot"})).await;
+    let bot = User {
+        edge: visitor.edge.clone(),
+        token: text(&created["token"]),
+        retry: Retry::RateLimited,
+    };
     let bot_id = text(&created["user_id"]);
     let group = keeper.create("group", &["sam", &bot_id]).await;
-    keeper.ok("PATCH", &format!("/v1/groups/{group}"), json!({"join_policy": "link"})).await;
+    keeper
+        .request_ok("PATCH", &format!("/v1/groups/{group}"), json!({"join_policy": "link"}))
+        .await;
     let (by_sam, by_bot) = (sam.invite(&group).await, bot.invite(&group).await);
 
     let suspension = "/v1/moderation/suspensions/sam";
-    root.ok("PUT", suspension, json!({"reason": "spam"})).await;
-    root.ok("DELETE", &format!("/v1/bots/{bot_id}"), NONE).await;
+    root.request_ok("PUT", suspension, json!({"reason": "spam"})).await;
+    root.request_ok("DELETE", &format!("/v1/bots/{bot_id}"), NONE).await;
     assert_eq!([visitor.join(&by_sam).await, visitor.join(&by_bot).await], ["not_found"; 2]);
     assert_eq!(keeper.get(&format!("/v1/groups/{group}/invites")).await, json!({"invites": []}));
-    root.ok("DELETE", suspension, NONE).await;
+    root.request_ok("DELETE", suspension, NONE).await;
     assert_eq!(visitor.join(&by_sam).await, "ok");
 }
 
@@ -60,7 +69,11 @@ pub(super) async fn links_can_be_previewed_listed_and_revoked(mesh: &Mesh) {
     let (link, invites) = (maker.invite(&group).await, format!("/v1/groups/{group}/invites"));
     let preview = json!({"name": "tea", "member_count": 1, "invited_by": "maker"});
     assert_eq!(joiner.get(&link).await, preview);
-    let foreign = User { edge: mesh.edge("eu-west"), token: mesh.tenant_token("demo-eu", "maker") };
+    let foreign = User {
+        edge: mesh.edge("eu-west"),
+        token: mesh.tenant_token("demo-eu", "maker"),
+        retry: Retry::RateLimited,
+    };
     assert_eq!(foreign.code("GET", &link, NONE).await, "not_found");
     assert_eq!(joiner.code("GET", &invites, NONE).await, "not_a_member");
     assert_eq!(joiner.join(&link).await, "ok");
@@ -70,7 +83,7 @@ pub(super) async fn links_can_be_previewed_listed_and_revoked(mesh: &Mesh) {
     assert_eq!((&listed["invited_by"], &listed["uses"]), (&json!("maker"), &json!(1)));
     let by_id = format!("{invites}/{}", text(&listed["invite_id"]));
     assert_eq!(joiner.code("DELETE", &by_id, NONE).await, "forbidden");
-    maker.ok("DELETE", &by_id, NONE).await;
+    maker.request_ok("DELETE", &by_id, NONE).await;
     assert_eq!(joiner.code("GET", &link, NONE).await, "not_found");
     assert_eq!(maker.get(&invites).await, json!({"invites": []}));
 }

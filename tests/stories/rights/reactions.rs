@@ -2,9 +2,10 @@
 
 use hearth_stories::mesh::{Mesh, load_world};
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use serde_json::{Value, json};
 
-use super::{User, users};
+use super::users;
 
 const NONE: Value = Value::Null;
 
@@ -22,33 +23,33 @@ async fn shown(user: &User, group: &str, ack: &Value) -> Value {
 pub(super) async fn a_reaction_is_one_emoji_and_a_user_has_ten(mesh: &Mesh) {
     let [fan] = users(mesh, ["fan"]);
     let group = fan.create("group", &[]).await;
-    fan.send(&group).await;
+    fan.try_send(&group).await;
     for text in ["buy now", "👍👍", ":unknown:", "spam ".repeat(20).as_str()] {
         for method in ["PUT", "DELETE", "GET"] {
             assert_eq!(fan.code(method, &path(&group, text), NONE).await, "bad_request", "{text}");
         }
     }
-    fan.ok("PUT", &path(&group, "\u{2764}"), NONE).await;
-    let ack = fan.ok("PUT", &path(&group, "\u{2764}\u{fe0f}"), NONE).await;
+    fan.request_ok("PUT", &path(&group, "\u{2764}"), NONE).await;
+    let ack = fan.request_ok("PUT", &path(&group, "\u{2764}\u{fe0f}"), NONE).await;
     let heart = json!([{"emoji": "\u{2764}\u{fe0f}", "count": 1, "me": true}]);
     assert_eq!(shown(&fan, &group, &ack).await, heart);
     for emoji in ["👍🏽", "🇯🇵", "1\u{20e3}", "👩\u{200d}🚀", "🎉", "🔥", "👀", "🙏", "✅"]
     {
-        fan.ok("PUT", &path(&group, emoji), NONE).await;
+        fan.request_ok("PUT", &path(&group, emoji), NONE).await;
     }
     assert_eq!(fan.code("PUT", &path(&group, "🌙"), NONE).await, "too_large");
-    fan.ok("DELETE", &path(&group, "\u{2764}"), NONE).await;
-    fan.ok("PUT", &path(&group, "🌙"), NONE).await;
+    fan.request_ok("DELETE", &path(&group, "\u{2764}"), NONE).await;
+    fan.request_ok("PUT", &path(&group, "🌙"), NONE).await;
 }
 
 pub(super) async fn admins_remove_reactions(mesh: &Mesh) {
     let [boss, u1, u2, u3] = users(mesh, ["boss", "u1", "u2", "u3"]);
     let group = boss.create("group", &["u1", "u2", "u3"]).await;
-    boss.send(&group).await;
+    boss.try_send(&group).await;
     let mut socket = Socket::session(&u1.edge, &u1.token).await;
     let thumb = path(&group, "👍");
     for user in [&u3, &u2, &u1] {
-        user.ok("PUT", &thumb, NONE).await;
+        user.request_ok("PUT", &thumb, NONE).await;
     }
     let first = json!({"users": ["u1", "u2"], "next": "u2"});
     assert_eq!(u3.get(&format!("{thumb}?limit=2")).await, first);
@@ -61,14 +62,14 @@ pub(super) async fn admins_remove_reactions(mesh: &Mesh) {
         "bad_request"
     );
 
-    let ack = boss.ok("DELETE", &format!("{thumb}?user_id=u1"), NONE).await;
+    let ack = boss.request_ok("DELETE", &format!("{thumb}?user_id=u1"), NONE).await;
     assert_eq!(shown(&u1, &group, &ack).await, json!([{"emoji": "👍", "count": 2, "me": false}]));
     assert_eq!(u1.get(&thumb).await["users"], json!(["u2", "u3"]));
     let clear = format!("{thumb}?all=true&client_msg_id=clear");
-    boss.ok("DELETE", &clear, NONE).await;
+    boss.request_ok("DELETE", &clear, NONE).await;
     assert_eq!(u1.get(&thumb).await["users"], json!([]));
-    let last = u2.ok("PUT", &thumb, NONE).await;
-    assert_eq!(boss.ok("DELETE", &clear, NONE).await["duplicate"], true);
+    let last = u2.request_ok("PUT", &thumb, NONE).await;
+    assert_eq!(boss.request_ok("DELETE", &clear, NONE).await["duplicate"], true);
     assert_eq!(shown(&u3, &group, &last).await, json!([{"emoji": "👍", "count": 1, "me": false}]));
     assert_eq!(u1.get(&thumb).await["users"], json!(["u2"]));
 
@@ -98,17 +99,17 @@ pub(super) async fn admins_remove_reactions(mesh: &Mesh) {
     }
     assert_eq!(Value::from(live), expected);
 
-    boss.ok("DELETE", &format!("/v1/conversations/{group}/messages/1"), NONE).await;
+    boss.request_ok("DELETE", &format!("/v1/conversations/{group}/messages/1"), NONE).await;
     assert_eq!(u1.code("GET", &thumb, NONE).await, "not_found");
 }
 
 pub(super) async fn a_channel_reader_cannot_list_other_readers(mesh: &Mesh) {
     let [editor, r1, r2, stranger] = users(mesh, ["editor", "r1", "r2", "stranger"]);
     let channel = editor.create("channel", &["r1", "r2"]).await;
-    editor.send(&channel).await;
+    editor.try_send(&channel).await;
     let thumb = path(&channel, "👍");
     for reader in [&r1, &r2] {
-        reader.ok("PUT", &thumb, NONE).await;
+        reader.request_ok("PUT", &thumb, NONE).await;
     }
     assert_eq!(editor.get(&thumb).await["users"], json!(["r1", "r2"]));
     assert_eq!(r2.get(&thumb).await["users"], json!(["r2"]));
@@ -123,7 +124,7 @@ async fn a_tenant_can_define_custom_reactions() {
     let mesh = Mesh::up_with(&["--no-services", "--world", world.path().to_str().unwrap()]);
     let [ann] = users(&mesh, ["ann"]);
     let group = ann.create("group", &[]).await;
-    ann.send(&group).await;
+    ann.try_send(&group).await;
     for (text, code) in
         [(":party:", "ok"), (":ship_it:", "ok"), ("party", "bad_request"), (":x:", "bad_request")]
     {

@@ -5,9 +5,9 @@
 
 use futures_util::{StreamExt as _, stream};
 use hearth_stories::erasure::{group, request, show};
-use hearth_stories::media::User;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use hearth_stories::{HANG_TIMEOUT, eventually_within};
 use serde_json::{Value, json};
 
@@ -29,7 +29,7 @@ pub(crate) fn run(args: &[String]) {
     let mesh = Mesh::for_load("one-region");
     let region = &mesh.regions()[0];
     let token = mesh.token_with_roles("demo", "admin", &["tenant_admin"]);
-    let admin = User { edge: mesh.edge(region), token };
+    let admin = User::with_token(mesh.edge(region), token);
     runtime.block_on(async {
         fill(&User::new(&mesh, region, "demo", "leaver"), conversations, messages).await;
         eventually_within(5 * HANG_TIMEOUT, "the search index", || async {

@@ -7,8 +7,9 @@
 use std::time::Instant;
 
 use hearth_stories::media::servers::Server;
-use hearth_stories::media::{User, announcement, fetch, filler, put};
+use hearth_stories::media::{announcement, fetch, filler, put};
 use hearth_stories::mesh::Mesh;
+use hearth_stories::user::User;
 
 use crate::{machine, median_of};
 

@@ -62,5 +62,5 @@ fn sign_in(deployment: &Deployment, tenant: &str) -> User {
     let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
     let (tenant, user) = (tenant.parse().unwrap(), "ann".parse().unwrap());
     let token = issuer.issue_with_roles(&tenant, &user, None, &[], 3_600, tasks::clock::unix_ms());
-    User { edge: deployment.edges_from(1).remove(0), token }
+    User::with_token(deployment.edges_from(1).remove(0), token)
 }

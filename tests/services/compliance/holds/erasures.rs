@@ -13,19 +13,19 @@ async fn a_hold_before_an_erasure_keeps_its_copy_and_a_later_hold_brings_nothing
     let mesh = Mesh::for_load("one-region");
     let [ann, bob, admin, officer] = people(&mesh);
     let group = bob.group(&["ann"]).await;
-    ann.send(&group, "by ann", &[&ann.0.upload(b"file of ann").await]).await;
-    bob.send(&group, "by bob", &[]).await;
+    ann.post(&group, "by ann", &[&ann.upload(b"file of ann").await]).await;
+    bob.post(&group, "by bob", &[]).await;
 
     // The earlier hold cannot copy Ann's file, and the erasure waits for that hold. The later hold
     // therefore becomes active while Ann's message is still stored.
     let repair = obstruct(&media_folder(&mesh));
     let earlier = json!({"name": "earlier", "user_ids": ["ann"], "confidential": true});
-    let earlier = officer.start("legal_hold", earlier).await;
-    let erasure = admin.start("erasure", json!({"user_id": "ann"})).await;
+    let earlier = officer.start_job("legal_hold", earlier).await;
+    let erasure = admin.start_job("erasure", json!({"user_id": "ann"})).await;
     let later = json!({"name": "later", "conversation_ids": [group]});
-    let later = officer.start("legal_hold", later).await;
+    let later = officer.start_job("legal_hold", later).await;
     until_increased(&mesh, ERASURE_FAILURES, 1).await;
-    officer.until(&later, "active").await;
+    officer.until_job(&later, "active").await;
     let history = bob.get(&format!("/v1/conversations/{group}/messages")).await;
     assert!(history.to_string().contains("by ann"), "{history}");
     assert_eq!(officer.get(&earlier).await["state"], "placing");
@@ -33,8 +33,8 @@ async fn a_hold_before_an_erasure_keeps_its_copy_and_a_later_hold_brings_nothing
     repair();
 
     let is_kept = |erasure: Value| erasure["kept"].to_string().contains("legal_hold");
-    assert!(is_kept(admin.until(&erasure, "hidden").await));
-    let (before, after) = tokio::join!(officer.copy_of(&earlier), officer.copy_of(&later));
+    assert!(is_kept(admin.until_job(&erasure, "hidden").await));
+    let (before, after) = tokio::join!(copy_of(&officer, &earlier), copy_of(&officer, &later));
     assert_eq!(before.texts(&group), ["by ann", "by bob"]);
     assert_eq!(after.texts(&group), ["by bob"]);
     assert_eq!((before.files(), after.files()), (vec!["file of ann"], vec![]));
@@ -50,17 +50,18 @@ async fn an_erasure_waits_for_a_stalled_media_consumer_and_leaves_no_orphaned_fi
     let mesh = Mesh::for_load("one-region");
     let [ann, bob, admin, officer] = people(&mesh);
     // Bob owns the file, so only the reference of Ann's message connects it with her erasure.
-    let (group, file) = (bob.group(&["ann"]).await, bob.0.upload(b"reposted-file").await);
-    let original = bob.send(&group, "original", &[&file]).await;
-    ann.send(&group, "repost", &[&file]).await;
-    bob.unsend(&original).await;
-    bob.send(&group, "control", &[&bob.0.upload(b"control-file").await]).await;
-    let hold = officer.start("legal_hold", json!({"name": "matter", "user_ids": ["bob"]})).await;
-    officer.until(&hold, "active").await;
+    let (group, file) = (bob.group(&["ann"]).await, bob.upload(b"reposted-file").await);
+    let original = bob.post(&group, "original", &[&file]).await;
+    ann.post(&group, "repost", &[&file]).await;
+    bob.unsend_at(&original).await;
+    bob.post(&group, "control", &[&bob.upload(b"control-file").await]).await;
+    let hold =
+        officer.start_job("legal_hold", json!({"name": "matter", "user_ids": ["bob"]})).await;
+    officer.until_job(&hold, "active").await;
 
     // The media consumer does not process a deletion until the hold has copied it.
     let repair = obstruct(&folder(&mesh, EU, &hold));
-    let erasure = admin.start("erasure", json!({"user_id": "ann"})).await;
+    let erasure = admin.start_job("erasure", json!({"user_id": "ann"})).await;
     eventually("the repost to be deleted", || async {
         (admin.get(&erasure).await["counts"]["messages"] == 1).then_some(())
     })
@@ -70,7 +71,7 @@ async fn an_erasure_waits_for_a_stalled_media_consumer_and_leaves_no_orphaned_fi
     markers::assert_present(&media_folder(&mesh), &["reposted-file"]);
     repair();
 
-    admin.until(&erasure, "hidden").await;
+    admin.until_job(&erasure, "hidden").await;
     markers::assert_absent(&media_folder(&mesh), &["reposted-file"], "control-file");
 }
 
@@ -79,14 +80,13 @@ async fn an_erasure_waits_for_a_stalled_media_consumer_and_leaves_no_orphaned_fi
 async fn a_takeout_that_finishes_after_its_users_erasure_request_deletes_its_archive() {
     let mesh = Mesh::for_load("one-region");
     let [ann, bob, admin, officer] = people(&mesh);
-    let (first, second) =
-        (ann.0.upload(b"attachment 1").await, ann.0.upload(b"attachment 2").await);
-    ann.send(&ann.group(&[]).await, "by ann", &[&first, &second]).await;
+    let (first, second) = (ann.upload(b"attachment 1").await, ann.upload(b"attachment 2").await);
+    ann.post(&ann.group(&[]).await, "by ann", &[&first, &second]).await;
 
     // A hold that cannot be placed keeps the erasure job from deleting the takeout itself.
     let repair = obstruct(&mesh.dir().join(EU).join("services/legal-holds"));
     let request = json!({"name": "matter", "conversation_ids": [bob.group(&[]).await]});
-    officer.start("legal_hold", request).await;
+    officer.start_job("legal_hold", request).await;
     // The build reads the files last, in the order of their ids. It pauses at each, because opening
     // a named pipe blocks until it has a writer.
     let mut pipes = markers::find(&media_folder(&mesh), &["attachment"]).pop_first().unwrap().1;
@@ -95,12 +95,12 @@ async fn a_takeout_that_finishes_after_its_users_erasure_request_deletes_its_arc
         fs::remove_file(pipe).unwrap();
         nix::unistd::mkfifo(pipe, Mode::S_IRWXU).unwrap();
     }
-    let takeout = admin.start("takeout", json!({"user_id": "ann"})).await;
+    let takeout = admin.start_job("takeout", json!({"user_id": "ann"})).await;
     let objects = folder(&mesh, EU, &takeout);
     unblock_reader(&pipes[0]).await;
     let failures = counter(&mesh.admin(EU), TAKEOUT_FAILURES).await;
 
-    let erasure = admin.start("erasure", json!({"user_id": "ann"})).await;
+    let erasure = admin.start_job("erasure", json!({"user_id": "ann"})).await;
     until_increased(&mesh, ERASURE_FAILURES, 1).await;
     markers::assert_present(&objects, &["by ann"]);
     unblock_reader(&pipes[1]).await;
@@ -110,7 +110,7 @@ async fn a_takeout_that_finishes_after_its_users_erasure_request_deletes_its_arc
     assert_eq!(admin.status("GET", &takeout, Value::Null).await, 404);
     assert_eq!(admin.get(&erasure).await["state"], "pending");
     repair();
-    admin.until(&erasure, "hidden").await;
+    admin.until_job(&erasure, "hidden").await;
 }
 
 /// Waits until a named pipe has a reader, which then sees an empty file.

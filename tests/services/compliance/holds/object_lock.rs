@@ -51,11 +51,12 @@ async fn object_lock_protects_a_hold_until_its_release_and_the_audit_log_beyond(
     let [ann, _, _, officer] = people(&mesh);
     // This size needs a multipart upload.
     let (group, large) = (ann.group(&[]).await, "x".repeat(6 << 20));
-    let message = ann.send(&group, "first", &[&ann.0.upload(large.as_bytes()).await]).await;
-    let hold = officer.start("legal_hold", json!({"name": "matter", "user_ids": ["ann"]})).await;
-    officer.until(&hold, "active").await;
-    ann.edit(&message, "second").await;
-    let copy = officer.copy_of(&hold).await;
+    let message = ann.post(&group, "first", &[&ann.upload(large.as_bytes()).await]).await;
+    let hold =
+        officer.start_job("legal_hold", json!({"name": "matter", "user_ids": ["ann"]})).await;
+    officer.until_job(&hold, "active").await;
+    ann.edit_at(&message, "second").await;
+    let copy = copy_of(&officer, &hold).await;
     assert_eq!(copy.texts(&group), ["first", "second"]);
     assert!(copy.files() == [large.as_str()] && !folder(&mesh, EU, &hold).exists());
 
@@ -66,7 +67,7 @@ async fn object_lock_protects_a_hold_until_its_release_and_the_audit_log_beyond(
     for area in ["legal-holds", "takeouts"] {
         eventually(area, || async { bucket.versions(area).is_empty().then_some(()) }).await;
     }
-    officer.until_audited("legal_hold.release", 1).await;
+    officer.until_audit_count("legal_hold.release", 1).await;
     let audit = bucket.versions("audit");
     assert!(bucket.request("GET", &audit[0], &[]).1.contains("legal_hold.place"));
     assert_eq!(bucket.destroy(&audit[0]), 403);

@@ -22,21 +22,26 @@ async fn a_purge_restores_the_second_copy_of_a_hold_after_a_region_has_lost_its_
     let mesh = Mesh::in_world(&small_world());
     let [ann, _, _, officer] = people(&mesh);
     let group = ann.group(&[]).await;
-    let message = ann.send(&group, "text-1", &[&ann.0.upload(b"file-1").await]).await;
-    let hold = officer.start("legal_hold", json!({"name": "matter", "user_ids": ["ann"]})).await;
-    officer.until(&hold, "active").await;
-    ann.unsend(&message).await;
+    let message = ann.post(&group, "text-1", &[&ann.upload(b"file-1").await]).await;
+    let hold =
+        officer.start_job("legal_hold", json!({"name": "matter", "user_ids": ["ann"]})).await;
+    officer.until_job(&hold, "active").await;
+    ann.unsend_at(&message).await;
     let copies = || ["text-1", "file-1"].map(|it| regions_with_copy(&mesh, &hold, it).len());
     assert_eq!(copies(), [2, 2]);
 
     // Both of the original copies are lost, one after the other.
     for region in regions_with_copy(&mesh, &hold, "text-1") {
-        fs::rename(folder(&mesh, &region, &hold), mesh.dir().join(unique())).unwrap();
+        fs::rename(
+            folder(&mesh, &region, &hold),
+            mesh.dir().join(rand::random::<u64>().to_string()),
+        )
+        .unwrap();
         assert_eq!(copies(), [1, 1]);
         mesh.purge("global");
         assert_eq!(copies(), [2, 2]);
     }
-    let copy = officer.copy_of(&hold).await;
+    let copy = copy_of(&officer, &hold).await;
     assert_eq!(copy.texts(&group), ["text-1"]);
     assert_eq!(copy.files(), ["file-1"]);
 
@@ -44,7 +49,7 @@ async fn a_purge_restores_the_second_copy_of_a_hold_after_a_region_has_lost_its_
     for region in mesh.regions() {
         User::new(&mesh, &region, "demo", "ann").upload(region.as_bytes()).await;
     }
-    let own = ann.download(&ann.start("takeout", json!({})).await).await;
+    let own = download(&ann, &ann.start_job("takeout", json!({})).await).await;
     assert_eq!(own.files(), ["ap-south", EU, "us-east"]);
 }
 
@@ -54,19 +59,20 @@ async fn a_hold_follows_a_move_outlives_a_region_and_is_released_there_on_its_re
     let mesh = Mesh::for_load("three-regions");
     let [ann, _, _, officer] = people(&mesh);
     let group = ann.group(&[]).await;
-    ann.send(&group, "text-1", &[&ann.0.upload(b"file-1").await]).await;
-    let hold = officer.start("legal_hold", json!({"name": "matter", "user_ids": ["ann"]})).await;
-    officer.until(&hold, "active").await;
+    ann.post(&group, "text-1", &[&ann.upload(b"file-1").await]).await;
+    let hold =
+        officer.start_job("legal_hold", json!({"name": "matter", "user_ids": ["ann"]})).await;
+    officer.until_job(&hold, "active").await;
     let regions_with = |marker: &str| regions_with_copy(&mesh, &hold, marker);
     assert_eq!([regions_with("text-1").len(), regions_with("file-1").len()], [2, 2]);
     let away = regions_with("text-1").into_iter().find(|region| region != EU).unwrap();
 
     mesh.run_ok(&["conversation", "move", &group, "--to", &away]);
-    ann.unsend(&ann.send(&group, "text-2", &[]).await).await;
+    ann.unsend_at(&ann.post(&group, "text-2", &[]).await).await;
     mesh.run_ok(&["region", "kill", &away]);
-    ann.unsend(&ann.send(&group, "text-3", &[]).await).await;
+    ann.unsend_at(&ann.post(&group, "text-3", &[]).await).await;
     eventually("two copies", || async { (regions_with("text-3").len() == 2).then_some(()) }).await;
-    let copy = officer.copy_of(&hold).await;
+    let copy = copy_of(&officer, &hold).await;
     assert_eq!(copy.texts(&group), ["text-1", "text-2", "text-3"]);
     assert_eq!((copy.files(), &copy.manifest["gaps"]), (vec!["file-1"], &json!([])));
 
@@ -86,10 +92,10 @@ async fn a_hold_that_loses_the_log_names_the_gap_in_its_manifest() {
     let [ann, _, _, officer] = people(&mesh);
     let group = ann.group(&[]).await;
     let request = json!({"name": "matter", "conversation_ids": [group]});
-    let hold = officer.start("legal_hold", request).await;
-    officer.until(&hold, "active").await;
+    let hold = officer.start_job("legal_hold", request).await;
+    officer.until_job(&hold, "active").await;
     let repair = obstruct(&folder(&mesh, EU, &hold));
-    ann.edit(&ann.send(&group, "lost", &[]).await, "edited").await;
+    ann.edit_at(&ann.post(&group, "lost", &[]).await, "edited").await;
     let shard = group.parse::<ConversationId>().unwrap().shard;
     let lag =
         format!(r#"hearth_consumer_lag_frames{{consumer="compliance-holds",shard="{shard}"}}"#);
@@ -111,8 +117,8 @@ async fn a_hold_that_loses_the_log_names_the_gap_in_its_manifest() {
 
     mesh.start();
     let [ann, _, _, officer] = people(&mesh);
-    ann.send(&group, "afterwards", &[]).await;
-    let copy = officer.copy_of(&hold).await;
+    ann.post(&group, "afterwards", &[]).await;
+    let copy = copy_of(&officer, &hold).await;
     assert_eq!(copy.texts(&group), ["edited", "edited", "afterwards"]);
     let gap = json!({"conversation_id": group, "first_ver": 2, "last_ver": 3});
     assert_eq!(copy.manifest["gaps"], json!([gap]));

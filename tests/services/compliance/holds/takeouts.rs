@@ -9,31 +9,33 @@ async fn a_takeout_has_only_the_users_data_survives_sigkill_and_ends_with_an_era
     let mut mesh = Mesh::for_load("one-region");
     let [ann, bob, ..] = people(&mesh);
     let phone = mesh.run_ok(&["token", "--user", "ann", "--device", "phone"]);
-    let _session = Socket::session(&ann.0.edge, phone.trim()).await;
-    let (present, former) = (bob.group(&["ann"]).await, bob.group(&["ann"]).await);
-    ann.send(&former, "before leaving", &[&ann.0.upload(b"file of ann").await]).await;
+    let _session = Socket::session(&ann.edge, phone.trim()).await;
+    let team = json!({"name": "<team>", "members": ["ann"]});
+    let present = bob.create_group(team.clone()).await;
+    let former = bob.create_group(team).await;
+    ann.post(&former, "before leaving", &[&ann.upload(b"file of ann").await]).await;
     bob.change_members(&former, json!({"remove": ["ann"]})).await;
-    ann.send(&present, "<script>", &[]).await;
-    ann.unsend(&ann.send(&present, "regretted", &[]).await).await;
-    let theirs = bob.send(&present, "by bob", &[&bob.0.upload(b"file of bob").await]).await;
+    ann.post(&present, "<script>", &[]).await;
+    ann.unsend_at(&ann.post(&present, "regretted", &[]).await).await;
+    let theirs = bob.post(&present, "by bob", &[&bob.upload(b"file of bob").await]).await;
     let reaction = format!("{theirs}/reactions/%F0%9F%91%8D?client_msg_id=r");
-    ann.0.request_ok("PUT", &reaction, Value::Null).await;
-    let profile = json!({"display_name": "Ann", "avatar_media_id": bob.0.upload(b"private").await});
-    ann.0.request_ok("PATCH", "/v1/users/me", profile).await;
-    ann.0.request_ok("PUT", "/v1/blocks/eve", Value::Null).await;
+    ann.request_ok("PUT", &reaction, Value::Null).await;
+    let profile = json!({"display_name": "Ann", "avatar_media_id": bob.upload(b"private").await});
+    ann.request_ok("PATCH", "/v1/users/me", profile).await;
+    ann.request_ok("PUT", "/v1/blocks/eve", Value::Null).await;
     add_unposted_files(&ann).await;
 
     // The job stalls in the middle of the archive, at the first file.
     let files = media_folder(&mesh);
     let repair = obstruct(&files);
-    let own = ann.start("takeout", json!({})).await;
+    let own = ann.start_job("takeout", json!({})).await;
     until_increased(&mesh, TAKEOUT_FAILURES, 1).await;
     assert_eq!(ann.get(&own).await["state"], "running");
     mesh.kill_9();
     repair();
     mesh.start();
     let [ann, bob, admin, officer] = people(&mesh);
-    let takeout = ann.download(&own).await;
+    let takeout = download(&ann, &own).await;
     assert_eq!(takeout.texts(&present), ["<script>", "👍"]);
     assert_eq!(takeout.texts(&former), ["before leaving"]);
     assert_content(&takeout).await;
@@ -41,18 +43,19 @@ async fn a_takeout_has_only_the_users_data_survives_sigkill_and_ends_with_an_era
     assert_eq!(admin.status("GET", &own, Value::Null).await, 404);
     let of_ann = || json!({"user_id": "ann"});
     assert_eq!(officer.status("POST", "/v1/takeouts", of_ann()).await, 403);
-    let of_bob = admin.start("takeout", json!({"user_id": "bob"})).await;
-    let (archive, ()) = tokio::join!(admin.download(&of_bob), assert_unknown_user_is_empty(&admin));
+    let of_bob = admin.start_job("takeout", json!({"user_id": "bob"})).await;
+    let (archive, ()) =
+        tokio::join!(download(&admin, &of_bob), assert_unknown_user_is_empty(&admin));
     assert_eq!(archive.texts(&present), ["by bob"]);
     assert_eq!(bob.status("GET", &of_bob, Value::Null).await, 404);
 
     // A takeout has read the messages before the erasure, and could finish after it.
     let repair = obstruct(&files);
-    let late = admin.start("takeout", of_ann()).await;
+    let late = admin.start_job("takeout", of_ann()).await;
     until_increased(&mesh, TAKEOUT_FAILURES, 1).await;
     markers::assert_present(&folder(&mesh, EU, &late), &["before leaving"]);
     assert!(folder(&mesh, EU, &own).exists());
-    admin.start("erasure", of_ann()).await;
+    admin.start_job("erasure", of_ann()).await;
     repair();
     assert_eq!(admin.status("GET", &late, Value::Null).await, 404);
     assert_eq!(fetch("GET", &takeout.url, &[], b"").await.status(), 404);
@@ -61,26 +64,27 @@ async fn a_takeout_has_only_the_users_data_survives_sigkill_and_ends_with_an_era
     until_gone(&folder(&mesh, EU, &own)).await;
 
     assert!(folder(&mesh, EU, &of_bob).exists());
-    admin.start("erasure", json!({"conversation_id": present})).await;
+    admin.start_job("erasure", json!({"conversation_id": present})).await;
     until_gone(&folder(&mesh, EU, &of_bob)).await;
-    officer.until_audited("takeout.create", 4).await;
-    officer.until_audited("takeout.download", 4).await;
+    officer.until_audit_count("takeout.create", 4).await;
+    officer.until_audit_count("takeout.download", 4).await;
 }
 
-async fn add_unposted_files(ann: &Person) {
+async fn add_unposted_files(ann: &User) {
     let group = ann.group(&[]).await;
     let replaced = ann.set_avatar(&group, b"replaced avatar").await;
     ann.set_avatar(&group, b"group avatar").await;
-    ann.0.upload(b"unposted").await;
-    ann.0.put(b"incomplete").await;
+    ann.upload(b"unposted").await;
+    ann.put(b"incomplete").await;
     eventually("the former avatar to be hidden", || async {
-        (ann.0.metadata(&replaced).await.status == 404).then_some(())
+        (ann.metadata(&replaced).await.status == 404).then_some(())
     })
     .await;
 }
 
-async fn assert_unknown_user_is_empty(admin: &Person) {
-    let takeout = admin.download(&admin.start("takeout", json!({"user_id": "nobody"})).await).await;
+async fn assert_unknown_user_is_empty(admin: &User) {
+    let takeout =
+        download(admin, &admin.start_job("takeout", json!({"user_id": "nobody"})).await).await;
     assert!(takeout.entries["records.jsonl"].is_empty() && takeout.files().is_empty());
     let user: Value = serde_json::from_str(&takeout.entries["user.json"]).unwrap();
     assert_eq!(user["conversations"], json!([]));
