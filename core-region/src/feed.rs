@@ -262,7 +262,7 @@ fn remove(
 mod tests {
     use std::collections::VecDeque;
 
-    use wire::change::{Change, Event, Left};
+    use wire::change::{Change, Event, Left, UserEvent};
     use wire::command::Answer;
     use wire::stream::{FromOwner, feed_frame};
     use wire::{Durability, Epoch, ShardId, ZoneId};
@@ -277,11 +277,11 @@ mod tests {
     }
 
     pub(super) fn change(ver: u64) -> Recorded {
-        let event = Event::Left(Left {
+        let event = Event::User(UserEvent::Left(Left {
             conversation: conversation(),
             at_ver: ver,
             since: Default::default(),
-        });
+        }));
         Change { conversation: conversation(), ver, epoch: Epoch(1), ts_ms: 1, event }.into()
     }
 

@@ -25,7 +25,7 @@ use lru::LruCache;
 use smol_str::SmolStr;
 use telemetry::queue;
 use tokio::sync::Semaphore;
-use wire::change::{Blocked, Change, Event, ProfileChanged, Setting, StreamPosition};
+use wire::change::{Blocked, Change, Event, ProfileChanged, Setting, StreamPosition, UserEvent};
 use wire::command::{Actor, MeshCommand};
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 
@@ -176,24 +176,19 @@ impl InboxNotifier {
                 }
             }
             Event::Message(_)
-            | Event::Joined(_)
-            | Event::Left(_)
-            | Event::Active(_)
             | Event::MovedOut(_)
             | Event::MovedIn(_)
             | Event::Revised(_)
             | Event::Reacted(_)
             | Event::Pinned(_)
             | Event::InvitesChanged(_)
-            | Event::ProfileChanged(_)
             | Event::Blocked(_)
-            | Event::Configured(_)
-            | Event::Listed(_)
             | Event::Scrubbed(_)
             | Event::Closed(_)
             | Event::Expired(_)
-            | Event::Stored(_)
             | Event::Mls(_)
+            | Event::User(_)
+            | Event::Table(_)
             | Event::Unknown(_) => return Ok(Vec::new()),
         };
         let to_stream = |(user, command): (UserId, MeshCommand)| {
@@ -234,7 +229,7 @@ impl InboxNotifier {
                 continue;
             }
             let (Event::Blocked(Blocked { by, .. })
-            | Event::ProfileChanged(ProfileChanged { by, .. })) = &change.event
+            | Event::User(UserEvent::ProfileChanged(ProfileChanged { by, .. }))) = &change.event
             else {
                 continue;
             };
@@ -291,51 +286,28 @@ fn user_stream_notes(
     change: &Change,
     resolve: impl Fn(NoteTarget<'_>) -> Option<ConversationId>,
 ) -> Vec<(ConversationId, MeshCommand)> {
-    match &change.event {
-        Event::Blocked(Blocked { user, active, since, .. }) => {
-            let (user, active, since) = (user.clone(), *active, *since);
-            let direct = resolve(NoteTarget::Direct(&user));
-            let note = MeshCommand::NoteBlocked { user, active, since };
-            direct.map(|direct| (direct, note)).into_iter().collect()
-        }
-        Event::ProfileChanged(ProfileChanged { by, profile, name_before, .. }) => {
-            let name = &profile.display_name;
-            if name_before.as_ref() == Some(name) {
-                return Vec::new();
-            }
-            let before = name_before.as_deref().unwrap_or_default();
-            // A recovered name must replace the listings since the fork, so the note carries the
-            // position of this change rather than that of the stranded one.
-            let since = StreamPosition { epoch: change.epoch, ver: change.ver };
-            let note = |letter| {
-                let display_name = name.clone();
-                let command = MeshCommand::NoteListed { letter, display_name, since };
-                Some((resolve(NoteTarget::Directory(letter))?, command))
-            };
-            letters([by.as_str(), name, before]).into_iter().filter_map(note).collect()
-        }
-        Event::Created(_)
-        | Event::Message(_)
-        | Event::MembersChanged(_)
-        | Event::Joined(_)
-        | Event::Left(_)
-        | Event::Active(_)
-        | Event::MovedOut(_)
-        | Event::MovedIn(_)
-        | Event::Revised(_)
-        | Event::Reacted(_)
-        | Event::SettingsChanged(_)
-        | Event::Pinned(_)
-        | Event::InvitesChanged(_)
-        | Event::Configured(_)
-        | Event::Listed(_)
-        | Event::Scrubbed(_)
-        | Event::Closed(_)
-        | Event::Expired(_)
-        | Event::Stored(_)
-        | Event::Mls(_)
-        | Event::Unknown(_) => Vec::new(),
+    if let Event::Blocked(Blocked { user, active, since, .. }) = &change.event {
+        let (user, active, since) = (user.clone(), *active, *since);
+        let direct = resolve(NoteTarget::Direct(&user));
+        let note = MeshCommand::NoteBlocked { user, active, since };
+        return direct.map(|direct| (direct, note)).into_iter().collect();
     }
+    let Event::User(UserEvent::ProfileChanged(changed)) = &change.event else { return Vec::new() };
+    let ProfileChanged { by, profile, name_before, .. } = changed;
+    let name = &profile.display_name;
+    if name_before.as_ref() == Some(name) {
+        return Vec::new();
+    }
+    let before = name_before.as_deref().unwrap_or_default();
+    // A recovered name must replace the listings since the fork, so the note carries the
+    // position of this change rather than that of the stranded one.
+    let since = StreamPosition { epoch: change.epoch, ver: change.ver };
+    let note = |letter| {
+        let display_name = name.clone();
+        let command = MeshCommand::NoteListed { letter, display_name, since };
+        Some((resolve(NoteTarget::Directory(letter))?, command))
+    };
+    letters([by.as_str(), name, before]).into_iter().filter_map(note).collect()
 }
 
 /// Returns the commands that a membership change causes, each with the affected user.
@@ -356,40 +328,16 @@ fn commands(change: &Change, name: Option<&SmolStr>) -> Vec<(UserId, MeshCommand
             },
         )
     };
-    match &change.event {
-        Event::Created(created) => {
-            created.members.iter().map(|(user, _)| joined(user, 1)).collect()
-        }
-        Event::MembersChanged(changed) => {
-            let added = changed.added.iter().map(|(user, _)| joined(user, changed.head_seq + 1));
-            // These supersede the notes of stranded changes, which the user's stream may receive.
-            let restated = changed.restated.iter().map(|(user, joined_seq)| {
-                joined_seq.map_or_else(|| left(user), |joined_seq| joined(user, joined_seq))
-            });
-            added.chain(changed.removed.iter().map(left)).chain(restated).collect()
-        }
-        Event::Message(_)
-        | Event::Joined(_)
-        | Event::Left(_)
-        | Event::Active(_)
-        | Event::MovedOut(_)
-        | Event::MovedIn(_)
-        | Event::Revised(_)
-        | Event::Reacted(_)
-        | Event::SettingsChanged(_)
-        | Event::Pinned(_)
-        | Event::InvitesChanged(_)
-        | Event::ProfileChanged(_)
-        | Event::Blocked(_)
-        | Event::Configured(_)
-        | Event::Listed(_)
-        | Event::Scrubbed(_)
-        | Event::Closed(_)
-        | Event::Expired(_)
-        | Event::Stored(_)
-        | Event::Mls(_)
-        | Event::Unknown(_) => Vec::new(),
+    if let Event::Created(created) = &change.event {
+        return created.members.iter().map(|(user, _)| joined(user, 1)).collect();
     }
+    let Event::MembersChanged(changed) = &change.event else { return Vec::new() };
+    let added = changed.added.iter().map(|(user, _)| joined(user, changed.head_seq + 1));
+    // These supersede the notes of stranded changes, which the user's stream may receive.
+    let restated = changed.restated.iter().map(|(user, joined_seq)| {
+        joined_seq.map_or_else(|| left(user), |joined_seq| joined(user, joined_seq))
+    });
+    added.chain(changed.removed.iter().map(left)).chain(restated).collect()
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ impl FrameBatch {
 
 #[cfg(test)]
 mod tests {
-    use wire::change::{Change, Event, Left};
+    use wire::change::{Change, Event, Left, UserEvent};
     use wire::{ConversationId, ConversationKind, Durability, Epoch, RegionId, ShardId, ZoneId};
 
     use super::*;
@@ -63,7 +63,8 @@ mod tests {
         let shard =
             ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
         let conversation = ConversationId { kind: ConversationKind::User, shard, unique: [1; 16] };
-        let event = Event::Left(Left { conversation, at_ver: slot, since: Default::default() });
+        let left = Left { conversation, at_ver: slot, since: Default::default() };
+        let event = Event::User(UserEvent::Left(left));
         let change = Change { conversation, ver: slot, epoch: Epoch(1), ts_ms: slot, event };
         Arc::new(LogFrame {
             epoch: Epoch(1),

@@ -10,7 +10,7 @@ use conversation::projection::project;
 use hearth_core_region::Limits;
 use store::Store;
 use tokio::time::Instant;
-use wire::change::{Active, Change, Created, Event, Joined, Message, Recorded, Role};
+use wire::change::{Active, Change, Created, Event, Joined, Message, Recorded, Role, UserEvent};
 use wire::command::{Actor, Answer, Draft, InboxCursor, InboxItem, Query};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, Slot};
 
@@ -103,7 +103,7 @@ async fn a_message_is_not_written_to_the_streams_of_all_members() {
     let Answer::Changes { changes, .. } = edge.query(&bob, stream, changes).await.unwrap() else {
         panic!("not changes")
     };
-    let is_note = |event: &Event| matches!(event, Event::Active(_));
+    let is_note = |event: &Event| matches!(event, Event::User(UserEvent::Active(_)));
     let notes = changes.iter().filter(|delivery| is_note(&delivery.change.event)).count();
     // Allow one more, because the conversation's daily note may fall due during the test.
     assert!(notes <= activity::FIRST_MESSAGES as usize + 1, "{notes} notes about 40 messages");
@@ -124,7 +124,9 @@ async fn the_last_member_of_a_large_new_group_is_notified_of_its_first_messages(
     loop {
         let answer = edge.query(&zoe, stream, Query::Changes { after_ver: 0, limit: 9 }).await;
         if let Ok(Answer::Changes { changes, .. }) = answer
-            && changes.iter().any(|delivery| matches!(delivery.change.event, Event::Active(_)))
+            && changes
+                .iter()
+                .any(|delivery| matches!(delivery.change.event, Event::User(UserEvent::Active(_))))
         {
             return;
         }
@@ -172,9 +174,9 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, actor: &Actor, groups: &[
             at_ver: 1,
             since: Default::default(),
         };
-        changes.push(stream_change(ts_ms, Event::Joined(joined)));
+        changes.push(stream_change(ts_ms, Event::User(UserEvent::Joined(joined))));
         let active = Active { conversations: vec![activity::note_for(conversation, 1, ts_ms)] };
-        changes.push(stream_change(ts_ms, Event::Active(active)));
+        changes.push(stream_change(ts_ms, Event::User(UserEvent::Active(active))));
     }
     let changes = changes.into_iter().map(Recorded::from).collect();
     let frame = LogFrame { epoch: Epoch(0), slot: Slot(0), ts_ms: 1, changes, receipts: vec![] };

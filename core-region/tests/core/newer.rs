@@ -122,34 +122,12 @@ fn newer_frame(frame: &Bytes) -> Bytes {
 fn newer_change(change: &Change) -> Vec<u8> {
     let mut fields = Vec::new();
     let mut head = change.event.pack(&mut fields);
-    match change.event {
-        // This core has already converted the event in an earlier term.
-        Event::Unknown(_) => {}
-        Event::MembersChanged(_) => {
-            head.kind = NEW_KIND;
-            append_new_fields(&mut fields);
-        }
-        Event::Created(_)
-        | Event::Message(_)
-        | Event::Joined(_)
-        | Event::Left(_)
-        | Event::Active(_)
-        | Event::MovedOut(_)
-        | Event::MovedIn(_)
-        | Event::Revised(_)
-        | Event::Reacted(_)
-        | Event::SettingsChanged(_)
-        | Event::Pinned(_)
-        | Event::InvitesChanged(_)
-        | Event::ProfileChanged(_)
-        | Event::Blocked(_)
-        | Event::Configured(_)
-        | Event::Listed(_)
-        | Event::Scrubbed(_)
-        | Event::Closed(_)
-        | Event::Expired(_)
-        | Event::Mls(_)
-        | Event::Stored(_) => append_new_fields(&mut fields),
+    if matches!(change.event, Event::MembersChanged(_)) {
+        head.kind = NEW_KIND;
+    }
+    // This core has already converted an unknown event in an earlier term.
+    if !matches!(change.event, Event::Unknown(_)) {
+        append_new_fields(&mut fields);
     }
     let Change { conversation, ver, epoch, ts_ms, .. } = change;
     let mut record = Vec::new();

@@ -10,6 +10,7 @@ use serde::Serialize;
 use topology::World;
 use wire::change::{
     Audience, Blocked, Change, Configured, Event, HistoryVisibility, ProfileChanged, Role,
+    UserEvent,
 };
 use wire::client::Envelope;
 use wire::client::event::{
@@ -136,19 +137,14 @@ impl EncodedEvent {
             | Event::SettingsChanged(_)
             | Event::Pinned(_)
             | Event::InvitesChanged(_)
-            | Event::Joined(_)
-            | Event::Left(_)
-            | Event::Active(_)
             | Event::MovedOut(_)
             | Event::MovedIn(_)
-            | Event::ProfileChanged(_)
             | Event::Blocked(_)
-            | Event::Configured(_)
-            | Event::Listed(_)
             | Event::Scrubbed(_)
             | Event::Expired(_)
-            | Event::Stored(_)
             | Event::Mls(_)
+            | Event::User(_)
+            | Event::Table(_)
             | Event::Unknown(_) => Viewpoint::Member,
         }
     }
@@ -156,17 +152,19 @@ impl EncodedEvent {
     /// Queues the event for one session, within the bound of `effects`.
     pub(crate) fn send(&self, session: &Arc<Session>, effects: &mut Effects) -> Pushed {
         let Change { conversation, event, .. } = &*self.delivery.change;
-        if let Event::Joined(joined) = event {
+        if let Event::User(UserEvent::Joined(joined)) = event {
             effects.joins.push((session.clone(), joined.conversation, joined.at_ver));
         }
         if conversation.kind == ConversationKind::User
             && matches!(
                 event,
-                Event::ProfileChanged(_)
-                    | Event::Blocked(_)
-                    | Event::Configured(_)
-                    | Event::Joined(_)
-                    | Event::Left(_)
+                Event::Blocked(_)
+                    | Event::User(
+                        UserEvent::ProfileChanged(_)
+                            | UserEvent::Configured(_)
+                            | UserEvent::Joined(_)
+                            | UserEvent::Left(_)
+                    )
             )
         {
             effects.settings.push(session.clone());
@@ -174,7 +172,7 @@ impl EncodedEvent {
         if conversation.kind == ConversationKind::User && matches!(event, Event::Closed(_)) {
             effects.erased.push(session.clone());
         }
-        if let Event::Stored(stored) = event {
+        if let Some(stored) = event.stored() {
             session.on_stored(stored);
         }
         self.track_history_access(session);
@@ -198,7 +196,7 @@ impl EncodedEvent {
     /// is also needed for a change that is skipped because the client claims to have it.
     pub(crate) fn track_history_access(&self, session: &Session) {
         let (Delivery { change, view, .. }, known) = (&self.delivery, &session.history_access);
-        if let Event::Joined(joined) = &change.event {
+        if let Event::User(UserEvent::Joined(joined)) = &change.event {
             let (joined_seq, ver) = (joined.joined_seq, joined.at_ver.saturating_sub(1));
             known.record(joined.conversation, Access { joined_seq, visibility: None, ver });
         } else if let Event::MembersChanged(changed) = &change.event
@@ -343,7 +341,8 @@ impl EncodedEvent {
                 Some(event) => self.event(event.kind(), event),
                 None => self.event("conversation.updated", UpdatedPayload::new(change)),
             },
-            Event::ProfileChanged(ProfileChanged { by, profile, settings, .. }) => {
+            Event::User(UserEvent::ProfileChanged(changed)) => {
+                let ProfileChanged { by, profile, settings, .. } = changed;
                 self.user_event("user.updated", None, MePayload::new(by, profile, settings))
             }
             Event::Blocked(_) if change.conversation.kind != ConversationKind::User => {
@@ -353,18 +352,15 @@ impl EncodedEvent {
                 let payload = BlockedPayload { user_id: user.to_string(), blocked: *active };
                 self.user_event("user.blocked", None, payload)
             }
-            Event::Configured(Configured { conversation, settings, .. }) => {
+            Event::User(UserEvent::Configured(Configured { conversation, settings, .. })) => {
                 let payload = ConversationSettingsPayload::from(*settings);
                 self.user_event("conversation.settings", Some(conversation), payload)
             }
             Event::Created(_)
             | Event::MembersChanged(_)
-            | Event::Joined(_)
-            | Event::Left(_)
-            | Event::Active(_)
             | Event::MovedIn(_)
-            | Event::Listed(_)
-            | Event::Stored(_)
+            | Event::User(UserEvent::Joined(_) | UserEvent::Left(_) | UserEvent::Active(_))
+            | Event::Table(_)
             | Event::Unknown(_) => return None,
         })
     }

@@ -101,20 +101,15 @@ impl Deliverable for Change {
             | Event::SettingsChanged(_)
             | Event::Pinned(_)
             | Event::InvitesChanged(_)
-            | Event::Joined(_)
-            | Event::Left(_)
-            | Event::Active(_)
             | Event::MovedOut(_)
             | Event::MovedIn(_)
-            | Event::ProfileChanged(_)
             | Event::Blocked(_)
-            | Event::Configured(_)
-            | Event::Listed(_)
             | Event::Scrubbed(_)
             | Event::Closed(_)
             | Event::Expired(_)
-            | Event::Stored(_)
             | Event::Mls(_)
+            | Event::User(_)
+            | Event::Table(_)
             | Event::Unknown(_) => None,
         }
     }

@@ -158,7 +158,7 @@ pub fn receipt_bytes(receipt: &Receipt) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use wire::change::{Change, Event, Left};
+    use wire::change::{Change, Event, Left, UserEvent};
     use wire::codec::{Record as _, Unknown};
     use wire::{
         ConversationId, ConversationKind, DeviceId, Durability, RegionId, ShardId, UserId, ZoneId,
@@ -175,7 +175,11 @@ mod tests {
             ver,
             epoch: Epoch(4),
             ts_ms: 1_000 + ver,
-            event: Event::Left(Left { conversation, at_ver: ver, since: Default::default() }),
+            event: Event::User(UserEvent::Left(Left {
+                conversation,
+                at_ver: ver,
+                since: Default::default(),
+            })),
         };
         LogFrame {
             epoch: Epoch(4),
@@ -231,7 +235,7 @@ mod tests {
         let unknown = Event::Unknown(Unknown::new(4711, Bytes::from_static(b"of a newer node")));
         // A known kind of event with an extra field that this version does not know.
         let mut fields = Vec::new();
-        let Event::Left(left) = &second.event else { panic!("left") };
+        let Event::User(UserEvent::Left(left)) = &second.event else { panic!("left") };
         left.write_fields(&mut fields);
         fields.extend_from_slice(b"later");
         let longer = Event::Unknown(Unknown::new(5, fields));

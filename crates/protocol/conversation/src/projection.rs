@@ -54,7 +54,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use wire::change::{
     Activity, Change, Created, Event, Invite, MembersChanged, Message, Reacted, Recorded, Revised,
-    Role, SettingsChanged,
+    Role, SettingsChanged, TableEvent, UserEvent,
 };
 use wire::receipt::Receipt;
 use wire::{ConversationId, ConversationKind, Position, UserId};
@@ -189,27 +189,7 @@ impl RowBuilder {
                 self.message(change, message, at);
             }
             Event::MembersChanged(changed) => self.members_changed(change, changed, at),
-            Event::Joined(joined) => {
-                let row = InboxRow {
-                    stream: conversation,
-                    conversation: joined.conversation,
-                    name: joined.name.clone(),
-                    joined_seq: joined.joined_seq,
-                    at_ver: joined.at_ver,
-                    left: false,
-                    at,
-                    joined_ms: change.ts_ms,
-                    since: joined.since,
-                };
-                self.put(&row, at);
-                self.activity(conversation, note_on_joining(joined, change.ts_ms), at);
-            }
-            Event::Left(left) => self.put(&InboxRow::left(change, left, at), at),
-            Event::Active(active) => {
-                for last in &active.conversations {
-                    self.activity(conversation, last.clone(), at);
-                }
-            }
+            Event::User(event) => self.user_event(change, event, at),
             Event::MovedOut(out) => {
                 self.home(conversation, Location::after_move_out(change, out), at)
             }
@@ -221,17 +201,13 @@ impl RowBuilder {
             Event::InvitesChanged(changed) => {
                 changed.invites.iter().for_each(|invite| self.invite(conversation, invite, at));
             }
-            Event::ProfileChanged(changed) => {
-                self.put(&ProfileRow::new(conversation, changed, at), at);
-            }
             Event::Blocked(blocked) => self.put(&BlockRow::new(conversation, blocked, at), at),
-            Event::Configured(configured) => {
-                self.put(&ConfiguredRow::new(conversation, configured, at), at);
-            }
-            Event::Stored(stored) => {
+            Event::Table(TableEvent::Stored(stored)) => {
                 self.put(&EntryRow { conversation, stored: stored.clone(), at }, at);
             }
-            Event::Listed(listed) => self.put(&ListedRow::new(conversation, listed, at), at),
+            Event::Table(TableEvent::Listed(listed)) => {
+                self.put(&ListedRow::new(conversation, listed, at), at)
+            }
             Event::Scrubbed(scrubbed) => self.scrubbed(conversation, scrubbed, at),
             Event::Closed(closed) => self.put(&ClosedRow::new(conversation, closed, at), at),
             Event::Expired(expired) => self.expired(conversation, expired, at),
@@ -248,6 +224,39 @@ impl RowBuilder {
         self.put(&ChangeRow { conversation, ver: change.ver, at: self.position, content }, at);
         let (epoch, ts_ms) = (change.epoch, change.ts_ms);
         self.put(&HeadRow { conversation, head_ver: change.ver, epoch, ts_ms, at }, at);
+    }
+
+    fn user_event(&mut self, change: &Change, event: &UserEvent, at: Position) {
+        let conversation = change.conversation;
+        match event {
+            UserEvent::Joined(joined) => {
+                let row = InboxRow {
+                    stream: conversation,
+                    conversation: joined.conversation,
+                    name: joined.name.clone(),
+                    joined_seq: joined.joined_seq,
+                    at_ver: joined.at_ver,
+                    left: false,
+                    at,
+                    joined_ms: change.ts_ms,
+                    since: joined.since,
+                };
+                self.put(&row, at);
+                self.activity(conversation, note_on_joining(joined, change.ts_ms), at);
+            }
+            UserEvent::Left(left) => self.put(&InboxRow::left(change, left, at), at),
+            UserEvent::Active(active) => {
+                for last in &active.conversations {
+                    self.activity(conversation, last.clone(), at);
+                }
+            }
+            UserEvent::ProfileChanged(changed) => {
+                self.put(&ProfileRow::new(conversation, changed, at), at);
+            }
+            UserEvent::Configured(configured) => {
+                self.put(&ConfiguredRow::new(conversation, configured, at), at);
+            }
+        }
     }
 
     fn created(&mut self, change: &Change, created: &Created, at: Position) {
@@ -434,22 +443,17 @@ pub(crate) fn change_content(change: &Recorded) -> Content {
         }
         Event::Created(_)
         | Event::MembersChanged(_)
-        | Event::Joined(_)
-        | Event::Left(_)
-        | Event::Active(_)
         | Event::MovedOut(_)
         | Event::MovedIn(_)
         | Event::Reacted(_)
         | Event::SettingsChanged(_)
         | Event::Pinned(_)
         | Event::InvitesChanged(_)
-        | Event::ProfileChanged(_)
         | Event::Blocked(_)
-        | Event::Configured(_)
-        | Event::Listed(_)
         | Event::Closed(_)
         | Event::Expired(_)
-        | Event::Stored(_)
+        | Event::User(_)
+        | Event::Table(_)
         | Event::Unknown(_) => Content::Change(change.bytes().clone()),
     }
 }

@@ -24,7 +24,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
-use wire::change::{Change, Event, Message, Recorded, Setting, StreamPosition};
+use wire::change::{
+    Change, Event, Message, Recorded, Setting, StreamPosition, TableEvent, UserEvent,
+};
 use wire::command::{Answer, ScrubTarget};
 use wire::{ConversationId, Epoch, UserId, codec};
 
@@ -261,22 +263,25 @@ pub fn superseded_after(change: &Change) -> Option<u64> {
         Event::Revised(revised) if revised.message.is_deleted() => Some(revised.sent_ver),
         Event::Revised(_) => Some(change.ver),
         Event::SettingsChanged(it) => it.settings.iter().any(Setting::is_content).then_some(1),
-        Event::ProfileChanged(changed) => changed.name_before.is_some().then_some(1),
-        Event::Listed(_) => Some(1),
-        // The name is needed only until the group's own rows are readable.
-        Event::Joined(joined) => joined.conversation.kind.has_roles().then_some(change.ver),
-        Event::Stored(stored) if stored.value.is_none() => Some(stored.lineage.first),
-        Event::Stored(stored) => Some(stored.lineage.previous).filter(|ver| *ver != change.ver),
+        Event::User(event) => match event {
+            UserEvent::ProfileChanged(changed) => changed.name_before.is_some().then_some(1),
+            // The name is needed only until the group's own rows are readable.
+            UserEvent::Joined(joined) => joined.conversation.kind.has_roles().then_some(change.ver),
+            // These flags need no scrub of their own. Any scrub that passes them drops them.
+            UserEvent::Configured(_) => None,
+            UserEvent::Left(_) | UserEvent::Active(_) => None,
+        },
+        Event::Table(event) => match event {
+            TableEvent::Listed(_) => Some(1),
+            TableEvent::Stored(it) if it.value.is_none() => Some(it.lineage.first),
+            TableEvent::Stored(it) => Some(it.lineage.previous).filter(|ver| *ver != change.ver),
+        },
         Event::Expired(expired) => Some(expired.after_ver + 1),
         Event::Mls(changed) => mls::superseded_ver(changed),
         Event::Scrubbed(scrubbed) => scrubbed.superseded_after.map(|ver| ver + 1),
-        // These flags are not worth a scrub of their own. Any scrub that passes them drops them.
-        Event::Configured(_) => None,
         Event::Created(_)
         | Event::Message(_)
         | Event::MembersChanged(_)
-        | Event::Left(_)
-        | Event::Active(_)
         | Event::MovedOut(_)
         | Event::MovedIn(_)
         | Event::Reacted(_)
@@ -293,7 +298,7 @@ pub fn superseded_after(change: &Change) -> Option<u64> {
 /// has been scrubbed as superseded.
 #[must_use]
 pub fn directory_letters(event: &Event) -> Vec<char> {
-    if let Event::ProfileChanged(changed) = event {
+    if let Event::User(UserEvent::ProfileChanged(changed)) = event {
         let before = changed.name_before.as_deref().unwrap_or_default();
         letters([changed.by.as_str(), &changed.profile.display_name, before]).into_iter().collect()
     } else if let Event::Scrubbed(scrubbed) = event {

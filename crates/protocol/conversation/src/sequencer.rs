@@ -39,7 +39,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use smol_str::SmolStr;
-use wire::change::{Change, Created, Event, Home, MembersChanged, Message, Recorded, Role};
+use wire::change::{
+    Change, Created, Event, Home, MembersChanged, Message, Recorded, Role, TableEvent, UserEvent,
+};
 use wire::command::{Actor, Refusal};
 use wire::{
     ConversationId, ConversationKind, Epoch, ErrorCode, Position, ShardId, TenantId, UserId,
@@ -304,18 +306,7 @@ impl Conversation {
             Event::Created(created) => self.apply_created(created),
             Event::Message(message) => self.apply_message(change, message, at),
             Event::MembersChanged(changed) => self.apply_members(changed, change.ver),
-            Event::Joined(joined) => {
-                let join = Join::joined(joined, change.ts_ms);
-                Arc::make_mut(&mut self.inbox).put(joined.conversation, join);
-            }
-            Event::Left(left) => {
-                Arc::make_mut(&mut self.inbox)
-                    .put(left.conversation, Join::left(left, change.ts_ms));
-            }
-            Event::Active(active) => {
-                let inbox = Arc::make_mut(&mut self.inbox);
-                active.conversations.iter().for_each(|reported| inbox.apply_note(reported));
-            }
+            Event::User(event) => self.apply_user_event(change, event),
             Event::MovedOut(out) => self.location = Location::after_move_out(change, out),
             Event::MovedIn(moved) => self.location = Location::after_move_in(moved),
             Event::Revised(revised) => {
@@ -334,13 +325,9 @@ impl Conversation {
             Event::InvitesChanged(changed) => {
                 changed.invites.iter().for_each(|invite| self.invites.apply(invite));
             }
-            Event::ProfileChanged(changed) => self.person.apply_profile(changed),
             Event::Blocked(blocked) => self.person.apply_block(blocked),
-            Event::Configured(configured) => {
-                Arc::make_mut(&mut self.inbox).configure(configured);
-            }
-            Event::Listed(listed) => self.directory.insert(listed),
-            Event::Stored(stored) => self.table.apply(stored.clone()),
+            Event::Table(TableEvent::Listed(listed)) => self.directory.insert(listed),
+            Event::Table(TableEvent::Stored(stored)) => self.table.apply(stored.clone()),
             Event::Scrubbed(scrubbed) => self.apply_scrubbed(scrubbed),
             Event::Closed(_) => self.close(),
             Event::Expired(expired) => self.apply_expired(expired),
@@ -354,6 +341,27 @@ impl Conversation {
             Event::Unknown(_) => {}
         }
         Ok(())
+    }
+
+    fn apply_user_event(&mut self, change: &Change, event: &UserEvent) {
+        match event {
+            UserEvent::Joined(joined) => {
+                let join = Join::joined(joined, change.ts_ms);
+                Arc::make_mut(&mut self.inbox).put(joined.conversation, join);
+            }
+            UserEvent::Left(left) => {
+                Arc::make_mut(&mut self.inbox)
+                    .put(left.conversation, Join::left(left, change.ts_ms));
+            }
+            UserEvent::Active(active) => {
+                let inbox = Arc::make_mut(&mut self.inbox);
+                active.conversations.iter().for_each(|reported| inbox.apply_note(reported));
+            }
+            UserEvent::ProfileChanged(changed) => self.person.apply_profile(changed),
+            UserEvent::Configured(configured) => {
+                Arc::make_mut(&mut self.inbox).configure(configured);
+            }
+        }
     }
 
     fn apply_created(&mut self, created: &Created) {

@@ -4,7 +4,7 @@
 //! The setting is applied when reading, so changing it affects existing members too. Every function
 //! takes `first_seq`, the first message that the reader may see.
 
-use wire::change::{Change, Event, Expired, Pinned, Revised};
+use wire::change::{Change, Event, Expired, Pinned, Revised, TableEvent, UserEvent};
 use wire::command::{Answer, Query};
 
 /// Moves the start of a forward page past the hidden messages.
@@ -67,19 +67,20 @@ pub fn replacement(change: &Change, first_seq: u64) -> Option<Change> {
         | Event::MembersChanged(_)
         | Event::SettingsChanged(_)
         | Event::InvitesChanged(_)
-        | Event::Joined(_)
-        | Event::Left(_)
-        | Event::Active(_)
         | Event::MovedOut(_)
         | Event::MovedIn(_)
-        | Event::ProfileChanged(_)
         | Event::Blocked(_)
-        | Event::Configured(_)
-        | Event::Listed(_)
         | Event::Scrubbed(_)
         | Event::Closed(_)
         | Event::Mls(_)
-        | Event::Stored(_) => None,
+        | Event::User(
+            UserEvent::Joined(_)
+            | UserEvent::Left(_)
+            | UserEvent::Active(_)
+            | UserEvent::ProfileChanged(_)
+            | UserEvent::Configured(_),
+        )
+        | Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_)) => None,
     }?;
     let Change { conversation, ver, epoch, ts_ms, .. } = *change;
     Some(Change { conversation, ver, epoch, ts_ms, event })

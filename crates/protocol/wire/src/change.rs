@@ -65,6 +65,9 @@ pub struct Change {
 crate::record!(Change);
 
 /// The content of a change.
+///
+/// Events that can occur in a direct conversation, a group or a channel are variants of this enum.
+/// The others are nested by stream. The nesting is not encoded: all events share one range of kinds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The conversation was created. Always `ver` 1.
@@ -73,12 +76,6 @@ pub enum Event {
     Message(Message),
     /// Members were added or removed, their roles changed, or a ban or mute changed.
     MembersChanged(MembersChanged),
-    /// User stream: the user joined a conversation.
-    Joined(Joined),
-    /// User stream: the user left a conversation.
-    Left(Left),
-    /// User stream: some of the user's conversations have new messages.
-    Active(Active),
     /// The conversation's last change in the log of the shard it is leaving.
     MovedOut(MovedOut),
     /// The conversation's first change in the log of its new shard. Follows [`Event::MovedOut`].
@@ -93,17 +90,9 @@ pub enum Event {
     Pinned(Pinned),
     /// Invite links were created or revoked.
     InvitesChanged(InvitesChanged),
-    /// User stream: the user's profile or settings changed.
-    ProfileChanged(ProfileChanged),
     /// The user blocked or unblocked another user. Written to the user stream, and to the direct
     /// conversation of the two even if it has not been opened yet.
     Blocked(Blocked),
-    /// User stream: the user changed their settings for a conversation.
-    Configured(Configured),
-    /// Directory: a user's display name changed.
-    Listed(Listed),
-    /// Registry or user stream: a service wrote or deleted a table entry.
-    Stored(Stored),
     /// Earlier changes and rows were rewritten or removed. Also replaces a forgotten change.
     Scrubbed(Scrubbed),
     /// The user of a user stream, or a group or channel, was erased. This is final.
@@ -112,8 +101,36 @@ pub enum Event {
     Expired(Expired),
     /// The MLS group of an end-to-end encrypted conversation changed.
     Mls(Box<MlsChanged>),
+    /// An event that occurs only in a user stream.
+    User(UserEvent),
+    /// A write to a service's table or to the user directory.
+    Table(TableEvent),
     /// An event written by a newer node.
     Unknown(Unknown),
+}
+
+/// An event that occurs only in a user stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum UserEvent {
+    /// The user joined a conversation.
+    Joined(Joined),
+    /// The user left a conversation.
+    Left(Left),
+    /// Some of the user's conversations have new messages.
+    Active(Active),
+    /// The user's profile or settings changed.
+    ProfileChanged(ProfileChanged),
+    /// The user changed their settings for a conversation.
+    Configured(Configured),
+}
+
+/// A write to a service's table or to the user directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TableEvent {
+    /// Directory: a user's display name changed.
+    Listed(Listed),
+    /// Registry or user stream: a service wrote or deleted a table entry.
+    Stored(Stored),
 }
 
 impl Numbered for Event {
@@ -126,9 +143,9 @@ impl Numbered for Event {
                 pack_record(2, event, out)
             }
             Self::MembersChanged(event) => pack_record(3, event, out),
-            Self::Joined(event) => pack_record(4, event, out),
-            Self::Left(event) => pack_record(5, event, out),
-            Self::Active(event) => pack_record(16, event, out),
+            Self::User(UserEvent::Joined(event)) => pack_record(4, event, out),
+            Self::User(UserEvent::Left(event)) => pack_record(5, event, out),
+            Self::User(UserEvent::Active(event)) => pack_record(16, event, out),
             Self::MovedOut(event) => pack_record(6, event, out),
             Self::MovedIn(event) => pack_record(7, event, out),
             Self::Revised(event) => pack_record(8, event, out),
@@ -136,11 +153,11 @@ impl Numbered for Event {
             Self::SettingsChanged(event) => pack_record(110, event, out),
             Self::Pinned(event) => pack_record(111, event, out),
             Self::InvitesChanged(event) => pack_record(112, event, out),
-            Self::ProfileChanged(event) => pack_record(120, event, out),
+            Self::User(UserEvent::ProfileChanged(event)) => pack_record(120, event, out),
             Self::Blocked(event) => pack_record(121, event, out),
-            Self::Configured(event) => pack_record(122, event, out),
-            Self::Listed(event) => pack_record(123, event, out),
-            Self::Stored(event) => pack_record(200, event, out),
+            Self::User(UserEvent::Configured(event)) => pack_record(122, event, out),
+            Self::Table(TableEvent::Listed(event)) => pack_record(123, event, out),
+            Self::Table(TableEvent::Stored(event)) => pack_record(200, event, out),
             Self::Scrubbed(event) => pack_record(220, event, out),
             Self::Closed(event) => pack_record(221, event, out),
             Self::Expired(event) => pack_record(222, event, out),
@@ -154,21 +171,21 @@ impl Numbered for Event {
             1 => Self::Created(fields.record()?),
             2 => Self::Message(fields.record()?),
             3 => Self::MembersChanged(fields.record()?),
-            4 => Self::Joined(fields.record()?),
-            5 => Self::Left(fields.record()?),
+            4 => Self::User(UserEvent::Joined(fields.record()?)),
+            5 => Self::User(UserEvent::Left(fields.record()?)),
             6 => Self::MovedOut(fields.record()?),
             7 => Self::MovedIn(fields.record()?),
             8 => Self::Revised(fields.record()?),
             9 => Self::Reacted(fields.record()?),
-            16 => Self::Active(fields.record()?),
+            16 => Self::User(UserEvent::Active(fields.record()?)),
             110 => Self::SettingsChanged(fields.record()?),
             111 => Self::Pinned(fields.record()?),
             112 => Self::InvitesChanged(fields.record()?),
-            120 => Self::ProfileChanged(fields.record()?),
+            120 => Self::User(UserEvent::ProfileChanged(fields.record()?)),
             121 => Self::Blocked(fields.record()?),
-            122 => Self::Configured(fields.record()?),
-            123 => Self::Listed(fields.record()?),
-            200 => Self::Stored(fields.record()?),
+            122 => Self::User(UserEvent::Configured(fields.record()?)),
+            123 => Self::Table(TableEvent::Listed(fields.record()?)),
+            200 => Self::Table(TableEvent::Stored(fields.record()?)),
             220 => Self::Scrubbed(fields.record()?),
             221 => Self::Closed(fields.record()?),
             222 => Self::Expired(fields.record()?),
@@ -206,26 +223,24 @@ impl Event {
         match self {
             Self::Message(_)
             | Self::Reacted(_)
-            | Self::Active(_)
             | Self::InvitesChanged(_)
-            | Self::ProfileChanged(_)
             | Self::Blocked(_)
-            | Self::Configured(_)
-            | Self::Listed(_)
             | Self::Scrubbed(_)
             | Self::Mls(_)
-            | Self::Stored(_) => false,
+            | Self::User(
+                UserEvent::Active(_) | UserEvent::ProfileChanged(_) | UserEvent::Configured(_),
+            )
+            | Self::Table(_) => false,
             Self::Revised(revised) => revised.pins.is_some(),
             Self::Created(_)
             | Self::MembersChanged(_)
-            | Self::Joined(_)
-            | Self::Left(_)
             | Self::MovedOut(_)
             | Self::MovedIn(_)
             | Self::SettingsChanged(_)
             | Self::Closed(_)
             | Self::Expired(_)
-            | Self::Pinned(_) => true,
+            | Self::Pinned(_)
+            | Self::User(UserEvent::Joined(_) | UserEvent::Left(_)) => true,
             // Assume that it does: only a newer node can interpret it.
             Self::Unknown(_) => true,
         }
@@ -261,31 +276,15 @@ impl Event {
     /// Returns the message if this event is a new message.
     #[must_use]
     pub fn message(&self) -> Option<&Message> {
-        match self {
-            Self::Message(message) => Some(message),
-            Self::Created(_)
-            | Self::MembersChanged(_)
-            | Self::Joined(_)
-            | Self::Left(_)
-            | Self::Active(_)
-            | Self::MovedOut(_)
-            | Self::MovedIn(_)
-            | Self::Revised(_)
-            | Self::Reacted(_)
-            | Self::SettingsChanged(_)
-            | Self::Pinned(_)
-            | Self::InvitesChanged(_)
-            | Self::ProfileChanged(_)
-            | Self::Blocked(_)
-            | Self::Configured(_)
-            | Self::Listed(_)
-            | Self::Scrubbed(_)
-            | Self::Closed(_)
-            | Self::Expired(_)
-            | Self::Stored(_)
-            | Self::Mls(_)
-            | Self::Unknown(_) => None,
-        }
+        let Self::Message(message) = self else { return None };
+        Some(message)
+    }
+
+    /// Returns the entry if this event writes or deletes one in a service's table.
+    #[must_use]
+    pub fn stored(&self) -> Option<&Stored> {
+        let Self::Table(TableEvent::Stored(stored)) = self else { return None };
+        Some(stored)
     }
 
     /// Returns the user and `client_msg_id` by which retries of the request are deduplicated, if
@@ -302,22 +301,17 @@ impl Event {
             Self::Mls(changed) => changed.request.as_ref().map(|it| (&it.by, &it.client_msg_id)),
             Self::Created(_)
             | Self::MembersChanged(_)
-            | Self::Joined(_)
-            | Self::Left(_)
-            | Self::Active(_)
             | Self::MovedOut(_)
             | Self::MovedIn(_)
             | Self::SettingsChanged(_)
             | Self::Pinned(_)
             | Self::InvitesChanged(_)
-            | Self::ProfileChanged(_)
             | Self::Blocked(_)
-            | Self::Configured(_)
-            | Self::Listed(_)
             | Self::Scrubbed(_)
             | Self::Closed(_)
             | Self::Expired(_)
-            | Self::Stored(_)
+            | Self::User(_)
+            | Self::Table(_)
             | Self::Unknown(_) => None,
         };
         // Nobody retries as `erased:`.
@@ -340,16 +334,18 @@ impl Event {
                 Audience::Nobody
             }
             Self::Created(_) | Self::MembersChanged(_) => Audience::EachMember,
-            Self::Joined(_) => Audience::Sessions,
+            Self::User(UserEvent::Joined(_)) => Audience::Sessions,
             // Clients see only a new epoch and acting region.
             Self::MovedIn(_) => Audience::Members,
             // The user is notified through the conversation itself.
-            Self::Left(_) | Self::Active(_) => Audience::Nobody,
+            Self::User(UserEvent::Left(_) | UserEvent::Active(_)) => Audience::Nobody,
             // Keeps the user's other devices in sync.
-            Self::ProfileChanged(_) | Self::Configured(_) => Audience::Members,
+            Self::User(UserEvent::ProfileChanged(_) | UserEvent::Configured(_)) => {
+                Audience::Members
+            }
             // In a direct conversation only the `ver` is sent.
             Self::Blocked(_) => Audience::Members,
-            Self::Listed(_) | Self::Stored(_) => Audience::Nobody,
+            Self::Table(_) => Audience::Nobody,
             Self::Scrubbed(_) | Self::Closed(_) if !kind.is_chat() => Audience::Nobody,
             Self::Scrubbed(_) | Self::Expired(_) | Self::Mls(_) => Audience::Members,
             Self::Closed(_) => Audience::EachMember,
@@ -366,22 +362,17 @@ impl Event {
             Self::Message(_)
             | Self::Revised(_)
             | Self::Reacted(_)
-            | Self::Joined(_)
-            | Self::Left(_)
-            | Self::Active(_)
             | Self::MovedOut(_)
             | Self::SettingsChanged(_)
             | Self::Pinned(_)
             | Self::InvitesChanged(_)
-            | Self::ProfileChanged(_)
             | Self::Blocked(_)
-            | Self::Configured(_)
-            | Self::Listed(_)
             | Self::Scrubbed(_)
             | Self::Closed(_)
             | Self::Expired(_)
-            | Self::Stored(_)
             | Self::Mls(_)
+            | Self::User(_)
+            | Self::Table(_)
             | Self::Unknown(_) => false,
         }
     }

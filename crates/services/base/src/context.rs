@@ -228,7 +228,7 @@ impl ServiceContext {
     /// # Errors
     /// `home_unavailable` if the conversation's rows cannot be read within 10 s.
     pub async fn tenant_of(&self, change: &Change) -> Result<TenantId, Refusal> {
-        if let Event::Stored(stored) = &change.event {
+        if let Some(stored) = change.event.stored() {
             return Ok(stored.tenant.clone());
         }
         if let Event::Created(created) = &change.event {

@@ -101,7 +101,7 @@ pub(crate) fn next_hash(previous: &str, line: &str) -> String {
 
 /// Returns the line for a change of the journal, unless the change adds no entry.
 fn line_of(event: &Event) -> Option<String> {
-    let Event::Stored(stored) = event else { return None };
+    let stored = event.stored()?;
     let JournalEntry { entry, redacted } = serde_json::from_slice(stored.value.as_ref()?).ok()?;
     let mut entry = if entry.is_restricted() { entry } else { entry.pseudonymized(&stored.tenant) };
     let detail = entry.detail.to_string();

@@ -14,7 +14,6 @@ use tasks::Backoff;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 use wire::TenantId;
-use wire::change::Event;
 use wire::command::Refusal;
 
 use crate::Shared;
@@ -129,7 +128,7 @@ impl Consumer for Scheduler {
         _: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
         for change in &frame.changes {
-            if let Event::Stored(stored) = &change.event {
+            if let Some(stored) = change.event.stored() {
                 self.wake(&stored.tenant, |job| job.watches(&stored.table));
             }
         }

@@ -121,16 +121,11 @@ fn payload(world: &World, change: &Change) -> Payload {
         Event::InvitesChanged(_)
         | Event::Blocked(_)
         | Event::MovedOut(_)
-        | Event::Joined(_)
-        | Event::Left(_)
-        | Event::Active(_)
-        | Event::ProfileChanged(_)
-        | Event::Configured(_)
-        | Event::Listed(_)
         | Event::Scrubbed(_)
         | Event::Closed(_)
-        | Event::Stored(_)
         | Event::Mls(_)
+        | Event::User(_)
+        | Event::Table(_)
         | Event::Unknown(_) => Payload::Updated(bare),
     }
 }

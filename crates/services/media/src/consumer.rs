@@ -10,7 +10,7 @@ use conversation::log::LogFrame;
 use futures_util::future::try_join_all;
 use service::legal_holds::wait_until_copied;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
-use wire::change::{Change, Event, Setting};
+use wire::change::{Change, Event, Setting, UserEvent};
 use wire::command::{Refusal, message_id};
 use wire::{ConversationId, ErrorCode, UserId};
 
@@ -91,7 +91,7 @@ fn effect(change: &Change) -> Option<(Vec<&str>, Effect<'_>)> {
             Effect::Remove { name: None, conversation, seqs: 0..expired.first_seq },
         ));
     }
-    if let Event::ProfileChanged(changed) = &change.event {
+    if let Event::User(UserEvent::ProfileChanged(changed)) = &change.event {
         let id = changed.requested.avatar_media_id.as_deref()?;
         return MediaId::parse(id).map(|_| (vec![id], Effect::Profile(&changed.by)));
     }

@@ -18,7 +18,7 @@ use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
 use tokio::sync::mpsc;
 use wire::ConversationId;
-use wire::change::{Event, Stored};
+use wire::change::Stored;
 use wire::command::Actor;
 
 use crate::config::Budget;
@@ -96,7 +96,7 @@ impl Consumer for Retrier {
     ) -> Result<Done, ConsumerError> {
         let (tasks, mut frame_hold) = (&self.shared.context.tasks, None);
         for change in &frame.changes {
-            let Event::Stored(stored) = &change.event else { continue };
+            let Some(stored) = change.event.stored() else { continue };
             let job = Job::ALL.into_iter().find(|job| stored.key == job.key());
             let Some(job) = job.filter(|_| stored.table.is_empty()) else { continue };
             let (hold, _) =

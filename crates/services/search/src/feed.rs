@@ -105,15 +105,14 @@ impl Feed {
             floors.extend(
                 self.first_seq(change).await.map(|first_seq| Floor { conversation, first_seq }),
             );
-            if let Event::Stored(stored) = &change.event
+            if let Some(stored) = change.event.stored()
                 && stored.key == REPLACE_KEY
                 && self.context.world.zone_table_id(self.zone) == Some(conversation)
             {
                 replaces = stored.value.as_ref().and_then(|it| serde_json::from_slice(it).ok());
             }
             revises |= matches!(change.event, Event::Revised(_));
-            requests_rebuild |=
-                matches!(&change.event, Event::Stored(it) if it.table == REBUILD_TABLE);
+            requests_rebuild |= change.event.stored().is_some_and(|it| it.table == REBUILD_TABLE);
             let Some(mut document) = Document::from_change(change, self.config.language) else {
                 continue;
             };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use conversation::delivery::Deliverable as _;
 use conversation::delivery::cursor::{ChangeAt, ReceivedUpTo};
 use futures_util::future::join_all;
-use wire::change::Event;
+use wire::change::{Event, UserEvent};
 use wire::client::event::LeftPayload;
 use wire::command::{Actor, Answer, Delivery, Query, Refusal};
 use wire::limits::{HISTORY_PAGE_MAX, SYNC_CHANGES};
@@ -52,9 +52,9 @@ pub(super) async fn since(
         let page = changes(shared, stream, ver, HISTORY_PAGE_MAX).await?;
         ver = page.last().map_or(head_ver, |last| last.change.ver);
         for Delivery { change, .. } in page.iter().filter(|it| it.change.ver <= head_ver) {
-            if let Event::Left(left) = &change.event {
+            if let Event::User(UserEvent::Left(left)) = &change.event {
                 leaves.insert(left.conversation, (left.at_ver, change.ts_ms));
-            } else if let Event::Joined(joined) = &change.event {
+            } else if let Event::User(UserEvent::Joined(joined)) = &change.event {
                 leaves.remove(&joined.conversation);
             }
         }

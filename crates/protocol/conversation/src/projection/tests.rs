@@ -2,7 +2,8 @@ use std::fmt::Write as _;
 
 use wire::change::{
     Active, Blocked, Closed, Configured, Expired, Home, InvitesChanged, Joined, Left, Listed,
-    MovedIn, MovedOut, Pinned, PostPolicy, ProfileChanged, Setting, Stored, StreamPosition, Tenure,
+    MovedIn, MovedOut, Pinned, PostPolicy, ProfileChanged, Setting, Stored, StreamPosition,
+    TableEvent, Tenure, UserEvent,
 };
 use wire::codec::Unknown;
 use wire::command::Draft;
@@ -196,8 +197,8 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         ("message", frame(group, vec![message(8, "hello".into())])),
         ("opaque", frame(group, vec![message(8, Body::Opaque(opaque))])),
         ("members-changed", frame(group, vec![Event::MembersChanged(changed)])),
-        ("joined", frame(stream, vec![Event::Joined(joined)])),
-        ("left", frame(stream, vec![Event::Left(left)])),
+        ("joined", frame(stream, vec![Event::User(UserEvent::Joined(joined))])),
+        ("left", frame(stream, vec![Event::User(UserEvent::Left(left))])),
         ("moved-out", frame(group, vec![Event::MovedOut(out)])),
         ("moved-in", frame(group, vec![Event::MovedIn(moved)])),
         ("revised", frame(group, vec![Event::Revised(revised)])),
@@ -207,13 +208,22 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         ("settings-changed", frame(group, vec![Event::SettingsChanged(settings)])),
         ("pinned", frame(group, vec![Event::Pinned(pinned)])),
         ("invites-changed", frame(group, vec![Event::InvitesChanged(invites)])),
-        ("active", frame(stream, vec![Event::Active(Active { conversations: vec![activity] })])),
+        (
+            "active",
+            frame(
+                stream,
+                vec![Event::User(UserEvent::Active(Active { conversations: vec![activity] }))],
+            ),
+        ),
         ("receipts", LogFrame { receipts, ..frame(group, vec![message(9, "hello".into())]) }),
-        ("profile-changed", frame(stream, vec![Event::ProfileChanged(profile)])),
+        ("profile-changed", frame(stream, vec![Event::User(UserEvent::ProfileChanged(profile))])),
         ("blocked", frame(stream, vec![Event::Blocked(blocked)])),
-        ("configured", frame(stream, vec![Event::Configured(configured)])),
-        ("listed", frame(ConversationKind::People, vec![Event::Listed(listed)])),
-        ("stored", frame(ConversationKind::Registry, vec![Event::Stored(stored)])),
+        ("configured", frame(stream, vec![Event::User(UserEvent::Configured(configured))])),
+        ("listed", frame(ConversationKind::People, vec![Event::Table(TableEvent::Listed(listed))])),
+        (
+            "stored",
+            frame(ConversationKind::Registry, vec![Event::Table(TableEvent::Stored(stored))]),
+        ),
         ("banned", frame(group, vec![Event::MembersChanged(banned)])),
         ("deleted-reply", frame(group, vec![Event::Revised(deleted)])),
         ("expired", frame(group, vec![Event::Expired(expired)])),

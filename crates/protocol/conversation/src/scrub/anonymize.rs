@@ -2,7 +2,7 @@
 
 use wire::change::{
     Created, Event, InvitesChanged, MembersChanged, Message, Pinned, Reacted, Reactors,
-    Restriction, Scrubbed,
+    Restriction, Scrubbed, TableEvent, UserEvent,
 };
 use wire::codec::UnknownFields;
 use wire::{ClientMsgId, UserId};
@@ -83,18 +83,20 @@ impl<'a> Anonymizer<'a> {
                     *event = Event::Scrubbed(Scrubbed::default());
                 }
             }
-            Event::Listed(listed) => {
+            Event::Table(TableEvent::Listed(listed)) => {
                 if listed.user == *self.user {
                     *event = Event::Scrubbed(Scrubbed::default());
                 }
             }
             // A user stream is erased as a whole, and each service deletes its own table entries.
-            Event::Joined(_)
-            | Event::Left(_)
-            | Event::Active(_)
-            | Event::ProfileChanged(_)
-            | Event::Configured(_)
-            | Event::Stored(_) => {}
+            Event::User(
+                UserEvent::Joined(_)
+                | UserEvent::Left(_)
+                | UserEvent::Active(_)
+                | UserEvent::ProfileChanged(_)
+                | UserEvent::Configured(_),
+            )
+            | Event::Table(TableEvent::Stored(_)) => {}
             // The stored form of these names no user.
             Event::MovedOut(_)
             | Event::MovedIn(_)

@@ -2,6 +2,7 @@
 
 use wire::change::{
     Change, Created, Event, Listed, Message, ProfileChanged, Reacted, Scrubbed, Setting, Stored,
+    TableEvent, UserEvent,
 };
 use wire::command::ScrubTarget;
 use wire::person::fold_case;
@@ -70,7 +71,7 @@ impl Plan<'_> {
                     || matches!(event, Event::Mls(it) if super::mls::removes_device(it, user))
             }
             ScrubTarget::Superseded { .. } => {
-                matches!(event, Event::Stored(stored) if self.is_obsolete_deletion(stored))
+                event.stored().is_some_and(|stored| self.is_obsolete_deletion(stored))
             }
             // A closed conversation stays closed whatever precedes that.
             ScrubTarget::Contributions(_) | ScrubTarget::Everything => false,
@@ -127,31 +128,39 @@ impl Plan<'_> {
                 self.remove_reactor(reacted);
                 return blank();
             }
-            Event::Joined(joined) => joined.name = None,
-            Event::ProfileChanged(changed) if changed.since != horizon.person.since() => {
-                return trace_of(change);
-            }
-            Event::ProfileChanged(changed) => shorten_former_name(changed),
-            Event::Configured(it) if it.settings != horizon.inbox.settings(&it.conversation) => {
-                return blank();
-            }
-            Event::Listed(it) if horizon.listed.get(&it.user) != Some(&it.since) => return blank(),
-            Event::Listed(listed) => clear_unlisted_name(listed),
-            Event::Stored(stored) if self.is_obsolete_write(stored) => return trace_of(change),
+            Event::User(event) => match event {
+                UserEvent::Joined(joined) => joined.name = None,
+                UserEvent::ProfileChanged(changed) if changed.since != horizon.person.since() => {
+                    return trace_of(change);
+                }
+                UserEvent::ProfileChanged(changed) => shorten_former_name(changed),
+                UserEvent::Configured(it)
+                    if it.settings != horizon.inbox.settings(&it.conversation) =>
+                {
+                    return blank();
+                }
+                UserEvent::Configured(_) | UserEvent::Left(_) | UserEvent::Active(_) => {}
+            },
+            Event::Table(event) => match event {
+                TableEvent::Listed(it) if horizon.listed.get(&it.user) != Some(&it.since) => {
+                    return blank();
+                }
+                TableEvent::Listed(listed) => clear_unlisted_name(listed),
+                TableEvent::Stored(stored) if self.is_obsolete_write(stored) => {
+                    return trace_of(change);
+                }
+                TableEvent::Stored(_) => {}
+            },
             // An interrupted scrub may have left the message's rows.
             Event::Unknown(_) => change.event.expired_seq().map_or((), |seq| self.on_expired(seq)),
             // These are current, or contain nothing that can be superseded.
             Event::Message(_)
             | Event::Pinned(_)
             | Event::Reacted(_)
-            | Event::Configured(_)
-            | Event::Stored(_)
             | Event::Mls(_)
             | Event::MembersChanged(_)
             | Event::InvitesChanged(_)
             | Event::Blocked(_)
-            | Event::Left(_)
-            | Event::Active(_)
             | Event::MovedOut(_)
             | Event::MovedIn(_)
             | Event::Scrubbed(_)
@@ -271,22 +280,17 @@ fn without_anything(event: &Event) -> Event {
         Event::MovedOut(_) | Event::MovedIn(_) | Event::Closed(_) => event.clone(),
         Event::Message(_)
         | Event::MembersChanged(_)
-        | Event::Joined(_)
-        | Event::Left(_)
-        | Event::Active(_)
         | Event::Revised(_)
         | Event::Reacted(_)
         | Event::SettingsChanged(_)
         | Event::Pinned(_)
         | Event::InvitesChanged(_)
-        | Event::ProfileChanged(_)
         | Event::Blocked(_)
-        | Event::Configured(_)
-        | Event::Listed(_)
-        | Event::Stored(_)
         | Event::Mls(_)
         | Event::Scrubbed(_)
         | Event::Expired(_)
+        | Event::User(_)
+        | Event::Table(_)
         | Event::Unknown(_) => blank(),
     }
 }

@@ -1,6 +1,6 @@
 //! Closed conversations, and direct conversations with an erased user.
 
-use wire::change::{Closed, Event};
+use wire::change::{Closed, Event, UserEvent};
 use wire::command::{Actor, Command, MeshCommand, Refusal};
 use wire::{ConversationKind, ErrorCode, UserId};
 
@@ -89,7 +89,9 @@ impl Conversation {
         self.is_closed
             && !matches!(
                 stranded,
-                Event::Created(_) | Event::Joined(_) | Event::Left(_) | Event::Scrubbed(_)
+                Event::Created(_)
+                    | Event::Scrubbed(_)
+                    | Event::User(UserEvent::Joined(_) | UserEvent::Left(_))
             )
     }
 

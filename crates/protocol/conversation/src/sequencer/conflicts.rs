@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use smol_str::SmolStr;
-use wire::change::{Change, Event, StreamPosition};
+use wire::change::{Change, Event, StreamPosition, UserEvent};
 use wire::message::Message;
 use wire::{ClientMsgId, ConversationId, Epoch, Position, UserId};
 
@@ -182,9 +182,9 @@ pub(super) fn origin(change: &Change) -> StreamPosition {
         pinned.recovered_from
     } else if let Event::MembersChanged(changed) = &change.event {
         changed.recovered_from
-    } else if let Event::ProfileChanged(changed) = &change.event {
+    } else if let Event::User(UserEvent::ProfileChanged(changed)) = &change.event {
         Some(changed.since)
-    } else if let Event::Configured(configured) = &change.event {
+    } else if let Event::User(UserEvent::Configured(configured)) = &change.event {
         Some(configured.since)
     } else {
         None
@@ -234,7 +234,7 @@ fn subjects(event: &Event) -> Vec<Subject> {
         Event::InvitesChanged(changed) => {
             changed.revokes_all.then_some(Subject::Invites).into_iter().collect()
         }
-        Event::ProfileChanged(changed) => {
+        Event::User(UserEvent::ProfileChanged(changed)) => {
             let mut fields = Vec::new();
             _ = changed.requested.clone().filter(|field| {
                 fields.push(Subject::Profile(field));
@@ -242,7 +242,7 @@ fn subjects(event: &Event) -> Vec<Subject> {
             });
             fields
         }
-        Event::Configured(configured) => {
+        Event::User(UserEvent::Configured(configured)) => {
             let mut fields = Vec::new();
             _ = configured.requested.filter(|field| {
                 fields.push(Subject::Configured(configured.conversation, field));
@@ -253,19 +253,16 @@ fn subjects(event: &Event) -> Vec<Subject> {
         // These add to the state or carry a position of their own.
         Event::Created(_)
         | Event::Message(_)
-        | Event::Joined(_)
-        | Event::Left(_)
-        | Event::Active(_)
         | Event::MovedOut(_)
         | Event::MovedIn(_)
         | Event::SettingsChanged(_)
         | Event::Blocked(_)
-        | Event::Listed(_)
         | Event::Scrubbed(_)
         | Event::Closed(_)
         | Event::Expired(_)
-        | Event::Stored(_)
         | Event::Mls(_)
+        | Event::User(UserEvent::Joined(_) | UserEvent::Left(_) | UserEvent::Active(_))
+        | Event::Table(_)
         | Event::Unknown(_) => Vec::new(),
     }
 }

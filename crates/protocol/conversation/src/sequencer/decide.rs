@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use smol_str::SmolStr;
 use wire::change::{
     Active, Activity, Change, Created, Event, Expired, Joined, Left, Message, Role, StreamPosition,
+    UserEvent,
 };
 use wire::codec::UnknownFields;
 use wire::command::{Actor, Amendment, Command, Draft, MeshCommand, Refusal, UserCommand};
@@ -159,11 +160,11 @@ impl Conversation {
                     actor,
                     &conversation,
                     (at_ver, since),
-                    Event::Joined(joined),
+                    Event::User(UserEvent::Joined(joined)),
                 )
             }
             MeshCommand::NoteLeft { conversation, at_ver, since } => {
-                let left = Event::Left(Left { conversation, at_ver, since });
+                let left = Event::User(UserEvent::Left(Left { conversation, at_ver, since }));
                 self.decide_note(context, actor, &conversation, (at_ver, since), left)
             }
             MeshCommand::NoteActive { conversations } => {
@@ -440,7 +441,8 @@ impl Conversation {
         };
         let conversations: Vec<Activity> =
             reported.iter().filter(is_new_activity).cloned().collect();
-        (!conversations.is_empty()).then_some(Event::Active(Active { conversations }))
+        (!conversations.is_empty())
+            .then_some(Event::User(UserEvent::Active(Active { conversations })))
     }
 
     fn decide_note(

@@ -1,7 +1,7 @@
 //! The kinds of response to a command.
 
 use wire::ConversationId;
-use wire::change::{Change, Event, Home, Invite, MembersChanged, StreamPosition};
+use wire::change::{Change, Event, Home, Invite, MembersChanged, StreamPosition, UserEvent};
 use wire::command::Ack;
 
 /// The kind of response to a command. [`answer`](super::Conversation::answer) builds the response
@@ -53,18 +53,17 @@ impl Outcome {
             },
             Event::MovedOut(out) => Self::Moving(out.to),
             Event::MovedIn(_) => Self::TransferAccepted,
-            Event::ProfileChanged(_) => Self::Person,
+            Event::User(UserEvent::ProfileChanged(_)) => Self::Person,
             Event::Blocked(blocked) => Self::Blocked(Some(blocked.since)),
-            Event::Configured(configured) => Self::Configured(configured.conversation),
-            Event::Joined(_)
-            | Event::Left(_)
-            | Event::Active(_)
-            | Event::Listed(_)
-            | Event::Scrubbed(_)
+            Event::User(UserEvent::Configured(configured)) => {
+                Self::Configured(configured.conversation)
+            }
+            Event::Scrubbed(_)
             | Event::Closed(_)
             | Event::Expired(_)
-            | Event::Stored(_)
             | Event::Mls(_)
+            | Event::User(UserEvent::Joined(_) | UserEvent::Left(_) | UserEvent::Active(_))
+            | Event::Table(_)
             | Event::Unknown(_) => Self::Noted,
         }
     }

@@ -1,7 +1,10 @@
 //! Commands that change a user's profile, settings and blocks in their own stream.
 
 use smol_str::SmolStr;
-use wire::change::{Blocked, Change, Configured, Event, Listed, ProfileChanged, StreamPosition};
+use wire::change::{
+    Blocked, Change, Configured, Event, Listed, ProfileChanged, StreamPosition, TableEvent,
+    UserEvent,
+};
 use wire::command::{Actor, PersonView, PrivateData, Refusal};
 use wire::limits::{
     BLOCKS, DISPLAY_NAME_BYTES, MARKS_LISTED, PEOPLE_PER_LETTER, PINNED_CONVERSATIONS,
@@ -155,14 +158,14 @@ impl Conversation {
             profile.changed_ms = self.ts_ms(context).max(profile.changed_ms + 1);
         }
         let name_before = self.has_profile().then(|| before.display_name.clone());
-        Event::ProfileChanged(ProfileChanged {
+        Event::User(UserEvent::ProfileChanged(ProfileChanged {
             by,
             profile,
             settings,
             since,
             name_before,
             requested,
-        })
+        }))
     }
 
     /// Reapplies the fields of a stranded profile change that no newer change has set (R7).
@@ -192,8 +195,8 @@ impl Conversation {
             .pinned
             .take_if(|pinned| *pinned && self.inbox.pinned_count() >= PINNED_CONVERSATIONS);
         let settings = requested.apply_to(self.inbox.settings(&conversation));
-        (requested != ConversationSettingsChange::default())
-            .then_some(Event::Configured(Configured { conversation, settings, since, requested }))
+        let event = UserEvent::Configured(Configured { conversation, settings, since, requested });
+        (requested != ConversationSettingsChange::default()).then_some(Event::User(event))
     }
 
     /// Decides a block or unblock, either in the stream of `actor` or in the direct conversation
@@ -265,7 +268,7 @@ impl Conversation {
         }
         let user = actor.user.clone();
         let listed = Listed { letter, user, display_name, since };
-        Ok(self.commit(context, Event::Listed(listed)))
+        Ok(self.commit(context, Event::Table(TableEvent::Listed(listed))))
     }
 
     pub(super) fn decide_configure(
@@ -292,7 +295,8 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
         Ok(self.commit_own(context, actor, |since| {
-            Event::Configured(Configured { conversation, settings, since, requested: change })
+            let configured = Configured { conversation, settings, since, requested: change };
+            Event::User(UserEvent::Configured(configured))
         }))
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use wire::UserId;
 use wire::change::{
     Change, Event, Joined, Left, MembersChanged, Message, Pinned, Reacted, Revised, Role,
-    StreamPosition,
+    StreamPosition, TableEvent, UserEvent,
 };
 
 use wire::command::Draft;
@@ -48,22 +48,17 @@ impl Conversation {
             Event::Message(message) => (self.replied_seq(message.draft.thread, first_seq)?, None),
             Event::Created(_)
             | Event::MembersChanged(_)
-            | Event::Joined(_)
-            | Event::Left(_)
-            | Event::Active(_)
             | Event::MovedOut(_)
             | Event::MovedIn(_)
             | Event::SettingsChanged(_)
             | Event::InvitesChanged(_)
-            | Event::ProfileChanged(_)
             | Event::Blocked(_)
-            | Event::Configured(_)
-            | Event::Listed(_)
             | Event::Scrubbed(_)
             | Event::Closed(_)
             | Event::Expired(_)
-            | Event::Stored(_)
             | Event::Mls(_)
+            | Event::User(_)
+            | Event::Table(_)
             | Event::Unknown(_) => return None,
         };
         self.missing_message(seq, user)
@@ -120,8 +115,8 @@ impl Conversation {
                 let changed = self.recover_members(stranded, changed, self.ts_ms(context))?;
                 Event::MembersChanged(MembersChanged { recovered_from, ..changed })
             }
-            Event::Joined(Joined { conversation, at_ver, since, .. })
-            | Event::Left(Left { conversation, at_ver, since }) => {
+            Event::User(UserEvent::Joined(Joined { conversation, at_ver, since, .. }))
+            | Event::User(UserEvent::Left(Left { conversation, at_ver, since })) => {
                 let known = self.inbox.get(conversation);
                 let is_known = known.is_some_and(|join| join.covers(*at_ver, *since));
                 (!is_known).then(|| stranded.event.clone())?
@@ -153,14 +148,22 @@ impl Conversation {
                 let are_revoked = self.is_superseded(stranded, &Subject::Invites);
                 Event::InvitesChanged(self.recover_invites(context, changed, are_revoked)?)
             }
-            Event::Active(active) => self.new_activity(&active.conversations)?,
-            Event::ProfileChanged(changed) => self.recover_profile(context, stranded, changed)?,
+            Event::User(UserEvent::Active(active)) => self.new_activity(&active.conversations)?,
+            Event::User(UserEvent::ProfileChanged(changed)) => {
+                self.recover_profile(context, stranded, changed)?
+            }
             Event::Blocked(blocked) => {
                 newer(self.person.block_of(&blocked.user).map(|block| block.since), blocked.since)?
             }
-            Event::Configured(configured) => self.recover_configured(stranded, configured)?,
-            Event::Listed(listed) => newer(self.directory.since(&listed.user), listed.since)?,
-            Event::Stored(stored) => Event::Stored(self.recover_stored(stored)?),
+            Event::User(UserEvent::Configured(configured)) => {
+                self.recover_configured(stranded, configured)?
+            }
+            Event::Table(TableEvent::Listed(listed)) => {
+                newer(self.directory.since(&listed.user), listed.since)?
+            }
+            Event::Table(TableEvent::Stored(stored)) => {
+                Event::Table(TableEvent::Stored(self.recover_stored(stored)?))
+            }
             Event::Scrubbed(scrubbed) => Event::Scrubbed(recover_scrubbed(scrubbed)?),
             Event::Closed(closed) => Event::Closed(closed.clone()),
             Event::Mls(it) => self.recover_mls(context, (&stranded.event, it), dedupe_entry)?,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use smol_str::SmolStr;
-use wire::change::{Event, Lineage, Stored, StreamPosition};
+use wire::change::{Event, Lineage, Stored, StreamPosition, TableEvent};
 use wire::command::{Actor, Answer, Refusal, TableWrite};
 use wire::{ConversationKind, ErrorCode};
 
@@ -133,7 +133,8 @@ impl Conversation {
         let tenant = actor.tenant.clone();
         let event = |since: StreamPosition| {
             let lineage = self.table.lineage(&key, since.ver);
-            Event::Stored(Stored { tenant, table, key, value, etag, since, lineage })
+            let stored = Stored { tenant, table, key, value, etag, since, lineage };
+            Event::Table(TableEvent::Stored(stored))
         };
         if self.id.kind == ConversationKind::Registry || self.is_closed {
             let since =

@@ -20,7 +20,7 @@ pub struct StreamPosition {
     pub ver: u64,
 }
 
-/// See [`Event::ProfileChanged`](super::Event::ProfileChanged).
+/// See [`UserEvent::ProfileChanged`](super::UserEvent::ProfileChanged).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct ProfileChanged {
@@ -56,7 +56,7 @@ pub struct Blocked {
     pub since: StreamPosition,
 }
 
-/// See [`Event::Configured`](super::Event::Configured).
+/// See [`UserEvent::Configured`](super::UserEvent::Configured).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Configured {
@@ -71,7 +71,7 @@ pub struct Configured {
     pub requested: ConversationSettingsChange,
 }
 
-/// See [`Event::Listed`](super::Event::Listed).
+/// See [`TableEvent::Listed`](super::TableEvent::Listed).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Listed {

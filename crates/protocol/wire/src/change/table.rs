@@ -7,7 +7,7 @@ use smol_str::SmolStr;
 use super::StreamPosition;
 use crate::ids::TenantId;
 
-/// See [`Event::Stored`](super::Event::Stored).
+/// See [`TableEvent::Stored`](super::TableEvent::Stored).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Stored {

@@ -6,7 +6,7 @@ use smol_str::SmolStr;
 use super::StreamPosition;
 use crate::ids::ConversationId;
 
-/// See [`Event::Joined`].
+/// See [`UserEvent::Joined`](super::UserEvent::Joined).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Joined {
@@ -24,7 +24,7 @@ pub struct Joined {
     pub since: StreamPosition,
 }
 
-/// See [`Event::Left`].
+/// See [`UserEvent::Left`](super::UserEvent::Left).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Left {
@@ -37,7 +37,7 @@ pub struct Left {
     pub since: StreamPosition,
 }
 
-/// See [`Event::Active`].
+/// See [`UserEvent::Active`](super::UserEvent::Active).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Active {

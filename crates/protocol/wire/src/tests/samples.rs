@@ -5,7 +5,8 @@ use bytes::Bytes;
 use crate::change::{
     Active, Activity, Blocked, Change, Configured, Created, Event, Home, Invite, InvitesChanged,
     JoinPolicy, Joined, Left, Listed, MembersChanged, MovedIn, MovedOut, Pinned, PostPolicy,
-    ProfileChanged, Reacted, Revised, Role, Setting, SettingsChanged, StreamPosition, Tenure,
+    ProfileChanged, Reacted, Revised, Role, Setting, SettingsChanged, StreamPosition, TableEvent,
+    Tenure, UserEvent,
 };
 use crate::codec::Unknown;
 use crate::command::{
@@ -322,21 +323,21 @@ pub(super) fn changes() -> Vec<(String, Change)> {
         ("created", Event::Created(created())),
         ("message", Event::Message(message())),
         ("members-changed", Event::MembersChanged(members_changed())),
-        ("joined", Event::Joined(joined())),
-        ("left", Event::Left(left())),
+        ("joined", Event::User(UserEvent::Joined(joined()))),
+        ("left", Event::User(UserEvent::Left(left()))),
         ("moved-out", Event::MovedOut(moved_out())),
         ("moved-in", Event::MovedIn(moved_in())),
         ("revised", Event::Revised(revised())),
         ("reacted", Event::Reacted(reacted())),
         ("unknown", Event::Unknown(unknown())),
-        ("active", Event::Active(active())),
+        ("active", Event::User(UserEvent::Active(active()))),
         ("settings-changed", Event::SettingsChanged(settings_changed())),
         ("pinned", Event::Pinned(pinned())),
         ("invites-changed", Event::InvitesChanged(invites_changed())),
-        ("profile-changed", Event::ProfileChanged(profile_changed())),
+        ("profile-changed", Event::User(UserEvent::ProfileChanged(profile_changed()))),
         ("blocked", Event::Blocked(blocked())),
-        ("configured", Event::Configured(configured())),
-        ("listed", Event::Listed(listed())),
+        ("configured", Event::User(UserEvent::Configured(configured()))),
+        ("listed", Event::Table(TableEvent::Listed(listed()))),
     ]
     .map(|(name, event)| (name.to_owned(), change(event)))
     .into_iter()

@@ -3,7 +3,7 @@
 use super::golden::check;
 use super::growth::{assert_numbered_compat, assert_record_compat};
 use super::samples;
-use crate::change::{Event, Stored, StreamPosition};
+use crate::change::{Event, Stored, StreamPosition, TableEvent};
 use crate::codec::to_frame;
 use crate::command::{Answer, Command, MeshCommand, Query, Refusal, TableWrite};
 use crate::service::{CallHead, Caller, locator, parse_locator};
@@ -49,7 +49,7 @@ fn table_encoding_is_stable_and_extensible() {
     assert_record_compat(&stored);
     let cases = [
         ("write", to_frame(&Command::Mesh(MeshCommand::Write(write)))),
-        ("stored", to_frame(&Event::Stored(stored.clone()))),
+        ("stored", to_frame(&Event::Table(TableEvent::Stored(stored.clone())))),
         ("query", to_frame(&Query::Entries { prefix: "k".into(), after: None, limit: 9 })),
         ("entries", to_frame(&Answer::Entries { entries: vec![stored], has_more: true })),
     ];

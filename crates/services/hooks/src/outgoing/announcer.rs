@@ -16,7 +16,7 @@ use tasks::clock::unix_ms;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
-use wire::change::{Change, Event};
+use wire::change::Change;
 use wire::command::Refusal;
 use wire::{ErrorCode, ShardId, TenantId, UserId, ZoneId};
 
@@ -64,7 +64,7 @@ impl Announcers {
     }
 
     pub(super) fn on_change(&mut self, change: &Change) {
-        if let Event::Stored(stored) = &change.event
+        if let Some(stored) = change.event.stored()
             && stored.value.is_some()
             && let Some(queue) = Queue::ALL.into_iter().find(|it| stored.table == it.table())
         {

@@ -53,17 +53,12 @@ impl EventType {
             | Event::InvitesChanged(_)
             | Event::MovedOut(_)
             | Event::MovedIn(_)
-            | Event::Joined(_)
-            | Event::Left(_)
-            | Event::Active(_)
-            | Event::ProfileChanged(_)
             | Event::Blocked(_)
-            | Event::Configured(_)
-            | Event::Listed(_)
             | Event::Scrubbed(_)
             | Event::Closed(_)
-            | Event::Stored(_)
             | Event::Mls(_)
+            | Event::User(_)
+            | Event::Table(_)
             | Event::Unknown(_) => None,
         }
     }

@@ -6,7 +6,7 @@ use conversation::projection::{
 };
 use wire::change::{
     Change, Created, Event, Home, Joined, Left, MembersChanged, Message, MovedIn, MovedOut,
-    Recorded, Role,
+    Recorded, Role, UserEvent,
 };
 use wire::command::Draft;
 use wire::receipt::Receipt;
@@ -277,13 +277,13 @@ async fn a_user_stream_lists_joined_and_left_conversations(fixture: &Fixture<'_>
         let stream = conversation(shard, 9, ConversationKind::User);
         let [a, b] = [1, 2].map(|n| conversation(shard, n, ConversationKind::Group));
         let joined = |id, ver| {
-            Event::Joined(Joined {
+            Event::User(UserEvent::Joined(Joined {
                 conversation: id,
                 name: None,
                 joined_seq: 1,
                 at_ver: ver,
                 since: Default::default(),
-            })
+            }))
         };
         let store = fixture.store(1);
         put(
@@ -295,7 +295,8 @@ async fn a_user_stream_lists_joined_and_left_conversations(fixture: &Fixture<'_>
         )
         .await;
         put(&*store, shard, 1, 1, vec![change(stream, 3, joined(b, 1))]).await;
-        let left = Event::Left(Left { conversation: a, at_ver: 4, since: Default::default() });
+        let left = Left { conversation: a, at_ver: 4, since: Default::default() };
+        let left = Event::User(UserEvent::Left(left));
         put(&*store, shard, 1, 2, vec![change(stream, 4, left)]).await;
         let inbox = fixture.store(2).inbox(stream).await.expect("readable");
         let items: Vec<_> =

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use smol_str::{SmolStr, format_smolstr};
-use wire::change::{Event, Stored, StreamPosition};
+use wire::change::{Event, Stored, StreamPosition, TableEvent};
 use wire::command::{Actor, Answer, DeviceKeys, KeyPackage, Refusal};
 use wire::limits::{KEY_PACKAGES_PER_DEVICE, MLS_DEVICES_PER_USER};
 use wire::{DeviceId, ErrorCode, codec};
@@ -253,7 +253,7 @@ impl Conversation {
             let since = StreamPosition { epoch: self.visible_epoch(context), ver };
             let (tenant, table) = (actor.tenant.clone(), SmolStr::default());
             let lineage = self.table.lineage(&key, ver);
-            events.push(Event::Stored(Stored {
+            events.push(Event::Table(TableEvent::Stored(Stored {
                 tenant,
                 table,
                 key,
@@ -261,7 +261,7 @@ impl Conversation {
                 etag: ver,
                 since,
                 lineage,
-            }));
+            })));
         }
         self.decision(context, events, answer)
     }

@@ -1,6 +1,6 @@
 //! Tests for a user's profile, settings and blocks.
 
-use wire::change::{Blocked, Joined, StreamPosition};
+use wire::change::{Blocked, Joined, StreamPosition, UserEvent};
 use wire::command::Amendment;
 use wire::limits::{BLOCKS, DISPLAY_NAME_BYTES, PINNED_CONVERSATIONS};
 use wire::person::{ConversationSettings, ConversationSettingsChange, ProfileChange};
@@ -74,7 +74,9 @@ fn a_profile_change_creates_the_user_stream_and_repeating_it_changes_nothing() {
         panic!("not committed")
     };
     assert!(matches!(changes[0].event, Event::Created(_)));
-    let Event::ProfileChanged(changed) = &changes[1].event else { panic!("{changes:?}") };
+    let Event::User(UserEvent::ProfileChanged(changed)) = &changes[1].event else {
+        panic!("{changes:?}")
+    };
     assert_eq!(changed.since, StreamPosition { epoch: Epoch(1), ver: 2 });
     assert_eq!(run(&mut stream, "ann", set_name("Ann")), Decision::AlreadyApplied(Outcome::Person));
     assert_eq!(code(run(&mut stream, "bob", set_name("Bob"))), ErrorCode::NotFound);

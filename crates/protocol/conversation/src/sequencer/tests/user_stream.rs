@@ -1,5 +1,7 @@
 //! Tests for the contents and order of the inbox in a user's own stream.
 
+use wire::change::UserEvent;
+
 use super::*;
 
 fn stream() -> Conversation {
@@ -41,7 +43,7 @@ fn the_first_note_creates_the_user_stream() {
         panic!("not committed")
     };
     assert!(matches!(changes[0].event, Event::Created(_)) && changes[0].ver == 1);
-    assert!(matches!(changes[1].event, Event::Joined(_)) && changes[1].ver == 2);
+    assert!(matches!(changes[1].event, Event::User(UserEvent::Joined(_))) && changes[1].ver == 2);
     assert_eq!(Outcome::from_change(&changes[1]), Outcome::Noted);
     let Decision::Commit(changes) = run(&mut stream, "ann", joined(2, 1)) else {
         panic!("not committed")
@@ -100,7 +102,10 @@ fn a_stream_records_activity_once_and_only_for_joined_conversations() {
     let Decision::Commit(changes) = run(&mut stream, "ann", note(&all)) else {
         panic!("not committed")
     };
-    assert_eq!(changes[0].event, Event::Active(Active { conversations: vec![latest.clone()] }));
+    assert_eq!(
+        changes[0].event,
+        Event::User(UserEvent::Active(Active { conversations: vec![latest.clone()] }))
+    );
     let noted = Decision::AlreadyApplied(Outcome::Noted);
     for old in [latest, activity_at(1, 11)] {
         assert_eq!(run(&mut stream, "ann", note(&[old])), noted);
@@ -148,7 +153,8 @@ fn a_reloaded_stream_remembers_conversations_that_were_left() {
     let mut loaded = Conversation::load(stream.id(), rows);
     assert_eq!(run(&mut loaded, "ann", joined(1, 2)), Decision::AlreadyApplied(Outcome::Noted));
     assert!(matches!(run(&mut loaded, "ann", joined(1, 5)), Decision::Commit(_)));
-    let change = Event::Left(Left { conversation, at_ver: 6, since: Default::default() });
+    let change =
+        Event::User(UserEvent::Left(Left { conversation, at_ver: 6, since: Default::default() }));
     let change =
         Change { conversation: loaded.id(), ver: 99, epoch: Epoch(1), ts_ms: 0, event: change };
     assert!(loaded.apply(&change, at(1, 9)).is_err());
