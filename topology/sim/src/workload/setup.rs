@@ -94,8 +94,6 @@ async fn create_one(
                 .filter(|member| member.tenant == tenant);
             let members: Vec<UserId> = everyone.map(|member| member.user.clone()).collect();
             let request = CreateGroup {
-                encryption: None,
-                history_visibility: None,
                 name: name.clone(),
                 kind: is_channel.then_some(wire::ConversationKind::Channel),
                 members: members
@@ -105,6 +103,7 @@ async fn create_one(
                     .collect(),
                 home_region: Some(workload.world.region_name(home)),
                 durability: Some(durability),
+                ..CreateGroup::default()
             };
             let group = http(&tenant)
                 .create_group(&request)

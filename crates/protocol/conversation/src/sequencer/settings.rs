@@ -74,15 +74,7 @@ impl Settings {
     fn has_value(&self, setting: &Setting) -> bool {
         match self.0.get(&setting.kind()) {
             Some((current, _)) => current == setting,
-            None => match setting {
-                Setting::Topic(text) | Setting::AvatarMediaId(text) => text.is_empty(),
-                Setting::PostPolicy(policy) => *policy == PostPolicy::default(),
-                Setting::JoinPolicy(policy) => *policy == JoinPolicy::default(),
-                Setting::HistoryVisibility(visibility) => {
-                    *visibility == HistoryVisibility::default()
-                }
-                Setting::Name(_) | Setting::Unknown(_) => false,
-            },
+            None => setting.is_default(),
         }
     }
 }

@@ -93,6 +93,18 @@ impl Setting {
         }
     }
 
+    /// Returns whether a new group has this value. A new channel differs in its post policy.
+    #[must_use]
+    pub fn is_default(&self) -> bool {
+        match self {
+            Self::Topic(text) | Self::AvatarMediaId(text) => text.is_empty(),
+            Self::PostPolicy(policy) => *policy == PostPolicy::default(),
+            Self::JoinPolicy(policy) => *policy == JoinPolicy::default(),
+            Self::HistoryVisibility(visibility) => *visibility == HistoryVisibility::default(),
+            Self::Name(_) | Self::Unknown(_) => false,
+        }
+    }
+
     /// Returns the setting's number on the wire. A group has one value per number.
     #[must_use]
     pub fn kind(&self) -> u16 {

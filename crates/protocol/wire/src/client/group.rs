@@ -282,6 +282,63 @@ impl UpdatedPayload {
         }
         self
     }
+
+    /// Merges two updates of the same conversation.
+    #[must_use]
+    pub fn merged(old: Self, new: Self) -> Self {
+        /// The net change to one user's membership.
+        enum MemberChange {
+            Added(Role),
+            Removed,
+            RoleChanged(Role),
+        }
+        let mut users = BTreeMap::new();
+        for update in [&old, &new] {
+            for AddedPayload { user_id, role } in &update.added {
+                users.insert(user_id.clone(), MemberChange::Added(*role));
+            }
+            users.extend(update.removed.iter().map(|user| (user.clone(), MemberChange::Removed)));
+            for (user, role) in &update.roles {
+                let is_new = matches!(users.get(user), Some(MemberChange::Added(_)));
+                users.insert(
+                    user.clone(),
+                    if is_new {
+                        MemberChange::Added(*role)
+                    } else {
+                        MemberChange::RoleChanged(*role)
+                    },
+                );
+            }
+        }
+        let mut update = Self {
+            by: new.by.or(old.by),
+            member_count: new.member_count.or(old.member_count),
+            home_region: new.home_region.or(old.home_region),
+            acting_region: new.acting_region.or(old.acting_region),
+            name: new.name.or(old.name),
+            topic: new.topic.or(old.topic),
+            avatar_media_id: new.avatar_media_id.or(old.avatar_media_id),
+            post_policy: new.post_policy.or(old.post_policy),
+            join_policy: new.join_policy.or(old.join_policy),
+            history_visibility: new.history_visibility.or(old.history_visibility),
+            pins: new.pins.or(old.pins),
+            first_seq: new.first_seq.max(old.first_seq),
+            rewritten: new.rewritten || old.rewritten,
+            ver: new.ver,
+            epoch: new.epoch,
+            added: Vec::new(),
+            removed: Vec::new(),
+            roles: BTreeMap::new(),
+        };
+        for (user_id, change) in users {
+            match change {
+                MemberChange::Added(role) => update.added.push(AddedPayload { user_id, role }),
+                MemberChange::Removed => update.removed.push(user_id),
+                MemberChange::RoleChanged(role) => drop(update.roles.insert(user_id, role)),
+            }
+        }
+        update
+    }
 }
 
 /// A member who was added to a conversation.

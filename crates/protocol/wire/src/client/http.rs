@@ -89,6 +89,15 @@ pub struct CreateGroup {
     pub encryption: Option<Encryption>,
 }
 
+impl CreateGroup {
+    /// Returns the requested settings that differ from their defaults, except the name.
+    #[must_use]
+    pub fn settings(&self) -> Vec<Setting> {
+        let requested = [self.history_visibility.map(Setting::HistoryVisibility)];
+        requested.into_iter().flatten().filter(|setting| !setting.is_default()).collect()
+    }
+}
+
 /// Request body of `POST /v1/groups/{id}/members`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
