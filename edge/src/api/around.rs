@@ -85,7 +85,7 @@ impl History<'_> {
 
     /// Returns the head, and the time of message `seq` if the user can read it.
     async fn probe(&self, seq: u64) -> Result<(u64, Option<u64>), Refused> {
-        let query = Query::History { before: Some(seq + 1), after: None, limit: 1, notes: false };
+        let query = Query::message_at_or_before(seq);
         let Answer::History { messages, head_seq, .. } = self.read(query).await? else {
             return Err(internal().into());
         };

@@ -57,12 +57,9 @@ impl Job {
     /// Returns the next query, for up to `limit` entries, and whether to send it on behalf of the
     /// user.
     pub(super) fn next_query(&self, limit: u16) -> Option<(Query, bool)> {
-        // A page after the last possible message has only the heads.
-        let heads = Query::History { before: None, after: Some(u64::MAX), limit: 1, notes: false };
+        let heads = Query::confirmed_heads();
         match self.step {
-            Step::Probe { .. } => {
-                Some((Query::History { before: None, after: None, limit: 1, notes: false }, true))
-            }
+            Step::Probe { .. } => Some((Query::latest_message(), true)),
             Step::Await { .. } => None,
             Step::Messages { after } => Some((
                 Query::History { before: None, after: Some(after), limit, notes: false },

@@ -67,9 +67,7 @@ impl Backfills {
         let (SyncAfter::Seq(number) | SyncAfter::Ver(number)) = after;
         let previous = number.saturating_sub(1);
         let query = match after {
-            SyncAfter::Seq(_) => {
-                Query::History { before: None, after: Some(previous), limit: 1, notes: false }
-            }
+            SyncAfter::Seq(_) => Query::message_after(previous),
             SyncAfter::Ver(_) => Query::Changes { after_ver: previous, limit: 1 },
         };
         let change = match self.route.query(id, Some(actor.clone()), query).await? {

@@ -26,8 +26,7 @@ pub(crate) async fn read_head(
     actor: &Actor,
     id: ConversationId,
 ) -> Result<u64, Refusal> {
-    let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
-    let answer = route.query(id, Some(actor.clone()), empty_page).await?;
+    let answer = route.query(id, Some(actor.clone()), Query::heads()).await?;
     let Answer::History { head_seq, .. } = answer else { return Err(internal()) };
     Ok(head_seq)
 }

@@ -252,7 +252,6 @@ fn check_signal(
     }
     // The home silently drops signals from non-members, so query it to give the client an error.
     if !session.is_attached(&conversation) {
-        let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
         let reply = Box::new(|result: Result<Answer, Refusal>| {
             if let Some(refusal) = result.err().filter(|refusal| !refusal.code.is_retryable()) {
                 reject(refusal);
@@ -260,7 +259,7 @@ fn check_signal(
         });
         sessions.route.submit(
             conversation,
-            OwnerRequest::Query(Some(session.actor.clone()), empty_page),
+            OwnerRequest::Query(Some(session.actor.clone()), Query::membership_check()),
             reply,
         );
     }

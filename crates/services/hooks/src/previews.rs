@@ -118,8 +118,7 @@ impl Previews {
         conversation: ConversationId,
         seq: u64,
     ) -> Result<Option<Url>, Refusal> {
-        let before = Some(seq.saturating_add(1));
-        let query = Query::History { before, after: None, limit: 1, notes: false };
+        let query = Query::message_at_or_before(seq);
         let page = self.context.query(conversation, Some(reader.clone()), query).await?;
         let Answer::History { messages, .. } = page else { return Err(unexpected_answer()) };
         let message = messages.last().and_then(|last| last.event.message());

@@ -152,6 +152,46 @@ pub enum Query {
     Unknown(Unknown),
 }
 
+/// Special cases of [`Query::History`]. Each fails if its actor is not a member.
+impl Query {
+    /// Reads the heads and `first_seq`, with an empty page.
+    #[must_use]
+    pub fn heads() -> Self {
+        Self::History { before: Some(1), after: None, limit: 1, notes: false }
+    }
+
+    /// Like [`Query::heads`], but the page lies beyond the head, so the owner confirms its term
+    /// before it responds.
+    #[must_use]
+    pub fn confirmed_heads() -> Self {
+        Self::History { before: None, after: Some(u64::MAX), limit: 1, notes: false }
+    }
+
+    /// Checks that the actor is a member, for a caller that needs only the error.
+    #[must_use]
+    pub fn membership_check() -> Self {
+        Self::heads()
+    }
+
+    /// Reads the newest message.
+    #[must_use]
+    pub fn latest_message() -> Self {
+        Self::History { before: None, after: None, limit: 1, notes: false }
+    }
+
+    /// Reads the last message whose `seq` is at most this one.
+    #[must_use]
+    pub fn message_at_or_before(seq: u64) -> Self {
+        Self::History { before: Some(seq.saturating_add(1)), after: None, limit: 1, notes: false }
+    }
+
+    /// Reads the first message after `seq`.
+    #[must_use]
+    pub fn message_after(seq: u64) -> Self {
+        Self::History { before: None, after: Some(seq), limit: 1, notes: false }
+    }
+}
+
 /// The cursor for [`Query::Recent`]: the last entry of a page. Later pages keep the order that
 /// applied when the first page was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -122,7 +122,7 @@ impl Sweep {
         if stored == 1 || id.shard.durability == Durability::MultiRegion {
             return Ok(stored);
         }
-        let query = Query::History { before: Some(1), after: None, limit: 1, notes: false };
+        let query = Query::heads();
         let answer = self.ask_owner(id, self.shared.context.query(id, None, query)).await?;
         let Answer::History { first_seq, .. } = answer else { return Ok(stored) };
         Ok(first_seq.max(1))

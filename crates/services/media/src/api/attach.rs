@@ -22,8 +22,7 @@ pub(super) async fn attach(shared: &Arc<Shared>, call: Call) -> Result<Reply, Re
     let files = call.head.path[2..].iter().map(|id| shared.file(&sender.tenant, id));
     let files = files.collect::<Result<Vec<_>, _>>()?;
     // This query also rejects a sender who is not a member.
-    let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
-    let head = shared.context.query(conversation, Some(sender.clone()), empty_page);
+    let head = shared.context.query(conversation, Some(sender.clone()), Query::heads());
     let attachments = try_join_all(files.iter().map(|file| describe(file, sender)));
     let (Answer::History { head_seq, .. }, attachments) = try_join(head, attachments).await? else {
         return Err(Refusal::new(
