@@ -5,7 +5,6 @@
 //! notes](activity) carry enough information to sort an inbox by reading only a few conversation
 //! heads ([`search`]).
 
-pub mod activity;
 pub mod search;
 
 use std::cmp::Reverse;
@@ -19,6 +18,7 @@ use wire::command::Answer;
 use wire::limits::SYNC_CHANGES;
 use wire::person::ConversationSettings;
 
+pub use crate::activity;
 use crate::projection::{ActivityRow, ConfiguredRow, InboxRow};
 
 /// The state of one conversation in a user stream.

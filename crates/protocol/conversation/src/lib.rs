@@ -12,6 +12,7 @@
 //! |---|---|
 //! | [`sequencer`] | Authorizes and deduplicates a conversation's commands, and assigns `seq` and `ver` |
 //! | [`inbox`] | A user's conversations, ordered by recent activity |
+//! | [`activity`] | The messages that are reported to the members' inboxes |
 //! | [`roles`] | Permissions to add, remove and promote members |
 //! | [`channel`] | Storage for up to a million members, and which of their events other members receive |
 //! | [`receipts`] | Members' read positions, and the recipients of each receipt |
@@ -37,6 +38,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod activity;
 pub mod channel;
 pub mod completeness;
 pub mod consumer;

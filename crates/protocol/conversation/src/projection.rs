@@ -24,7 +24,8 @@ mod home;
 mod inbox;
 mod invite;
 mod last_message;
-mod load;
+mod loaded;
+mod loaded_message;
 mod member;
 mod mention;
 mod message;
@@ -59,8 +60,8 @@ use wire::change::{
 use wire::receipt::Receipt;
 use wire::{ConversationId, ConversationKind, Position, UserId};
 
+use crate::activity::note_on_joining;
 use crate::dedupe::{DedupeEntry, fingerprint_of_message};
-use crate::inbox::activity::note_on_joining;
 use crate::log::LogFrame;
 use crate::moving::{Location, stamp};
 use crate::redact::without_content;
@@ -78,6 +79,8 @@ pub use self::home::HomeRow;
 pub use self::inbox::InboxRow;
 pub use self::invite::InviteRow;
 pub use self::last_message::LastMessageRow;
+pub use self::loaded::{LoadedConversation, LoadedSegment};
+pub use self::loaded_message::{LoadedMessage, RequiredMessage};
 pub use self::member::MemberRow;
 pub use self::mention::MentionRow;
 pub use self::message::{MessageRow, is_from_before};

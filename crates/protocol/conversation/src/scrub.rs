@@ -34,11 +34,10 @@ use crate::dedupe::{DedupeEntry, FORGOTTEN};
 use crate::directory::letters;
 use crate::inbox::Inbox;
 use crate::people::Person;
-use crate::projection::{ChangeContent, ChangeEntry, StampedRow};
-use crate::sequencer::{LoadedMessage, RequiredMessage};
+use crate::projection::{ChangeContent, ChangeEntry, LoadedMessage, RequiredMessage, StampedRow};
 
 pub(crate) use anonymize::{erased_count, request_id};
-pub(crate) use plan::Plan;
+pub(crate) use plan::{CurrentState, Plan};
 pub use queries::RowQuery;
 
 /// Maximum number of changes per step, and of rows per range query.

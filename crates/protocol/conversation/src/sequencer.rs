@@ -17,7 +17,6 @@ mod facts;
 mod final_revisions;
 mod footprint;
 mod invites;
-mod loaded;
 mod mls;
 mod outcome;
 mod person;
@@ -62,15 +61,14 @@ use settings::Settings;
 use table::Table;
 use targets::Targets;
 
-pub use amend::{RequiredMessage, check_amendment};
+pub use crate::projection::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
+pub use amend::check_amendment;
 pub use conflicts::{Conflicts, StrandedMessages};
 pub use draft::check_draft;
 pub use final_revisions::FinalRevisions;
-pub use loaded::{LoadedConversation, LoadedSegment};
 pub use mls::MlsDecision;
 pub use outcome::Outcome;
 pub use reactions::stored_reaction;
-pub use targets::LoadedMessage;
 
 /// A conversation's state at its shard owner, including both committed and in-flight changes.
 #[derive(Clone, Debug)]
@@ -121,6 +119,16 @@ pub struct Member {
     pub role: Role,
     /// First seq that counts as unread for this member.
     pub joined_seq: u64,
+}
+
+/// Returns the members of a segment who have not left.
+fn current_members(segment: LoadedSegment) -> impl Iterator<Item = (UserId, Member)> {
+    let elevated = segment.roles.into_iter().filter(|row| row.role != Role::Member);
+    let role_of: BTreeMap<UserId, Role> = elevated.map(|row| (row.user, row.role)).collect();
+    segment.members.into_iter().filter(|row| !row.gone).map(move |row| {
+        let role = role_of.get(&row.user).copied().unwrap_or(Role::Member);
+        (row.user, Member { role, joined_seq: row.joined_seq })
+    })
 }
 
 /// The result of [`Conversation::replay`].
@@ -212,7 +220,7 @@ impl Conversation {
         let Some(head) = rows.head else { return Self::empty(id) };
         let mut removals = Removals::default();
         removals.load(&rows.members);
-        let members = LoadedSegment { members: rows.members, roles: rows.roles }.current_members();
+        let members = current_members(LoadedSegment { members: rows.members, roles: rows.roles });
         let head_seq = rows.last_message.map_or(0, |last| last.seq);
         // Without messages or commits, the store has no dedupe rows, so the cache is complete.
         let is_empty = head_seq == 0 && rows.mls_group.is_none();
@@ -254,7 +262,7 @@ impl Conversation {
     /// all segments are loaded.
     pub fn load_segment(&mut self, segment: LoadedSegment) {
         self.removals.load(&segment.members);
-        self.members.extend(segment.current_members());
+        self.members.extend(current_members(segment));
     }
 
     /// Applies changes that follow the current state without gaps, validating each against the

@@ -8,12 +8,11 @@ use wire::change::Event;
 use wire::{ClientMsgId, ConversationId, UserId};
 
 use super::{
-    ClusteringKey, DedupeRow, HeadRow, HomeRow, LastMessageRow, Partition, Projection, RowId,
-    StampedRow, project_all,
+    ClusteringKey, DedupeRow, HeadRow, HomeRow, LastMessageRow, LoadedConversation, Partition,
+    Projection, RowId, StampedRow, project_all,
 };
 use crate::dedupe::DedupeEntry;
 use crate::log::LogFrame;
-use crate::sequencer::LoadedConversation;
 
 /// The rows of committed frames. They must include every frame that was not projected when the
 /// read started.

@@ -3,21 +3,28 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use wire::Position;
-use wire::change::{Change, Recorded, RowWrite, Scrubbed};
+use wire::change::{Change, Recorded, RowWrite, Scrubbed, StreamPosition};
 use wire::command::ScrubTarget;
 use wire::limits::LOG_FRAME_BYTES;
+use wire::{Position, UserId};
 
 use super::{Cursor, Horizon, PAGE_ROWS, Page, RowQuery, Scrub, Stage};
 use crate::projection::{Projection, RowId, StampedRow};
-use crate::sequencer::Conversation;
 
 /// A step ends with the change or row at which its writes reach this size.
 const STEP_BYTES: usize = LOG_FRAME_BYTES * 3 / 4;
 
+/// The state of the conversation at its head, which may be ahead of the [`Horizon`].
+pub(crate) trait CurrentState {
+    fn has_member(&self, user: &UserId) -> bool;
+
+    /// Returns the position of the last write or deletion of a table key.
+    fn last_write(&self, key: &str) -> Option<StreamPosition>;
+}
+
 /// A step that is being decided.
 pub(crate) struct Plan<'a> {
-    pub(super) state: &'a Conversation,
+    pub(super) state: &'a dyn CurrentState,
     pub(super) scrub: &'a Scrub,
     pub(super) horizon: &'a Horizon,
     pub(super) page: &'a Page,
@@ -32,7 +39,7 @@ pub(crate) struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     pub(crate) fn new(
-        state: &'a Conversation,
+        state: &'a dyn CurrentState,
         scrub: &'a Scrub,
         horizon: &'a Horizon,
         page: &'a Page,

@@ -152,7 +152,7 @@ impl Plan<'_> {
     fn remove_tombstone(&mut self, row: &StampedRow) {
         let Some(EntryRow { stored, .. }) = row.read::<EntryRow>() else { return };
         // The row may come from the lost side of a fork and cover a valid one.
-        let is_current = self.state.entry_since(&stored.key).is_none_or(|it| it == stored.since);
+        let is_current = self.state.last_write(&stored.key).is_none_or(|it| it == stored.since);
         if is_current && self.is_obsolete_deletion(&stored) {
             self.remove(row.id.clone());
         }
@@ -174,7 +174,7 @@ impl Plan<'_> {
         }
         self.remove(row.id.clone());
         // The row of a member, or of `@all`, also covers earlier mentions.
-        if !user.is_everyone() && !self.state.members().contains_key(&user) {
+        if !user.is_everyone() && !self.state.has_member(&user) {
             let partition = Partition::of_member(conversation, &user);
             let key = ClusteringKey::of_member(conversation, &user);
             self.write(RowId { partition, kind: Kind::LastMention, key }, None, Some(seq));

@@ -15,19 +15,13 @@ use wire::message::{Draft, Message, Revision};
 use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 
 use super::reactions::{self, ReactionChange};
-use super::targets::{LoadedMessage, MessageMeta, Target};
+use super::targets::{MessageMeta, Target};
 use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
 use crate::dedupe::{DedupeEntry, FORGOTTEN, fingerprint_of_amendment, is_anonymized};
 use crate::moving::DecisionContext;
+use crate::projection::{LoadedMessage, RequiredMessage};
 use crate::redact::without_content;
 use crate::roles;
-
-/// A message that must be loaded for a decision, and the user whose reactions to it are needed.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct RequiredMessage {
-    pub seq: u64,
-    pub user: Option<UserId>,
-}
 
 /// Runs the checks that do not depend on the conversation's state.
 ///

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use wire::change::{Event, RowPartition, RowWrite, Scrubbed};
+use wire::change::{Event, RowPartition, RowWrite, Scrubbed, StreamPosition};
 use wire::command::{Actor, Refusal, ScrubTarget};
 use wire::{ClientMsgId, ConversationKind, Durability, ErrorCode, UserId, codec};
 
@@ -11,7 +11,7 @@ use super::{Conversation, Facts, LoadedConversation};
 use crate::inbox::Join;
 use crate::moving::DecisionContext;
 use crate::projection::Kind;
-use crate::scrub::{Cursor, Horizon, Page, Plan, Scrub, Stage, Step};
+use crate::scrub::{CurrentState, Cursor, Horizon, Page, Plan, Scrub, Stage, Step};
 
 impl Conversation {
     /// Returns the step of a scrub that follows `cursor`.
@@ -183,6 +183,16 @@ impl Conversation {
                 self.members.remove(&user);
             }
         }
+    }
+}
+
+impl CurrentState for Conversation {
+    fn has_member(&self, user: &UserId) -> bool {
+        self.members.contains_key(user)
+    }
+
+    fn last_write(&self, key: &str) -> Option<StreamPosition> {
+        self.entry_since(key)
     }
 }
 

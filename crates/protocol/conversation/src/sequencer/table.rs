@@ -146,7 +146,7 @@ impl Conversation {
     }
 
     /// Returns the position of the last write or deletion of a key.
-    pub(crate) fn entry_since(&self, key: &str) -> Option<StreamPosition> {
+    pub(super) fn entry_since(&self, key: &str) -> Option<StreamPosition> {
         self.table.since(key)
     }
 

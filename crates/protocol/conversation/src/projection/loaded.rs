@@ -1,18 +1,15 @@
 //! The rows of a conversation as loaded from a store.
 
-use std::collections::BTreeMap;
-
 use smol_str::SmolStr;
-use wire::change::{Role, Setting};
-use wire::{ConversationId, Position, UserId};
+use wire::change::Setting;
+use wire::{ConversationId, Position};
 
-use super::Member;
-use crate::moving::Location;
-use crate::projection::{
+use super::{
     ActivityRow, BlockRow, ClosedRow, ConfiguredRow, EntryRow, FactsRow, FloorRow, HeadRow,
-    HomeRow, InboxRow, InviteRow, LastMessageRow, ListedRow, MemberRow, MlsDeviceRow, MlsGroupRow,
-    PinsRow, ProfileRow, RestrictionRow, RoleRow, SettingRow,
+    HomeRow, InboxRow, InviteRow, Kind, LastMessageRow, ListedRow, MemberRow, MlsDeviceRow,
+    MlsGroupRow, PinsRow, ProfileRow, Projection, RestrictionRow, RoleRow, SettingRow,
 };
+use crate::moving::Location;
 use crate::shard::Starts;
 
 /// The stored rows of one conversation, read after all of its committed frames were projected. Rows
@@ -59,6 +56,56 @@ pub struct LoadedConversation {
 }
 
 impl LoadedConversation {
+    /// Adds a row, ignoring kinds that the sequencer does not need. Returns `None` if this version
+    /// cannot decode the row.
+    #[must_use]
+    pub fn add(&mut self, kind: Kind, value: &[u8]) -> Option<()> {
+        match kind {
+            Kind::Facts => self.facts = Some(FactsRow::read(value)?),
+            Kind::Head => self.head = Some(HeadRow::read(value)?),
+            Kind::LastMessage => self.last_message = Some(LastMessageRow::read(value)?),
+            Kind::Closed => self.closed = Some(ClosedRow::read(value)?),
+            Kind::Home => self.placement = Some(HomeRow::read(value)?),
+            Kind::Member => self.members.push(MemberRow::read(value)?),
+            Kind::Role => self.roles.push(RoleRow::read(value)?),
+            Kind::Inbox => self.inbox.push(InboxRow::read(value)?),
+            Kind::Activity => self.activity.push(ActivityRow::read(value)?),
+            Kind::Setting => self.settings.push(SettingRow::read(value)?),
+            Kind::Pins => self.pins = Some(PinsRow::read(value)?),
+            Kind::Floor => self.floor = Some(FloorRow::read(value)?),
+            Kind::Invite => self.invites.push(InviteRow::read(value)?),
+            Kind::Restriction => self.restrictions.push(RestrictionRow::read(value)?),
+            Kind::Profile => self.profile = Some(ProfileRow::read(value)?),
+            Kind::Block => self.blocks.push(BlockRow::read(value)?),
+            Kind::Configured => self.configured.push(ConfiguredRow::read(value)?),
+            Kind::Listed => self.listed.push(ListedRow::read(value)?),
+            Kind::Entry => self.entries.push(EntryRow::read(value)?),
+            Kind::MlsGroup => self.mls_group = Some(MlsGroupRow::read(value)?),
+            Kind::MlsDevice => self.mls_devices.push(MlsDeviceRow::read(value)?),
+            Kind::Message
+            | Kind::Handshake
+            | Kind::Change
+            | Kind::Dedupe
+            | Kind::ReadCursor
+            | Kind::Reaction
+            | Kind::Reactor
+            | Kind::ReactorIndex
+            | Kind::Thread
+            | Kind::Reply
+            | Kind::ReadReceipt
+            | Kind::Delivered
+            | Kind::ScrubMark
+            | Kind::Summary
+            | Kind::Preview
+            | Kind::LastMention
+            | Kind::LastDeleted
+            | Kind::LastReply
+            | Kind::DeletedReply
+            | Kind::Mention => {}
+        }
+        Some(())
+    }
+
     /// Returns the seq before which all messages have expired.
     #[must_use]
     pub fn first_seq(&self) -> u64 {
@@ -96,7 +143,7 @@ impl LoadedConversation {
     ///
     /// If this returns `false`, rows from changes that were lost with a region have overwritten
     /// valid rows, or some rows are too old to validate. The caller must then
-    /// [replay](Conversation::replay) the changes.
+    /// [replay](crate::sequencer::Conversation::replay) the changes.
     #[must_use]
     pub fn is_valid(&self, id: ConversationId, starts: &Starts) -> bool {
         let location = self.location(id);
@@ -142,16 +189,6 @@ impl LoadedSegment {
     pub fn is_valid(&self, location: &Location, starts: &Starts) -> bool {
         let members = self.members.iter().map(|row| row.at);
         all_valid(members.chain(self.roles.iter().map(|row| row.at)), location, starts)
-    }
-
-    /// Returns the current members.
-    pub(super) fn current_members(self) -> impl Iterator<Item = (UserId, Member)> {
-        let elevated = self.roles.into_iter().filter(|row| row.role != Role::Member);
-        let role_of: BTreeMap<UserId, Role> = elevated.map(|row| (row.user, row.role)).collect();
-        self.members.into_iter().filter(|row| !row.gone).map(move |row| {
-            let role = role_of.get(&row.user).copied().unwrap_or(Role::Member);
-            (row.user, Member { role, joined_seq: row.joined_seq })
-        })
     }
 }
 
