@@ -1,12 +1,16 @@
 //! Digests of a world, which nodes exchange to detect that their configurations differ.
+//!
+//! A digest is the start of the SHA-256 of one [`codec`] record for each zone, region and tenant.
+//! Enums are encoded by their names in the world file.
 
 use std::collections::BTreeSet;
 
+use serde::Serialize;
 use sha2::{Digest, Sha256};
-use wire::ZoneId;
 use wire::stream::WorldDigests;
+use wire::{ZoneId, codec};
 
-use super::{Fence, World, Zone};
+use super::{Region, Tenant, TenantLimits, Transit, World, Zone};
 
 impl World {
     /// Returns the digests that nodes compare. They do not depend on any order in the file, the
@@ -15,28 +19,13 @@ impl World {
     #[must_use]
     pub fn digests(&self) -> WorldDigests {
         let mut founding: Vec<(ZoneId, u64)> =
-            self.zones.iter().map(|zone| (zone.id, digest([zone.founding_line()]))).collect();
+            self.zones.iter().map(|zone| (zone.id, digest(&zone.founding_line()))).collect();
         founding.sort_unstable();
-        let mut lines: Vec<String> = self.zones.iter().map(zone_line).collect();
-        lines.extend(self.regions.iter().chain(&self.retired).map(|region| {
-            let super::Region { id, name, lat, lon, edges, cores, successors, state } = region;
-            // Release 0.1.0 has no states, and must compute the same digest for the same file.
-            let state = if *state == super::RegionState::Active { "" } else { state.name() };
-            format!("region {id:?} {name} {lat} {lon} {edges} {cores} {successors:?}{state}")
-        }));
-        lines.extend(self.tenants.iter().map(|tenant| {
-            let super::Tenant { id, zone, durability, home, providers, .. } = tenant;
-            let super::Tenant { known_members_only, directory, limits, .. } = tenant;
-            let issuers: BTreeSet<String> = providers.iter().map(|it| it.issuer.clone()).collect();
-            let issuer = issuers.into_iter().reduce(|all, next| all + " " + &next);
-            let known_flag = if *known_members_only { " known" } else { "" };
-            let directory_flag = if *directory { " found" } else { "" };
-            format!(
-                "tenant {id} {zone:?} {durability} {home:?} {issuer:?} {limits:?}{known_flag}{directory_flag}"
-            )
-        }));
-        lines.sort_unstable();
-        WorldDigests { digest: digest(lines), founding }
+        let mut records: Vec<Vec<u8>> = self.zones.iter().map(zone_record).collect();
+        records.extend(self.regions.iter().chain(&self.retired).map(region_record));
+        records.extend(self.tenants.iter().map(tenant_record));
+        records.sort_unstable();
+        WorldDigests { digest: digest(&records), founding }
     }
 }
 
@@ -51,29 +40,74 @@ impl Zone {
     }
 }
 
-fn zone_line(zone: &Zone) -> String {
+fn zone_record(zone: &Zone) -> Vec<u8> {
     let Zone { id, name, transit, shards, fence, max_rpo, .. } = zone;
-    // Release 0.1.0 has another default, and must compute the same digest for the same file.
-    let fence = if *fence == Fence::Votes { Fence::Read } else { *fence };
-    let mut regions = zone.regions.clone();
-    regions.sort_unstable();
+    let regions: BTreeSet<_> = zone.regions.iter().collect();
+    let transit = match transit {
+        Transit::Allow => "allow",
+        Transit::Deny => "deny",
+    };
     let founding = zone.founding_line();
-    format!("zone {id:?} {name} {regions:?} {transit:?} {shards} {fence:?} {max_rpo:?} {founding}")
+    encode(&("zone", id, name, regions, transit, shards, fence.name(), max_rpo, founding))
 }
 
-fn digest(lines: impl IntoIterator<Item = String>) -> u64 {
-    let mut hash = Sha256::new();
-    for line in lines {
-        hash.update(line);
-        hash.update([b'\n']);
-    }
-    let digest = hash.finalize();
+fn region_record(region: &Region) -> Vec<u8> {
+    let Region { id, name, lat, lon, edges, cores, successors, state } = region;
+    encode(&("region", id, name, lat, lon, edges, cores, successors, state.name()))
+}
+
+fn tenant_record(tenant: &Tenant) -> Vec<u8> {
+    let Tenant { id, zone, home, known_members_only, directory, .. } = tenant;
+    let durability = tenant.durability.to_string();
+    let issuers: BTreeSet<_> = tenant.providers.iter().map(|it| &it.issuer).collect();
+    let limits = limits_record(&tenant.limits);
+    encode(&("tenant", id, zone, durability, home, issuers, limits, known_members_only, directory))
+}
+
+fn limits_record(limits: &TenantLimits) -> Vec<u8> {
+    let TenantLimits {
+        sends_per_second,
+        sends_burst,
+        tenant_sends_per_second,
+        conversations_per_minute,
+        conversations_burst,
+        members_added_per_hour,
+        requests_per_minute,
+        frames_per_second,
+        sessions_per_device_type,
+        sessions_per_user,
+        open_requests_per_user,
+        presence_watches_per_user,
+        conversations_per_user,
+        bot_sends_per_second,
+        bot_sends_burst,
+        bot_requests_per_minute,
+    } = limits;
+    encode(&(
+        (sends_per_second, sends_burst, tenant_sends_per_second),
+        (conversations_per_minute, conversations_burst, conversations_per_user),
+        (members_added_per_hour, requests_per_minute, frames_per_second),
+        (sessions_per_device_type, sessions_per_user),
+        (open_requests_per_user, presence_watches_per_user),
+        (bot_sends_per_second, bot_sends_burst, bot_requests_per_minute),
+    ))
+}
+
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    codec::write(value, &mut bytes);
+    bytes
+}
+
+fn digest(value: &impl Serialize) -> u64 {
+    let digest = Sha256::digest(encode(value));
     u64::from_be_bytes(digest[..8].try_into().expect("a digest has 32 bytes"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::world::Fence;
 
     fn reordered() -> World {
         let mut world = World::default_world();
@@ -87,10 +121,20 @@ mod tests {
         world
     }
 
-    /// The lines contain `Debug` output, so an unrelated change could make versions disagree.
     #[test]
-    fn the_default_world_has_the_same_digest_as_in_the_first_release() {
-        assert_eq!(World::default_world().digests().digest, 0x5e31_9d7f_7e74_a324);
+    fn the_fence_setting_affects_the_digest() {
+        let digest_with = |fence| {
+            let mut world = World::default_world();
+            world.zones[0].fence = fence;
+            world.digests().digest
+        };
+        assert_ne!(digest_with(Fence::Votes), digest_with(Fence::Read));
+    }
+
+    /// Versions that run in one mesh must compute the same digest for the same file.
+    #[test]
+    fn the_digest_of_the_default_world_is_stable() {
+        assert_eq!(World::default_world().digests().digest, 0xfab4_a881_6cbd_5c14);
     }
 
     #[test]
