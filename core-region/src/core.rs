@@ -12,7 +12,6 @@ use topology::World;
 use topology::placement::FailedOver;
 use wire::change::Home;
 use wire::command::{Answer, MeshCommand, Refusal};
-use wire::version::Feature;
 use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, RegionId, ShardId};
 
 use crate::feed::relay::Relays;
@@ -206,14 +205,6 @@ impl Core {
         }
         if !zone.accepts(to, shard.durability) {
             let message = format!("region {} is not active", self.running.world.region_name(to));
-            return Err(Refusal::new(ErrorCode::BadRequest, message));
-        }
-        if let Some(node) = self.running.mesh.node_without(Feature::Moves) {
-            let message = format!(
-                "{node} lacks the feature \"{}\": upgrade the node, and remove the feature \
-                 from its [mesh] withhold_features",
-                Feature::Moves
-            );
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
         self.running

@@ -21,7 +21,6 @@ use tasks::Tasks;
 use tokio::time::Instant;
 use topology::World;
 use wire::stream::{Announcement, Purpose, ToReplica};
-use wire::version::Feature;
 use wire::{ConversationId, NodeId, NodeRole, ShardId};
 
 use self::announcer::Announcer;
@@ -138,9 +137,6 @@ impl Shared {
     async fn receive(&self, source: &NodeId) -> Option<()> {
         let channel = self.mesh.open(source, Purpose::Replica).await.ok()?;
         let (mut sender, mut receiver) = channel.split();
-        if sender.missing_feature(Some(Feature::Safety)).is_some() {
-            return None;
-        }
         sender.send(ToReplica::Subscribe.to_bytes()).await.ok()?;
         loop {
             let bytes = tokio::time::timeout(SILENCE_MAX, receiver.recv()).await.ok()?.ok()??;

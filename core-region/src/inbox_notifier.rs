@@ -123,8 +123,7 @@ impl Consumer for InboxNotifier {
         let user_notes = user_notes.into_iter().map(|(to, actor, command)| {
             let context = context.clone();
             async move {
-                // A directory entry may be lost if the owner is too old to support it, but a block
-                // must not be.
+                // A directory entry may be lost, but a block must not be.
                 let answer = match command {
                     MeshCommand::NoteListed { .. } => context.request(to, actor, command).await,
                     _ => context.request_with_retry(to, actor, command).await,

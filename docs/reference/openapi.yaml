@@ -2679,7 +2679,7 @@ components:
         message_id: {"type": "string", "description": "The id of a newly sent message. It is the same for every retry."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
         ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "minimum": 0}
-        ver: {"type": "integer", "description": "The `ver` of the change. Absent if an older node committed it.", "minimum": 0}
+        ver: {"type": "integer", "description": "The `ver` of the change.", "minimum": 0}
       examples:
         - {"duplicate": false, "durability": "multi-region", "epoch": 3, "message_id": "msg_4nqhvh6bgzr6kzv2e5nqc6x3aa", "seq": 42, "ts_ms": 1767225600123, "ver": 45}
     AttachmentPayload:
@@ -2896,7 +2896,7 @@ components:
         mls_epoch: {"type": "integer", "description": "The MLS epoch that the commit started.", "minimum": 0}
         seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
         ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "minimum": 0}
-        ver: {"type": "integer", "description": "The `ver` of the change. Absent if an older node committed it.", "minimum": 0}
+        ver: {"type": "integer", "description": "The `ver` of the change.", "minimum": 0}
       examples:
         - {"duplicate": false, "durability": "multi-region", "epoch": 3, "mls_epoch": 4, "seq": 7, "ts_ms": 1767225600000, "ver": 12}
     ConfigResponse:
@@ -3527,7 +3527,7 @@ components:
         body_kind: {"type": "string", "description": "Present if the text is unavailable: `sealed`, `opaque` or `unknown`."}
         bot: {"type": "boolean", "description": "True if the sender is a bot or an incoming webhook. Users cannot set this."}
         ciphertext: {"type": "string", "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
-        client_msg_id: {"type": "string", "description": "The sender's idempotency key. Older edges include it only in history."}
+        client_msg_id: {"type": "string", "description": "The sender's idempotency key."}
         deleted: {"type": "boolean", "description": "True if the message was deleted. It then has no content."}
         deleted_by: {"type": "string", "description": "The user who deleted the message."}
         device_id: {"type": "string", "description": "The sending device. Empty if the sender's token had no device, and absent if the sender has been erased."}

@@ -195,7 +195,7 @@ impl Interest {
                 // `members` is sorted, because it keeps the order of the request.
                 let is_member = |user: &UserId| members.binary_search(user).is_ok();
                 let head = ChangePosition { ver: head_ver, seq: head_seq };
-                // Older owners omit the timestamp, so assume that the change is recent.
+                // Without a timestamp, assume that the change is recent.
                 let ts_ms = head_ts_ms.unwrap_or(u64::MAX);
                 let head_at =
                     ChangeAt { ver: head_ver, epoch: head_epoch.unwrap_or_default(), ts_ms };

@@ -61,12 +61,7 @@ async fn check_user(
         return Ok(());
     };
     let may_add = Query::MayAdd { user: user.clone() };
-    // An older owner does not support the query.
-    if let Err(refusal) = route.query(user_stream, Some(actor.clone()), may_add).await
-        && refusal.code != ErrorCode::UnknownType
-    {
-        return Err(refusal);
-    }
+    route.query(user_stream, Some(actor.clone()), may_add).await?;
     check_known(route, actor, user).await
 }
 

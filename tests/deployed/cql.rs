@@ -438,7 +438,43 @@ fn opening_a_zone_without_its_schema_fails_with_a_clear_error() {
             Scylla::connect(options(&cluster, RegionId(1), &fresh_prefix())).await.unwrap();
         let Err(error) = connection.store().await else { panic!("opened") };
         assert!(error.to_string().contains("apply the schema first"), "{error}");
-        assert_eq!(connection.schema().plan().await.unwrap().len(), 4, "two steps for each zone");
+        assert_eq!(connection.schema().plan().await.unwrap().len(), 2, "one step for each zone");
         assert!(!connection.schema().check().await.unwrap().is_empty());
+    });
+}
+
+#[test]
+#[ignore = "ci: cassandra"]
+fn keyspaces_of_an_older_format_are_rejected_and_left_untouched() {
+    on_cluster(|cluster| async move {
+        let prefix = fresh_prefix();
+        let connection = Scylla::connect(options(&cluster, RegionId(1), &prefix)).await.unwrap();
+        let schema = connection.schema();
+        let session = session(&cluster).await;
+        // These statements create the keyspaces and the table of versions.
+        for statement in &schema.plan().await.unwrap()[0].statements[..3] {
+            session.query_unpaged(statement.as_str(), ()).await.unwrap();
+        }
+        for version in [2, 3] {
+            let text =
+                format!("INSERT INTO {prefix}z_1.schema_version (version) VALUES ({version})");
+            let mut insert = scylla::statement::Statement::new(text);
+            insert.set_consistency(scylla::statement::Consistency::All);
+            session.query_unpaged(insert, ()).await.unwrap();
+        }
+
+        let issues = schema.check().await.unwrap();
+        assert_eq!(issues.len(), 1, "no other fix is suggested: {issues:?}");
+        let errors = [
+            issues[0].to_string(),
+            schema.apply().await.unwrap_err().to_string(),
+            connection.store().await.err().unwrap().to_string(),
+        ];
+        for error in errors {
+            assert!(error.starts_with("zone 1 holds data of schema version 2"), "{error}");
+        }
+        let tables = "SELECT table_name FROM system_schema.tables WHERE keyspace_name = ?";
+        let tables = session.query_unpaged(tables, (format!("{prefix}z_1"),)).await.unwrap();
+        assert_eq!(tables.into_rows_result().unwrap().rows_num(), 1);
     });
 }

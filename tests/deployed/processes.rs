@@ -511,19 +511,13 @@ async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
     let mut longest = Duration::ZERO;
     let marks: Vec<_> = deployment.nodes.iter().map(Node::log_mark).collect();
     for node in &deployment.nodes {
-        let (response, is_done) = deployment
-            .admin_command(core, &["conversation", "move", &conversation, "--to", to])
-            .await;
-        let reason = response.as_str().unwrap_or_default();
-        assert!(
-            !is_done && reason.contains("lacks the feature \"moves\""),
-            "the move must be rejected until every node supports moves: {response}"
-        );
+        until_advertised(&deployment, node, false).await;
         let since = Instant::now();
         node.stop();
         node.withhold(&[]);
         node.start();
         deployment.until_healthy().await;
+        until_advertised(&deployment, node, true).await;
         until_all_acked(&load, Instant::now()).await;
         let pause = load
             .groups
@@ -545,10 +539,21 @@ async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
         deployment.admin_command(core, &["conversation", "move", &conversation, "--to", to]).await;
     assert!(
         is_done && response["region"] == to,
-        "the move must succeed once every node supports moves: {response}"
+        "the move must succeed after the upgrade: {response}"
     );
     until_all_acked(&load, Instant::now()).await;
     load.finish().await.assert_clean();
+}
+
+/// Waits until a peer reports whether `node` has the test feature, and the report is `expected`.
+async fn until_advertised(deployment: &Deployment, node: &Node, expected: bool) {
+    let peer = deployment.nodes_with(NodeRole::Core).find(|it| it.name != node.name).unwrap();
+    eventually("a peer to report the node's features", || async {
+        let status = peer.status().await.ok()?;
+        let link = status["peers_up"].as_array()?.iter().find(|it| it["node"] == node.name)?;
+        (link["features"].as_str()?.contains(Feature::Test.name()) == expected).then_some(())
+    })
+    .await;
 }
 
 /// A short version of `cargo run -p hearth-stories --bin soak`.

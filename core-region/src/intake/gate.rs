@@ -402,7 +402,7 @@ fn require_supported(allowed: bool) -> Result<(), Refusal> {
 mod tests {
     use wire::change::StreamPosition;
     use wire::command::Draft;
-    use wire::version::Feature;
+    use wire::version::{Feature, TEST_QUERY_KIND};
     use wire::{ClientMsgId, Durability, RegionId, TenantId, UserId, ZoneId};
 
     use super::*;
@@ -604,15 +604,16 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_withholds_the_moves_feature_rejects_move_commands() {
+    fn a_node_that_withholds_a_feature_rejects_only_the_requests_that_need_it() {
         let local_group = group(shard(1));
-        let move_command = command("closed", local_group, MeshCommand::Move { to: shard(1) });
-        let older = Features::all_except(&[Feature::Moves]);
+        let query = Query::Unknown(Unknown::new(TEST_QUERY_KIND, Vec::new()));
+        let request = ToOwner::Query { rid: 1, actor: None, conversation: local_group, query };
+        let older = Features::all_except(&[Feature::Test]);
         let code = |features: &Features, frame: &ToOwner| {
             check_feature(features, frame).err().map(|refusal| refusal.code)
         };
-        assert_eq!(code(&older, &move_command), Some(ErrorCode::UnknownType));
-        assert_eq!(code(&Features::all(), &move_command), None);
+        assert_eq!(code(&older, &request), Some(ErrorCode::UnknownType));
+        assert_eq!(code(&Features::all(), &request), None);
         assert_eq!(code(&older, &command("closed", local_group, draft())), None);
     }
 

@@ -8,13 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use mesh::{Channel, Receiver, Sender};
 use tokio::sync::mpsc;
-use wire::change::Home;
 use wire::codec::CodecError;
 use wire::command::Refusal;
 use wire::limits::MESH_FRAME_BYTES;
 use wire::stream::{FromOwner, StreamEnd, ToOwner, feed_frame};
-use wire::version::{self, Feature};
-use wire::{ConversationId, ErrorCode, NodeId, NodeRole, ShardId};
+use wire::{ErrorCode, NodeId, NodeRole, ShardId};
 
 use super::{Intake, gate};
 use crate::input::{Input, OwnerRequest};
@@ -279,10 +277,7 @@ async fn write_all(
             }
             Outgoing::Reply { rid, outcome, .. } => reply(rid, outcome),
             Outgoing::Moved { rid, conversation, placement } => {
-                encode_redirect(sender, rid, conversation, placement)
-            }
-            Outgoing::Signal(_) if sender.missing_feature(Some(Feature::Signals)).is_some() => {
-                continue;
+                FromOwner::Moved { rid, conversation, placement }.to_bytes()
             }
             Outgoing::Signal(frame) => frame,
             Outgoing::Lagged(conversation) => FromOwner::Lagged { conversation }.to_bytes(),
@@ -294,25 +289,6 @@ async fn write_all(
     }
     feed.flush(sender).await?;
     sender.flush().await
-}
-
-/// Encodes a redirect. A peer that does not support moves cannot follow it, so its request gets a
-/// retryable error and its watch gets `Lagged` until the node is upgraded.
-fn encode_redirect(
-    sender: &Sender,
-    rid: Option<u64>,
-    conversation: ConversationId,
-    placement: Home,
-) -> Bytes {
-    let moved = FromOwner::Moved { rid, conversation, placement };
-    let frame = match (sender.missing_feature(moved.needs()), rid) {
-        (None, _) => moved,
-        (Some(feature), Some(rid)) => {
-            FromOwner::Reply { rid, result: Err(version::missing_feature(feature)) }
-        }
-        (Some(_), None) => FromOwner::Lagged { conversation },
-    };
-    frame.to_bytes()
 }
 
 pub(super) fn reply(rid: u64, outcome: crate::outbox::Outcome) -> Bytes {

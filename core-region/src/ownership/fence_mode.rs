@@ -75,7 +75,7 @@ pub(super) async fn wait_until_stranded(
     loop {
         // The random delay usually lets one core finish before the next looks.
         tokio::time::sleep(CHECK_INTERVAL.mul_f64(rand::random_range(2.0..4.0))).await;
-        let is_old = shared.mesh.lacks_feature(owner, Feature::Votes);
+        let is_old = shared.mesh.lacks_feature(owner, Feature::Test);
         is_claimable &= is_old;
         if was_old
             && is_old
@@ -103,7 +103,7 @@ fn voters(shared: &OwnershipOptions, shard: ShardId, is_switch: bool) -> Option<
     let voters = configured_voters(shared, shard)?;
     let mut nodes = shared.world.nodes();
     nodes.retain(|it| it.role != NodeRole::Edge && voters.regions().any(|id| id == it.region));
-    if nodes.iter().any(|node| shared.mesh.lacks_feature(node, Feature::Votes)) {
+    if nodes.iter().any(|node| shared.mesh.lacks_feature(node, Feature::Test)) {
         return None;
     }
     nodes.retain(|node| is_switch && node.role == NodeRole::Core && *node != shared.node);

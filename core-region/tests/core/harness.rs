@@ -19,7 +19,7 @@ use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 use topology::World;
-use wire::version::{Feature, Features};
+use wire::version::Features;
 use wire::{NodeId, RegionId, ShardId};
 
 use super::edge::Edge;
@@ -271,11 +271,6 @@ impl Harness {
         let core = Core::start(options);
         self.cores.insert(node.clone(), Running { core: core.clone(), mesh });
         core
-    }
-
-    /// Starts an edge that does not support moves, like an older version.
-    pub(crate) fn older_edge(&mut self, node: &NodeId) -> Edge {
-        self.edge_with(node, Features::all_except(&[Feature::Moves]))
     }
 
     /// Starts an edge with these features.

@@ -150,7 +150,7 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, actor: &Actor, groups: &[
     let mut ver = 0;
     let mut stream_change = |ts_ms, event| {
         ver += 1;
-        Change { conversation: stream, ver, epoch: Epoch(0), ts_ms, event }
+        Change { conversation: stream, ver, epoch: Epoch(1), ts_ms, event }
     };
     let mut changes = vec![stream_change(1, created(None))];
     for (&conversation, ts_ms) in groups.iter().zip((1_700_000_000_000..).step_by(10)) {
@@ -165,7 +165,7 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, actor: &Actor, groups: &[
             revision: None,
             unknown: Default::default(),
         };
-        let change = |ver, event| Change { conversation, ver, epoch: Epoch(0), ts_ms, event };
+        let change = |ver, event| Change { conversation, ver, epoch: Epoch(1), ts_ms, event };
         changes.extend([change(1, created(Some("g"))), change(2, Event::Message(message))]);
         let joined = Joined {
             conversation,
@@ -179,7 +179,7 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, actor: &Actor, groups: &[
         changes.push(stream_change(ts_ms, Event::User(UserEvent::Active(active))));
     }
     let changes = changes.into_iter().map(Recorded::from).collect();
-    let frame = LogFrame { epoch: Epoch(0), slot: Slot(0), ts_ms: 1, changes, receipts: vec![] };
+    let frame = LogFrame { epoch: Epoch(1), slot: Slot(0), ts_ms: 1, changes, receipts: vec![] };
     store.project(stream.shard, project(&frame)).await.unwrap();
 }
 
@@ -197,6 +197,10 @@ async fn a_page_of_a_large_inbox_reads_only_the_heads_of_its_lines() {
         unique: std::array::from_fn(|at| n.wrapping_mul(40_503).to_be_bytes()[at % 2]),
     };
     let mut groups: Vec<_> = (0..10_000).map(group).collect();
+    // The rows claim the first slot, so fill it in both shards. Later writes then replace them.
+    for n in 0..2 {
+        edge.create(&actor("demo", "bob"), edge.group_in(harness.shard(1, n)), &[]).await;
+    }
     populate(&store, &edge, &ann, &groups).await;
 
     let read = || heads.swap(0, Ordering::SeqCst);

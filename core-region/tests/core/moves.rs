@@ -5,12 +5,11 @@ use std::time::Duration;
 use wire::change::{Event, Home};
 use wire::command::Actor;
 use wire::stream::FromOwner;
-use wire::version::Feature;
 use wire::{ConversationId, ErrorCode, RegionId, ShardId};
 
 use super::edge::{Edge, Stream, ack, actor, send, vers};
 use super::failover::start_three_regions;
-use super::harness::{DEADLINE, Harness, THREE, eventually, node};
+use super::harness::{DEADLINE, Harness, THREE, node};
 
 pub(crate) async fn recv_redirect(stream: &mut Stream) -> (Option<u64>, Home) {
     loop {
@@ -152,32 +151,4 @@ async fn invalid_moves_are_rejected() {
     let refusal =
         stream.command(&actor("demo", "ann"), unknown, by_an_edge).await.unwrap().unwrap_err();
     assert_eq!(refusal.code, ErrorCode::Forbidden);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_without_the_moves_feature_blocks_only_moves() {
-    let mut harness = Harness::start(THREE).await;
-    let edge = harness.older_edge(&node("r1/edge/1"));
-    let ann = actor("demo", "ann");
-    let id = edge.group_in(harness.shard(1, 0));
-    edge.create(&ann, id, &[]).await;
-    assert_eq!(edge.send(&ann, id, "m-1", "x").await.seq, 1);
-    let mut watching = edge.open(id.shard).await;
-    watching.watch_after(id, 1, 1).await;
-    assert_eq!(vers(&watching.deliveries(1).await)[&id], [2]);
-    let core = harness.cores[&node("r1/core/1")].core.clone();
-    let refusal = core.move_conversation(id, RegionId(2)).await.unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::BadRequest);
-    assert!(
-        refusal.message.contains("r1/edge/1 lacks the feature \"moves\""),
-        "{}",
-        refusal.message
-    );
-    edge.mesh.shutdown(Duration::from_secs(1)).await;
-    let mesh = harness.cores[&node("r1/core/1")].mesh.clone();
-    eventually("the older node to be gone", || {
-        mesh.node_without(Feature::Moves).is_none().then_some(())
-    })
-    .await;
-    assert_eq!(core.move_conversation(id, RegionId(2)).await.unwrap().generation, 1);
 }

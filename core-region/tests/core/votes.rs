@@ -220,7 +220,7 @@ async fn a_term_that_ends_before_it_is_recorded_keeps_its_messages() {
 async fn an_owner_votes_only_while_every_core_supports_it() {
     let mut scene = Scene::start(THREE).await;
     let other = node("r3/core/1");
-    for (name, withheld) in [("a", &[Feature::Votes][..]), ("b", &[])] {
+    for (name, withheld) in [("a", &[Feature::Test][..]), ("b", &[])] {
         scene.harness.kill(&other);
         sleep(SETTLE).await;
         assert_ne!(scene.lease().await.voters().is_some(), withheld.is_empty(), "while it is down");
@@ -237,7 +237,7 @@ async fn an_owner_votes_only_while_every_core_supports_it() {
 async fn another_core_switches_the_mode_if_the_owner_restarts_with_an_older_build() {
     let mut scene = Scene::start(THREE).await;
     scene.harness.kill(&node("r1/core/1"));
-    scene.harness.features = Features::all_except(&[Feature::Votes]);
+    scene.harness.features = Features::all_except(&[Feature::Test]);
     // Like such a build, this node is the desired owner and never claims.
     let _older = scene.harness.join(&node("r1/core/1"), true);
     sleep(3 * SETTLE).await;

@@ -15,7 +15,6 @@ use topology::world::PublicClient;
 use wire::client::http::{
     ConfigResponse, DevTokenRequest, DevTokenResponse, EdgeEntry, IssuerEntry,
 };
-use wire::version::Feature;
 use wire::{ErrorCode, TenantId, service};
 
 use crate::extract::authenticate::FromLoopback;
@@ -31,14 +30,20 @@ const DEV_TOKEN_S: u64 = 3_600;
 const FORWARDING_HEADERS: [&str; 5] =
     ["via", "cdn-loop", "x-real-ip", "x-original-host", "x-envoy-external-address"];
 
-/// The client features that are advertised once every node supports the protocol feature.
-const FEATURES: [(Feature, &[&str]); 6] = [
-    (Feature::Amendments, &["edits", "reactions"]),
-    (Feature::Signals, &["typing", "receipts"]),
-    (Feature::Groups, &["threads", "pins", "invites"]),
-    (Feature::People, &["profiles", "blocks"]),
-    (Feature::Presence, &["presence", "resume"]),
-    (Feature::Channels, &["channels"]),
+/// The client features that need no service.
+const FEATURES: &[&str] = &[
+    "edits",
+    "reactions",
+    "typing",
+    "receipts",
+    "threads",
+    "pins",
+    "invites",
+    "profiles",
+    "blocks",
+    "presence",
+    "resume",
+    "channels",
 ];
 
 /// `GET /v1/config`. The list of edges is public, because each edge checks tokens itself.
@@ -57,8 +62,6 @@ pub(super) async fn config(
         let PublicClient { name, client_id, scopes, resource, signup_url } = client;
         IssuerEntry { name, issuer, client_id, scopes, resource, signup_url }
     });
-    let features =
-        FEATURES.iter().filter(|(needs, _)| shared.env.mesh.node_without(*needs).is_none());
     let services = service::NAMES.iter().filter(|name| is_offered(&shared.env.mesh, name));
     let dev_login = shared.auth.dev_login.is_some() && local.is_some() && is_direct(&uri, &headers);
     let dev_tenants = shared.env.world.tenants.iter().filter(|_| dev_login);
@@ -68,11 +71,7 @@ pub(super) async fn config(
         dev_login,
         dev_tenants: dev_tenants.map(|tenant| tenant.id.to_string()).collect(),
         issuers: issuers.collect(),
-        features: features
-            .flat_map(|(_, names)| *names)
-            .chain(services)
-            .map(ToString::to_string)
-            .collect(),
+        features: FEATURES.iter().chain(services).map(ToString::to_string).collect(),
     }))
 }
 

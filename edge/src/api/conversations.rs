@@ -14,7 +14,6 @@ use wire::client::event::GroupPayload;
 use wire::client::http::{ChangeMembers, CreateGroup, OpenConversation};
 use wire::client::mls::{E2ee, Encryption};
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
-use wire::version::{self, Feature};
 use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
 use crate::admission::pacing::{MEMBER_CHANGE_WEIGHT, Paced};
@@ -132,10 +131,6 @@ fn check_encryption(
         (Some(_), _) if kind == ConversationKind::Channel => {
             unsupported("channels cannot be encrypted")
         }
-        // An older owner would accept plaintext.
-        (Some(_), _) if shared.env.mesh.node_without(Feature::Mls).is_some() => {
-            Err(version::missing_feature(Feature::Mls).into())
-        }
         (Some(_), E2ee::Allowed | E2ee::Required) => Ok(()),
     }
 }
@@ -149,7 +144,7 @@ pub(crate) async fn create_group(
     let settings = request.settings();
     let CreateGroup { name, members, kind, home_region, durability, encryption, .. } = request;
     let kind = kind.unwrap_or(ConversationKind::Group);
-    check_kind(&shared, kind)?;
+    check_kind(kind)?;
     check_encryption(&shared, &user.actor, kind, encryption)?;
     let members = user_ids(&members)?;
     let home = choose_home(&shared, &user, home_region.as_deref())?;
@@ -210,15 +205,9 @@ async fn create_with_settings(
 }
 
 /// Checks that a conversation of this kind can be created.
-fn check_kind(shared: &Shared, kind: ConversationKind) -> Result<(), Refused> {
+fn check_kind(kind: ConversationKind) -> Result<(), Refused> {
     if !kind.has_roles() {
         return Err(Refused::bad_request("kind must be group or channel"));
-    }
-    // An older node could not read a log that contains a channel.
-    if kind == ConversationKind::Channel
-        && shared.env.mesh.node_without(Feature::Channels).is_some()
-    {
-        return Err(version::missing_feature(Feature::Channels).into());
     }
     Ok(())
 }

@@ -115,11 +115,8 @@ async fn delete_mqtt_session(
 ) -> Result<(), Refused> {
     let write = table_write(&wire::mqtt::session_key(device.as_str()), None, None);
     let stream = super::people::own_stream(shared, &actor)?;
-    match shared.route.call(stream, OwnerRequest::Write(actor, write)).await {
-        // `forbidden` comes from a home that runs a release without MQTT.
-        Err(refusal) if refusal.code != ErrorCode::Forbidden => Err(refusal.into()),
-        Ok(_) | Err(_) => Ok(()),
-    }
+    shared.route.call(stream, OwnerRequest::Write(actor, write)).await?;
+    Ok(())
 }
 
 /// Calls the push service and returns the response body, or `None` if no node runs the service.

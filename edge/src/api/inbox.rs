@@ -9,10 +9,10 @@ use axum::Json as JsonResponse;
 use axum::extract::State;
 use limits::overload::Work;
 use serde::Deserialize;
+use wire::ErrorCode;
 use wire::client::http::{InboxEntry, InboxResponse, LastEntry};
-use wire::command::{Answer, InboxCursor, InboxItem, InboxPreview, LastMessage, Query};
+use wire::command::{Answer, InboxCursor, InboxItem, InboxPreview, LastMessage};
 use wire::limits::{INBOX_PAGE_DEFAULT, INBOX_PAGE_MAX};
-use wire::{ConversationId, ErrorCode};
 
 use crate::extract::{self, UserQuery};
 use crate::known_users;
@@ -37,29 +37,17 @@ pub(crate) async fn inbox(
     let user_stream = shared.env.world.user_stream_id(&user.actor.tenant, &user.actor.user);
     let user_stream =
         user_stream.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
-    let read = |query| shared.dispatcher.read_inbox(user_stream, user.actor.clone(), query);
-    let recent = |after| shared.dispatcher.read_recent(user_stream, &user.actor, after, limit);
-    let answer = match cursor {
-        Some(Cursor::Id(after)) => read(Query::Inbox { after: Some(after), limit }).await,
-        Some(Cursor::Position(after)) => recent(Some(after)).await,
-        None => match recent(None).await {
-            // Older owners only support ordering by ID.
-            Err(refusal) if refusal.code == ErrorCode::UnknownType => {
-                read(Query::Inbox { after: None, limit }).await
-            }
-            answer => answer,
-        },
-    };
-    let (lines, next) = match answer? {
-        Answer::Recent { lines, next } => (lines, next.map(Cursor::Position)),
-        Answer::Inbox { lines, next, .. } => (lines, next.map(Cursor::Id)),
-        _ => return Err(internal().into()),
-    };
+    let after = cursor.map(|Cursor(after)| after);
+    let answer = shared.dispatcher.read_recent(user_stream, &user.actor, after, limit).await?;
+    let Answer::Recent { lines, next } = answer else { return Err(internal().into()) };
     if lines.is_empty() && cursor.is_none() {
         known_users::register(&shared.route, &user.actor).await?;
     }
     let conversations = lines.into_iter().map(entry).collect();
-    Ok(JsonResponse(InboxResponse { conversations, next: next.map(|next| next.to_string()) }))
+    Ok(JsonResponse(InboxResponse {
+        conversations,
+        next: next.map(|next| Cursor(next).to_string()),
+    }))
 }
 
 /// The prefix of a cursor that points among the pinned conversations.
@@ -67,21 +55,13 @@ const PINNED: &str = "p";
 
 /// The start of a page. Its text form is opaque to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cursor {
-    Position(InboxCursor),
-    /// A position in an inbox that is ordered by ID.
-    Id(ConversationId),
-}
+struct Cursor(InboxCursor);
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Position(InboxCursor { as_of_ms, active_ms, conversation, is_pinned }) => {
-                let pinned = if *is_pinned { PINNED } else { "" };
-                write!(f, "{pinned}{as_of_ms}.{active_ms}.{conversation}")
-            }
-            Self::Id(conversation) => conversation.fmt(f),
-        }
+        let InboxCursor { as_of_ms, active_ms, conversation, is_pinned } = self.0;
+        let pinned = if is_pinned { PINNED } else { "" };
+        write!(f, "{pinned}{as_of_ms}.{active_ms}.{conversation}")
     }
 }
 
@@ -98,11 +78,11 @@ impl FromStr for Cursor {
         };
         let unpinned = text.strip_prefix(PINNED);
         let (is_pinned, text) = (unpinned.is_some(), unpinned.unwrap_or(text));
-        let Some((as_of_ms, rest)) = text.split_once('.') else { return Ok(Self::Id(id(text)?)) };
+        let (as_of_ms, rest) = text.split_once('.').ok_or_else(|| Refused::bad_request(invalid))?;
         let (active_ms, conversation) =
             rest.split_once('.').ok_or_else(|| Refused::bad_request(invalid))?;
         let time = |text: &str| text.parse().map_err(|_| Refused::bad_request(invalid));
-        Ok(Self::Position(InboxCursor {
+        Ok(Self(InboxCursor {
             as_of_ms: time(as_of_ms)?,
             active_ms: time(active_ms)?,
             conversation: id(conversation)?,

@@ -16,7 +16,6 @@ use wire::command::{
     Actor, Answer, DeviceKeys, KeyPackage, MlsCommand, Query, Refusal, UserCommand,
 };
 use wire::limits::{KEY_PACKAGES_PER_REQUEST, USERS_PER_REQUEST};
-use wire::version::Feature;
 use wire::{DeviceId, ErrorCode, UserId};
 
 use super::people::{own_stream, user_stream_id};
@@ -168,10 +167,6 @@ pub(super) async fn delete_device(
         }
     };
     let (own, mut after) = (own_stream(shared, actor)?, None);
-    // During an upgrade from a release without MLS, no key packages or groups exist yet.
-    if shared.env.mesh.node_without(Feature::Mls).is_some() {
-        return Ok(());
-    }
     delete(own).await?;
     loop {
         let page = shared.route.query(own, Some(actor.clone()), Query::Inbox { after, limit: 0 });

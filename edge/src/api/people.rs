@@ -217,9 +217,7 @@ async fn set_blocked(
         && since.is_some()
     {
         shared.route.command(direct, actor.clone(), command(since)).await?;
-        if shared.env.mesh.node_without(wire::version::Feature::Mls).is_none() {
-            shared.route.command(direct.encrypted(), actor.clone(), command(since)).await?;
-        }
+        shared.route.command(direct.encrypted(), actor.clone(), command(since)).await?;
     }
     update_presence_privacy(shared, &actor, &*person(shared, &actor, actor.user.clone()).await?);
     Ok(StatusCode::NO_CONTENT)

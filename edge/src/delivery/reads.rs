@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use wire::command::{Actor, Answer, InboxCursor, InboxItem, Query, Refusal};
 use wire::stream::ToReplica;
-use wire::version::Feature;
 use wire::{ConversationId, Durability, NodeId};
 
 use super::dispatcher::Dispatcher;
@@ -103,7 +102,7 @@ impl Dispatcher {
 
     /// Like [`Self::read`], for a page of the user's inbox. The page contains the heads of other
     /// shards, which must be at least as new as what the user's sessions have received.
-    pub(crate) async fn read_inbox(
+    async fn read_inbox(
         &self,
         user_stream: ConversationId,
         actor: Actor,
@@ -141,7 +140,7 @@ impl Dispatcher {
         query: &Query,
         at_least_ver: u64,
     ) -> Option<Answer> {
-        let replica = self.route.replica_of(&conversation, Feature::Safety)?;
+        let replica = self.route.replica_of(&conversation)?;
         let shown = self.route.interest(&conversation, |it| it.highest_shown_ver(&conversation));
         let read = ToReplica::ReadLatest {
             rid: 1,
@@ -171,7 +170,7 @@ impl Dispatcher {
             it.seen_by(&conversation, reader)
                 .filter(|_| !it.may_hide_history(&conversation, reader))
         })?;
-        let replica = self.route.replica_of(&conversation, Feature::Replicas)?;
+        let replica = self.route.replica_of(&conversation)?;
         // An owner in the replica's region is reachable, and may have something newer.
         if at_least_ver > as_of.ver || self.route.is_served_in(&conversation, replica.region) {
             return None;

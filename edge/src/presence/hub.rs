@@ -89,9 +89,9 @@ impl HubService {
         let region = self.node.region;
         let mut members = self.mesh.membership();
         loop {
-            let hub = placement::hub_of(&self.mesh, &members.borrow_and_update(), region);
+            let hub = placement::hub_of(&members.borrow_and_update(), region);
             if hub.as_ref() == Some(&self.node) {
-                let replaced = link::wait_replaced(&self.mesh, members.clone(), region, &self.node);
+                let replaced = link::wait_replaced(members.clone(), region, &self.node);
                 let serving = async {
                     tokio::time::sleep(SETTLE).await;
                     self.update(|state| state.hub.set_settled(true));
@@ -102,9 +102,7 @@ impl HubService {
                     () = serving => {}
                 }
                 self.update(|state| state.hub.set_settled(false));
-            } else if let Ok(Err(_)) =
-                tokio::time::timeout(link::RECHECK_INTERVAL, members.changed()).await
-            {
+            } else if members.changed().await.is_err() {
                 return;
             }
         }

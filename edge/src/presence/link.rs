@@ -15,8 +15,6 @@ use super::placement;
 
 /// The batching interval of a stream.
 pub(super) const SEND_INTERVAL: Duration = Duration::from_millis(50);
-/// The interval at which the choice of hub is re-evaluated.
-pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 
 /// Produces the frames for a hub and consumes its updates.
@@ -45,12 +43,10 @@ pub(super) async fn run(
     let mut members = mesh.membership();
     let mut backoff = BACKOFF;
     loop {
-        let found = placement::hub_of(&mesh, &members.borrow_and_update(), region);
+        let found = placement::hub_of(&members.borrow_and_update(), region);
         let Some(hub) = found else {
             client.on_hub_lookup(false);
-            // Also recheck periodically, because a node's features are known only once its link is
-            // up.
-            if let Ok(Err(_)) = tokio::time::timeout(RECHECK_INTERVAL, members.changed()).await {
+            if members.changed().await.is_err() {
                 return;
             }
             continue;
@@ -68,20 +64,19 @@ pub(super) async fn run(
         };
         tokio::select! {
             () = serving => backoff.pause().await,
-            () = wait_replaced(&mesh, members.clone(), region, &hub) => {}
+            () = wait_replaced(members.clone(), region, &hub) => {}
         }
     }
 }
 
 /// Waits until `hub` is no longer the hub of the region.
 pub(super) async fn wait_replaced(
-    mesh: &Mesh,
     mut members: watch::Receiver<Arc<Membership>>,
     region: RegionId,
     hub: &NodeId,
 ) {
-    while placement::hub_of(mesh, &members.borrow_and_update(), region).as_ref() == Some(hub) {
-        if let Ok(Err(_)) = tokio::time::timeout(RECHECK_INTERVAL, members.changed()).await {
+    while placement::hub_of(&members.borrow_and_update(), region).as_ref() == Some(hub) {
+        if members.changed().await.is_err() {
             return std::future::pending().await;
         }
     }

@@ -1,8 +1,7 @@
 //! Selects the hub of a region, and restricts presence to the regions that may serve a tenant.
 
-use mesh::{Membership, Mesh};
+use mesh::Membership;
 use topology::{ServeDecision, World};
-use wire::version::Feature;
 use wire::{NodeId, NodeRole, RegionId, TenantId};
 
 /// Returns whether a region's edges may serve a tenant, and so may know its users' presence.
@@ -14,20 +13,14 @@ pub(super) fn may_serve(world: &World, region: RegionId, tenant: &TenantId) -> b
 }
 
 /// Returns the presence hub of a region, or `None` if the region has no live edge.
-pub(super) fn hub_of(mesh: &Mesh, members: &Membership, region: RegionId) -> Option<NodeId> {
-    longest_running(members, region, |node| !mesh.lacks_feature(node, Feature::Presence))
-}
-
+///
 /// Picks the longest-running edge, preferring those that are not draining. A restart moves the hub
 /// only if the hub itself restarts.
-fn longest_running(
-    members: &Membership,
-    region: RegionId,
-    is_eligible: impl Fn(&NodeId) -> bool,
-) -> Option<NodeId> {
-    let edges = members.nodes.iter().filter(|(node, _)| {
-        (node.role, node.region) == (NodeRole::Edge, region) && is_eligible(node)
-    });
+pub(super) fn hub_of(members: &Membership, region: RegionId) -> Option<NodeId> {
+    let edges = members
+        .nodes
+        .iter()
+        .filter(|(node, _)| (node.role, node.region) == (NodeRole::Edge, region));
     let first = edges.min_by_key(|(node, state)| (state.draining, state.incarnation, *node));
     first.map(|(node, _)| node.clone())
 }
@@ -49,12 +42,9 @@ mod tests {
         add("r1/edge/1", 5, false);
         add("r1/edge/2", 2, true);
         add("r1/edge/3", 4, false);
-        add("r1/edge/4", 3, false);
         add("r2/edge/1", 1, false);
         let hub = |members: &Membership, region| {
-            let hub =
-                longest_running(members, RegionId(region), |node| node.to_string() != "r1/edge/4");
-            hub.map(|node| node.to_string())
+            hub_of(members, RegionId(region)).map(|node| node.to_string())
         };
         assert_eq!(hub(&members, 1).as_deref(), Some("r1/edge/3"));
         assert_eq!(hub(&members, 3), None);

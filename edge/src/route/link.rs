@@ -19,7 +19,7 @@ use tasks::Backoff;
 use tokio::sync::{Notify, watch};
 use wire::command::{Answer, Refusal};
 use wire::stream::{FromOwner, StreamEnd, ToOwner};
-use wire::version::{self, Feature};
+use wire::version;
 use wire::{NodeId, RegionId, ShardId};
 
 use super::feed::{Feed, RelayWatches as _, Watches};
@@ -244,10 +244,9 @@ async fn write<F: Feed>(route: &Route<F>, link: &Link<F>, mut sender: Sender) {
         }
         let (watches, more_watches) =
             link.interest(|interest| (interest.frames(FRAMES_PER_FLUSH), interest.has_frames()));
-        let is_supported = sender.missing_feature(Some(Feature::Signals)).is_none();
         let with_receipts = !route.shedding.sheds(Work::Receipts);
         let signals = link.signals().take(Instant::now(), with_receipts);
-        let signals: Vec<ToOwner> = signals.filter(|_| is_supported).collect();
+        let signals: Vec<ToOwner> = signals.collect();
         if requests.is_empty() && watches.is_empty() && signals.is_empty() && !more {
             link.wakeup.notified().await;
             // Yield so that concurrent requests are sent in one packet.

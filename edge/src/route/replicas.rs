@@ -6,21 +6,16 @@ use telemetry::trace::{Kind, Span};
 use topology::placement::{self, LiveNodes};
 use wire::command::Answer;
 use wire::stream::{FromOwner, Purpose, ToReplica};
-use wire::version::Feature;
 use wire::{ConversationId, Durability, NodeId, RegionId};
 
 use super::Route;
 use super::feed::Feed;
 
 impl<F: Feed> Route<F> {
-    /// Returns a core in the nearest region that stores the conversation, if it supports `feature`.
+    /// Returns a core in the nearest region that stores the conversation.
     /// Returns `None` if the owner of a single-region shard is in that region, because the owner
     /// reads only there anyway.
-    pub(crate) fn replica_of(
-        self: &Arc<Self>,
-        conversation: &ConversationId,
-        feature: Feature,
-    ) -> Option<NodeId> {
+    pub(crate) fn replica_of(self: &Arc<Self>, conversation: &ConversationId) -> Option<NodeId> {
         let shard = self.homes.shard_of(conversation);
         // The rows of a moved single-region conversation span shards, and one replica cannot
         // determine which are valid.
@@ -28,15 +23,14 @@ impl<F: Feed> Route<F> {
             return None;
         }
         let members = self.env.mesh.membership().borrow().clone();
-        let is_supported = |node: &&NodeId| !self.env.mesh.lacks_feature(node, Feature::Replicas);
-        let live = LiveNodes::new(members.nodes.keys().filter(is_supported).cloned());
+        let live = LiveNodes::new(members.nodes.keys().cloned());
         let regions = &self.env.world.zone(shard.zone)?.regions;
         let nearest = self.env.world.nearest_first(self.env.mesh.node().region, regions);
         let replica =
             nearest.into_iter().find_map(|region| placement::follower(&shard, region, &live))?;
         let is_owner_local = shard.durability == Durability::Region
             && self.is_served_in(conversation, replica.region);
-        (!is_owner_local && !self.env.mesh.lacks_feature(&replica, feature)).then_some(replica)
+        (!is_owner_local).then_some(replica)
     }
 
     /// Returns whether the conversation's owner is known to be in this region.

@@ -164,7 +164,7 @@ fn other_edges(sessions: &Sessions, user: &UserKey) -> Vec<NodeId> {
     members.nodes.keys().filter(is_other).cloned().collect()
 }
 
-/// Returns `None` unless the edge has removed the device or is too old to do so.
+/// Returns `None` unless the edge has removed the device.
 async fn request_removal(sessions: &Sessions, edge: &NodeId, removal: &Removal) -> Option<()> {
     let channel = sessions.env.mesh.open(edge, Purpose::Control).await.ok()?;
     let (mut sender, mut receiver) = channel.split();
@@ -175,8 +175,7 @@ async fn request_removal(sessions: &Sessions, edge: &NodeId, removal: &Removal) 
         .await
         .ok()?;
     let reply = NodeReply::from_bytes(&receiver.recv().await.ok()??).ok()?;
-    matches!(reply, NodeReply::Done { result: Ok(()), .. } | NodeReply::Unsupported { .. })
-        .then_some(())
+    matches!(reply, NodeReply::Done { result: Ok(()), .. }).then_some(())
 }
 
 /// Removes a device from this region's list, and ends the sessions that the region knows of.

@@ -266,15 +266,15 @@ impl Homes {
         if id.kind == ConversationKind::User {
             return;
         }
+        let since = wire::change::StreamPosition { epoch: change.epoch, ver: change.ver };
         let joined = |at_ver| MeshCommand::NoteJoined {
             conversation: id,
             name: None,
             joined_seq: 1,
             at_ver,
-            since: Default::default(),
+            since,
         };
-        let left =
-            |at_ver| MeshCommand::NoteLeft { conversation: id, at_ver, since: Default::default() };
+        let left = |at_ver| MeshCommand::NoteLeft { conversation: id, at_ver, since };
         let notes: Vec<(UserId, MeshCommand)> = match change.event {
             Event::Created(created) => {
                 created.members.into_iter().map(|(user, _)| (user, joined(1))).collect()
@@ -437,6 +437,7 @@ impl Homes {
                 let (lines, _) = home.state.inbox_items(after.as_ref(), usize::from(limit));
                 Answer::Inbox { lines, next: None, head_ver }
             }
+            Query::Leaves { after_ms, until_ms } => home.state.inbox().leaves(after_ms, until_ms),
             Query::ConversationCount => {
                 Answer::ConversationCount(u32::try_from(home.state.inbox().count()).unwrap())
             }
@@ -457,7 +458,6 @@ impl Homes {
             | Query::MlsGroup
             | Query::Handshake { .. }
             | Query::DeviceKeys { .. }
-            | Query::Leaves { .. }
             | Query::Restrictions { .. }
             | Query::Invites
             | Query::InvitePreview { .. }

@@ -2205,7 +2205,7 @@ export interface components {
             bot?: boolean;
             /** @description In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes. */
             ciphertext?: string;
-            /** @description The sender's idempotency key. Older edges include it only in history. */
+            /** @description The sender's idempotency key. */
             client_msg_id?: string;
             /** @description True if the message was deleted. It then has no content. */
             deleted?: boolean;
@@ -2466,7 +2466,7 @@ export interface components {
             seq: number;
             /** @description When the change was ordered, in Unix milliseconds. */
             ts_ms: number;
-            /** @description The `ver` of the change. Absent if an older node committed it. */
+            /** @description The `ver` of the change. */
             ver?: number;
         };
         /**
@@ -3384,7 +3384,7 @@ export interface components {
             seq: number;
             /** @description When the change was ordered, in Unix milliseconds. */
             ts_ms: number;
-            /** @description The `ver` of the change. Absent if an older node committed it. */
+            /** @description The `ver` of the change. */
             ver?: number;
         };
         /**

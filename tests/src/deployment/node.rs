@@ -92,8 +92,6 @@ impl Node {
     pub(super) fn configure(&self, store: &str) {
         let addr = |port| SocketAddr::new(self.address, port);
         let role_section = match self.role {
-            // Version 0.1.0 would reject the setting below.
-            NodeRole::Core if std::env::var_os("HEARTH_RELEASE_BIN").is_some() => store.to_owned(),
             // The regions vote as distant ones would.
             NodeRole::Core => format!("[limits]\nvoter_rtt_min_ms = 0\n{store}"),
             NodeRole::Worker => format!("{store}[services]\nfile = \"../services.toml\"\n"),

@@ -157,13 +157,11 @@ impl<'a> Run<'a> {
         let mut rng = SmallRng::seed_from_u64(options.seed);
         let tick = Duration::from_millis(scenario.tick_ms.max(1));
         let mut cluster = Cluster::new(&scenario.world, rng.random(), tick, options.mutant)?;
-        let mut newer: &[Feature] = &Feature::ALL;
         if scenario.load.erasures > 0 {
             cluster.enable_compliance();
-            newer = &[Feature::Compliance];
         }
         if scenario.is_upgrade() {
-            cluster.features = Features::all_except(newer);
+            cluster.features = Features::all_except(&Feature::ALL);
         }
         let ledger = Ledger::new(timeline);
         let (phase, phase_rx) = watch::channel(Phase::Settle);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hearth_sim::explore::{self, cores};
-use hearth_sim::fault::{Fault, ScheduledFault};
+use hearth_sim::fault::Fault;
 use hearth_sim::outcome::Outcome;
 use hearth_sim::run::{RunOptions, run};
 use hearth_sim::scenario::shipped::{SHIPPED, shipped};
@@ -300,18 +300,6 @@ fn erasures_survive_moves_a_failover_and_its_salvage() {
     let returned_ms = outcome.incidents[0].to_ms.unwrap();
     let hidden = times_of(&outcome, "erasure hidden");
     assert!(hidden.len() == 2 && hidden.iter().all(|at_ms| *at_ms > returned_ms), "{hidden:?}");
-}
-
-#[test]
-fn no_erasure_starts_while_a_node_lacks_the_feature() {
-    let mut scenario = Scenario { load_ms: 11_000, ..erasure_scenario() };
-    (scenario.load.erasures, scenario.load.erase_at_s) = (1, 1.0);
-    let fault = Fault::RollingRestart { is_upgrade: true };
-    scenario.faults = vec![ScheduledFault { at_ms: 8_000, for_ms: None, fault }];
-    let outcome = run_seed(&scenario, 1);
-    assert_passed(&outcome);
-    let accepted = times_of(&outcome, "erasure accepted");
-    assert!(accepted.len() == 1 && accepted[0] >= 8_000, "{accepted:?}");
 }
 
 #[test]

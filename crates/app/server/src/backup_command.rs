@@ -157,6 +157,8 @@ async fn create(options: Create) -> anyhow::Result<()> {
         return options.for_each_zone(deployment.zones(), back_up).await;
     }
     let dir = &options.mesh.data.path()?;
+    // The world file of another format may not parse.
+    ::store::embedded::check_format(dir)?;
     let world = read_world(&dir.join("world.toml"));
     let world = world.with_context(|| format!("{} holds no mesh", dir.display()))?;
     let zones: Vec<String> = world.zones.iter().map(|zone| zone.name.clone()).collect();

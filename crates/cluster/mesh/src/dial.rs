@@ -47,11 +47,30 @@ pub(crate) enum DialError {
     #[error("{0}")]
     Connect(#[from] quinn::ConnectError),
     #[error("{0}")]
-    Connection(#[from] quinn::ConnectionError),
+    Connection(#[source] ConnectionError),
+    #[error(
+        "the peer does not use mesh format {}: run the same version of Hearth on both nodes",
+        wire::version::FORMAT
+    )]
+    OtherFormat,
     #[error("{0}")]
     Handshake(#[from] HandshakeError),
     #[error("{0}")]
     NotAdmitted(#[from] NotAdmitted),
+}
+
+impl From<ConnectionError> for DialError {
+    fn from(error: ConnectionError) -> Self {
+        let mismatch =
+            TransportErrorCode::crypto(rustls::AlertDescription::NoApplicationProtocol.into());
+        match error {
+            ConnectionError::TransportError(local) if local.code == mismatch => Self::OtherFormat,
+            ConnectionError::ConnectionClosed(close) if close.error_code == mismatch => {
+                Self::OtherFormat
+            }
+            error => Self::Connection(error),
+        }
+    }
 }
 
 impl DialError {
@@ -59,7 +78,7 @@ impl DialError {
     /// logged as a warning for the operator.
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
-            Self::Identity(_) | Self::NotAdmitted(_) => true,
+            Self::Identity(_) | Self::NotAdmitted(_) | Self::OtherFormat => true,
             Self::Handshake(error) => !matches!(
                 error,
                 HandshakeError::Send(_) | HandshakeError::Recv(RecvError::Broken(_))

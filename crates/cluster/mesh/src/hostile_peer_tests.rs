@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, Connection, ConnectionError, Endpoint, ReadError, TokioRuntime, VarInt};
 use tokio::time::timeout;
 use wire::NodeId;
@@ -13,6 +14,7 @@ use wire::version::Features;
 
 use crate::ca::{Identity, MeshCa};
 use crate::channel::Channel;
+use crate::dial::DialError;
 use crate::error::{RecvError, SendError};
 use crate::node::Mesh;
 use crate::options::{MeshOptions, Timings};
@@ -323,4 +325,17 @@ async fn gossip_that_impersonates_another_node_is_dropped() {
     let own = membership.wait_for(|now| now.is_alive(&node("r2/core/7")));
     timeout(DEADLINE, own).await.unwrap().unwrap();
     assert!(!mesh.membership().borrow().is_alive(&node("r3/core/1")));
+}
+
+#[tokio::test]
+async fn a_node_of_an_older_format_is_refused_with_the_reason() {
+    let ca = MeshCa::create().unwrap();
+    let mesh = start(&ca, "r1/core/1");
+    let rogue = Rogue::connect(&ca, "r1/edge/1", &mesh).await.unwrap();
+    let tls = Tls::new(&rogue.name, ca.issue(&rogue.name).unwrap()).unwrap();
+    let older = tls.client(mesh.node(), b"hearth-mesh/1").unwrap();
+    let config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(older).unwrap()));
+    let connecting = rogue.endpoint.connect_with(config, mesh.local_addr(), SERVER_NAME).unwrap();
+    let error = DialError::from(timeout(DEADLINE, connecting).await.unwrap().unwrap_err());
+    assert!(matches!(error, DialError::OtherFormat) && error.is_refusal(), "{error}");
 }

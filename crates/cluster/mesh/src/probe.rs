@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::Net;
-use quinn::{ClientConfig, Connection, ConnectionError, Endpoint, EndpointConfig, TokioRuntime};
+use quinn::{ClientConfig, Connection, Endpoint, EndpointConfig, TokioRuntime};
 use tasks::clock;
 use tokio::time::timeout;
 use wire::NodeId;
@@ -19,13 +19,14 @@ use wire::stream::{Notice, StreamHeader};
 use crate::ca::Identity;
 use crate::channel::Channel;
 use crate::context::NodeContext;
+use crate::dial::DialError;
 use crate::handshake::recv_frame;
 use crate::packet_filter::PacketFilter;
 use crate::proof::IdentityError;
 use crate::socket::{self, Mute};
 use crate::tls::{self, Tls};
 use crate::wall_clock::signed_difference;
-use crate::{codes, review, wildcard};
+use crate::{review, wildcard};
 
 /// Timeout for each direction.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -68,25 +69,18 @@ impl Prober {
         Ok(Self { tls: Arc::new(Tls::new(&node, identity)?), node, net, source })
     }
 
-    /// Probes a peer within 6 s. Returns `None` if it admits the node but predates probes.
+    /// Probes a peer within 6 s.
     ///
     /// # Errors
     /// Fails with the reason if the peer is unreachable or either side rejects the other.
-    pub async fn probe(
-        &self,
-        peer: &NodeId,
-        addr: SocketAddr,
-    ) -> Result<Option<ProbeReport>, String> {
-        let Some(Greeting { mut channel, clock_ahead_ms }) = self.greet(peer, addr, true).await?
-        else {
-            return Ok(None);
-        };
+    pub async fn probe(&self, peer: &NodeId, addr: SocketAddr) -> Result<ProbeReport, String> {
+        let Greeting { mut channel, clock_ahead_ms } = self.greet(peer, addr, true).await?;
         let inbound = match timeout(TIMEOUT, recv_frame(&mut channel)).await {
             Ok(Ok(error)) if error.is_empty() => Ok(()),
             Ok(Ok(error)) => Err(String::from_utf8_lossy(&error).into_owned()),
             Ok(Err(_)) | Err(_) => Err(NO_RESPONSE.to_owned()),
         };
-        Ok(Some(ProbeReport { clock_ahead_ms, inbound }))
+        Ok(ProbeReport { clock_ahead_ms, inbound })
     }
 
     async fn greet(
@@ -94,20 +88,13 @@ impl Prober {
         peer: &NodeId,
         addr: SocketAddr,
         dial_back: bool,
-    ) -> Result<Option<Greeting>, String> {
+    ) -> Result<Greeting, String> {
         let exchange = async {
             let connection = self.connect(peer, addr).await.map_err(|error| error.to_string())?;
             if let Ok(greeting) = self.read_clock(&connection, peer, dial_back).await {
-                return Ok(Some(greeting));
+                return Ok(greeting);
             }
-            match connection.closed().await {
-                ConnectionError::ApplicationClosed(close)
-                    if close.error_code == codes::PROTOCOL =>
-                {
-                    Ok(None)
-                }
-                reason => Err::<_, String>(reason.to_string()),
-            }
+            Err(connection.closed().await.to_string())
         };
         timeout(TIMEOUT, Box::pin(exchange)).await.map_err(|_| NO_RESPONSE.to_owned())?
     }
@@ -122,7 +109,7 @@ impl Prober {
             Arc::new(TokioRuntime),
         )?;
         let config = ClientConfig::new(Arc::new(self.tls.quic_client(peer)?));
-        Ok(endpoint.connect_with(config, addr, tls::SERVER_NAME)?.await?)
+        Ok(endpoint.connect_with(config, addr, tls::SERVER_NAME)?.await.map_err(DialError::from)?)
     }
 
     async fn read_clock(

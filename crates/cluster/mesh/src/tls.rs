@@ -29,9 +29,16 @@ use crate::proof::{self, IdentityError};
 /// Placeholder server name for the TLS API. The server is identified by its URI SAN instead.
 pub(crate) const SERVER_NAME: &str = "mesh.hearth.internal";
 
-/// ALPN protocol of the TLS session inside a relayed stream. It differs from a link's so that the
-/// two cannot be confused.
-const RELAYED_ALPN: &[u8] = b"hearth-mesh/1+relayed";
+/// Returns the ALPN protocol of a link. Nodes with different formats fail the TLS handshake.
+fn link_alpn() -> Vec<u8> {
+    format!("hearth-mesh/{}", wire::version::FORMAT).into_bytes()
+}
+
+/// Returns the ALPN protocol of the TLS session inside a relayed stream. It differs from a link's
+/// so that the two cannot be confused.
+fn relayed_alpn() -> Vec<u8> {
+    [link_alpn().as_slice(), b"+relayed"].concat()
+}
 
 /// Builds a node's TLS configurations.
 pub(crate) struct Tls {
@@ -51,7 +58,7 @@ impl Tls {
             return Err(IdentityError::WrongNode { actual, expected: node.clone() });
         }
         let tls = Self::of(identity)?;
-        tls.client(node, wire::version::ALPN)?;
+        tls.client(node, &link_alpn())?;
         Ok(tls)
     }
 
@@ -72,30 +79,30 @@ impl Tls {
             identity,
             client_verifier: Arc::new(AnyNodeVerifier { chain }),
         };
-        tls.server(wire::version::ALPN)?;
+        tls.server(&link_alpn())?;
         Ok(tls)
     }
 
     /// Returns the QUIC client configuration for dialing `expected`.
     pub(crate) fn quic_client(&self, expected: &NodeId) -> Result<QuicClientConfig, IdentityError> {
-        QuicClientConfig::try_from(self.client(expected, wire::version::ALPN)?)
+        QuicClientConfig::try_from(self.client(expected, &link_alpn())?)
             .map_err(|error| IdentityError::Tls(error.to_string()))
     }
 
     /// Returns the QUIC server configuration.
     pub(crate) fn quic_server(&self) -> Result<QuicServerConfig, IdentityError> {
-        QuicServerConfig::try_from(self.server(wire::version::ALPN)?)
+        QuicServerConfig::try_from(self.server(&link_alpn())?)
             .map_err(|error| IdentityError::Tls(error.to_string()))
     }
 
     /// Returns the client configuration for reaching `expected` through a relay.
     pub(crate) fn relayed_client(&self, expected: &NodeId) -> Result<ClientConfig, IdentityError> {
-        self.client(expected, RELAYED_ALPN)
+        self.client(expected, &relayed_alpn())
     }
 
     /// Returns the server configuration for relayed channels.
     pub(crate) fn relayed_server(&self) -> Result<ServerConfig, IdentityError> {
-        self.server(RELAYED_ALPN)
+        self.server(&relayed_alpn())
     }
 
     /// Returns the private key's bytes, for deriving other secrets.
@@ -108,7 +115,11 @@ impl Tls {
         self.identity.expires_at()
     }
 
-    fn client(&self, expected: &NodeId, alpn: &[u8]) -> Result<ClientConfig, IdentityError> {
+    pub(crate) fn client(
+        &self,
+        expected: &NodeId,
+        alpn: &[u8],
+    ) -> Result<ClientConfig, IdentityError> {
         let verifier = ExpectedNodeVerifier {
             expected: expected.clone(),
             roots: self.roots.clone(),

@@ -311,7 +311,7 @@ mod tests {
     use std::time::Duration;
 
     use wire::command::Query;
-    use wire::version::Features;
+    use wire::version::{Features, TEST_QUERY_KIND};
 
     use super::*;
 
@@ -391,12 +391,16 @@ mod tests {
     #[test]
     fn requests_that_the_owner_does_not_support_are_rejected_and_the_rest_are_sent() {
         let mut pending = queue_with(3);
-        pending.entries[1].required = Some(Feature::Moves);
+        let query =
+            wire::command::Query::Unknown(wire::codec::Unknown::new(TEST_QUERY_KIND, Vec::new()));
+        let conversation = pending.entries[1].conversation;
+        let frame = ToOwner::Query { rid: 2, actor: None, conversation, query };
+        pending.entries[1].required = Request::new(conversation, &frame, (), None).required;
         let older = Features::default();
         let unsupported = pending.take_unsupported(9, |required| older.missing(required));
         assert_eq!(
             unsupported.iter().map(|(_, feature)| *feature).collect::<Vec<_>>(),
-            [Feature::Moves]
+            [Feature::Test]
         );
         assert_eq!(pending.take_unsent(9).len(), 2);
         assert!(pending.complete(2).is_none() && pending.complete(4).is_some());

@@ -27,9 +27,7 @@ pub struct DedupeEntry {
     /// [`crate::shard::Starts::owns`] this position, because the row may belong to a message that
     /// was lost with its region.
     pub at: Position,
-    /// The `ver` of the change, or 0 if the entry was written by an older version that did not
-    /// record it.
-    #[serde(default)]
+    /// The `ver` of the change.
     pub ver: u64,
 }
 

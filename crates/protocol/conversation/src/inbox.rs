@@ -34,7 +34,7 @@ pub struct Join {
     /// First seq that counts as unread for the user.
     pub joined_seq: u64,
     /// Time at which the user stream recorded the join or leave, in milliseconds since the Unix
-    /// epoch. 0 if written by an older version.
+    /// epoch.
     pub joined_ms: u64,
     /// The latest message known from activity notes, if any.
     pub last: Option<NotedMessage>,
@@ -85,15 +85,10 @@ impl Join {
         }
     }
 
-    /// Returns whether a membership note is no newer than this state. If either comes from an older
-    /// node, which sends no position, they are compared by `at_ver`.
+    /// Returns whether a membership note is no newer than this state.
     #[must_use]
-    pub fn covers(&self, at_ver: u64, since: StreamPosition) -> bool {
-        if [self.since, since].contains(&StreamPosition::default()) {
-            self.at_ver >= at_ver
-        } else {
-            self.since >= since
-        }
+    pub fn covers(&self, since: StreamPosition) -> bool {
+        self.since >= since
     }
 
     /// Returns whether the note adds information about the conversation's last message.

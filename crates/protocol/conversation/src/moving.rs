@@ -192,7 +192,6 @@ impl Location {
     #[must_use]
     pub fn is_abandoned(&self, stamp: Position, starts: &Starts) -> bool {
         self.placement.shard.durability == Durability::Region
-            && stamp != Position::default()
             && self.is_row_valid(stamp, starts) == Some(false)
     }
 

@@ -43,11 +43,9 @@ impl Gap {
         self.starts.owns(at) && at.slot < self.from
     }
 
-    /// Returns whether `at` is in the gap. Rows written by older versions have no position, and are
-    /// assumed to be in it.
+    /// Returns whether `at` is in the gap.
     fn contains(&self, at: Position) -> bool {
-        at == Position::default()
-            || (self.starts.owns(at) && self.from <= at.slot && at.slot < self.until)
+        self.starts.owns(at) && self.from <= at.slot && at.slot < self.until
     }
 
     /// Packs receipts into frames at the last slot of the gap. Receipts are ordered by their own
@@ -192,10 +190,10 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_a_lost_term_are_skipped_and_rows_without_a_position_are_included() {
-        let positions = [Position::default(), at(1, 12), at(2, 12)];
+    fn rows_of_a_lost_term_are_skipped() {
+        let positions = [at(1, 12), at(2, 12)];
         let changes = (1..).zip(positions).map(|(ver, at)| (at, change(ver, None))).collect();
-        assert_eq!(frames(changes), vec![(Position::default(), vec![1]), (at(2, 12), vec![3])]);
+        assert_eq!(frames(changes), vec![(at(2, 12), vec![2])]);
     }
 
     #[test]
@@ -238,7 +236,6 @@ mod tests {
             gap().may_contain(&head(at(2, 4))),
             "a head from a lost term proves nothing about earlier changes"
         );
-        assert!(gap().may_contain(&head(Position::default())));
         assert_eq!(gap().end(), at(2, 15));
     }
 }

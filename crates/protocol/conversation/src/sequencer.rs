@@ -279,11 +279,9 @@ impl Conversation {
         for (at, change) in changes.iter().filter(|(_, change)| change.ver > head_ver) {
             let is_move_in = matches!(change.event, Event::MovedIn(_));
             let shard = self.location.placement.shard;
-            if *at != Position::default() {
-                let Some(starts) = starts.get(&shard) else { return Replayed::NeedsStarts(shard) };
-                if !starts.is_current_or_newer(*at) {
-                    return Replayed::Truncated;
-                }
+            let Some(starts) = starts.get(&shard) else { return Replayed::NeedsStarts(shard) };
+            if !starts.is_current_or_newer(*at) {
+                return Replayed::Truncated;
             }
             if is_move_in == self.location.arrived || self.apply(change, *at).is_err() {
                 return Replayed::Truncated;

@@ -115,7 +115,7 @@ fn command() -> impl Strategy<Value = (u8, Command)> {
         3 => settings_or_invite().prop_map(Command::from),
         1 => users().prop_map(|members| UserCommand::CreateGroup { name: "tea".into(), members }.into()),
         1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteJoined {
-            conversation: group_id(n), name: None, joined_seq: at_ver, at_ver, since: Default::default() }.into()),
+            conversation: group_id(n), name: None, joined_seq: at_ver, at_ver, since: note_position(at_ver) }.into()),
         1 => (0..3u8, 0..9u64, 0..3u64).prop_map(move |(n, seq, more)| MeshCommand::NoteActive {
             conversations: vec![Activity {
                 conversation: group_id(n), seq, ts_ms: 900 + seq, until_ms: 900 + seq + more,
@@ -133,9 +133,13 @@ fn command() -> impl Strategy<Value = (u8, Command)> {
             let display_name = Some(format!("{n}").into());
             UserCommand::ChangeProfile(ProfileChange { display_name, ..Default::default() }).into()
         }),
-        1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteLeft { conversation: group_id(n), at_ver, since: Default::default() }.into()),
+        1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteLeft { conversation: group_id(n), at_ver, since: note_position(at_ver) }.into()),
     ];
     (0..4u8, command)
+}
+
+fn note_position(ver: u64) -> wire::change::StreamPosition {
+    wire::change::StreamPosition { epoch: Epoch(1), ver }
 }
 
 /// The state of both conversations after a history, and the resulting log. Frames hold up to three

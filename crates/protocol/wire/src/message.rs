@@ -108,8 +108,8 @@ impl Draft {
         }
     }
 
-    /// Omits empty trailing fields. An older owner would include them in the fingerprint, so a
-    /// retry across an upgrade would look like a different message.
+    /// Omits empty trailing fields, so that appending one does not change the fingerprint of a
+    /// message that is retried across an upgrade.
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let Self { client_msg_id, body, reply_to, thread, mentions, meta, attachments, unknown } =
             self;

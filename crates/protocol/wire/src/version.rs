@@ -1,11 +1,9 @@
 //! Version and feature negotiation for rolling upgrades.
 //!
-//! The major version is negotiated in TLS ([`ALPN`]). Within a major version, each node advertises
-//! its [`Features`] when it opens a link or a stream. A frame that older nodes do not support
-//! declares the feature that it [`needs`](crate::stream::ToOwner::needs). If the peer does not have
-//! that feature, the sender rejects the request or waits instead of sending the frame.
-
-mod needs;
+//! Nodes link only if they have the same [`FORMAT`]. Within a format, each node advertises its
+//! [`Features`] when it opens a link or a stream. A frame that older nodes do not support declares
+//! the feature that it [`needs`](crate::stream::ToOwner::needs). If the peer does not have that
+//! feature, the sender rejects the request or waits instead of sending the frame.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,8 +14,13 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::ErrorCode;
 use crate::command::Refusal;
 
-/// The mesh's TLS application protocol, which includes its major version.
-pub const ALPN: &[u8] = b"hearth-mesh/1";
+/// The major version of everything that is stored or sent between nodes. Data directories,
+/// keyspaces, backups and peers with another format are rejected. Increment it for any change that
+/// the previous build would misread, or that misreads the previous build's data.
+pub const FORMAT: u32 = 3;
+
+/// The kind of the query that needs [`Feature::Test`]. No owner implements it.
+pub const TEST_QUERY_KIND: u16 = u16::MAX;
 
 /// Maximum number of features in a set. A larger set is malformed.
 pub const FEATURES_MAX: usize = 256;
@@ -25,82 +28,23 @@ pub const FEATURES_MAX: usize = 256;
 /// Retry delay for a request that needs a missing feature. An upgrade takes minutes.
 const UPGRADE_RETRY_MS: u64 = 1_000;
 
-/// A capability that older releases of the same major version do not have.
+/// A capability that older releases of the same format do not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Feature {
-    /// Moving a conversation to another home.
-    Moves,
-    /// Edits, deletions and reactions.
-    Amendments,
-    /// Ephemeral signals such as typing indicators.
-    Signals,
-    /// Group settings, pins, invite links and thread pages.
-    Groups,
-    /// Profiles, user settings and blocks.
-    People,
-    /// Presence exchange between edges.
-    Presence,
-    /// Reads from a region-local replica of conversations that are served elsewhere.
-    Replicas,
-    /// Conversations of kind `channel`. An older node cannot parse their ids.
-    Channels,
-    /// Status reports to the consoles of other nodes.
-    Reports,
-    /// Service tables, and services that act on behalf of users. An older node cannot parse table
-    /// ids.
-    Services,
-    /// Bans, reaction moderation, history visibility, presence privacy and unread totals.
-    Safety,
-    /// Scrubs, erasure and retention.
-    Compliance,
-    /// End-to-end encrypted conversations and key packages.
-    Mls,
-    /// Commits by the votes of regions. An older node cannot read the lease row of such a shard.
-    Votes,
-    /// Moves that are announced to their destination.
-    FastMoves,
+    /// Enables nothing. Tests withhold it to exercise the negotiation.
+    Test,
 }
 
 impl Feature {
     /// All features that this version supports.
-    pub const ALL: [Self; 15] = [
-        Self::Moves,
-        Self::Amendments,
-        Self::Signals,
-        Self::Groups,
-        Self::People,
-        Self::Presence,
-        Self::Replicas,
-        Self::Channels,
-        Self::Reports,
-        Self::Services,
-        Self::Safety,
-        Self::Compliance,
-        Self::Mls,
-        Self::Votes,
-        Self::FastMoves,
-    ];
+    pub const ALL: [Self; 1] = [Self::Test];
 
     /// Returns the feature's number on the wire. Numbers are never reused.
     #[must_use]
     pub fn number(self) -> u16 {
         match self {
-            Self::Moves => 1,
-            Self::Amendments => 2,
-            Self::Signals => 3,
-            Self::Groups => 110,
-            Self::People => 120,
-            Self::Presence => 140,
-            Self::Replicas => 150,
-            Self::Channels => 160,
-            Self::Reports => 190,
-            Self::Services => 200,
-            Self::Safety => 210,
-            Self::Compliance => 220,
-            Self::Mls => 230,
-            Self::Votes => 240,
-            Self::FastMoves => 250,
+            Self::Test => 1,
         }
     }
 
@@ -108,21 +52,7 @@ impl Feature {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Self::Moves => "moves",
-            Self::Amendments => "amendments",
-            Self::Signals => "signals",
-            Self::Groups => "groups",
-            Self::People => "people",
-            Self::Presence => "presence",
-            Self::Replicas => "replicas",
-            Self::Channels => "channels",
-            Self::Reports => "reports",
-            Self::Services => "services",
-            Self::Safety => "safety",
-            Self::Compliance => "compliance",
-            Self::Mls => "mls",
-            Self::Votes => "votes",
-            Self::FastMoves => "fast-moves",
+            Self::Test => "test",
         }
     }
 }
@@ -234,25 +164,25 @@ mod tests {
 
     #[test]
     fn unknown_features_are_preserved() {
-        let numbers: BTreeSet<u16> = [Feature::Moves.number(), 999].into();
+        let numbers: BTreeSet<u16> = [Feature::Test.number(), 999].into();
         let mut bytes = Vec::new();
         codec::write(&numbers, &mut bytes);
         let read: Features = postcard::from_bytes(&bytes).unwrap();
-        assert!(read.has(Feature::Moves));
-        assert_eq!(read.to_string(), "moves,999");
+        assert!(read.has(Feature::Test));
+        assert_eq!(read.to_string(), "test,999");
         assert_eq!(postcard::to_stdvec(&read).unwrap(), bytes);
     }
 
     #[test]
     fn withheld_features_are_reported_as_missing() {
-        let older = Features::all_except(&[Feature::Moves]);
-        assert!(!older.has(Feature::Moves) && Features::all().has(Feature::Moves));
+        let older = Features::all_except(&[Feature::Test]);
+        assert!(!older.has(Feature::Test) && Features::all().has(Feature::Test));
         assert_eq!(
-            (older.missing(None), older.missing(Some(Feature::Moves))),
-            (None, Some(Feature::Moves))
+            (older.missing(None), older.missing(Some(Feature::Test))),
+            (None, Some(Feature::Test))
         );
         assert_eq!(older.intersection(&Features::all()), older);
-        assert!(missing_feature(Feature::Moves).code.is_retryable());
+        assert!(missing_feature(Feature::Test).code.is_retryable());
     }
 
     #[test]

@@ -43,7 +43,6 @@ struct Payload {
     session: u64,
     jti: String,
     iat_ms: u64,
-    #[serde(default)]
     era: Era,
 }
 

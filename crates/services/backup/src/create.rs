@@ -15,7 +15,7 @@ use crate::manifest::{Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summa
 use crate::repository::{LATEST, Repository};
 use crate::segment::{Check, Writer};
 use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
-use crate::{fork, status};
+use crate::{fork, manifest, status};
 
 const ATTEMPTS_MAX: u32 = 5;
 /// A chain is extended for at most this long, which bounds the log that a restore replays.
@@ -56,6 +56,7 @@ pub async fn create(
     options: &CreateOptions,
     settings: &Settings,
 ) -> anyhow::Result<Summary> {
+    manifest::check_newest_format(repository).await?;
     status::ensure_restored(&*zone.raw, &zone.zone).await?;
     Box::pin(fork::on_backup(zone, repository)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;

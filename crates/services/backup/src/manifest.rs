@@ -7,14 +7,15 @@ use bytes::Bytes;
 use conversation::shard::Lease;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
+use wire::version::FORMAT;
 use wire::{Epoch, Position, ShardId, Slot};
 
 use crate::repository::{BACKUPS, LATEST, Repository};
 use crate::segment::{Check, Reader, Segment, checksum};
 
-/// The first line of a manifest has this version and the checksum of the JSON that follows. Records
-/// are positional, so changing one of them requires a new version.
-const FORMAT: &str = "hearth-backup-1";
+/// The first line of a manifest has this prefix, the [`FORMAT`] and the checksum of the JSON that
+/// follows. Records are positional, so changing one of them requires a new format.
+const PREFIX: &str = "hearth-backup-";
 pub(crate) const CHAIN_LENGTH_MAX: usize = 1_000;
 const CONCURRENT_CHECKS_MAX: usize = 4;
 
@@ -51,7 +52,6 @@ pub struct Manifest {
     pub(crate) state: Vec<Segment>,
     pub(crate) settings: Vec<Segment>,
     /// The keys of the era markers and mirrored erasures at the time of the backup.
-    #[serde(default)]
     pub(crate) required: Vec<Segment>,
 }
 
@@ -108,7 +108,7 @@ impl Manifest {
 
     fn encode(&self) -> String {
         let json = serde_json::to_string(self).expect("plain data in memory always serializes");
-        format!("{FORMAT} {}\n{json}", checksum(json.as_bytes()))
+        format!("{PREFIX}{FORMAT} {}\n{json}", checksum(json.as_bytes()))
     }
 
     pub(crate) async fn write(&self, repository: &Repository) -> anyhow::Result<()> {
@@ -116,11 +116,12 @@ impl Manifest {
     }
 
     fn decode(bytes: &[u8], repository: &Repository, id: &str) -> anyhow::Result<Self> {
+        check_format(bytes, repository, id)?;
         let (name, text) = (repository.describe(&key(id)), String::from_utf8_lossy(bytes));
         let (header, json) = text.split_once('\n').unwrap_or_default();
         let (format, sum) = header.split_once(' ').unwrap_or_default();
         ensure!(sum == checksum(json.as_bytes()), "{name} is damaged: checksum mismatch");
-        ensure!(format == FORMAT, "{name} has format {format:?}, but this version reads {FORMAT}");
+        ensure!(format == format!("{PREFIX}{FORMAT}"), "{name} is damaged: invalid header");
         let manifest: Self = serde_json::from_str(json).with_context(|| name.clone())?;
         let is_in_place = manifest.id == id && manifest.zone == repository.zone;
         ensure!(is_in_place, "{name} belongs to another backup");
@@ -132,12 +133,39 @@ pub(crate) fn key(id: &str) -> String {
     format!("{BACKUPS}/{id}/manifest")
 }
 
-/// Returns the intact manifests, oldest first.
+/// Fails if a manifest names another format. A damaged one passes.
+fn check_format(manifest: &[u8], repository: &Repository, id: &str) -> anyhow::Result<()> {
+    let text = String::from_utf8_lossy(manifest);
+    let header = text.strip_prefix(PREFIX).and_then(|rest| rest.split_once(' '));
+    let Some(found) = header.and_then(|(number, _)| number.parse::<u32>().ok()) else {
+        return Ok(());
+    };
+    ensure!(
+        found == FORMAT,
+        "{} has format {found}, but this version reads format {FORMAT}. Use the version that \
+         wrote it for these backups, and another location for new ones",
+        repository.describe(&key(id))
+    );
+    Ok(())
+}
+
+/// Fails if the newest finished backup has another format.
+pub(crate) async fn check_newest_format(repository: &Repository) -> anyhow::Result<()> {
+    for id in repository.ids().await?.into_iter().rev() {
+        if let Some(bytes) = repository.get(&key(&id)).await? {
+            return check_format(&bytes, repository, &id);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the intact manifests, oldest first. Fails if one has another format.
 pub(crate) async fn all(repository: &Repository) -> anyhow::Result<Vec<Manifest>> {
     let mut manifests = Vec::new();
     for id in repository.ids().await? {
-        let bytes = repository.get(&key(&id)).await?;
-        manifests.extend(bytes.and_then(|bytes| Manifest::decode(&bytes, repository, &id).ok()));
+        let Some(bytes) = repository.get(&key(&id)).await? else { continue };
+        check_format(&bytes, repository, &id)?;
+        manifests.extend(Manifest::decode(&bytes, repository, &id).ok());
     }
     manifests.sort_by_key(|manifest| manifest.created_ms);
     Ok(manifests)

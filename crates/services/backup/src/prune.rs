@@ -14,7 +14,7 @@ const UNFINISHED_AGE_MAX: Duration = Duration::from_secs(2 * 24 * 60 * 60);
 /// backups. The chain of the newest backup is always kept. Returns the deleted ids.
 ///
 /// # Errors
-/// Fails without deleting anything if the newest backup is incomplete.
+/// Fails without deleting anything if the newest backup is incomplete, or any has another format.
 pub async fn prune(
     repository: &Repository,
     keep: Duration,
@@ -40,7 +40,7 @@ pub async fn prune(
     // Newest first, so that an interruption leaves no backup without its parent.
     for id in ids.into_iter().rev() {
         let is_known = manifests.iter().any(|manifest| manifest.id == id);
-        // An unreadable manifest may be from a later release, so it gets the full period.
+        // A backup with a damaged manifest gets the full period.
         if is_known
             || id < id_prefix(expired_ms)
             || repository.size(&manifest::key(&id)).await?.is_none()

@@ -1,5 +1,5 @@
 //! Records backups and restores in a zone's store, as progress marks of a shard that does not
-//! exist. That needs no table, earlier releases ignore it, and no backup includes it.
+//! exist. That needs no table, and no backup includes it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -318,3 +318,29 @@ async fn a_purge_ends_a_chain_and_pruning_deletes_whole_chains_except_the_newest
     assert_eq!(site.repository.ids().await.unwrap().len(), 3);
     site.restored().await.assert_frames(SHARD, 5).await;
 }
+
+#[tokio::test]
+async fn backups_of_an_older_format_are_not_read_extended_or_pruned() {
+    let site = Site::used().await;
+    let repository = &site.repository;
+    let id = site.back_up().await.backup_id;
+    let key = manifest::key(&id);
+    let current = repository.get(&key).await.unwrap().unwrap();
+    let (_, rest) = str::from_utf8(&current).unwrap().split_once(' ').unwrap();
+    repository.put(&key, format!("hearth-backup-1 {rest}").into()).await.unwrap();
+
+    let options = CreateOptions { id: new_id(), zones: vec![], extend: None, warnings: vec![] };
+    let errors = [
+        site.newest().await.err(),
+        list(repository).await.err(),
+        Box::pin(create(&site.zone, repository, &options, &Settings::new())).await.err(),
+        prune(repository, DAY, tasks::clock::unix_time() + 100 * DAY).await.err(),
+    ];
+    for error in errors {
+        let error = error.unwrap().to_string();
+        assert!(error.contains("has format 1, but"), "{error}");
+    }
+    assert_eq!(repository.ids().await.unwrap(), [id]);
+    repository.put(&key, current).await.unwrap();
+    site.restored().await.assert_frames(SHARD, 3).await;
+}

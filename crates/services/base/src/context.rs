@@ -17,7 +17,6 @@ use topology::World;
 use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Command, Query, Refusal};
 use wire::service::CallHead;
-use wire::version::{self, Feature};
 use wire::{
     ConversationId, ErrorCode, NodeId, NodeRole, Position, RegionId, ShardId, TenantId, UserId,
     ZoneId,
@@ -141,11 +140,6 @@ impl ServiceContext {
             away.retain(|region| node.role != NodeRole::Core || node.region != *region);
         }
         away
-    }
-
-    /// Returns `home_unavailable` while any connected node lacks the feature.
-    pub fn require_feature(&self, feature: Feature) -> Result<(), Refusal> {
-        self.mesh.node_without(feature).map_or(Ok(()), |_| Err(version::missing_feature(feature)))
     }
 
     /// Returns whether any live node is known to run a service.

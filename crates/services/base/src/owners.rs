@@ -15,7 +15,6 @@ use tokio::sync::oneshot;
 use topology::World;
 use wire::command::{Actor, Answer, Command, Query, Refusal};
 use wire::stream::ToOwner;
-use wire::version::{self, Feature};
 use wire::{ConversationId, ErrorCode, ShardId, TenantId, UserId};
 
 use crate::pools::FairSemaphore;
@@ -29,15 +28,14 @@ const IN_FLIGHT_MAX: usize = 256;
 type Turns = FairSemaphore<Option<TenantId>, Option<UserId>>;
 
 pub(crate) struct Owners {
-    mesh: Mesh,
     client: ShardClient,
     permits: Mutex<HashMap<ShardId, Turns>>,
 }
 
 impl Owners {
     pub(crate) fn new(world: Arc<World>, mesh: Mesh, tasks: Tasks) -> Self {
-        let client = ShardClient::without_retries(world, mesh.clone(), tasks);
-        Self { mesh, client, permits: Mutex::default() }
+        let client = ShardClient::without_retries(world, mesh, tasks);
+        Self { client, permits: Mutex::default() }
     }
 
     #[boxed_async]
@@ -47,12 +45,6 @@ impl Owners {
         actor: Actor,
         command: Command,
     ) -> Result<Answer, Refusal> {
-        // An older core would project the resulting event as nothing, and keep the data.
-        if command.needs() == Some(Feature::Compliance)
-            && self.mesh.node_without(Feature::Compliance).is_some()
-        {
-            return Err(version::missing_feature(Feature::Compliance));
-        }
         let holder = actor.clone();
         let frame = move |rid| ToOwner::Command { rid, actor, conversation, command, trace: None };
         self.request(conversation, Some(&holder), frame).await
@@ -76,10 +68,6 @@ impl Owners {
         actor: Option<&Actor>,
         frame: impl FnOnce(u64) -> ToOwner + Clone + Send + Sync + 'static,
     ) -> Result<Answer, Refusal> {
-        // An older core could not read a log that contains a table's id.
-        if self.mesh.node_without(Feature::Services).is_some() {
-            return Err(version::missing_feature(Feature::Services));
-        }
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
         let mut shard = conversation.shard;
         let answer = async {

@@ -91,7 +91,6 @@ struct JournalEntry {
     #[serde(flatten)]
     entry: Entry,
     /// Whether an erasure has rewritten the entry, which is then already in the chain.
-    #[serde(default)]
     redacted: bool,
 }
 

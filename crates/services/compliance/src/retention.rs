@@ -41,7 +41,6 @@ struct Schedule {
     previous: Option<Policy>,
     effective_ms: u64,
     /// Stored together with the policy, so that a crash cannot lose an audit entry.
-    #[serde(default)]
     unaudited: Vec<Unaudited>,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A scrub takes a `ver`, so it is batched instead of following each edit. Every conversation has a
 //! [mark](ScrubMarkRow), and only the changes after it are examined. Without a mark all of them
-//! are, which covers the data of earlier releases.
+//! are.
 
 use std::collections::HashSet;
 use std::sync::Arc;

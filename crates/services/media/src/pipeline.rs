@@ -241,10 +241,9 @@ impl Attempt<'_> {
         let content_type = if size.is_some() { copy.content_type.as_str() } else { OPAQUE };
         self.check_type(content_type)?;
         let mut content = self.write(ranges::in_chunks(full.into()), content_type).await?;
-        if let Some(((width, height), (thumbnail, thumbnail_type))) = size.zip(thumbnail) {
+        if let Some((thumbnail, thumbnail_type)) = size.and(thumbnail) {
             self.writer(Variant::Thumbnail, thumbnail_type).put(thumbnail.into()).await?;
-            content.image =
-                Some(ImageInfo { width, height, thumbnail_type: thumbnail_type.into() });
+            content.image = Some(ImageInfo { thumbnail_type: thumbnail_type.into() });
         }
         Ok(Content { size, ..content })
     }

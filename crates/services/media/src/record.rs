@@ -46,7 +46,6 @@ pub(crate) struct Record {
     /// period once it has no references.
     pub(crate) was_detached: bool,
     /// Whether the file has been an avatar. If so, it has no grace period once it is replaced.
-    #[serde(default)]
     pub(crate) was_avatar: bool,
     /// The reports that keep the file as evidence. They give access to moderators only.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -73,7 +72,7 @@ pub(crate) struct Content {
     pub(crate) sha256: String,
     /// Present if the file has a thumbnail.
     pub(crate) image: Option<ImageInfo>,
-    /// The displayed width and height. Older records have them only in `image`.
+    /// The displayed width and height.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) size: Option<(u32, u32)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,10 +83,6 @@ pub(crate) struct Content {
 }
 
 impl Content {
-    pub(crate) fn dimensions(&self) -> Option<(u32, u32)> {
-        self.image.as_ref().map(|image| (image.width, image.height)).or(self.size)
-    }
-
     /// Returns the media type of an object, or `None` if the file has no such object.
     pub(crate) fn type_of(&self, variant: Variant) -> Option<&str> {
         match variant {
@@ -99,8 +94,6 @@ impl Content {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ImageInfo {
-    pub(crate) width: u32,
-    pub(crate) height: u32,
     pub(crate) thumbnail_type: String,
 }
 
@@ -340,14 +333,6 @@ mod tests {
                 .try_fold(0, |offset, part| (part.start == offset).then_some(part.end));
             assert_eq!((parts.len(), end), (count, Some(bytes)));
         }
-    }
-
-    #[test]
-    fn content_from_before_replication_keeps_its_dimensions() {
-        let old = r#"{"attempt":"a","content_type":"image/png","bytes":1,"sha256":"",
-            "image":{"width":4,"height":3,"thumbnail_type":"image/jpeg"}}"#;
-        let content: Content = serde_json::from_str(old).unwrap();
-        assert_eq!((content.dimensions(), content.replicas.len()), (Some((4, 3)), 0));
     }
 
     #[test]

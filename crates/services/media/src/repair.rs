@@ -1,6 +1,6 @@
 //! Replicates the files that only this region has, daily and after each purge. This covers a region
-//! that has lost its storage, and files from versions without replication. Before a region is
-//! removed, it also copies that region's files to the others.
+//! that has lost its storage. Before a region is removed, it also copies that region's files to
+//! the others.
 
 use std::collections::HashSet;
 use std::sync::Arc;

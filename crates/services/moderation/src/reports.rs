@@ -113,7 +113,6 @@ struct Row {
     evidence: EntryId,
     /// Set before a held message is posted again, so that the rules do not apply to it.
     is_approved: bool,
-    #[serde(default)]
     erased: Erased,
     /// The ids of the [files] that the media service keeps for this report.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -93,7 +93,7 @@ impl Api {
         }
         let region = context.world.region_name(context.node.region);
         recipient.claim(&registration.address).await?;
-        let device = Device { registration, registered_ms: unix_ms(), region, is_claimed: true };
+        let device = Device { registration, registered_ms: unix_ms(), region };
         recipient.update_devices(|devices| devices.register(id.clone(), device.clone())).await?;
         Ok(Reply::empty())
     }

@@ -79,7 +79,7 @@ impl Recipient {
     pub(crate) async fn owns(&self, device: &Device) -> Result<bool, Refusal> {
         let Slot { table, key, hash } = self.slot(&self.actor.tenant, &device.registration.address);
         let owners: Owners = table.get(&key).await?.unwrap_or_default();
-        Ok(owners.get(&hash).map_or(!device.is_claimed, |owner| *owner == self.subject()))
+        Ok(owners.get(&hash).is_some_and(|owner| *owner == self.subject()))
     }
 
     /// Gives an address up, unless another user has claimed it since.

@@ -74,9 +74,6 @@ pub(crate) struct Device {
     pub(crate) registered_ms: u64,
     /// The region that accepted the registration.
     pub(crate) region: String,
-    /// `false` for a registration from before [owners](crate::owners) were recorded.
-    #[serde(default)]
-    pub(crate) is_claimed: bool,
 }
 
 /// All registrations of a user. They are stored under one key, because every key that has ever been
@@ -222,7 +219,7 @@ mod tests {
 
     fn device(token: &str, registered_ms: u64) -> Device {
         let registration = from_value(json!({"provider": "fcm", "token": token})).unwrap();
-        Device { registration, registered_ms, region: String::new(), is_claimed: true }
+        Device { registration, registered_ms, region: String::new() }
     }
 
     #[test]

@@ -18,7 +18,6 @@ pub(crate) struct Checkpoint {
     /// The time at which replaced documents must be purged from the index files.
     pub(crate) purge_at_ms: Option<u64>,
     /// Whether the index has ever contained a message that was then edited, deleted or expired.
-    #[serde(default)]
     pub(crate) is_tainted: bool,
 }
 

@@ -135,7 +135,6 @@ impl ConsumerContext {
     ) {
         let respond = Box::new(move |response| {
             if let Response::Answered(Err(refusal)) = response {
-                // An owner running an older version may not support the command.
                 tracing::debug!(?refusal, %conversation, "notification rejected, skipping it");
             }
             drop(permit);
@@ -164,8 +163,7 @@ impl ConsumerContext {
     }
 
     /// Like [`ConsumerContext::request`], but follows redirects to the conversation's current shard
-    /// and retries retryable errors, for example from an owner that is too old to support the
-    /// command.
+    /// and retries retryable errors.
     pub async fn request_with_retry(
         &self,
         conversation: ConversationId,

@@ -92,7 +92,7 @@ impl Scylla {
     pub async fn bulk(&self, zone: ZoneId) -> Result<Arc<dyn Bulk>, OpenError> {
         match Box::pin(ZoneTables::prepare(self, zone)).await {
             Ok(tables) => Ok(Arc::new(tables)),
-            Err(source) => Err(OpenError { zone, source: source.into() }),
+            Err(source) => Err(OpenError::NoSchema { zone, source: source.into() }),
         }
     }
 }

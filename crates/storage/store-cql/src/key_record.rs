@@ -57,7 +57,6 @@ impl Handle {
     }
 
     fn key_statements(&self, zone: ZoneId) -> Result<&KeyStatements, StoreError> {
-        let statements = self.statements(zone)?.control.key_record.as_ref();
-        statements.ok_or_else(|| self.corrupt("cannot use the table key_record".to_owned()))
+        Ok(&self.statements(zone)?.control.key_record)
     }
 }

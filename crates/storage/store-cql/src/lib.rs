@@ -229,11 +229,13 @@ pub enum ConnectError {
 
 /// An error from opening a store handle. Nothing was written.
 #[derive(Debug, thiserror::Error)]
-#[error("zone {} does not have the schema that this version needs: apply the schema first", zone.0)]
-pub struct OpenError {
-    /// The affected zone.
-    pub zone: ZoneId,
-    source: Box<PrepareError>,
+pub enum OpenError {
+    /// A keyspace, table or column is missing.
+    #[error("zone {} does not have the schema that this version needs: apply the schema first", zone.0)]
+    NoSchema { zone: ZoneId, source: Box<PrepareError> },
+    /// A zone has another format, or its version cannot be read.
+    #[error(transparent)]
+    Version(#[from] schema::SchemaError),
 }
 
 /// A connection to the cluster from one region. Cheap to clone. Dropping the last clone closes the
@@ -315,17 +317,20 @@ impl Scylla {
     /// Cancel safe: a dropped future only leaves prepared statements in the servers' caches.
     ///
     /// # Errors
-    /// Fails if a keyspace, table or column is missing.
+    /// Fails if a zone has another format, or a keyspace, table or column is missing.
     pub async fn store(&self) -> Result<Arc<dyn Store>, OpenError> {
         let mut zones = Vec::new();
         for (zone, regions) in &self.options.zones {
             if regions.contains(&self.options.region) {
+                Box::pin(self.schema().check_format(*zone)).await?;
                 let statements =
                     Box::pin(Statements::prepare(&self.session, &self.options, *zone)).await;
                 zones.push((
                     *zone,
-                    statements
-                        .map_err(|source| OpenError { zone: *zone, source: source.into() })?,
+                    statements.map_err(|source| OpenError::NoSchema {
+                        zone: *zone,
+                        source: source.into(),
+                    })?,
                 ));
             }
         }

@@ -22,22 +22,22 @@ use std::fmt::Write as _;
 use scylla::client::session::Session;
 use scylla::deserialize::row::DeserializeRow;
 use scylla::errors::{DbError, ExecutionError, RequestAttemptError};
-use scylla::statement::Statement;
+use scylla::statement::{Consistency, Statement};
 use wire::ZoneId;
 
-use self::migrations::{NEWEST, REQUIRED};
+use self::migrations::{MIGRATIONS, NEWEST, REQUIRED};
 pub use self::region_change::RegionChange;
 use self::servers::Dialect;
 pub(super) use self::tables::row_table_graces;
 use self::tables::{ExistingTable, TABLES};
 use super::{ScyllaOptions, datacenters};
 
-/// The oldest schema version whose tables and rows this program can read. (Version 1 had one table
-/// per row type.)
-const FORMAT: i32 = 2;
+/// The version of a new schema. Each format has its own hundred versions, so that a migration of
+/// one format is never mistaken for the schema of another.
+const FIRST: i32 = wire::version::FORMAT.cast_signed() * 100;
 
-const OTHER_FORMAT_FIX: &str = "Use the version of Hearth that wrote the data, or a different \
- [store] prefix to start without it";
+const OTHER_FORMAT_FIX: &str = "Use the version of Hearth that wrote the data. To start without \
+ it, set another [store] prefix, and give the services new directories, buckets and indexes";
 
 /// A schema migration for one zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,8 +86,7 @@ pub enum SchemaError {
     },
     /// The zone holds data in a format that this program cannot read. Nothing was changed.
     #[error(
-        "zone {} holds data of schema version {found}, but this program reads only versions \
-         {FORMAT} to {NEWEST}. {}",
+        "zone {} holds data of schema version {found}, but this program uses version {NEWEST}. {}",
         zone.0, OTHER_FORMAT_FIX
     )]
     OtherFormat { zone: ZoneId, found: i32 },
@@ -124,12 +123,11 @@ fn steps(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<Step> {
         keyspace(options, dialect, zone, &z, false),
     ];
     first.push(format!("CREATE TABLE IF NOT EXISTS {z}.schema_version (version int PRIMARY KEY)"));
-    let tables = TABLES.iter().chain([&tables::KEY_RECORD]);
-    first.extend(tables.map(|table| table.create(options, dialect, zone)));
+    first.extend(TABLES.iter().map(|table| table.create(options, dialect, zone)));
     // Last, so that an interrupted run does not leave founding parameters behind.
     first.extend(founding::statements(options, zone, &z));
-    let first = Step { zone, version: FORMAT, statements: first };
-    [first].into_iter().chain(migrations::steps(options, dialect, zone)).collect()
+    let first = Step { zone, version: FIRST, statements: first };
+    [first].into_iter().chain(migrations::steps(MIGRATIONS, options, dialect, zone)).collect()
 }
 
 fn keyspace(
@@ -180,11 +178,7 @@ impl Schema<'_> {
             if let Some(found) = unsupported_version(&versions) {
                 return Err(SchemaError::OtherFormat { zone: *zone, found });
             }
-            plan.extend(
-                steps(self.options, dialect, *zone)
-                    .into_iter()
-                    .filter(|step| versions.last() < Some(&step.version)),
-            );
+            plan.extend(pending(steps(self.options, dialect, *zone), &versions));
         }
         Ok(plan)
     }
@@ -200,6 +194,13 @@ impl Schema<'_> {
         if let Some(issues) = datacenters::check_names(self.options, &actual) {
             return Ok(vec![issues]);
         }
+        // The fixes for other issues would modify the keyspaces of another format.
+        for (zone, _) in &self.options.zones {
+            if let Some(found) = unsupported_version(&self.versions(*zone).await?) {
+                let problem = format!("zone {} holds data of schema version {found}", zone.0);
+                return Ok(vec![SchemaIssue { problem, hint: OTHER_FORMAT_FIX.into() }]);
+            }
+        }
         // Cores must still start when a datacenter has permanently lost a server.
         let mut issues =
             datacenters::check_sizes(self.options, &actual, self.options.copies / 2 + 1);
@@ -214,6 +215,15 @@ impl Schema<'_> {
         }
         issues.extend(self.check_servers(dialect).await?);
         Ok(issues)
+    }
+
+    /// Fails if the zone holds data of another format.
+    pub(super) async fn check_format(&self, zone: ZoneId) -> Result<(), SchemaError> {
+        // One replica suffices, so that a store can be opened without a quorum.
+        match unsupported_version(&self.read_versions(zone, Consistency::One).await?) {
+            Some(found) => Err(SchemaError::OtherFormat { zone, found }),
+            None => Ok(()),
+        }
     }
 
     async fn check_tables(
@@ -243,12 +253,7 @@ impl Schema<'_> {
             }
         }
         let versions = self.versions(zone).await?;
-        if let Some(found) = unsupported_version(&versions) {
-            issues.push(SchemaIssue {
-                problem: format!("zone {} holds data of schema version {found}", zone.0),
-                hint: OTHER_FORMAT_FIX.into(),
-            });
-        }
+
         if versions.last() < Some(&REQUIRED) {
             let problem = format!("zone {} is not at version {REQUIRED} of the schema", zone.0);
             issues.push(missing(problem));
@@ -257,6 +262,14 @@ impl Schema<'_> {
     }
 
     async fn versions(&self, zone: ZoneId) -> Result<BTreeSet<i32>, SchemaError> {
+        self.read_versions(zone, Consistency::Quorum).await
+    }
+
+    async fn read_versions(
+        &self,
+        zone: ZoneId,
+        consistency: Consistency,
+    ) -> Result<BTreeSet<i32>, SchemaError> {
         let (_, z) = keyspaces(self.options, zone);
         let query = format!(
             "SELECT table_name FROM system_schema.tables WHERE keyspace_name = '{z}' AND table_name = 'schema_version'"
@@ -264,8 +277,10 @@ impl Schema<'_> {
         if self.read::<(String,)>(&query).await?.is_empty() {
             return Ok(BTreeSet::new());
         }
-        let versions: Vec<(i32,)> =
-            self.read(&format!("SELECT version FROM {z}.schema_version")).await?;
+        let query = format!("SELECT version FROM {z}.schema_version");
+        let mut statement = Statement::new(query.as_str());
+        statement.set_consistency(consistency);
+        let versions: Vec<(i32,)> = self.read_with(statement, &query).await?;
         Ok(versions.into_iter().map(|(version,)| version).collect())
     }
 
@@ -297,9 +312,15 @@ impl Schema<'_> {
     }
 }
 
+/// Returns the steps that follow the recorded versions.
+fn pending(mut steps: Vec<Step>, versions: &BTreeSet<i32>) -> Vec<Step> {
+    steps.retain(|step| versions.last() < Some(&step.version));
+    steps
+}
+
 /// Returns the oldest recorded version if this program cannot use it.
 fn unsupported_version(versions: &BTreeSet<i32>) -> Option<i32> {
-    versions.first().copied().filter(|version| !(FORMAT..=NEWEST).contains(version))
+    versions.first().copied().filter(|version| !(FIRST..=NEWEST).contains(version))
 }
 
 fn missing(problem: String) -> SchemaIssue {
@@ -379,6 +400,29 @@ mod tests {
         assert_eq!(unsupported_version(&BTreeSet::from([1])), Some(1));
         let refused = SchemaError::OtherFormat { zone: ZoneId(4), found: 1 }.to_string();
         assert!(refused.starts_with("zone 4 holds data of schema version 1"), "{refused}");
+    }
+
+    #[test]
+    fn no_version_of_an_older_format_is_accepted() {
+        for oldest in 1..FIRST {
+            assert_eq!(unsupported_version(&(oldest..FIRST).collect()), Some(oldest));
+        }
+        assert_eq!(unsupported_version(&BTreeSet::from([2, 3])), Some(2));
+        assert_eq!(NEWEST / 100, FIRST / 100, "the next format starts at the next hundred");
+    }
+
+    #[test]
+    fn only_the_migrations_after_the_recorded_version_are_pending() {
+        let all: [migrations::Migration; 2] =
+            [|_, _, _| vec!["a".into()], |_, _, _| vec!["b".into()]];
+        let pending_after = |version| -> Vec<String> {
+            let steps = migrations::steps(&all, &options(), SCYLLA, ZoneId(1));
+            let steps = pending(steps, &(FIRST..=version).collect());
+            steps.into_iter().flat_map(|step| step.statements).collect()
+        };
+        assert_eq!(pending_after(FIRST), ["a", "b"]);
+        assert_eq!(pending_after(FIRST + 1), ["b"]);
+        assert!(pending_after(FIRST + 3).is_empty(), "a rollback repeats nothing");
     }
 
     #[test]

@@ -186,8 +186,7 @@ pub(super) struct Control {
     pub(super) register_core: PreparedStatement,
     pub(super) renew_core: PreparedStatement,
     pub(super) break_core: PreparedStatement,
-    /// `None` for a zone whose schema predates encryption. Such a zone is never encrypted.
-    pub(super) key_record: Option<KeyStatements>,
+    pub(super) key_record: KeyStatements,
 }
 
 pub(super) struct KeyStatements {
@@ -266,7 +265,7 @@ impl Control {
             ))
             .await?,
             break_core: prepare(format!("UPDATE {ctl}.core_lease SET broken = true WHERE {CORE} IF beat = ?")).await?,
-            key_record: KeyStatements::prepare(session, ctl).await.ok(),
+            key_record: KeyStatements::prepare(session, ctl).await?,
             failed_over: prepare(format!("SELECT region FROM {ctl}.failed_over WHERE zone = ?")).await?,
             fail_over: prepare(format!("INSERT INTO {ctl}.failed_over (zone, region) VALUES (?, ?) IF NOT EXISTS")).await?,
             fail_back: prepare(format!("DELETE FROM {ctl}.failed_over WHERE zone = ? AND region = ? IF EXISTS")).await?,

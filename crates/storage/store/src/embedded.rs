@@ -86,6 +86,7 @@ pub enum RegionState {
     Closed,
 }
 
+pub use self::format::check_format;
 pub use self::health::{Health, Reserve};
 pub use self::report::{Finding, OpenError, OpenReport, RegionReport};
 
@@ -201,6 +202,7 @@ impl Embedded {
     /// journal tails and flushed its memtables.
     pub fn open(options: EmbeddedOptions) -> Result<(Arc<Self>, OpenReport), OpenError> {
         options.check()?;
+        check_format(&options.dir)?;
         let mut opened = open_all(&options)?;
         let mut report = OpenReport::default();
         let mut boot = 0;

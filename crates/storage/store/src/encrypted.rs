@@ -235,7 +235,7 @@ impl Rows for EncryptedRows {
 /// decide between equal stamps. Stores keep the greater bytes in that case, which would otherwise
 /// be a random choice. Other rows have only a zero length byte.
 fn tie_breaker(row: &StampedRow) -> Option<Vec<u8>> {
-    let bytes = |epoch: CursorEpoch| epoch.known().map_or(0, |epoch| epoch.0).to_be_bytes();
+    let bytes = |epoch: CursorEpoch| wire::Epoch::from(epoch).0.to_be_bytes();
     if let Some(receipt) = row.read::<ReadReceiptRow>() {
         return Some([&[9, receipt.visibility as u8][..], &bytes(receipt.epoch)].concat());
     }

@@ -18,7 +18,6 @@ mod bulk;
 mod conditional;
 mod handle;
 mod rows;
-mod untimed;
 
 use std::future::Future;
 use std::sync::Arc;

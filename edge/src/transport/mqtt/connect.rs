@@ -67,11 +67,7 @@ impl From<Refused> for Rejection {
 
 impl From<Refusal> for Rejection {
     fn from(refusal: Refusal) -> Self {
-        match refusal.code {
-            // The user's home runs a release without MQTT.
-            ErrorCode::Forbidden => unavailable().into(),
-            _ => Refused::from(refusal).into(),
-        }
+        Refused::from(refusal).into()
     }
 }
 

@@ -11,7 +11,7 @@ use wire::change::{Event, UserEvent};
 use wire::client::event::LeftPayload;
 use wire::command::{Actor, Answer, Delivery, Query, Refusal};
 use wire::limits::{HISTORY_PAGE_MAX, SYNC_CHANGES};
-use wire::{ConversationId, ErrorCode, UserId};
+use wire::{ConversationId, UserId};
 
 use super::missing::{changes, search};
 use crate::outbox::encoded::Encoded;
@@ -38,15 +38,9 @@ pub(super) async fn since(
         && let Some(first) = changes(shared, stream, ver, 1).await?.pop()
     {
         let query = Query::Leaves { after_ms: since_ms, until_ms: first.change.ts_ms };
-        match shared.route.query(stream, Some(actor.clone()), query).await {
-            Ok(Answer::Leaves(earlier)) => {
-                leaves.extend(earlier.into_iter().map(|(id, ver, ts_ms)| (id, (ver, ts_ms))));
-            }
-            Ok(_) => return Err(internal()),
-            // The user's home runs an older release.
-            Err(refusal) if refusal.code == ErrorCode::UnknownType => {}
-            Err(refusal) => return Err(refusal),
-        }
+        let answer = shared.route.query(stream, Some(actor.clone()), query).await?;
+        let Answer::Leaves(earlier) = answer else { return Err(internal()) };
+        leaves.extend(earlier.into_iter().map(|(id, ver, ts_ms)| (id, (ver, ts_ms))));
     }
     while ver < head_ver {
         let page = changes(shared, stream, ver, HISTORY_PAGE_MAX).await?;

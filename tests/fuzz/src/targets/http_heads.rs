@@ -11,7 +11,7 @@ use serde::Deserialize;
 use crate::ERROR_BYTES_MAX;
 
 const SEEDS: [&str; 3] = [
-    "/v1/inbox?limit=20&cursor=cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6\nauthorization: Bearer a.b.c",
+    "/v1/inbox?limit=20&cursor=1.2.cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6\nauthorization: Bearer a.b.c",
     "/v1/stream\nconnection: Upgrade\nupgrade: websocket\nsec-websocket-version: 13\n\
      sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\nsec-websocket-protocol: hearth.v1, hearth.token.a.b.c",
     "/?before=9&after=%31\nx-forwarded-for: 198.51.100.1, [2001:db8::7]:443\nx-forwarded-for: 10.9.9.9",

@@ -36,30 +36,11 @@ fuzz!(
         let _ = postcard::from_bytes::<CoreLease>(input);
         // The CQL store keeps a lease's forks in a separate column.
         let _ = postcard::from_bytes::<Vec<Fork>>(input);
-        if let Some(lease) = store::untimed(input) {
-            let bytes =
-                postcard::to_stdvec(&lease).expect("plain data in memory always serializes");
-            assert_eq!(postcard::from_bytes(&bytes), Ok(lease));
-        }
     }
 );
 
 fn check_round_trip<T: Projection<Read = T> + PartialEq + Debug>(value: &[u8]) {
     if let Some(row) = T::read(value) {
         assert_eq!(T::read(&row.value()).as_ref(), Some(&row));
-    }
-}
-
-/// The parser for the old lease format, included by path because the whole store crate is slow to
-/// build.
-#[path = "../../../../crates/storage/store/src/quorum"]
-mod store {
-    use conversation::shard::Lease;
-
-    mod untimed;
-
-    /// Parses a lease in the format that predates timed leases.
-    pub(super) fn untimed(bytes: &[u8]) -> Option<Lease> {
-        untimed::read(bytes)
     }
 }

@@ -34,7 +34,7 @@ pub(crate) fn check_peer<'a>(
         };
         let mut result = prober.probe(&peer, address).await;
         // One lost handshake is not a fault.
-        if !result.as_ref().is_ok_and(|report| report.iter().all(|it| it.inbound.is_ok())) {
+        if !result.as_ref().is_ok_and(|report| report.inbound.is_ok()) {
             result = prober.probe(&peer, address).await;
         }
         Ok(match result {
@@ -44,13 +44,8 @@ pub(crate) fn check_peer<'a>(
     });
 }
 
-fn assess(from: &str, to: &str, report: Option<ProbeReport>) -> Vec<Check> {
-    let Some(ProbeReport { clock_ahead_ms, inbound }) = report else {
-        return vec![
-            Check::passed("reachability", format!("{to} is reachable, but too old to dial back")),
-            Check::passed("clocks", format!("{to} is too old to report its clock")),
-        ];
-    };
+fn assess(from: &str, to: &str, report: ProbeReport) -> Vec<Check> {
+    let ProbeReport { clock_ahead_ms, inbound } = report;
     let reachability = match inbound {
         Ok(()) => Check::passed("reachability", format!("{from} and its peers reach each other")),
         Err(error) => {
@@ -73,7 +68,7 @@ mod tests {
     #[test]
     fn a_skewed_clock_and_a_one_way_connection_fail_separately() {
         let failed = |clock_ahead_ms, inbound| -> Vec<String> {
-            let checks = assess("a", "b", Some(ProbeReport { clock_ahead_ms, inbound }));
+            let checks = assess("a", "b", ProbeReport { clock_ahead_ms, inbound });
             checks.into_iter().filter(|it| !it.ok).map(|it| it.detail).collect()
         };
         assert_eq!(failed(-2_001, Ok(())), ["the clock of b differs from a by -2001 ms"]);

@@ -46,7 +46,8 @@ impl Data {
     /// Creates the directory if necessary and locks it.
     ///
     /// # Errors
-    /// Fails if another mesh is using the directory, or it is not writable.
+    /// Fails if another mesh is using the directory, or it is not writable. A directory of another
+    /// format is rejected before anything is written.
     pub(super) fn open(dir: &Path) -> anyhow::Result<Self> {
         Self::try_open(dir)?.with_context(|| {
             let dir = dir.display();
@@ -58,6 +59,7 @@ impl Data {
 
     /// Like [`Data::open`], but returns `None` if another process is using the directory.
     pub(super) fn try_open(dir: &Path) -> anyhow::Result<Option<Self>> {
+        store::embedded::check_format(dir)?;
         create_private_dir(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let path = dir.join("hearth.lock");
         let lock = File::options().create(true).truncate(false).write(true).open(&path);
@@ -151,12 +153,9 @@ impl Data {
                 ports.mesh.insert(key.clone(), reserved.assign(last.mesh.get(&key)).await?);
                 if node.role == NodeRole::Edge {
                     ports.edge.insert(key.clone(), reserved.assign(last.edge.get(&key)).await?);
+                    ports.mqtt.insert(key.clone(), reserved.assign(last.mqtt.get(&key)).await?);
                 }
             }
-        }
-        // These come last, so that they cannot take the ports of a release that had none.
-        for key in ports.edge.keys() {
-            ports.mqtt.insert(key.clone(), reserved.assign(last.mqtt.get(key)).await?);
         }
         auth::private::replace(&path, &serde_json::to_vec_pretty(&ports)?)
             .with_context(|| format!("cannot write {}", path.display()))?;
@@ -217,7 +216,6 @@ pub(super) struct Ports {
     admin: BTreeMap<String, u16>,
     mesh: BTreeMap<String, u16>,
     edge: BTreeMap<String, u16>,
-    #[serde(default)]
     mqtt: BTreeMap<String, u16>,
 }
 

@@ -74,7 +74,7 @@ section! {
         /// File with the serial numbers of revoked certificates, one per line in hexadecimal, as
         /// written by `hearth admin ca revoke`. Links that use them are closed.
         revoked: Option<PathBuf> = optional(r#""revoked.txt""#),
-        /// Protocol features, such as "moves", that this node neither advertises nor uses. While
+        /// Protocol features that this node neither advertises nor uses. While
         /// all nodes withhold the features of a new version, you can roll back to the previous one.
         /// The upgrade guide lists all features.
         withhold_features: Vec<Feature> = default("[]"),

@@ -13,7 +13,6 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use wire::NodeId;
 use wire::stream::Purpose;
-use wire::version::Feature;
 
 /// Maximum number of responses to one peer per [`RATE_WINDOW`]. Its further channels are closed.
 const RESPONSES_PER_WINDOW: usize = 16;
@@ -29,9 +28,6 @@ pub(super) async fn request(
 ) -> Result<Report, NoReport> {
     if !mesh.membership().borrow().is_alive(peer) {
         return Err(NoReport::Silent);
-    }
-    if mesh.lacks_feature(peer, Feature::Reports) {
-        return Err(NoReport::Older);
     }
     let exchange = async {
         let mut channel = mesh.open(peer, Purpose::Report).await.ok()?;

@@ -164,6 +164,19 @@ enum OpenFailure {
     Unavailable(anyhow::Error),
 }
 
+impl From<SchemaError> for OpenFailure {
+    fn from(error: SchemaError) -> Self {
+        match error {
+            SchemaError::Forbidden { .. }
+            | SchemaError::Rejected { .. }
+            | SchemaError::OtherFormat { .. } => Self::Permanent(error.into()),
+            SchemaError::Cluster { .. }
+            | SchemaError::Datacenters(_)
+            | SchemaError::UnexpectedResult { .. } => Self::Unavailable(error.into()),
+        }
+    }
+}
+
 async fn try_to_open(
     options: &ScyllaOptions,
     config: &CoreConfig,
@@ -173,15 +186,7 @@ async fn try_to_open(
     let connection = connect(options, config).await?;
     let file = config.common.file.display();
     if config.store.check {
-        let issues = connection.schema().check().await.map_err(|error| match error {
-            SchemaError::Forbidden { .. } | SchemaError::Rejected { .. } => {
-                OpenFailure::Permanent(error.into())
-            }
-            SchemaError::Cluster { .. }
-            | SchemaError::OtherFormat { .. }
-            | SchemaError::Datacenters(_)
-            | SchemaError::UnexpectedResult { .. } => OpenFailure::Unavailable(error.into()),
-        })?;
+        let issues = connection.schema().check().await?;
         if !issues.is_empty() {
             return Err(OpenFailure::Permanent(anyhow!(
                 "the store check failed: {}",
@@ -189,11 +194,12 @@ async fn try_to_open(
             )));
         }
     }
-    let store = connection.store().await.map_err(|error: OpenError| {
-        OpenFailure::Permanent(
+    let store = connection.store().await.map_err(|error| match error {
+        OpenError::NoSchema { .. } => OpenFailure::Permanent(
             anyhow::Error::from(error)
                 .context(format!("hearth admin schema apply --config {file}")),
-        )
+        ),
+        OpenError::Version(error) => error.into(),
     })?;
     for zone in world.zones_of(options.region) {
         // A node that waits here starts as soon as the restore has finished.

@@ -64,6 +64,4 @@ pub enum NoReport {
     Silent,
     /// The node was killed by a simulated fault.
     Killed,
-    /// The node is alive, but its version does not support reports.
-    Older,
 }

@@ -263,7 +263,7 @@ impl<'a> View<'a> {
 fn liveness(record: &NodeRecord) -> Liveness {
     match &record.latest {
         Ok(observed) if observed.state.is_leaving() => Liveness::Leaving,
-        Ok(_) | Err(NoReport::Older) => Liveness::Active,
+        Ok(_) => Liveness::Active,
         Err(NoReport::Silent | NoReport::Killed) => Liveness::Down,
     }
 }

@@ -5,7 +5,7 @@ use crate::support::{Rig, assert_echo, echo, open};
 async fn probe(rig: &Rig, name: &str, peer: &Mesh) -> Result<ProbeReport, String> {
     let MeshOptions { node, identity, net, bind, .. } = rig.options(name, &[]);
     let prober = Prober::new(node, identity, net, bind.ip()).unwrap();
-    prober.probe(peer.node(), peer.local_addr()).await.map(Option::unwrap)
+    prober.probe(peer.node(), peer.local_addr()).await
 }
 
 #[tokio::test(start_paused = true)]

@@ -23,11 +23,9 @@ pub struct InboxRow {
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
     /// Time at which the user stream recorded the join or leave, in milliseconds since the Unix
-    /// epoch. 0 in rows written by older versions.
-    #[serde(default)]
+    /// epoch.
     pub joined_ms: u64,
     /// See [`Joined::since`](wire::change::Joined::since).
-    #[serde(default)]
     pub since: StreamPosition,
 }
 

@@ -192,9 +192,10 @@ impl LoadedSegment {
     }
 }
 
-fn all_valid(rows: impl Iterator<Item = Position>, location: &Location, starts: &Starts) -> bool {
-    // Rows written by old versions have no position. They predate region failover, so they are
-    // valid.
-    let mut positions = rows.filter(|at| *at != Position::default());
-    positions.all(|at| location.is_row_valid(at, starts) == Some(true))
+fn all_valid(
+    mut rows: impl Iterator<Item = Position>,
+    location: &Location,
+    starts: &Starts,
+) -> bool {
+    rows.all(|at| location.is_row_valid(at, starts) == Some(true))
 }

@@ -17,7 +17,6 @@ pub struct MemberRow {
     pub at: Position,
     /// The `ver` at which another member removed the user. 0 for a member, and for a user who left
     /// or was banned.
-    #[serde(default)]
     pub removed_ver: u64,
 }
 

@@ -36,10 +36,9 @@ impl Projection for MessageRow {
 
 /// Returns whether a row with this stamp is older than a message that was sent in `sent_epoch`.
 /// Such a row describes an earlier message with the same seq, which was lost with its region (R5).
-/// Rows written by older versions have no stamp and always count.
 #[must_use]
 pub fn is_from_before(stamp: Position, sent_epoch: Epoch) -> bool {
-    stamp != Position::default() && stamp.epoch < sent_epoch
+    stamp.epoch < sent_epoch
 }
 
 /// Returns the seq of a change if it is a message.

@@ -13,10 +13,8 @@ pub struct ReactionRow {
     /// 0 once all of these reactions have been removed.
     pub count: u32,
     /// See [`Reacted::generation`](wire::change::Reacted::generation).
-    #[serde(default)]
     pub generation: u32,
     /// See [`HeadRow::at`](super::HeadRow::at) and [`is_from_before`](super::is_from_before).
-    #[serde(default)]
     pub at: Position,
 }
 
@@ -42,10 +40,8 @@ pub struct ReactorRow {
     /// `false` once the reaction has been removed.
     pub active: bool,
     /// The row counts only while this is the generation of the [`ReactionRow`].
-    #[serde(default)]
     pub generation: u32,
     /// See [`HeadRow::at`](super::HeadRow::at) and [`is_from_before`](super::is_from_before).
-    #[serde(default)]
     pub at: Position,
 }
 

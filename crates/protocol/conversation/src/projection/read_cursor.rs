@@ -13,7 +13,6 @@ pub struct ReadCursorRow {
     pub conversation: ConversationId,
     pub user: UserId,
     pub read_seq: u64,
-    #[serde(default)]
     pub epoch: CursorEpoch,
 }
 
@@ -21,14 +20,12 @@ pub struct ReadCursorRow {
 /// such a message reuses the seq of one that was lost with its region.
 ///
 /// The encoding is big-endian, so that the later of two rows with equal stamps wins.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CursorEpoch([u8; 8]);
 
-impl CursorEpoch {
-    /// Returns the epoch, or `None` for a row written by an older version.
-    #[must_use]
-    pub fn known(self) -> Option<Epoch> {
-        (self != Self::default()).then_some(Epoch(u64::from_be_bytes(self.0)))
+impl From<CursorEpoch> for Epoch {
+    fn from(epoch: CursorEpoch) -> Self {
+        Self(u64::from_be_bytes(epoch.0))
     }
 }
 

@@ -21,7 +21,6 @@ pub struct ReadReceiptRow {
     pub user: UserId,
     pub seq: u64,
     pub visibility: ReceiptVisibility,
-    #[serde(default)]
     pub epoch: CursorEpoch,
 }
 
@@ -29,8 +28,6 @@ pub struct ReadReceiptRow {
 /// later variant wins, so a private receipt can be shared by sending it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReceiptVisibility {
-    /// Written only by older versions, which stored a `private` flag in this place.
-    LegacyShared,
     Private,
     Shared,
 }
@@ -55,10 +52,8 @@ pub struct DeliveredRow {
     /// `None` for all devices without an ID.
     pub device: Option<DeviceId>,
     pub seq: u64,
-    #[serde(default)]
     pub epoch: CursorEpoch,
     /// The opposite of [`Receipt::away`], because the greater bytes win between equal stamps.
-    #[serde(default)]
     pub is_attended: bool,
 }
 

@@ -9,8 +9,7 @@ use wire::{ConversationId, UserId};
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// Marks a conversation that has had [`LastMentionRow`]s since it was created. A conversation
-/// created by an older version has no such row.
+/// The members that an inbox line names, so that it need not read the member rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SummaryRow {
     pub conversation: ConversationId,

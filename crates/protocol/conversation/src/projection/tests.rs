@@ -328,20 +328,6 @@ fn unknown_fields_are_preserved_in_rows_and_rebuilt_frames() {
     }
 }
 
-#[test]
-fn an_inbox_row_without_joined_ms_can_be_decoded() {
-    let row = frames()
-        .into_iter()
-        .flat_map(|(_, frame)| project(&frame))
-        .find_map(|row| row.read::<InboxRow>())
-        .unwrap();
-    let older = Projection::value(&InboxRow { joined_ms: 0, ..row.clone() });
-    // `joined_ms` and `since` are the last fields, which older versions did not write.
-    let older = &older[..older.len() - 3];
-    let read = <InboxRow as Projection>::read(older);
-    assert_eq!(read, Some(InboxRow { joined_ms: 0, ..row }));
-}
-
 /// Loads the rows as a store would, with the deduplication entry of message 3.
 fn read_back(mut rows: Vec<&StampedRow>) -> (LoadedConversation, Option<DedupeEntry>) {
     rows.sort_by_key(|row| row.stamp);

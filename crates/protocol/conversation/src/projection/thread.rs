@@ -13,7 +13,6 @@ pub struct ThreadRow {
     /// The seq of the latest reply.
     pub last_seq: u64,
     /// See [`HeadRow::at`](super::HeadRow::at) and [`is_from_before`](super::is_from_before).
-    #[serde(default)]
     pub at: Position,
 }
 

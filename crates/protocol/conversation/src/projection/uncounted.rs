@@ -82,7 +82,6 @@ pub struct DeletedReplyRow {
     pub root: u64,
     pub seq: u64,
     /// See [`HeadRow::at`](super::HeadRow::at) and [`is_from_before`](super::is_from_before).
-    #[serde(default)]
     pub at: Position,
 }
 

@@ -155,17 +155,12 @@ impl Conversation {
             MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver, since } => {
                 let joined = Joined { conversation, name, joined_seq, at_ver, since };
                 let joined = Joined { at_ver: self.member_since_ver(&joined), ..joined };
-                self.decide_note(
-                    context,
-                    actor,
-                    &conversation,
-                    (at_ver, since),
-                    Event::User(UserEvent::Joined(joined)),
-                )
+                let joined = Event::User(UserEvent::Joined(joined));
+                self.decide_note(context, actor, &conversation, since, joined)
             }
             MeshCommand::NoteLeft { conversation, at_ver, since } => {
                 let left = Event::User(UserEvent::Left(Left { conversation, at_ver, since }));
-                self.decide_note(context, actor, &conversation, (at_ver, since), left)
+                self.decide_note(context, actor, &conversation, since, left)
             }
             MeshCommand::NoteActive { conversations } => {
                 self.decide_activity(context, actor, &conversations)
@@ -450,11 +445,11 @@ impl Conversation {
         context: DecisionContext<'_>,
         actor: &Actor,
         conversation: &ConversationId,
-        (at_ver, since): (u64, StreamPosition),
+        since: StreamPosition,
         event: Event,
     ) -> Result<Decision, Refusal> {
         self.check_own_stream(actor)?;
-        if self.inbox.get(conversation).is_some_and(|join| join.covers(at_ver, since)) {
+        if self.inbox.get(conversation).is_some_and(|join| join.covers(since)) {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
         Ok(self.commit_own(context, actor, |_| event))

@@ -115,10 +115,10 @@ impl Conversation {
                 let changed = self.recover_members(stranded, changed, self.ts_ms(context))?;
                 Event::MembersChanged(MembersChanged { recovered_from, ..changed })
             }
-            Event::User(UserEvent::Joined(Joined { conversation, at_ver, since, .. }))
-            | Event::User(UserEvent::Left(Left { conversation, at_ver, since })) => {
+            Event::User(UserEvent::Joined(Joined { conversation, since, .. }))
+            | Event::User(UserEvent::Left(Left { conversation, since, .. })) => {
                 let known = self.inbox.get(conversation);
-                let is_known = known.is_some_and(|join| join.covers(*at_ver, *since));
+                let is_known = known.is_some_and(|join| join.covers(*since));
                 (!is_known).then(|| stranded.event.clone())?
             }
             // An author's edit does not undo a deletion by a moderator.

@@ -121,6 +121,10 @@ fn ack(decision: &Decision) -> Ack {
     }
 }
 
+fn note_position(ver: u64) -> wire::change::StreamPosition {
+    wire::change::StreamPosition { epoch: Epoch(1), ver }
+}
+
 #[test]
 fn a_group_begins_with_its_creator_as_owner() {
     let group = group();
@@ -486,11 +490,6 @@ fn rows_lost_with_a_region_are_invalid() {
     let id = group().id();
     assert!(rows.is_valid(id, &NEVER_FORKED));
     assert!(!rows.is_valid(id, &forked), "slot 3 belongs to the later term");
-    let old = rows.head.map(|row| HeadRow { at: Position::default(), ..row });
-    assert!(
-        LoadedConversation { head: old, ..LoadedConversation::default() }.is_valid(id, &forked),
-        "a row without a position is valid"
-    );
     let superseded = Starts::from_iter([(Epoch(0), Slot(0))]);
     assert!(
         rows.is_valid(id, &superseded),

@@ -29,7 +29,7 @@ pub struct Stored {
 }
 
 /// Locates the writes of a key, so that a scrub need not read the table's whole history. Each
-/// field is a `ver`, or 0 if an older version made that write.
+/// field is a `ver`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
     /// The write that created the key.

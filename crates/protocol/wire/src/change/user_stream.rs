@@ -19,7 +19,7 @@ pub struct Joined {
     /// The `ver` at which the user was added to that conversation.
     pub at_ver: u64,
     /// The position in that conversation of the change that caused the note. Notes are ordered by
-    /// it, because a `ver` is reused after the loss of a region. Older nodes leave it at zero.
+    /// it, because a `ver` is reused after the loss of a region.
     #[serde(default)]
     pub since: StreamPosition,
 }

@@ -17,7 +17,7 @@ pub struct AckPayload {
     pub message_id: Option<String>,
     /// The `seq` of the message.
     pub seq: u64,
-    /// The `ver` of the change. Absent if an older node committed it.
+    /// The `ver` of the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ver: Option<u64>,
     /// The epoch in which the change was committed. Never decreases within a conversation.
@@ -35,7 +35,7 @@ impl AckPayload {
     #[must_use]
     pub fn new(ack: &Ack, message_id: Option<String>, durability: Durability) -> Self {
         let Ack { seq, epoch, ts_ms, duplicate, ver } = *ack;
-        let ver = (ver > 0).then_some(ver);
+        let ver = Some(ver);
         Self { message_id, seq, ver, epoch: epoch.0, ts_ms, durability, duplicate }
     }
 }
@@ -75,7 +75,7 @@ pub struct MessagePayload {
     /// Present if the text is unavailable: `sealed`, `opaque` or `unknown`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body_kind: Option<String>,
-    /// The sender's idempotency key. Older edges include it only in history.
+    /// The sender's idempotency key.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub client_msg_id: String,
     /// True if the message was appended again, with a new `seq`, after a lost region returned.

@@ -28,7 +28,7 @@ pub struct Ack {
     pub ts_ms: u64,
     /// True if an earlier request with this `client_msg_id` was already committed.
     pub duplicate: bool,
-    /// The `ver` of the change, or 0 if an older node committed it.
+    /// The `ver` of the change.
     #[serde(default)]
     pub ver: u64,
 }
@@ -62,7 +62,7 @@ pub struct View {
     /// The `seq` of each pinned message, in the order in which they were pinned.
     #[serde(default)]
     pub pins: Vec<u64>,
-    /// The messages before this `seq` have expired. 0 from an older node.
+    /// The messages before this `seq` have expired.
     #[serde(default)]
     pub first_seq: u64,
 }
@@ -245,7 +245,7 @@ pub enum Answer {
         has_more: bool,
         /// Reactions and thread counters, ordered by `seq`. Messages that have none are omitted.
         notes: Vec<MessageAnnotations>,
-        /// The messages before this `seq` have expired. 0 from an older node.
+        /// The messages before this `seq` have expired.
         first_seq: u64,
     },
     /// Response to [`Query::Changes`](super::Query::Changes).
@@ -274,14 +274,14 @@ pub enum Answer {
         head_seq: u64,
         /// The subset of the requested users who are members.
         members: Vec<UserId>,
-        /// The epoch of the latest change. `None` from an older owner.
+        /// The epoch of the latest change. `None` on a relayed feed.
         head_epoch: Option<Epoch>,
         /// Both members of a direct conversation. Empty for other kinds.
         pair: Vec<UserId>,
-        /// An upper bound on the time of the latest change, in Unix milliseconds. `None` from an
-        /// older owner.
+        /// An upper bound on the time of the latest change, in Unix milliseconds. `None` on a
+        /// relayed feed.
         head_ts_ms: Option<u64>,
-        /// The `joined_seq` of each of `members`. Empty from an older owner.
+        /// The `joined_seq` of each of `members`. Empty on a relayed feed.
         joined_seqs: Vec<u64>,
         /// The group's setting.
         visibility: HistoryVisibility,

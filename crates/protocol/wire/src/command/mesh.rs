@@ -110,7 +110,7 @@ pub enum MeshCommand {
         ver: u64,
         /// The source shard.
         from: ShardId,
-        /// The epoch of the source shard's owner, or 0 from an older node.
+        /// The epoch of the source shard's owner.
         epoch: Epoch,
     },
     /// Announces an [`AcceptTransfer`](Self::AcceptTransfer) between multi-region shards, so that

@@ -58,8 +58,7 @@ pub struct ConversationId {
 
 const CONVERSATION_BYTES: usize = 23;
 const CONVERSATION_PREFIX: &str = "cnv_";
-/// Bytes 1 to 6 of [`ConversationId::unique`] in an end-to-end encrypted conversation. Unlike a new
-/// version or kind, this keeps the id readable for older releases.
+/// Bytes 1 to 6 of [`ConversationId::unique`] in an end-to-end encrypted conversation.
 const ENCRYPTED_MARKER: [u8; 6] = *b"\xe2MLS\x00\x01";
 
 impl ConversationId {

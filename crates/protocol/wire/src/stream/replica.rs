@@ -27,7 +27,7 @@ pub enum ToReplica {
         as_of: AsOf,
     },
     /// Runs a query if the local region has the last announced change of the conversation, and the
-    /// reader is a member as of that change. Requires `Feature::Safety`.
+    /// reader is a member as of that change.
     ReadLatest {
         /// The request id, unique on the stream and echoed in the reply.
         rid: u64,
@@ -42,8 +42,7 @@ pub enum ToReplica {
         /// The response must include this change.
         at_least_ver: u64,
     },
-    /// Turns the stream into a stream of [`Announcement`]s. Only cores may send this. Requires
-    /// `Feature::Safety`.
+    /// Turns the stream into a stream of [`Announcement`]s. Only cores may send this.
     Subscribe,
     /// The replica sent a frame of a kind that this node does not recognize.
     Unsupported {

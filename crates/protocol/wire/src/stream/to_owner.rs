@@ -6,6 +6,7 @@ use crate::command::{Actor, Command, Query};
 use crate::ids::{ConversationId, Epoch, UserId};
 use crate::signal::Signal;
 use crate::trace::TraceContext;
+use crate::version::{Feature, TEST_QUERY_KIND};
 
 /// A frame to the owner of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,4 +95,13 @@ kinds! {
     4 => Unwatch { conversation },
     5 => Signal { actor, conversation, signal },
     UNSUPPORTED => Unsupported { kind },
+}
+
+impl ToOwner {
+    /// Returns the feature that the owner must support.
+    #[must_use]
+    pub fn needs(&self) -> Option<Feature> {
+        let Self::Query { query: Query::Unknown(query), .. } = self else { return None };
+        (query.kind == TEST_QUERY_KIND).then_some(Feature::Test)
+    }
 }

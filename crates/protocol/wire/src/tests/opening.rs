@@ -27,7 +27,7 @@ fn purposes() -> Vec<(&'static str, Purpose)> {
 }
 
 fn headers() -> Vec<(String, StreamHeader)> {
-    let features = || [Feature::Moves].into_iter().collect();
+    let features = || [Feature::Test].into_iter().collect();
     let open = purposes().into_iter().map(|(name, purpose)| {
         (format!("open_{name}"), StreamHeader::Open { purpose, features: features() })
     });
@@ -48,7 +48,7 @@ fn headers() -> Vec<(String, StreamHeader)> {
 fn hello() -> Hello {
     Hello {
         node: node("r2/core/1"),
-        features: [Feature::Moves].into_iter().collect(),
+        features: [Feature::Test].into_iter().collect(),
         draining: true,
         incarnation: 1_700_000_000_000,
         addr: "192.0.2.7:7400".parse().unwrap(),

@@ -8,7 +8,6 @@ use service::journal::EntryId;
 use service::{Call, Reply, bad_request};
 use tasks::clock::unix_ms;
 use wire::command::{Query, Refusal};
-use wire::version::Feature;
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
 use super::ledger::{self, Milestone};
@@ -180,7 +179,6 @@ impl Api<'_> {
         if let Some(record) = self.records().get(&id).await?.filter(|it| it.hidden_ms.is_some()) {
             return Ok(Reply::json(202, &self.view(&id, record).await?));
         }
-        shared.context.require_feature(Feature::Compliance)?;
         let job = Queue::new(shared, tenant).add(Job { by: Some(by), ..job }).await?;
         let record = job::announce(shared, tenant, &job).await?;
         // One ledger suffices here, because the job retries the others.

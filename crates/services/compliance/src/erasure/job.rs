@@ -19,7 +19,6 @@ use tasks::clock::unix_ms;
 use tokio::time::{Instant, sleep, timeout};
 use wire::command::{Refusal, ScrubTarget};
 use wire::service::LateJoin;
-use wire::version::Feature;
 use wire::{ConversationId, TenantId, UserId};
 
 use super::ledger::{self, Milestone};
@@ -57,7 +56,6 @@ pub(super) async fn resume(
     id: &ErasureId,
     visited: &mut BTreeSet<ConversationId>,
 ) -> Result<(), Blocked> {
-    shared.context.require_feature(Feature::Compliance)?;
     let (queue, records) = (Queue::new(shared, tenant), Records::new(shared, tenant));
     let Some(job) = queue.jobs.get(id).await? else { return Ok(()) };
     let mut run = Run { shared, tenant, id, queue, records, walk: Walk { shared, tenant }, job };
@@ -75,7 +73,6 @@ pub(super) async fn remove_again(
     key: &str,
     LateJoin { user, conversation }: &LateJoin,
 ) -> Result<(), Blocked> {
-    shared.context.require_feature(Feature::Compliance)?;
     require_holds_placed(shared, tenant).await?;
     let walk = Walk { shared, tenant };
     if !ignores_late_joins() {

@@ -39,7 +39,7 @@ async fn describe(file: &File, sender: &Actor) -> Result<AttachmentPayload, Refu
     let record = access::authorize_read(file, sender).await?;
     let not_ready = || Refusal::new(ErrorCode::BadRequest, "attachments: a file is not ready");
     let content = record.content().ok_or_else(not_ready)?;
-    let (width, height) = content.dimensions().unzip();
+    let (width, height) = content.size.unzip();
     Ok(AttachmentPayload {
         media_id: file.id.to_string(),
         name: Some(record.declared.name.clone()),

@@ -79,7 +79,7 @@ impl<'a> Links<'a> {
             State::Rejected(reason) => (MediaState::Rejected, Some(reason.code().to_owned())),
         };
         let (declared, content) = (&record.declared, record.content());
-        let (width, height) = content.and_then(|content| content.dimensions()).unzip();
+        let (width, height) = content.and_then(|content| content.size).unzip();
         let (mut url, mut thumbnail_url) = (None, None);
         if content.is_some() {
             url = Some(self.url(record, Action::Read(Variant::Full)).await?);

@@ -18,7 +18,6 @@ pub(crate) struct Pending {
     pub(crate) due_ms: Option<u64>,
     /// The number of failed attempts in a row.
     pub(super) failures: u32,
-    #[serde(default)]
     pub(super) streak: Streak,
     /// Oldest first. The items of the last digest stay, so that a replayed log cannot repeat it.
     pub(super) items: Vec<Item>,

@@ -13,38 +13,34 @@ use scylla::policies::load_balancing::{NodeIdentifier, SingleTargetLoadBalancing
 use scylla::statement::Statement;
 use wire::ZoneId;
 
-use super::tables::{GC_AFTER_GRACE, KEY_RECORD, TABLES};
-use super::{Dialect, FORMAT, Schema, SchemaError, Step, keyspaces, schema_error};
+use super::{Dialect, FIRST, Schema, SchemaError, Step, keyspaces, schema_error};
 use crate::ScyllaOptions;
 
-type Migration = fn(&ScyllaOptions, Dialect, ZoneId) -> Vec<String>;
+pub(super) type Migration = fn(&ScyllaOptions, Dialect, ZoneId) -> Vec<String>;
 
-/// The versions after [`FORMAT`], in order. Only append to this list.
-const MIGRATIONS: &[Migration] = &[version_3];
+/// The versions after [`FIRST`], in order. Only append to this list.
+pub(super) const MIGRATIONS: &[Migration] = &[];
 
-pub(super) const NEWEST: i32 = FORMAT + MIGRATIONS.len() as i32;
+pub(super) const NEWEST: i32 = FIRST + MIGRATIONS.len() as i32;
 /// The version without which nodes do not start.
-pub(super) const REQUIRED: i32 = 2;
+pub(super) const REQUIRED: i32 = FIRST;
 
 /// A table that a concurrent run has just created is briefly unknown to some of its replicas.
 const ATTEMPTS: u32 = 5;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Adds the key table to zones that predate it, and makes ScyllaDB follow `gc_grace_seconds`.
-fn version_3(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<String> {
-    let tables = TABLES.iter().filter(|table| table.needs_gc_mode(dialect));
-    let names = tables.map(|table| table.qualified_name(options, zone));
-    let changes = names.map(|name| format!("ALTER TABLE {name} WITH {GC_AFTER_GRACE}"));
-    changes.chain([KEY_RECORD.create(options, dialect, zone)]).collect()
-}
-
-pub(super) fn steps(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<Step> {
+pub(super) fn steps(
+    migrations: &[Migration],
+    options: &ScyllaOptions,
+    dialect: Dialect,
+    zone: ZoneId,
+) -> Vec<Step> {
     let step = |(version, migration): (i32, &Migration)| Step {
         zone,
         version,
         statements: migration(options, dialect, zone),
     };
-    (FORMAT + 1..).zip(MIGRATIONS).map(step).collect()
+    (FIRST + 1..).zip(migrations).map(step).collect()
 }
 
 impl Schema<'_> {

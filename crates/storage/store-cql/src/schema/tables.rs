@@ -17,7 +17,7 @@ const SPECULATIVE_RETRY: &str = "15ms";
 const GC_GRACE_SECS: i32 = 3 * 60 * 60;
 
 /// Makes ScyllaDB follow `gc_grace_seconds`, whether or not the table has been repaired.
-pub(super) const GC_AFTER_GRACE: &str = "tombstone_gc = {'mode': 'timeout'}";
+const GC_AFTER_GRACE: &str = "tombstone_gc = {'mode': 'timeout'}";
 
 pub(super) struct Table {
     pub(super) conditional: bool,
@@ -79,7 +79,7 @@ impl Table {
 
     /// Returns whether the table needs [`GC_AFTER_GRACE`]. In ScyllaDB's default mode, a repair
     /// drops removals before the log has expired, and expired rows stay until there is one.
-    pub(super) fn needs_gc_mode(&self, dialect: Dialect) -> bool {
+    fn needs_gc_mode(&self, dialect: Dialect) -> bool {
         matches!(dialect, Dialect::Scylla { .. })
             && (self.keeps_removals() || self.conditional && self.ttl_days.is_some())
     }
@@ -199,10 +199,6 @@ const fn table(name: &'static str, columns: &'static str) -> Table {
     Table { conditional: false, name, columns, ttl_days: None, with: "" }
 }
 
-/// The wrapped encryption keys. It is not required, because only a new zone can be encrypted.
-pub(super) const KEY_RECORD: Table =
-    Table { conditional: true, ..table("key_record", "zone int PRIMARY KEY, record blob") };
-
 pub(super) const TABLES: &[Table] = &[
     Table {
         conditional: true,
@@ -221,6 +217,8 @@ pub(super) const TABLES: &[Table] = &[
             "region int, incarnation uuid, node text, beat bigint, broken boolean, PRIMARY KEY (region, incarnation)",
         )
     },
+    // The wrapped encryption keys.
+    Table { conditional: true, ..table("key_record", "zone int PRIMARY KEY, record blob") },
     // A row means that the region is failed over.
     Table {
         conditional: true,

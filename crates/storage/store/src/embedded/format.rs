@@ -1,16 +1,40 @@
 //! The format version of a region's directory: a number in the file `format`, which is written
 //! before anything else.
 //!
-//! Rows and frames are extensible ([`conversation::projection`]), so most changes do not affect the
-//! version. A change that makes old files unreadable increments it, and directories with another
-//! version are rejected. Format 1 had no such file.
+//! Directories with another version than [`FORMAT`] are rejected. Format 1 had no such file.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-pub(super) const FORMAT: u32 = 2;
+use wire::version::FORMAT;
+
+use super::assess::Files;
+use super::report::OpenError;
+
 const UNVERSIONED: u32 = 1;
+
+/// Checks the format of every replica in a data directory, without writing anything. It skips what
+/// it cannot read, which either is no replica or fails when the replica is opened.
+///
+/// # Errors
+/// Returns [`OpenError::OtherFormat`] if a replica has another format.
+pub fn check_format(data_dir: &Path) -> Result<(), OpenError> {
+    let Ok(entries) = fs::read_dir(data_dir) else { return Ok(()) };
+    for entry in entries.flatten() {
+        let files = Files { dir: entry.path() };
+        let found = match read_number(&files.dir.join("format")) {
+            Ok(Some(found)) => found,
+            Ok(None) if files.highwater().is_file() => UNVERSIONED,
+            Ok(None) | Err(_) => continue,
+        };
+        if found != FORMAT {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            return Err(OpenError::OtherFormat { name, dir: files.dir, found, supported: FORMAT });
+        }
+    }
+    Ok(())
+}
 
 /// Checks that the directory has the current format, and writes the format file if the directory
 /// has no data yet. Returns the version found if it differs.
@@ -60,8 +84,8 @@ mod tests {
         );
         assert_eq!(check(dir.path(), false).unwrap(), None);
         assert_eq!(check(dir.path(), true).unwrap(), None);
-        fs::write(dir.path().join("format"), "7\n").unwrap();
-        assert_eq!(check(dir.path(), true).unwrap(), Some(7));
+        fs::write(dir.path().join("format"), "2\n").unwrap();
+        assert_eq!(check(dir.path(), true).unwrap(), Some(2));
         fs::write(dir.path().join("format"), "x").unwrap();
         assert!(check(dir.path(), true).is_err());
     }

@@ -16,7 +16,7 @@ use super::format::{read_number, write_number};
 
 type Migration<D> = fn(&D) -> io::Result<()>;
 
-/// The migrations since release 0.1.0, in order. Only append to this list.
+/// The migrations of the current format, in order. Only append to this list.
 pub(super) const ALL: &[Migration<Engine>] = &[];
 
 /// Runs the migrations that the replica in `dir` has not completed.

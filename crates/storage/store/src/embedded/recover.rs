@@ -79,7 +79,12 @@ impl Recovery<'_> {
         let other = has_data().and_then(|has_data| format::check(&self.files.dir, has_data));
         if let Some(found) = other.map_err(self.io("reading the format version"))? {
             let (name, dir) = (self.name.to_owned(), self.files.dir.clone());
-            return Err(OpenError::OtherFormat { name, dir, found, supported: format::FORMAT });
+            return Err(OpenError::OtherFormat {
+                name,
+                dir,
+                found,
+                supported: wire::version::FORMAT,
+            });
         }
         assess(&self.files, self.verify).map_err(self.io("reading the files"))
     }

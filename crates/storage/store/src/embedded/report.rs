@@ -141,8 +141,9 @@ pub enum OpenError {
     },
     /// The data was written by a version of Hearth with a different storage format.
     #[error(
-        "region {name}: {} has format {found}, but this version reads format {supported}. Fix: \
-         open it with the version that wrote it, or move it away to start without its data",
+        "region {name}: {} has format {found}, but this version reads format {supported}. Nothing \
+         was changed. Fix: open it with the version that wrote it, or start without its data in a \
+         new directory with --data DIR",
         dir.display()
     )]
     OtherFormat {

@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
-use super::{Coordinator, Quorum, Replicas, Scan, Sync, Write, untimed};
+use super::{Coordinator, Quorum, Replicas, Scan, Sync, Write};
 use crate::cell::{
     Cell, Table, after_prefix, core_incarnation, core_key, cores_key, failed_over_key,
     key_record_key, shard_key,
@@ -88,11 +88,7 @@ pub(super) trait ConditionalRow: Serialize + DeserializeOwned + Send {
     }
 }
 
-impl ConditionalRow for Lease {
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok().or_else(|| untimed::read(bytes))
-    }
-}
+impl ConditionalRow for Lease {}
 
 /// Whether a region is failed over. A missing row means that it is not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -269,19 +265,15 @@ const NO_ROW: &[u8] = &[];
 
 #[cfg(test)]
 mod tests {
-    use conversation::shard::{Acting, FenceMode, Nonce, Starts};
+    use conversation::shard::{FenceMode, Nonce};
     use wire::NodeId;
 
     use super::*;
 
     #[test]
-    fn a_lease_written_before_timed_leases_existed_is_decoded() {
+    fn a_lease_round_trips_and_other_bytes_are_rejected() {
         let owner: NodeId = "r3/core/a".parse().unwrap();
-        let starts = Starts::from_iter([(Epoch(1), Slot(0)), (Epoch(2), Slot(9))]);
-        let old = (Epoch(2), Some(owner.clone()), Nonce(5), true, &starts, FenceMode::Read);
-        let lease = Lease::decode(&postcard::to_stdvec(&old).unwrap()).unwrap();
-        let acting = Some(Acting { region: owner.region, fence_mode: FenceMode::Read });
-        assert_eq!((lease.epoch, &lease.starts, lease.acting), (Epoch(2), &starts, acting));
+        let lease = Lease::default().claimed(Epoch(0), &owner, Nonce(5), FenceMode::Read).unwrap();
         assert_eq!(Lease::decode(&postcard::to_stdvec(&lease).unwrap()), Some(lease));
         assert_eq!(Lease::decode(b"not a lease"), None);
     }

@@ -9,14 +9,14 @@ use conversation::projection::{
     Partition, PreviewRow, ReadCursorRow, ReadReceiptRow, SummaryRow, preview_of,
 };
 use conversation::sequencer::LoadedConversation;
-use futures_util::future::{try_join, try_join3};
+use futures_util::future::try_join;
 use wire::change::{HistoryVisibility, Recorded, Setting};
 use wire::command::{InboxPreview, LastMessage};
-use wire::{ConversationId, ConversationKind, UserId};
+use wire::{ConversationId, UserId};
 
 use super::receipts::surviving_seq;
 use super::unread::{self, Counts};
-use super::{Rows, decode, decode_error, load, read_one};
+use super::{Rows, decode, decode_error, read_one};
 use crate::contract::{Heads, InboxLine, StoreError};
 
 /// The rows of a line that all members share, besides the settings.
@@ -75,11 +75,11 @@ pub(super) async fn line(
             Kind::Member => member = Some(decode::<MemberRow>(rows, &value)?),
             Kind::ReadCursor => {
                 let row = decode::<ReadCursorRow>(rows, &value)?;
-                cursors.push((row.read_seq, row.epoch.known()));
+                cursors.push((row.read_seq, row.epoch.into()));
             }
             Kind::ReadReceipt => {
                 let row = decode::<ReadReceiptRow>(rows, &value)?;
-                cursors.push((row.seq, row.epoch.known()));
+                cursors.push((row.seq, row.epoch.into()));
             }
             Kind::LastMention => match decode::<LastMentionRow>(rows, &value)? {
                 row if row.user.is_everyone() => last_mention_all_seq = row.seq,
@@ -115,7 +115,7 @@ pub(super) async fn line(
         first_seq: visibility.unwrap_or_default().first_seq(joined_seq).max(loaded.first_seq()),
         preview_ver: last.as_ref().map_or(0, |row| row.ver),
         last: last.map(|row| row.message).filter(|last| last.seq == head_seq),
-        last_mention_seq: if summary.is_some() { last_mention_seq } else { head_seq },
+        last_mention_seq,
         last_mention_all_seq,
         last_uncounted_seq: deleted_seq.max(reply_seq),
         counterpart: summary.and_then(|it| it.pair.into_iter().find(|member| member != user)),
@@ -142,12 +142,9 @@ pub(super) async fn inbox_preview(
     if line.has_left {
         return Ok(InboxPreview::default());
     }
-    let (last, Counts { mentions, uncounted }, counterpart) = try_join3(
-        last(rows, line),
-        unread::count(rows, user, blocked, line),
-        other(rows, user, line),
-    )
-    .await?;
+    let (last, Counts { mentions, uncounted }) =
+        try_join(last(rows, line), unread::count(rows, user, blocked, line)).await?;
+    let counterpart = line.counterpart.clone();
     Ok(InboxPreview { last, mentions, counterpart, uncounted, avatar: line.avatar.clone() })
 }
 
@@ -171,20 +168,6 @@ async fn message(
         return Ok(None);
     }
     read_one::<MessageRow>(rows, Partition::bucket(id, seq), ClusteringKey::Number(seq)).await
-}
-
-/// Returns the other member of a direct conversation.
-async fn other(
-    rows: &impl Rows,
-    user: &UserId,
-    line: &InboxLine,
-) -> Result<Option<UserId>, StoreError> {
-    let id = line.conversation;
-    if id.kind != ConversationKind::Direct || line.counterpart.is_some() {
-        return Ok(line.counterpart.clone());
-    }
-    let members = load(rows, id, &[Kind::Member]).await?.members;
-    Ok(members.into_iter().map(|row| row.user).find(|member| member != user))
 }
 
 #[cfg(test)]

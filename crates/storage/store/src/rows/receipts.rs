@@ -84,9 +84,9 @@ async fn surviving(
 ) -> Result<Vec<Receipt>, StoreError> {
     if id.shard.durability == Durability::Region && !cursors.is_empty() {
         let loaded = load(rows, id, &[Kind::LastMessage, Kind::Home]).await?;
-        let mut highest: BTreeMap<Option<Epoch>, u64> = BTreeMap::new();
+        let mut highest: BTreeMap<Epoch, u64> = BTreeMap::new();
         for (epoch, receipt) in &cursors {
-            let seq = highest.entry(epoch.known()).or_default();
+            let seq = highest.entry(Epoch::from(*epoch)).or_default();
             *seq = receipt.seq.max(*seq);
         }
         let checks: Vec<_> = highest
@@ -97,7 +97,7 @@ async fn surviving(
             stream::iter(checks).buffered(CONCURRENT_READS_MAX).try_collect().await?;
         let limits: BTreeMap<_, _> = highest.into_keys().zip(limits).collect();
         for (epoch, receipt) in &mut cursors {
-            receipt.seq = receipt.seq.min(limits[&epoch.known()]);
+            receipt.seq = receipt.seq.min(limits[&Epoch::from(*epoch)]);
         }
     }
     Ok(cursors.into_iter().map(|(_, receipt)| receipt).collect())
@@ -110,12 +110,12 @@ pub(super) async fn surviving_seq(
     rows: &impl Rows,
     id: ConversationId,
     loaded: &LoadedConversation,
-    epoch: Option<Epoch>,
+    epoch: Epoch,
     seq: u64,
 ) -> Result<u64, StoreError> {
-    let Some(epoch) = epoch.filter(|_| id.shard.durability == Durability::Region) else {
+    if id.shard.durability != Durability::Region {
         return Ok(seq);
-    };
+    }
     // For a cursor from before a move this is too high, which leaves the cursor unchanged.
     let epoch = loaded.location(id).visible_epoch(epoch);
     if loaded.last_message.is_none_or(|last| last.at.epoch <= epoch) {

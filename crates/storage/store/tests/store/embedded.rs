@@ -236,15 +236,22 @@ async fn a_directory_of_another_format_is_rejected_and_left_unchanged() {
     let format = dir.path().join("one").join("format");
     let original = std::fs::read_to_string(&format).unwrap();
     std::fs::remove_file(&format).unwrap();
-    for found in ["1", "3"] {
+    let absent = dir.path().join("three");
+    let aside = tempfile::tempdir().unwrap();
+    std::fs::rename(&absent, aside.path().join("three")).unwrap();
+    for found in [1, wire::version::FORMAT - 1, wire::version::FORMAT + 1] {
+        if found > 1 {
+            std::fs::write(&format, format!("{found}\n")).unwrap();
+        }
         let Err(error) = Embedded::open(options(dir.path())) else {
             panic!("opening succeeded unexpectedly")
         };
         assert!(matches!(error, OpenError::OtherFormat { .. }), "{error}");
         assert!(error.to_string().contains(&format!("has format {found}")), "{error}");
-        assert_eq!(format.exists(), found == "3");
-        std::fs::write(&format, "3\n").unwrap();
+        assert_eq!(format.exists(), found > 1);
+        assert!(!absent.exists(), "no other region is created");
     }
+    std::fs::rename(aside.path().join("three"), absent).unwrap();
     std::fs::write(&format, original).unwrap();
     Embedded::open(options(dir.path())).unwrap();
 }

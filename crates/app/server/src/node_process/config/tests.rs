@@ -79,10 +79,7 @@ fn every_error_names_the_file_and_line_and_has_a_hint() {
             "[mesh]\nbind = \"everywhere\"",
             "line 6: invalid value for \"bind\": invalid socket address",
         ),
-        (
-            "[mesh]\nwithhold_features = [\"wings\"]",
-            "unknown variant `wings`, expected one of `moves`, ",
-        ),
+        ("[mesh]\nwithhold_features = [\"wings\"]", "unknown variant `wings`, expected `test`"),
         ("[log]\nformat = \"xml\"", "expected `text` or `json`"),
         ("[shutdown]\ndrain_seconds = -1", "\"drain_seconds\""),
         ("[admn]\nbind = \"127.0.0.1:1\"", "did you mean \"admin\"?"),

@@ -4,8 +4,8 @@ use http::Method;
 
 use super::*;
 
-/// Starts two edges that are peers. `second_config` is added to the `[mesh]` section of the second.
-async fn pair(dir: &ConfigDir, second_config: &str) -> [Process; 2] {
+/// Starts two edges that are peers.
+async fn pair(dir: &ConfigDir) -> [Process; 2] {
     // No other test binds this address, so the ports stay free until the edges start.
     let sockets = [(); 2].map(|()| OsNet.udp("127.0.6.1:0".parse().unwrap()).unwrap());
     let addresses = sockets.map(|socket| socket.local_addr().unwrap().to_string());
@@ -18,7 +18,7 @@ async fn pair(dir: &ConfigDir, second_config: &str) -> [Process; 2] {
     dir.write("edge.toml", &config.replacen("127.0.0.1:0", &addresses[0], 1));
     let first = dir.started().await;
     let config = config.replacen("127.0.0.1:0", &addresses[1], 1).replace("edge/1", "edge/2");
-    dir.write("edge.toml", &config.replace("[mesh]", &format!("[mesh]\n{second_config}")));
+    dir.write("edge.toml", &config);
     dir.issue("r1/edge/2");
     [first, dir.started().await]
 }
@@ -51,7 +51,7 @@ async fn a_console_shows_peers_marks_silent_ones_and_drains_only_its_own_node() 
     use admin::{AdminCommand, CommandHandler as _, Target};
 
     let dir = ConfigDir::new();
-    let [first, second] = Box::pin(pair(&dir, "")).await;
+    let [first, second] = Box::pin(pair(&dir)).await;
     let admin = first.start_admin().await.unwrap();
     let mesh = wait_for_second(&admin, "serving").await;
     assert!(has(&mesh["nodes"], "eu-west/core/1", "state", "silent"), "{mesh}");
@@ -68,11 +68,4 @@ async fn a_console_shows_peers_marks_silent_ones_and_drains_only_its_own_node() 
     second.node().unwrap().mesh.crash();
     wait_for_second(&admin, "silent").await;
     first.shutdown().await;
-}
-
-#[tokio::test]
-async fn a_node_without_report_support_is_not_shown_as_silent() {
-    let dir = ConfigDir::new();
-    let [first, _second] = Box::pin(pair(&dir, "withhold_features = [\"reports\"]")).await;
-    wait_for_second(&first.start_admin().await.unwrap(), "older").await;
 }

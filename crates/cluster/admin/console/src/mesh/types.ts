@@ -134,8 +134,7 @@ export interface Node {
     | "drained"
     | "ending"
     | "silent"
-    | "killed"
-    | "older";
+    | "killed";
   ready: boolean;
   reasons: string[];
   heard_ms: number | null;

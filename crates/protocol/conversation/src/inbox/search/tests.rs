@@ -190,7 +190,7 @@ fn busy_conversations_are_read_only_if_they_may_be_on_the_page() {
 }
 
 #[test]
-fn heads_of_rows_from_an_older_version_are_read_only_once() {
+fn heads_of_conversations_without_activity_notes_are_read_only_once() {
     let mut chats = Chats::default();
     let inbox = Arc::make_mut(&mut chats.inbox);
     for n in 0..3_000 {

@@ -46,7 +46,7 @@ fn joined(n: u8) -> MeshCommand {
         name: None,
         joined_seq: 1,
         at_ver: 1,
-        since: Default::default(),
+        since: note_position(1),
     }
 }
 
@@ -218,22 +218,16 @@ fn per_conversation_settings_survive_leaving_the_conversation() {
     run(
         &mut stream,
         "ann",
-        MeshCommand::NoteLeft { conversation, at_ver: 2, since: Default::default() },
+        MeshCommand::NoteLeft { conversation, at_ver: 2, since: note_position(2) },
     );
     assert_eq!(stream.inbox().count(), 0);
     let again =
-        Joined { conversation, name: None, joined_seq: 1, at_ver: 3, since: Default::default() };
+        Joined { conversation, name: None, joined_seq: 1, at_ver: 3, since: note_position(3) };
     let Joined { name, joined_seq, at_ver, .. } = again;
     run(
         &mut stream,
         "ann",
-        MeshCommand::NoteJoined {
-            conversation,
-            name,
-            joined_seq,
-            at_ver,
-            since: Default::default(),
-        },
+        MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver, since: note_position(3) },
     );
     let (lines, _) = stream.inbox_items(None, 0);
     assert!(lines[0].settings.pinned && stream.inbox().count() == 1);

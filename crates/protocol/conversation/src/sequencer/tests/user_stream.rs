@@ -16,7 +16,7 @@ fn joined(n: u8, at_ver: u64) -> MeshCommand {
         name: Some("tea".into()),
         joined_seq: at_ver * 10,
         at_ver,
-        since: Default::default(),
+        since: note_position(at_ver),
     }
 }
 
@@ -24,7 +24,7 @@ fn left(n: u8, at_ver: u64) -> MeshCommand {
     MeshCommand::NoteLeft {
         conversation: id(ConversationKind::Group, [n; 16]),
         at_ver,
-        since: Default::default(),
+        since: note_position(at_ver),
     }
 }
 
@@ -146,7 +146,7 @@ fn a_reloaded_stream_remembers_conversations_that_were_left() {
             left: true,
             at: AT,
             joined_ms: 0,
-            since: Default::default(),
+            since: note_position(4),
         }],
         ..rows_of(&stream)
     };
@@ -154,7 +154,7 @@ fn a_reloaded_stream_remembers_conversations_that_were_left() {
     assert_eq!(run(&mut loaded, "ann", joined(1, 2)), Decision::AlreadyApplied(Outcome::Noted));
     assert!(matches!(run(&mut loaded, "ann", joined(1, 5)), Decision::Commit(_)));
     let change =
-        Event::User(UserEvent::Left(Left { conversation, at_ver: 6, since: Default::default() }));
+        Event::User(UserEvent::Left(Left { conversation, at_ver: 6, since: note_position(6) }));
     let change =
         Change { conversation: loaded.id(), ver: 99, epoch: Epoch(1), ts_ms: 0, event: change };
     assert!(loaded.apply(&change, at(1, 9)).is_err());

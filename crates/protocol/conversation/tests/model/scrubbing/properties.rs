@@ -63,7 +63,8 @@ fn submit(shard: &mut Shard, (kind, by, other, n): Request) {
         }
         19 => UserCommand::ChangeSettings(vec![Setting::Name(format!("<name-{n}>").into())]),
         20 => {
-            let (detached, last_stamp) = (vec![], Position::default());
+            let detached = Vec::new();
+            let last_stamp = Position { epoch: shard.epoch, ..Position::default() };
             let expire = MeshCommand::Expire { first_seq: seq, detached, after_ver: 0, last_stamp };
             return drop(shard.try_run(by, expire));
         }

@@ -152,8 +152,8 @@ async fn a_line_costs_one_request_or_two_for_a_channel() {
 }
 
 #[tokio::test]
-async fn a_line_written_by_an_older_version_reads_its_message_and_mentions() {
-    assert!(requests(ConversationKind::Group, &[Kind::Summary, Kind::Preview]).await >= 3);
+async fn a_line_whose_preview_has_not_arrived_reads_its_message() {
+    assert_eq!(requests(ConversationKind::Group, &[Kind::Preview]).await, 2);
 }
 
 #[tokio::test]
