@@ -100,7 +100,7 @@ impl Core {
             followers.clone(),
             heads.clone(),
             mesh.wall_clock(),
-            limits.reads_at_once,
+            limits.concurrent_reads,
         );
         let standby = Standby::default();
         let ownership_options = OwnershipOptions {

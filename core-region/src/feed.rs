@@ -58,7 +58,8 @@ struct CrossRegionCounters {
 
 impl CrossRegionCounters {
     fn new() -> Self {
-        let counter = |kind| metrics::counter!("hearth_feed_crossings_total", "kind" => kind);
+        let counter =
+            |kind| metrics::counter!("hearth_feed_cross_region_changes_total", "kind" => kind);
         Self { conversations: counter("conversations"), user_streams: counter("user-streams") }
     }
 

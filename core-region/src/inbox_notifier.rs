@@ -130,7 +130,7 @@ impl Consumer for InboxNotifier {
                 };
                 if let Err(refusal) = answer {
                     // For example, the directory is full.
-                    metrics::counter!("hearth_notes_refused_total").increment(1);
+                    metrics::counter!("hearth_user_updates_dropped_total").increment(1);
                     tracing::debug!(?refusal, %to, "block or profile notification rejected, skipping it");
                 }
             }

@@ -34,7 +34,7 @@ pub(crate) struct TermHandle {
 
 /// Creates the request queue of an owner task.
 pub(crate) fn channel(limits: &Limits) -> (mpsc::Sender<Input>, mpsc::Receiver<Input>) {
-    telemetry::queue::channel("core_inputs", limits.inputs_per_shard)
+    telemetry::queue::channel("core_inputs", limits.queued_per_shard)
 }
 
 /// A request from a stream to the owner task of its shard.

@@ -98,7 +98,7 @@ impl LeaseRenewer {
             let incarnation = Nonce(rand::random());
             let revoked = self.renew_until_revoked(incarnation).await;
             self.lease.send_replace(TimedLease::default());
-            metrics::counter!("hearth_leases_broken_total").increment(1);
+            metrics::counter!("hearth_leases_lost_total").increment(1);
             tracing::warn!(
                 zone = self.zone.0,
                 %revoked,

@@ -20,7 +20,7 @@ config::section! {
     pub struct Limits: Default {
         /// Maximum number of requests queued for one shard. At the limit, the core stops reading
         /// from the shard's streams.
-        inputs_per_shard: usize = default("1024") in COUNT,
+        queued_per_shard: usize = default("1024") in COUNT,
         /// Maximum number of outstanding requests per stream. At the limit, the core stops reading
         /// from that stream.
         outstanding_per_stream: usize = default("4096") in COUNT,
@@ -28,7 +28,7 @@ config::section! {
         /// dropped as lagged.
         feed_bytes_per_stream: usize = default("8388608") in COUNT,
         /// Maximum number of conversations that a shard loads from the store concurrently.
-        loads_at_once: usize = default("128") in COUNT,
+        concurrent_loads: usize = default("128") in COUNT,
         /// Maximum number of conversations that a shard keeps in memory. At the limit, the least
         /// recently used one that is fully projected is evicted.
         conversations_cached: usize = default("50000") in COUNT,
@@ -38,11 +38,11 @@ config::section! {
         /// batched into a larger frame.
         frames_in_flight: usize = default("16") in 1..=1024,
         /// Maximum number of frames that a shard projects concurrently.
-        projections_at_once: usize = default("64") in COUNT,
+        concurrent_projections: usize = default("64") in COUNT,
         /// Maximum number of concurrent reads, such as history pages, per shard. Up to 16 times as
         /// many run or wait, and up to 4 times as many for one user; further reads fail with
         /// `overloaded`.
-        reads_at_once: usize = default("64") in COUNT,
+        concurrent_reads: usize = default("64") in COUNT,
         /// Maximum backoff after a failed attempt to claim a shard.
         backoff_max as "claim_backoff_max_ms": Duration = default("3000") in 100..=60_000 => Duration::from_millis,
         /// Minimum round-trip time to a region at which a core there casts its votes. The owner of

@@ -85,7 +85,7 @@ impl Projector {
         let task = Task {
             store,
             shard,
-            concurrency: limits.projections_at_once,
+            concurrency: limits.concurrent_projections,
             batch: FrameBatch::new(limits.changes_unprojected),
             projected: projected_tx,
             wanted: wanted_rx,

@@ -26,7 +26,7 @@ x-node: &node
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # More than shutdown_delay_seconds + drain_seconds + stop_seconds + 3
+  # More than shutdown_delay_s + drain_timeout_s + stop_timeout_s + 3
   stop_grace_period: 50s
 
 x-core: &core

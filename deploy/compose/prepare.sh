@@ -44,9 +44,9 @@ datacenter() { # region port; the datacenter and its server are named after the 
 [store]
 contact_points = ["eu-west-store:9042", "us-east-store:9042", "ap-south-store:9042"]
 datacenters = { eu-west = "eu-west", us-east = "us-east", ap-south = "ap-south" }
-# One server per datacenter is enough for a demo. In production, use three and set copies = 3.
-copies = 1
-wait_seconds = 300
+# One server per datacenter is enough for a demo. In production, use three and set replication_factor = 3.
+replication_factor = 1
+startup_timeout_s = 300
 END
     done
     node "$1" edge 1 "$1-edge"

@@ -20,5 +20,5 @@ scrape_configs:
     # label all ports but one with `scrape: health`.
     metric_relabel_configs:
       - source_labels: [scrape, __name__]
-        regex: ;.*|health;hearth_(ready|started|peers|peers_missing|region_reachable|zone_quorum|store_(answers|redundant|datacenter_reachable))
+        regex: ;.*|health;hearth_(ready|started|peers|peers_missing|region_reachable|zone_quorum|store_(available|redundant|datacenter_reachable))
         action: keep

@@ -222,7 +222,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A certificate of {{ $labels.instance }} expires in less than 14 days
+          summary: The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in less than 14 days
           runbook_url: docs/runbooks/certificate-expiring.md
 
       - alert: HearthCertificateExpiring
@@ -230,7 +230,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: A certificate of {{ $labels.instance }} expires in less than 3 days
+          summary: The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in less than 3 days
           runbook_url: docs/runbooks/certificate-expiring.md
 
   - name: hearth-storage
@@ -245,7 +245,7 @@ groups:
           runbook_url: docs/runbooks/quorum-lost.md
 
       - alert: HearthStoreUnavailable
-        expr: max by (region, kind) (hearth_store_answers) == 0
+        expr: max by (region, kind) (hearth_store_available) == 0
         for: 3m
         labels: {severity: critical}
         annotations:
@@ -313,7 +313,7 @@ groups:
           runbook_url: docs/runbooks/backup-too-old.md
 
       - alert: HearthRedisUnreachable
-        expr: min by (region, zone) (hearth_regional_up) == 0
+        expr: min by (region, zone) (hearth_region_cache_up) == 0
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -78,7 +78,7 @@ impl Admission {
             pacing: Pacing::new(),
             requests: RequestPools::new(limits),
             sessions: SessionPools::new(limits),
-            handshakes: HandshakeLimiter::new(limits.starting, Instant::now()),
+            handshakes: HandshakeLimiter::new(limits.handshakes_max, Instant::now()),
             draining: AtomicBool::new(false),
         })
     }
@@ -136,7 +136,7 @@ impl Admission {
         let handshake =
             self.handshakes.try_acquire(&actor.tenant, Instant::now()).map_err(|wait| {
                 telemetry::queue::dropped("edge_handshakes");
-                metrics::counter!("hearth_edge_starts_put_off_total").increment(1);
+                metrics::counter!("hearth_edge_handshakes_deferred_total").increment(1);
                 let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
                 Refused::new(ErrorCode::Overloaded, "too many clients are connecting; retry later")
                     .retry_after_ms(wait_ms)
@@ -187,5 +187,5 @@ impl Admission {
 
 pub(crate) fn too_many_unauthenticated() -> Refused {
     let resource = "unauthenticated connections from one address";
-    rates::rate_limited(UNAUTHENTICATED_RETRY, "stranger", resource).into()
+    rates::rate_limited(UNAUTHENTICATED_RETRY, "unauthenticated", resource).into()
 }

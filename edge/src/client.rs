@@ -358,7 +358,7 @@ impl Session {
             .map(|at| at.load(Ordering::Relaxed));
         if wall_ms >= self.credential.lock().0 {
             self.outbox.close(TOKEN_EXPIRED);
-        } else if stalled != 0 && now_ms.saturating_sub(stalled) >= millis(limits.stall) {
+        } else if stalled != 0 && now_ms.saturating_sub(stalled) >= millis(limits.stall_timeout) {
             self.outbox.close(TOO_SLOW);
         } else if let Some(timeout_ms) = self.mqtt.timeout_ms() {
             // An MQTT client sends the pings, and may not be read while its requests are pending.

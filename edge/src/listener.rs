@@ -213,7 +213,7 @@ impl AddressCheck {
                 Some(Self { address, permit, unauthenticated, is_rejected: false })
             }
             Err(LimitExceeded) => {
-                count_rejected("stranger");
+                count_rejected("unauthenticated");
                 let rejected = Self {
                     address: Some(address),
                     permit,
@@ -302,7 +302,7 @@ async fn negotiate(
     is_mqtt: bool,
 ) -> Option<(CountedStream, HttpVersion, AddressCheck)> {
     let Accepted { mut stream, proxy, mut check, .. } = accepted;
-    let timeout = listener.env.limits.http_head;
+    let timeout = listener.env.limits.http_head_timeout;
     if proxy == Some(ProxyHeader::ProxyV2) {
         let forwarded = tokio::time::timeout(timeout, proxies::read_header(&mut stream)).await;
         let Ok(Ok(forwarded)) = forwarded else {
@@ -321,7 +321,7 @@ async fn negotiate(
 }
 
 fn count_rejected(reason: &'static str) {
-    metrics::counter!("hearth_edge_connections_refused_total", "reason" => reason).increment(1);
+    metrics::counter!("hearth_edge_connections_rejected_total", "reason" => reason).increment(1);
 }
 
 /// Returns whether an accept error affects only one connection, not the listener or the process.

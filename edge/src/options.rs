@@ -17,7 +17,7 @@ config::section! {
         sessions: usize = default("200000") in COUNT,
         /// Maximum number of sessions between the upgrade and `hello`. The edge lowers this limit
         /// while it is overloaded. Further sessions are rejected with 503 `overloaded`.
-        starting: usize = default("4096") in COUNT,
+        handshakes_max: usize = default("4096") in COUNT,
         /// Maximum number of concurrent HTTP connections, not counting sessions. At the limit, a
         /// new connection evicts the oldest unauthenticated one, or else the one that has been idle
         /// longest. Open requests may take 3/8 of the connections, and event streams and long polls
@@ -28,25 +28,25 @@ config::section! {
         connections_per_address: usize = default("2048") in COUNT,
         /// New unauthenticated connections per address per minute. Over the limit, ten connections
         /// per second receive 429 `rate_limited` and the rest are closed.
-        strangers_per_minute: usize = default("100") in COUNT,
+        unauthenticated_per_minute: usize = default("100") in COUNT,
         /// Whether the per-address limits apply to loopback connections. In `hearth up`, where all
         /// clients are local, the default is false.
-        count_loopback: bool = default("true"),
+        limit_loopback: bool = default("true"),
         /// Timeout for the TLS handshake and for the request head; the connection is then closed. A
         /// slow request gets extra time according to `http_bytes_per_second_min`, but must never
         /// pause for longer than this.
-        http_head as "http_head_seconds": Duration = default("10") in SECONDS => Duration::from_secs,
+        http_head_timeout as "http_head_timeout_s": Duration = default("10") in SECONDS => Duration::from_secs,
         /// Timeout for the request body, extended in the same way. The request is then rejected
         /// with 400 `bad_request`.
-        http_read as "http_read_seconds": Duration = default("15") in SECONDS => Duration::from_secs,
+        http_read_timeout as "http_read_timeout_s": Duration = default("15") in SECONDS => Duration::from_secs,
         /// Minimum average rate of a request head or body. The timeout grows by one second each
         /// time this many bytes arrive.
         http_bytes_per_second_min: u32 = default("200") in COUNT,
         /// Closes the connection if the client reads nothing of a response for this long.
-        http_write as "http_write_seconds": Duration = default("15") in SECONDS => Duration::from_secs,
+        http_write_timeout as "http_write_timeout_s": Duration = default("15") in SECONDS => Duration::from_secs,
         /// Closes the connection after this long without a request. Keep it above the idle timeout
         /// of any proxy in front of the edge.
-        http_idle as "http_idle_seconds": Duration = default("75") in SECONDS => Duration::from_secs,
+        http_idle_timeout as "http_idle_timeout_s": Duration = default("75") in SECONDS => Duration::from_secs,
         /// Maximum number of pipelined requests per connection. HTTP/1.1 connections are closed
         /// after this many responses; HTTP/2 refuses further streams until one completes.
         http_pipelined: u32 = default("32") in COUNT,
@@ -76,32 +76,32 @@ config::section! {
         presence_watches: usize = default("1000000") in COUNT,
         /// How long a request waits for the conversation's home, including takeovers, before it
         /// fails with `home_unavailable`.
-        home_deadline as "home_deadline_seconds": Duration = default("30") in SECONDS => Duration::from_secs,
+        home_deadline as "home_deadline_s": Duration = default("30") in SECONDS => Duration::from_secs,
         /// How long `hello` waits for the homes of the user's conversations. Conversations whose
         /// home responds later are attached then.
         hello_wait as "hello_wait_ms": Duration = default("3000") in MILLIS => Duration::from_millis,
         /// How long events are held after `hello` for the client's first frame. If that frame is a
         /// `sync`, its response is sent first.
-        settle as "settle_ms": Duration = default("250") in MILLIS => Duration::from_millis,
+        first_frame_wait as "first_frame_wait_ms": Duration = default("250") in MILLIS => Duration::from_millis,
         /// Ping interval. A session that is silent for two intervals is closed with code 4008.
-        heartbeat as "heartbeat_seconds": Duration = default("20") in SECONDS => Duration::from_secs,
+        heartbeat as "heartbeat_s": Duration = default("20") in SECONDS => Duration::from_secs,
         /// Closes a session with code 4030 if it reads none of its pending data for this long.
-        stall as "stall_seconds": Duration = default("30") in SECONDS => Duration::from_secs,
+        stall_timeout as "stall_timeout_s": Duration = default("30") in SECONDS => Duration::from_secs,
         /// Closes a session with code 4030 if it stays `behind` for this long.
-        behind as "behind_seconds": Duration = default("120") in SECONDS => Duration::from_secs,
+        behind_timeout as "behind_timeout_s": Duration = default("120") in SECONDS => Duration::from_secs,
         /// Closes a session with code 1008 after this many invalid frames within
-        /// `abuse_window_seconds`.
+        /// `abuse_window_s`.
         bad_frames: u32 = default("20") in COUNT,
         /// Time window for `bad_frames`.
-        abuse_window as "abuse_window_seconds": Duration = default("10") in SECONDS => Duration::from_secs,
+        abuse_window as "abuse_window_s": Duration = default("10") in SECONDS => Duration::from_secs,
         /// How long the edge stays subscribed to a conversation after its last session ends, in
         /// case clients reconnect.
-        linger as "linger_seconds": Duration = default("15") in SECONDS => Duration::from_secs,
+        linger as "linger_s": Duration = default("15") in SECONDS => Duration::from_secs,
         /// Maximum lifetime of a session, even if its token is valid for longer. The session is
         /// then closed with code 4001.
-        session as "session_seconds": Duration = default("86400") in 60..=604_800 => Duration::from_secs,
+        session_ttl as "session_ttl_s": Duration = default("86400") in 60..=604_800 => Duration::from_secs,
         /// Lifetime of a stream token.
-        stream_token as "stream_token_seconds": Duration = default("60") in 1..=60 => Duration::from_secs,
+        stream_token_ttl as "stream_token_ttl_s": Duration = default("60") in 1..=60 => Duration::from_secs,
     }
     internal {
         /// How long an HTTP request waits for [`Limits::page_memory_bytes`] to have room.
@@ -115,7 +115,7 @@ config::section! {
 impl Limits {
     /// Caps a token's expiry time at the maximum session lifetime. Times are in Unix milliseconds.
     pub(crate) fn session_ends_ms(&self, token_exp_ms: u64, now_ms: u64) -> u64 {
-        let longest = u64::try_from(self.session.as_millis()).unwrap_or(u64::MAX);
+        let longest = u64::try_from(self.session_ttl.as_millis()).unwrap_or(u64::MAX);
         token_exp_ms.min(now_ms.saturating_add(longest))
     }
 }

@@ -16,7 +16,7 @@ use crate::cql::session;
 fn store(cluster: &Cluster, access: &Access) -> String {
     let file = |name: &str| access.file(name).display().to_string();
     format!(
-        "contact_points = [\"{}\"]\ndatacenters = {{ eu-west = \"dc1\", us-east = \"dc2\", ap-south = \"dc3\" }}\ncopies = 1\n\
+        "contact_points = [\"{}\"]\ndatacenters = {{ eu-west = \"dc1\", us-east = \"dc2\", ap-south = \"dc3\" }}\nreplication_factor = 1\n\
          prefix = \"nobody_\"\nuser = \"{}\"\npassword_file = {:?}\ntls_ca = {:?}\ntls_cert = {:?}\ntls_key = {:?}\n",
         cluster.nodes[0].address,
         access.user(),
@@ -109,9 +109,9 @@ async fn each_store_config_error_identifies_the_field_to_change() {
             "the cluster has no datacenter dc9; it has dc1, dc2, dc3",
         ),
         (
-            &["copies"],
-            "copies = 3\n".to_owned(),
-            "[store] copies = 3 exceeds the number of servers in datacenter dc1 (1): set copies = 1",
+            &["replication_factor"],
+            "replication_factor = 3\n".to_owned(),
+            "[store] replication_factor = 3 exceeds the number of servers in datacenter dc1 (1): set replication_factor = 1",
         ),
     ] {
         let message = schema_error(dir.path(), "apply", &edit_section(&good, without, &with));

@@ -52,7 +52,7 @@ pub(crate) fn options(cluster: &Cluster, region: RegionId, prefix: &str) -> Scyl
         .map(|(&region, node)| (region, node.datacenter.clone()))
         .collect();
     ScyllaOptions {
-        copies: 1,
+        replication_factor: 1,
         access: access(cluster),
         prefix: prefix.into(),
         founding_params: vec![(ZoneId(1), FOUNDING.to_owned())],

@@ -170,7 +170,7 @@ async fn a_full_server_disk_stops_only_the_writes_that_need_it_until_space_is_fr
         core.logged_since(mark).iter().any(is_match)
     };
     assert!(warned("the store is unavailable"));
-    let gauge = "hearth_store_answers{kind=\"zone global, region\"} 0";
+    let gauge = "hearth_store_available{kind=\"zone global, region\"} 0";
     assert!(core.metrics().await.contains(gauge));
 
     // Free the space and restart the server, as an operator would.

@@ -10,7 +10,8 @@ async fn a_renewed_certificate_is_used_without_a_signal() {
     let node = &deployment.nodes[0];
     let expiry = || async {
         let metrics = node.metrics().await;
-        let (_, rest) = metrics.split_once("\nhearth_certificate_expiry_seconds ")?;
+        let (_, rest) =
+            metrics.split_once("\nhearth_certificate_expiry_seconds{certificate=\"mesh\"} ")?;
         rest.lines().next()?.parse::<f64>().ok()
     };
     let before = expiry().await.unwrap();

@@ -7,7 +7,7 @@ regions:
 # Every service polls the database, and three workers with all of them saturate two cores.
 # Media and compliance would also need buckets for the backup.
 services: { push: null, media: null, hooks: null, moderation: null, compliance: null }
-store: { copies: 1 }
+store: { replication_factor: 1 }
 networkPolicy:
   # Closes the mesh port to all but Hearth's pods.
   meshFrom: [{ ipBlock: { cidr: 192.0.2.0/24 } }]

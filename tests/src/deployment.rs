@@ -267,7 +267,7 @@ impl Deployment {
             if is_proxied { login } else { login + &tls }
         });
         format!(
-            "[store]\nkms_file = '../kms.toml'\ncontact_points = [{}]\ndatacenters = {{ {} }}\ncopies = 1\nprefix = {prefix:?}\n{}",
+            "[store]\nkms_file = '../kms.toml'\ncontact_points = [{}]\ndatacenters = {{ {} }}\nreplication_factor = 1\nprefix = {prefix:?}\n{}",
             points.join(", "),
             datacenters.join(", "),
             access.unwrap_or_default()

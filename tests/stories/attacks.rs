@@ -34,7 +34,7 @@ const RETAINED_MEMORY_MAX: u64 = 100 * MB;
 /// does to other addresses.
 fn start_target() -> (Mesh, String) {
     let mut limits = tempfile::NamedTempFile::new().unwrap();
-    limits.write_all(b"[edge]\ncount_loopback = true\n").unwrap();
+    limits.write_all(b"[edge]\nlimit_loopback = true\n").unwrap();
     let limits = limits.path().to_str().unwrap();
     let mesh = Mesh::up_with(&["--world", "one-region", "--limits", limits]);
     let edge = mesh.edge(&mesh.regions()[0]);

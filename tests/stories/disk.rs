@@ -137,7 +137,7 @@ async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_f
         assert_eq!(status["store"]["state"], "full", "{status}");
     }
     assert!(mesh.run_ok(&["region", "status"]).contains("store: the disk of the replica"));
-    let full = format!("hearth_store_copy{{region=\"{region}\",state=\"full\"}} 1");
+    let full = format!("hearth_store_replica_state{{region=\"{region}\",state=\"full\"}} 1");
     eventually("a metric", || async {
         let metrics = http::request("GET", &admin, "/metrics", None, "").await.unwrap();
         let text = metrics.body.as_str().unwrap_or_default().to_owned();

@@ -27,7 +27,7 @@ fn start(tenant: &str, edge: &str) -> (Mesh, String) {
         topology::world::SHIPPED.iter().find(|(name, _)| *name == "one-region").unwrap();
     let other = "[[tenant]]\nname = \"other\"\nzone = \"eu\"\ndurability = \"region\"";
     let world = file(format!("{world}\n{other}\n{tenant}\n"));
-    let limits = file(format!("[edge]\nhttp_read_seconds = 600\n{edge}\n"));
+    let limits = file(format!("[edge]\nhttp_read_timeout_s = 600\n{edge}\n"));
     let [world_path, limits_path] = [&world, &limits].map(|file| file.path().to_str().unwrap());
     let mesh = Mesh::up_with(&["--world", world_path, "--limits", limits_path]);
     let edge = mesh.edge("eu-west");

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 async fn reads(mesh: &Mesh) -> [u64; 2] {
     let admin = mesh.admin(&mesh.regions()[1]);
     [
-        http::counter(&admin, "hearth_edge_reads_total{from=\"replica\"}").await,
-        http::counter(&admin, "hearth_edge_reads_total{from=\"home\"}").await,
+        http::counter(&admin, "hearth_edge_reads_total{source=\"replica\"}").await,
+        http::counter(&admin, "hearth_edge_reads_total{source=\"home\"}").await,
     ]
 }
 
@@ -126,7 +126,8 @@ async fn history_is_read_from_the_local_replica_even_while_the_home_region_is_do
 /// machine can delay announcements, after which a core first has to learn the heads again.
 async fn until_entirely_local(mesh: &Mesh, edge: &str, path: &str, token: &str) -> Value {
     let admin = mesh.admin(&mesh.regions()[0]);
-    let quorum_lines = || http::counter(&admin, "hearth_inbox_lines_total{from=\"quorum\"}");
+    let quorum_lines =
+        || http::counter(&admin, "hearth_inbox_entries_read_total{source=\"quorum\"}");
     for _ in 0..20 {
         let before = (reads(mesh).await[1], quorum_lines().await);
         let response = http::get(edge, path, token).await;

@@ -71,8 +71,8 @@ async fn send_messages(
 /// session starts that were deferred.
 async fn counters(admin: &str) -> [u64; 2] {
     [
-        http::counter(admin, "hearth_edge_pages_total{from=\"home\"}").await,
-        http::counter(admin, "hearth_edge_starts_put_off_total").await,
+        http::counter(admin, "hearth_edge_pages_total{source=\"home\"}").await,
+        http::counter(admin, "hearth_edge_handshakes_deferred_total").await,
     ]
 }
 

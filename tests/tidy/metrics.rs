@@ -182,8 +182,8 @@ fn unlisted_labels_and_values_are_detected() {
     let metric = metrics.iter().find(|it| it.name == "hearth_edge_reads_total").unwrap();
     let check =
         |labels| has_listed_labels(&format!("counter!(\"{}\"{labels})", metric.name), metric);
-    assert!(check(r#","from"=>"home""#) && check(r#","from"=>source()"#));
-    assert!(!check(r#","from"=>"disk""#) && !check(r#","to"=>"home""#) && !check(""));
+    assert!(check(r#","source"=>"home""#) && check(r#","source"=>source()"#));
+    assert!(!check(r#","source"=>"disk""#) && !check(r#","to"=>"home""#) && !check(""));
 }
 
 #[test]

@@ -61,7 +61,7 @@ impl Relays {
         let mut running = self.running.lock();
         running.retain(|_, relay| !relay.term.inputs.is_closed());
         let start = || {
-            let (inputs, edges) = queue::channel("core_feed_relay", self.limits.inputs_per_shard);
+            let (inputs, edges) = queue::channel("core_feed_relay", self.limits.queued_per_shard);
             let (early, voted) = queue::channel("core_feed_relay", EARLY_MAX);
             let relay = Relay::new(self.mesh.node().region, self.limits.deliveries_behind_replay);
             let purpose = Purpose::Feed { shard, owner: owner.clone() };

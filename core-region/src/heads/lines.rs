@@ -77,5 +77,5 @@ fn is_current(line: &InboxLine, head: &KnownHead) -> bool {
 }
 
 fn count_lines(from: &'static str, lines: usize) {
-    metrics::counter!("hearth_inbox_lines_total", "from" => from).increment(lines as u64);
+    metrics::counter!("hearth_inbox_entries_read_total", "source" => from).increment(lines as u64);
 }

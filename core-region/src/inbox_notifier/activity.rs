@@ -154,7 +154,7 @@ async fn notify_members(
         let Some(stream) = context.user_stream(&facts.tenant, &member.user) else { continue };
         let Some(permit) = limiters.acquire(stream.shard.home).await else {
             queue::dropped("core_inbox_activity");
-            metrics::counter!("hearth_activity_notes_dropped_total").increment(1);
+            metrics::counter!("hearth_inbox_activity_dropped_total").increment(1);
             continue;
         };
         let actor = Actor { tenant: facts.tenant.clone(), user: member.user, device: None };

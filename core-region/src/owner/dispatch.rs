@@ -62,7 +62,7 @@ impl Dispatch {
         let last_ts_ms = last.map_or(0, |frame| frame.ts_ms);
         let projected = log.projected.clone();
         let (shard_client, heads) = (options.shard_client.clone(), options.heads.clone());
-        let reads = Reads::new(log, shard_client, heads, limits.reads_at_once);
+        let reads = Reads::new(log, shard_client, heads, limits.concurrent_reads);
         Self {
             node: options.node.clone(),
             decider: Decider {

@@ -29,7 +29,7 @@ pub(super) struct Shedding {
 
 impl Shedding {
     pub(super) fn new(shard: ShardId) -> Self {
-        let gauge = metrics::gauge!("hearth_shard_shed_kinds", "shard" => shard.to_string());
+        let gauge = metrics::gauge!("hearth_shard_shed_level", "shard" => shard.to_string());
         let (started_at, overload) = (Instant::now(), Overload::new(SHED_ORDER, 0));
         Self { shard, started_at, overload, reported: 0, gauge }
     }

@@ -55,7 +55,7 @@ impl Warmup {
             handle: TermHandle { inputs: sender },
             inputs,
             requests: Requests::new(cache),
-            loader: Loader::new(store.clone(), shard, limits.loads_at_once),
+            loader: Loader::new(store.clone(), shard, limits.concurrent_loads),
             lookups: DedupeLookups::new(store.clone()),
             deferred: Vec::new(),
             reads: None,

@@ -98,7 +98,7 @@ async fn wait_for_lease_expiry(
                 "this core is too isolated to claim the shard, waiting for other nodes or \
                  for the owner's lease to expire"
             );
-            metrics::counter!("hearth_claims_withheld_total").increment(1);
+            metrics::counter!("hearth_claims_skipped_total").increment(1);
             on_wait(holder.clone());
             owner = Some(holder.clone());
             unchanged_since = Instant::now();

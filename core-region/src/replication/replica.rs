@@ -340,7 +340,7 @@ impl Replica {
 
 /// Counts a read, and turns a missing answer into the error on which the edge falls back.
 fn finish(answer: Option<Answer>) -> Outcome {
-    let outcome = if answer.is_some() { "answered" } else { "behind" };
+    let outcome = if answer.is_some() { "served" } else { "behind" };
     metrics::counter!("hearth_replica_reads_total", "outcome" => outcome).increment(1);
     answer.ok_or_else(|| {
         Refusal::new(ErrorCode::HomeUnavailable, "this region's replica has not caught up yet")

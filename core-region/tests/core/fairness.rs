@@ -105,7 +105,7 @@ async fn a_read_is_neither_rejected_nor_delayed_by_the_reads_of_another_user() {
     let (gate, open) = watch::channel(true);
     let core = node("r1/core/1");
     let store = StoreShim::gating_messages(harness.store(core.region), open);
-    harness.add_with(&core, store, Limits { reads_at_once: 2, ..Limits::default() });
+    harness.add_with(&core, store, Limits { concurrent_reads: 2, ..Limits::default() });
     harness.wait_for_owners().await;
     let edge = harness.edge(&node("r1/edge/1"));
     let (mallory, ann) = (actor("demo", "mallory"), actor("demo", "ann"));

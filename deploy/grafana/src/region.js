@@ -19,8 +19,8 @@ export const region = dashboard("Region", {
   Nodes: [
     graph("Ready", "bool", max("hearth_ready", "instance")),
     graph("Connected peers", "short", max("hearth_peers", "instance")),
-    graph("Clock offset", "s", max("hearth_clock_ahead_seconds", "instance")),
-    graph("Mesh traffic", "Bps", rate("hearth_mesh_sent_bytes_total", "to")),
+    graph("Clock offset", "s", max("hearth_clock_offset_seconds", "instance")),
+    graph("Mesh traffic", "Bps", rate("hearth_mesh_sent_bytes_total", "destination")),
   ],
   Processes: [
     graph(
@@ -47,8 +47,8 @@ export const region = dashboard("Region", {
     graph(
       "Load shedding level",
       "short",
-      named("edges", max("hearth_edge_shed_kinds")),
-      named("shard owners", max("hearth_shard_shed_kinds")),
+      named("edges", max("hearth_edge_shed_level")),
+      named("shard owners", max("hearth_shard_shed_level")),
     ),
   ],
   // The duration of a long poll or a file transfer depends on the client.

@@ -34,7 +34,7 @@ export const services = dashboard("Services", {
   ],
   "Moderation and compliance": [
     graph("Automatic verdicts", "ops", rate("hearth_moderation_verdicts_total", "verdict")),
-    graph("Unchecked messages", "ops", rate("hearth_moderation_unchecked_total", "why")),
+    graph("Unchecked messages", "ops", rate("hearth_moderation_unchecked_total", "reason")),
     graph("Compliance job failures", "ops", rate("hearth_compliance_job_failures_total", "region")),
   ],
 });

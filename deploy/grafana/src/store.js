@@ -17,7 +17,7 @@ const diskSize = select("hearth_disk_size_bytes", 'role!="edge"');
 export const store = dashboard("Store", {
   Availability: [
     graph("Quorum", "bool", max("hearth_zone_quorum", "zone", 'role!="edge"')),
-    graph("Accepts writes", "bool", max("hearth_store_answers", "region, kind")),
+    graph("Accepts writes", "bool", max("hearth_store_available", "region, kind")),
     graph("Tolerates another failure", "bool", min("hearth_store_redundant", "zone, durability")),
     graph("Datacenter reachable", "bool", min("hearth_store_datacenter_reachable", "datacenter")),
   ],
@@ -50,7 +50,7 @@ export const store = dashboard("Store", {
     })
       .description("A value of -1 means that the zone has never been backed up.")
       .mappings([{ type: "value", options: { "-1": { text: "never" } } }]),
-    graph("Redis reachable", "bool", min("hearth_regional_up", "region, zone")).description(
+    graph("Redis reachable", "bool", min("hearth_region_cache_up", "region, zone")).description(
       "Always true if Redis is not configured.",
     ),
   ],

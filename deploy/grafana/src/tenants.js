@@ -18,7 +18,7 @@ export const tenants = dashboard("Tenants", {
   ],
   "Rejections across all tenants": [
     graph("Rate limits", "reqps", rate("hearth_edge_rate_limited_total", "kind")),
-    graph("Tokens", "reqps", rate("hearth_edge_refused_total", "code")),
-    graph("Residency", "reqps", rate("hearth_residency_refusals_total", "zone")),
+    graph("Tokens", "reqps", rate("hearth_edge_auth_failures_total", "code")),
+    graph("Residency", "reqps", rate("hearth_residency_rejections_total", "zone")),
   ],
 }).withVariable(variable("tenant", "hearth_tenant_sessions"));

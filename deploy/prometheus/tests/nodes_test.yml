@@ -109,44 +109,44 @@ tests:
   - name: a certificate warns at 14 days and pages at 3
     interval: 1m
     input_series:
-      - series: hearth_certificate_expiry_seconds{instance="unknown"}
+      - series: hearth_certificate_expiry_seconds{instance="unknown",certificate="mesh"}
         values: 0x9
-      - series: hearth_certificate_expiry_seconds{instance="in-15-days"}
+      - series: hearth_certificate_expiry_seconds{instance="in-15-days",certificate="mesh"}
         values: 1296000x9
-      - series: hearth_certificate_expiry_seconds{instance="in-13-days"}
+      - series: hearth_certificate_expiry_seconds{instance="in-13-days",certificate="mesh"}
         values: 1123200x9
-      - series: hearth_certificate_expiry_seconds{instance="in-4-days"}
+      - series: hearth_certificate_expiry_seconds{instance="in-4-days",certificate="mesh"}
         values: 345600x9
-      - series: hearth_certificate_expiry_seconds{instance="in-2-days"}
+      - series: hearth_certificate_expiry_seconds{instance="in-2-days",certificate="edge"}
         values: 172800x9
-      - series: hearth_certificate_expiry_seconds{instance="expired"}
+      - series: hearth_certificate_expiry_seconds{instance="expired",certificate="mesh"}
         values: 1x9
     alert_rule_test:
       - {alertname: HearthCertificateExpiring, eval_time: 4m, exp_alerts: []}
       - alertname: HearthCertificateExpiring
         eval_time: 5m
         exp_alerts:
-          - exp_labels: {severity: warning, instance: in-13-days}
+          - exp_labels: {severity: warning, instance: in-13-days, certificate: mesh}
             exp_annotations:
-              summary: A certificate of in-13-days expires in less than 14 days
+              summary: The mesh certificate of in-13-days expires in less than 14 days
               runbook_url: docs/runbooks/certificate-expiring.md
-          - exp_labels: {severity: warning, instance: in-4-days}
+          - exp_labels: {severity: warning, instance: in-4-days, certificate: mesh}
             exp_annotations:
-              summary: A certificate of in-4-days expires in less than 14 days
+              summary: The mesh certificate of in-4-days expires in less than 14 days
               runbook_url: docs/runbooks/certificate-expiring.md
-          - exp_labels: {severity: warning, instance: in-2-days}
+          - exp_labels: {severity: warning, instance: in-2-days, certificate: edge}
             exp_annotations:
-              summary: A certificate of in-2-days expires in less than 14 days
+              summary: The edge certificate of in-2-days expires in less than 14 days
               runbook_url: docs/runbooks/certificate-expiring.md
-          - exp_labels: {severity: warning, instance: expired}
+          - exp_labels: {severity: warning, instance: expired, certificate: mesh}
             exp_annotations:
-              summary: A certificate of expired expires in less than 14 days
+              summary: The mesh certificate of expired expires in less than 14 days
               runbook_url: docs/runbooks/certificate-expiring.md
-          - exp_labels: {severity: critical, instance: in-2-days}
+          - exp_labels: {severity: critical, instance: in-2-days, certificate: edge}
             exp_annotations:
-              summary: A certificate of in-2-days expires in less than 3 days
+              summary: The edge certificate of in-2-days expires in less than 3 days
               runbook_url: docs/runbooks/certificate-expiring.md
-          - exp_labels: {severity: critical, instance: expired}
+          - exp_labels: {severity: critical, instance: expired, certificate: mesh}
             exp_annotations:
-              summary: A certificate of expired expires in less than 3 days
+              summary: The mesh certificate of expired expires in less than 3 days
               runbook_url: docs/runbooks/certificate-expiring.md

@@ -22,11 +22,11 @@ tests:
   - name: the store is unavailable when no core of a region can write
     interval: 1m
     input_series:
-      - series: hearth_store_answers{region="eu",kind="k",instance="a"}
+      - series: hearth_store_available{region="eu",kind="k",instance="a"}
         values: 0x20
-      - series: hearth_store_answers{region="eu",kind="k",instance="b"}
+      - series: hearth_store_available{region="eu",kind="k",instance="b"}
         values: 1x9 0x10
-      - series: hearth_store_answers{region="us",kind="k",instance="c"}
+      - series: hearth_store_available{region="us",kind="k",instance="c"}
         values: 1x20
     alert_rule_test:
       - {alertname: HearthStoreUnavailable, eval_time: 12m, exp_alerts: []}
@@ -151,9 +151,9 @@ tests:
   - name: one edge without Redis warns
     interval: 1m
     input_series:
-      - series: hearth_regional_up{region="eu",zone="global",instance="a"}
+      - series: hearth_region_cache_up{region="eu",zone="global",instance="a"}
         values: 1x9 0x20
-      - series: hearth_regional_up{region="eu",zone="global",instance="b"}
+      - series: hearth_region_cache_up{region="eu",zone="global",instance="b"}
         values: 1x30
     alert_rule_test:
       - {alertname: HearthRedisUnreachable, eval_time: 19m, exp_alerts: []}

@@ -28,7 +28,7 @@ const RESPONSES_PER_SECOND: u16 = 10;
 pub(crate) struct AddressLimiter {
     connections_max: u32,
     unauthenticated_max: u32,
-    count_loopback: bool,
+    limit_loopback: bool,
     connections: KeyedSemaphore<IpAddr>,
     unauthenticated: KeyedSemaphore<IpAddr>,
     /// The permits of closed unauthenticated connections, with their expiry times.
@@ -67,8 +67,8 @@ impl AddressLimiter {
         let to_u32 = |max: usize| u32::try_from(max).unwrap_or(u32::MAX);
         Arc::new(Self {
             connections_max: to_u32(limits.connections_per_address),
-            unauthenticated_max: to_u32(limits.strangers_per_minute),
-            count_loopback: limits.count_loopback,
+            unauthenticated_max: to_u32(limits.unauthenticated_per_minute),
+            limit_loopback: limits.limit_loopback,
             connections: KeyedSemaphore::default(),
             unauthenticated: KeyedSemaphore::default(),
             disconnected: Mutex::default(),
@@ -102,7 +102,7 @@ impl AddressLimiter {
         address: IpAddr,
         max: u32,
     ) -> Result<AddressPermit, LimitExceeded> {
-        if !self.count_loopback && address.to_canonical().is_loopback() {
+        if !self.limit_loopback && address.to_canonical().is_loopback() {
             return Ok(None);
         }
         semaphore.try_acquire(prefix_of(address), max).map(Some).ok_or(LimitExceeded)
@@ -144,11 +144,11 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn two_each(count_loopback: bool) -> Arc<AddressLimiter> {
+    fn two_each(limit_loopback: bool) -> Arc<AddressLimiter> {
         AddressLimiter::new(&Limits {
             connections_per_address: 2,
-            strangers_per_minute: 2,
-            count_loopback,
+            unauthenticated_per_minute: 2,
+            limit_loopback,
             ..Limits::default()
         })
     }

@@ -187,7 +187,7 @@ impl State {
 
     fn record_eviction(&mut self, reason: Evictable) {
         let kind = match reason {
-            Evictable::Unauthenticated => "unproven",
+            Evictable::Unauthenticated => "unauthenticated",
             Evictable::Idle => "idle",
         };
         telemetry::queue::dropped("edge_connections");

@@ -17,7 +17,7 @@ pub(crate) struct MinRate {
 
 impl MinRate {
     pub(crate) fn for_body(limits: &Limits) -> Self {
-        Self { pause: limits.http_read, bytes_per_second: limits.http_bytes_per_second_min }
+        Self { pause: limits.http_read_timeout, bytes_per_second: limits.http_bytes_per_second_min }
     }
 }
 

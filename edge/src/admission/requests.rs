@@ -65,7 +65,7 @@ pub(crate) struct RequestPools {
     bodies: RequestPool,
     keep_alive: Pool<TenantId, UserId>,
     rejections: Pacer<(Option<TenantId>, Holder)>,
-    count_loopback: bool,
+    limit_loopback: bool,
 }
 
 impl RequestPools {
@@ -87,7 +87,7 @@ impl RequestPools {
             // An idle connection is evicted when its slot is needed, so there is no total.
             keep_alive: Pool::reserving(Capacity::new(usize::MAX)),
             rejections: Pacer::new(REJECTION_BURST).with_delay_max(REJECTION_DELAY_MAX),
-            count_loopback: limits.count_loopback,
+            limit_loopback: limits.limit_loopback,
         })
     }
 
@@ -197,7 +197,7 @@ impl RequestPermits {
     /// Charges a request without a token to its address.
     pub(crate) fn admit_anonymous(self: &Arc<Self>) -> Result<(), Refusal> {
         let mut held = self.held.lock();
-        let is_exempt = !self.pools.count_loopback
+        let is_exempt = !self.pools.limit_loopback
             && matches!(held.holder, Holder::Address(address) if address.is_loopback());
         let max = if is_exempt { usize::MAX } else { ANONYMOUS_PER_ADDRESS };
         self.acquire_slot(&mut held, &self.pools.requests, max)

@@ -48,7 +48,7 @@ impl Residency {
         else {
             return Ok(());
         };
-        metrics::counter!("hearth_residency_refusals_total", "zone" => zone.name.clone(), "region" => env.region_name.clone())
+        metrics::counter!("hearth_residency_rejections_total", "zone" => zone.name.clone(), "region" => env.region_name.clone())
             .increment(1);
         tracing::warn!(
             target: "hearth::residency",

@@ -29,7 +29,7 @@ pub(crate) async fn stream_token(
     let actor = Actor { device: device.clone().or(user.actor.device), ..user.actor };
     shared.admission.check_session(&actor)?;
     shared.admission.shedding.admit(Work::Connections)?;
-    let ttl_s = shared.env.limits.stream_token.as_secs();
+    let ttl_s = shared.env.limits.stream_token_ttl.as_secs();
     let issued = shared.auth.verifier().issue_stream(&user.claims, device, ttl_s, unix_ms());
     let auth::StreamToken { token, expires_at_ms } =
         issued.map_err(|error| Refused::new(error.code(), error.to_string()))?;

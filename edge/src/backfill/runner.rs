@@ -328,7 +328,8 @@ impl Runner {
         advances: bool,
     ) -> bool {
         let bound = Bound::new(&self.backfills.env.limits);
-        let deadline = self.slow_since.map(|since| since + self.backfills.env.limits.behind);
+        let deadline =
+            self.slow_since.map(|since| since + self.backfills.env.limits.behind_timeout);
         let capacity = std::future::poll_fn(|cx| self.session.outbox.poll_capacity(cx, bound));
         let has_capacity = match deadline {
             Some(deadline) => tokio::time::timeout_at(deadline, capacity).await,

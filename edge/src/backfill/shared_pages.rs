@@ -105,7 +105,7 @@ async fn run_flight(
 
 /// Counts the source of a page.
 pub(super) fn count_source(from: &'static str) {
-    metrics::counter!("hearth_edge_pages_total", "from" => from).increment(1);
+    metrics::counter!("hearth_edge_pages_total", "source" => from).increment(1);
 }
 
 /// Reads a page from the region cache, or else from the home.

@@ -188,5 +188,5 @@ impl Dispatcher {
 }
 
 fn count_read(from: &'static str) {
-    metrics::counter!("hearth_edge_reads_total", "from" => from).increment(1);
+    metrics::counter!("hearth_edge_reads_total", "source" => from).increment(1);
 }

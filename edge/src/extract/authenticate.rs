@@ -62,7 +62,7 @@ pub(crate) async fn authenticate_token(
         Endpoint::Api => auth::Verifier::verify_identity,
     };
     let claims = shared.auth.issuers.verify(token, check).await.map_err(|error| {
-        metrics::counter!("hearth_edge_refused_total", "code" => error.code().as_str())
+        metrics::counter!("hearth_edge_auth_failures_total", "code" => error.code().as_str())
             .increment(1);
         let refused = Refused::new(error.code(), error.to_string());
         if error == auth::AuthError::KeysUnavailable {

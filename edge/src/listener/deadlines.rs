@@ -49,9 +49,9 @@ impl Deadlines {
     pub(super) fn new(limits: &Limits) -> Self {
         let bytes_per_second = limits.http_bytes_per_second_min;
         Self {
-            head: MinRate { pause: limits.http_head, bytes_per_second },
-            idle: limits.http_idle,
-            write: limits.http_write,
+            head: MinRate { pause: limits.http_head_timeout, bytes_per_second },
+            idle: limits.http_idle_timeout,
+            write: limits.http_write_timeout,
         }
     }
 }
@@ -145,7 +145,7 @@ impl<S> DeadlineIo<S> {
 }
 
 pub(super) fn count_timeout(kind: &'static str) {
-    metrics::counter!("hearth_edge_connections_late_total", "kind" => kind).increment(1);
+    metrics::counter!("hearth_edge_connection_timeouts_total", "kind" => kind).increment(1);
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for DeadlineIo<S> {

@@ -42,7 +42,8 @@ pub(super) async fn serve(
     limits: &Limits,
 ) {
     let unsent = Arc::new(UnsentResponses::default());
-    let (head, idle, write) = (limits.http_head, limits.http_idle, limits.http_write);
+    let (head, idle, write) =
+        (limits.http_head_timeout, limits.http_idle_timeout, limits.http_write_timeout);
     let requests =
         RequestService { unsent: Some(unsent.clone()), pipelined_max: u32::MAX, ..requests };
     let served = http2::Builder::new(StreamExecutor(tasks))
@@ -124,7 +125,7 @@ impl Watchdog {
             let next = write_deadline.map_or(next, |write_deadline| write_deadline.min(next));
             tokio::select! {
                 () = tokio::time::sleep_until(next) => {}
-                () = self.connection.exhausted() => return "unproven",
+                () = self.connection.exhausted() => return "unauthenticated",
             }
         }
     }

@@ -110,7 +110,8 @@ impl Tls {
 
     fn report_expiry(&self) {
         #[expect(clippy::cast_precision_loss, reason = "exact for the next 285 million years")]
-        metrics::gauge!("hearth_edge_tls_certificate_expires_seconds").set(self.expires_s as f64);
+        metrics::gauge!("hearth_certificate_expiry_seconds", "certificate" => "edge")
+            .set(self.expires_s as f64);
     }
 }
 
@@ -166,7 +167,7 @@ impl TlsTerminator {
                 tracing::trace!(%error, "handshake failed");
                 ("failed", None)
             }
-            Err(_) => ("late", None),
+            Err(_) => ("timeout", None),
         };
         metrics::counter!("hearth_edge_tls_handshakes_total", "outcome" => outcome).increment(1);
         let stream = stream?;

@@ -71,14 +71,14 @@ pub(super) async fn resume(
         }
         Err(refusal) => {
             sessions.presences.end_resume(&session, DevicePresence::default());
-            metrics::counter!("hearth_edge_resumes_total", "outcome" => "refused").increment(1);
+            metrics::counter!("hearth_edge_resumes_total", "outcome" => "rejected").increment(1);
             let echo = Echo { re, ..Echo::default() };
             session.outbox.respond(frame::error(echo, refusal));
             session.end_requests(backfill::weight(after.len()));
             // Give the client time to fall back to a `sync`.
             session.outbox.settle(Settling::cancel_sync);
             let minimum = if session.outbox.is_holding() { FALLBACK_WAIT } else { Duration::ZERO };
-            tokio::time::sleep(sessions.env.limits.settle.max(minimum)).await;
+            tokio::time::sleep(sessions.env.limits.first_frame_wait.max(minimum)).await;
             session.outbox.settle(Settling::stop_waiting);
         }
     }

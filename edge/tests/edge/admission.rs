@@ -187,8 +187,8 @@ async fn an_unresponsive_client_is_disconnected() {
 #[tokio::test]
 async fn silent_and_malformed_connections_do_not_exhaust_the_connection_limit() {
     let limits = Limits {
-        http_head: Duration::from_millis(300),
-        http_read: Duration::from_millis(300),
+        http_head_timeout: Duration::from_millis(300),
+        http_read_timeout: Duration::from_millis(300),
         http_connections: 2,
         ..Limits::default()
     };
@@ -248,7 +248,8 @@ async fn replacing_keys_accepts_new_tokens_and_ends_sessions_of_the_old_keys() {
 #[tokio::test]
 async fn a_session_has_a_maximum_lifetime_and_an_operator_can_end_it_earlier() {
     let harness =
-        Harness::with_limits(Limits { session: Duration::from_secs(2), ..Limits::default() }).await;
+        Harness::with_limits(Limits { session_ttl: Duration::from_secs(2), ..Limits::default() })
+            .await;
     assert_eq!(
         harness.session("ann").await.closed().await,
         Some(4001),

@@ -19,7 +19,7 @@ fn limits() -> Limits {
     Limits {
         outbox_events: 8,
         // Hold back live events until the client has sent its position.
-        settle: Duration::from_secs(30),
+        first_frame_wait: Duration::from_secs(30),
         linger: Duration::from_millis(20),
         ..Limits::default()
     }

@@ -58,7 +58,7 @@ fn get(path: &str, token: &str) -> String {
 #[tokio::test]
 async fn a_client_that_does_not_read_responses_is_disconnected() {
     let limits = Limits {
-        http_write: Duration::from_millis(300),
+        http_write_timeout: Duration::from_millis(300),
         http_pipelined: u32::MAX,
         ..Limits::default()
     };
@@ -100,7 +100,7 @@ async fn an_unauthenticated_connection_is_closed_after_the_request_limit() {
 
 #[tokio::test]
 async fn the_per_address_rate_limit_applies_only_to_unauthenticated_connections() {
-    let limits = Limits { strangers_per_minute: 2, ..Limits::default() };
+    let limits = Limits { unauthenticated_per_minute: 2, ..Limits::default() };
     let harness = Harness::with_limits(limits).await;
     let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     for _ in 0..5 {
@@ -190,7 +190,7 @@ async fn unauthenticated_connections_evict_each_other_but_not_users() {
 
 #[tokio::test]
 async fn a_slow_body_is_accepted_and_a_stalled_one_times_out() {
-    let limits = Limits { http_read: Duration::from_secs(1), ..Limits::default() };
+    let limits = Limits { http_read_timeout: Duration::from_secs(1), ..Limits::default() };
     let harness = Harness::with_limits(limits).await;
     let token = harness.token("ann");
     let body = format!(r#"{{"name":"tea"{}}}"#, " ".repeat(10_000));
@@ -215,9 +215,9 @@ async fn a_slow_body_is_accepted_and_a_stalled_one_times_out() {
 #[tokio::test]
 async fn a_slow_request_head_and_an_idle_connection_time_out() {
     let limits = Limits {
-        http_head: Duration::from_millis(400),
+        http_head_timeout: Duration::from_millis(400),
         http_bytes_per_second_min: 1_000,
-        http_idle: Duration::from_secs(2),
+        http_idle_timeout: Duration::from_secs(2),
         ..Limits::default()
     };
     let harness = Harness::with_limits(limits).await;

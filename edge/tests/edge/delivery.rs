@@ -141,8 +141,11 @@ async fn a_sync_returns_the_missing_messages_in_order_and_then_the_heads() {
 
 #[tokio::test]
 async fn a_sync_right_after_hello_under_load_has_no_gaps_or_duplicates() {
-    let harness =
-        Harness::with_limits(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
+    let harness = Harness::with_limits(Limits {
+        first_frame_wait: Duration::from_secs(10),
+        ..Limits::default()
+    })
+    .await;
     let group = harness.group("ann", &["bob"]);
     for round in 0..5u64 {
         let total = (round + 1) * 300;
@@ -270,8 +273,11 @@ async fn a_membership_change_during_a_backfill_is_not_lost() {
 
 #[tokio::test]
 async fn a_stalled_reader_is_disconnected() {
-    let limits =
-        Limits { stall: Duration::from_millis(1_500), outbox_events: 8, ..Limits::default() };
+    let limits = Limits {
+        stall_timeout: Duration::from_millis(1_500),
+        outbox_events: 8,
+        ..Limits::default()
+    };
     let harness = Harness::with_limits(limits).await;
     let group = harness.group("ann", &["bob"]);
     let bob = harness.session("bob").await;
@@ -347,8 +353,11 @@ async fn a_backfill_leaves_no_task_behind() {
 
 #[tokio::test]
 async fn a_frame_after_a_sync_does_not_let_live_events_overtake_the_response() {
-    let harness =
-        Harness::with_limits(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
+    let harness = Harness::with_limits(Limits {
+        first_frame_wait: Duration::from_secs(10),
+        ..Limits::default()
+    })
+    .await;
     let group = harness.group("ann", &["bob"]);
     for n in 1..=40 {
         harness.send_message("ann", group, &format!("m{n}"), "before");

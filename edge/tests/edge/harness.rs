@@ -229,7 +229,7 @@ impl Harness {
         peers.push(self.mesh.clone());
         let mesh = join_mesh(&self.ca, "r2/edge/1", &peers);
         // Make the edge wait for the client's first frame, however loaded the machine is.
-        let limits = Limits { settle: TIMEOUT, ..Limits::default() };
+        let limits = Limits { first_frame_wait: TIMEOUT, ..Limits::default() };
         let config = (limits, None, Proxies::default());
         let regional = RegionCache::in_process();
         let edge = start(&self.world, &mesh, &self.issuer, config, &regional).await;

@@ -139,7 +139,7 @@ async fn requests_beyond_the_concurrency_limit_wait_for_earlier_ones() {
 
 #[tokio::test]
 async fn one_stalled_response_closes_the_connection_even_if_others_are_read() {
-    let limits = Limits { http_write: Duration::from_millis(600), ..Limits::default() };
+    let limits = Limits { http_write_timeout: Duration::from_millis(600), ..Limits::default() };
     let secured = TlsHarness::with_limits(limits).await;
     let token = secured.harness.token("ann");
     let group = secured.harness.group("ann", &[]);
@@ -166,7 +166,7 @@ async fn one_stalled_response_closes_the_connection_even_if_others_are_read() {
 
 #[tokio::test]
 async fn a_slow_reader_receives_all_of_a_long_response() {
-    let limits = Limits { http_write: Duration::from_secs(1), ..Limits::default() };
+    let limits = Limits { http_write_timeout: Duration::from_secs(1), ..Limits::default() };
     let secured = TlsHarness::with_limits(limits).await;
     let token = secured.harness.token("ann");
     let group = secured.harness.group("ann", &[]);
@@ -187,8 +187,8 @@ async fn a_slow_reader_receives_all_of_a_long_response() {
 #[tokio::test]
 async fn idle_connections_and_connections_without_a_request_time_out() {
     let limits = Limits {
-        http_head: Duration::from_millis(400),
-        http_idle: Duration::from_secs(3),
+        http_head_timeout: Duration::from_millis(400),
+        http_idle_timeout: Duration::from_secs(3),
         ..Limits::default()
     };
     let secured = TlsHarness::with_limits(limits).await;

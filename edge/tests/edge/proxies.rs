@@ -98,7 +98,7 @@ async fn the_proxy_header_precedes_the_tls_handshake() {
 
 #[tokio::test]
 async fn a_proxy_connection_without_a_valid_header_is_closed() {
-    let limits = Limits { http_head: Duration::from_millis(500), ..Limits::default() };
+    let limits = Limits { http_head_timeout: Duration::from_millis(500), ..Limits::default() };
     let harness = Harness::with_proxies(limits, None, trust_loopback(ProxyHeader::ProxyV2)).await;
     let edge = harness.edge.local_addr();
     assert_eq!(ask(&mut open(edge, b"").await).await, None);
@@ -159,7 +159,7 @@ async fn behind_an_http_proxy_sessions_are_attributed_to_the_forwarded_address()
 
 #[tokio::test]
 async fn behind_an_http_proxy_unauthenticated_requests_are_limited_by_forwarded_address() {
-    let limits = Limits { strangers_per_minute: 1, ..Limits::default() };
+    let limits = Limits { unauthenticated_per_minute: 1, ..Limits::default() };
     let harness =
         Harness::with_proxies(limits, None, trust_loopback(ProxyHeader::ForwardedFor)).await;
     let mut shared = open(harness.edge.local_addr(), b"").await;

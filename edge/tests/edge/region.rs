@@ -131,7 +131,7 @@ async fn two_thousand_reconnecting_sessions_share_the_reads_of_a_missing_page() 
     const USERS: usize = 200;
     // All clients connect from the same address.
     let harness = Harness::with_limits(Limits {
-        strangers_per_minute: 10_000,
+        unauthenticated_per_minute: 10_000,
         connections_per_address: 10_000,
         ..Limits::default()
     })

@@ -184,8 +184,11 @@ async fn a_new_certificate_applies_to_new_clients_and_keeps_existing_connections
 #[tokio::test]
 async fn plaintext_and_stalled_handshakes_are_closed_and_do_not_block_others() {
     let certificate = Certificate::new();
-    let limits =
-        Limits { http_connections: 4, http_head: Duration::from_millis(500), ..Limits::default() };
+    let limits = Limits {
+        http_connections: 4,
+        http_head_timeout: Duration::from_millis(500),
+        ..Limits::default()
+    };
     let harness = Harness::with_tls(limits, Some(certificate.tls(None))).await;
     let edge = harness.edge.local_addr();
     let mut plain = OsNet.connect(edge).await.unwrap();

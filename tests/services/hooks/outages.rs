@@ -15,7 +15,7 @@ const BACKLOG: usize = 270;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receiver_that_was_down_gets_everything_in_order_across_a_crash_and_a_lost_region() {
     let Some(receiver) = Receiver::start().await else { return };
-    let mut mesh = Mesh::with_services("hooks.retry_pause_ms_max = 200");
+    let mut mesh = Mesh::with_services("hooks.retry_backoff_max_ms = 200");
     let ann = sign_in(&mesh, "demo", "ann", &[]);
     let group = ann.group(&[]).await;
     let subscribe = || receiver.subscribe(&ann, Some(&group));

@@ -97,14 +97,14 @@ impl Node {
             NodeRole::Worker => format!("{store}[services]\nfile = \"../services.toml\"\n"),
             NodeRole::Edge => {
                 format!(
-                    "[edge]\nbind = \"{}\"\nspread_seconds = 1\n[auth]\nkeys = \"../keys\"\ndev_tokens = true\n",
+                    "[edge]\nbind = \"{}\"\ndrain_window_s = 1\n[auth]\nkeys = \"../keys\"\ndev_tokens = true\n",
                     addr(EDGE_PORT)
                 )
             }
         };
         let config = format!(
             "node = {:?}\nworld = \"../world.toml\"\nnodes = \"../nodes.toml\"\n[mesh]\nbind = \"{}\"\n[admin]\nbind = \"{}\"\n\
-             token_file = \"../admin.token\"\n[shutdown]\ndrain_seconds = 20\n{role_section}",
+             token_file = \"../admin.token\"\n[shutdown]\ndrain_timeout_s = 20\n{role_section}",
             self.name,
             addr(MESH_PORT),
             addr(ADMIN_PORT)

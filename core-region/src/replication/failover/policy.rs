@@ -106,7 +106,7 @@ async fn decide(
         since_ms.map(|since_ms| Duration::from_millis(detected_ms.saturating_sub(since_ms)));
     if missing.is_some_and(|missing| missing <= max_rpo) {
         failover.record_decision(&shards, region, true).await?;
-        metrics::counter!("hearth_failovers_by_policy_total").increment(1);
+        metrics::counter!("hearth_automatic_failovers_total").increment(1);
         tracing::warn!(
             region = region.0,
             zone = zone.name,

@@ -17,10 +17,11 @@ pub(crate) fn declare(world: &World, nodes: &[NodeId]) {
     admin::telemetry::declare(world, nodes);
     metrics::gauge!("hearth_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1);
     set_world(world.digests().digest);
+    drop(certificate_expiry("mesh"));
     if nodes.iter().any(|node| node.role == NodeRole::Edge) {
         // A zone without Redis has an in-memory cache, which cannot fail.
         for zone in &world.zones {
-            metrics::gauge!("hearth_regional_up", "zone" => zone.name.clone()).set(1);
+            metrics::gauge!("hearth_region_cache_up", "zone" => zone.name.clone()).set(1);
         }
     }
 }
@@ -53,9 +54,14 @@ pub(crate) fn set_quorum(zone: &Zone, has_quorum: bool) {
 }
 
 /// Registers the series of one kind of store probe, and returns the gauge of its result.
-pub(crate) fn store_answers(kind: String) -> metrics::Gauge {
+pub(crate) fn store_available(kind: String) -> metrics::Gauge {
     drop(metrics::histogram!("hearth_store_quorum_read_seconds", "kind" => kind.clone()));
-    metrics::gauge!("hearth_store_answers", "kind" => kind)
+    metrics::gauge!("hearth_store_available", "kind" => kind)
+}
+
+/// Returns the expiry gauge of the `mesh` or `edge` certificate chain.
+pub(crate) fn certificate_expiry(certificate: &'static str) -> metrics::Gauge {
+    metrics::gauge!("hearth_certificate_expiry_seconds", "certificate" => certificate)
 }
 
 pub(crate) fn store_redundant(zone: &Zone, durability: Durability) -> metrics::Gauge {

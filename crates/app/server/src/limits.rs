@@ -33,7 +33,7 @@ pub(crate) struct UpLimits {
 
 impl Default for UpLimits {
     fn default() -> Self {
-        let edge = edge::Limits { count_loopback: false, ..edge::Limits::default() };
+        let edge = edge::Limits { limit_loopback: false, ..edge::Limits::default() };
         Self { edge, core: core_region::Limits::default(), reserve: Reserve::default() }
     }
 }
@@ -43,7 +43,7 @@ impl UpLimits {
         config::load(path, |root| {
             let LimitsFile { mut edge, core, store } = root.read()?;
             // All clients of a local mesh connect over loopback, so it is exempt by default.
-            edge.count_loopback &= root.table("edge")?.contains("count_loopback");
+            edge.limit_loopback &= root.table("edge")?.contains("limit_loopback");
             let reserve = Reserve { bytes: store.reserve_bytes, ..Reserve::default() };
             Some(Self { edge, core, reserve })
         })
@@ -64,15 +64,15 @@ mod tests {
     #[test]
     fn omitted_limits_use_the_edge_and_core_defaults() {
         let limits = read("").unwrap();
-        assert!(!limits.edge.count_loopback, "all local clients use loopback");
-        let edge = edge::Limits { count_loopback: true, ..limits.edge };
+        assert!(!limits.edge.limit_loopback, "all local clients use loopback");
+        let edge = edge::Limits { limit_loopback: true, ..limits.edge };
         assert_eq!(format!("{edge:?}"), format!("{:?}", edge::Limits::default()));
         assert_eq!(format!("{:?}", limits.core), format!("{:?}", core_region::Limits::default()));
     }
 
     #[test]
     fn given_limits_apply_and_invalid_ones_are_reported_with_line_and_hint() {
-        assert!(read("[edge]\ncount_loopback = true").unwrap().edge.count_loopback);
+        assert!(read("[edge]\nlimit_loopback = true").unwrap().edge.limit_loopback);
         let limits = read("[edge]\nsessions = 7\n[core]\nframes_in_flight = 3\n").unwrap();
         assert_eq!((limits.edge.sessions, limits.core.frames_in_flight), (7, 3));
         for (text, expected) in [
@@ -80,11 +80,11 @@ mod tests {
                 "[edge]\nsessions = 0",
                 "line 2: sessions = 0 is out of range; use a value from 1 to 4294967295",
             ),
-            ("[edge]\nstall_seconds = -3", "-3 is out of range; use a value from 1 to 3600"),
-            ("[edge]\nstream_token_seconds = 61", "61 is out of range; use a value from 1 to 60"),
+            ("[edge]\nstall_timeout_s = -3", "-3 is out of range; use a value from 1 to 3600"),
+            ("[edge]\nstream_token_ttl_s = 61", "61 is out of range; use a value from 1 to 60"),
             ("[edge]\nsesions = 5", "did you mean \"sessions\"?"),
             ("[core]\nframes_in_flight = \"many\"", "example: frames_in_flight = 16"),
-            ("[cores]\nreads_at_once = 1", "did you mean \"core\"?"),
+            ("[cores]\nconcurrent_reads = 1", "did you mean \"core\"?"),
         ] {
             let error = read(text).err().unwrap_or_default();
             assert!(error.contains(expected), "{text}: {error}");

@@ -451,16 +451,17 @@ impl Process {
             && let Component::Edge(edge) = &node.component
             && !was_drained
         {
-            let delay_s = config.edge.shutdown_delay_seconds;
+            let delay_s = config.edge.shutdown_delay_s;
             tracing::info!(delay_s, "reporting not ready, and serving until load balancers notice");
             edge.disable_keep_alive();
             // Other edges stop redirecting clients here.
             node.mesh.set_draining(true);
             tokio::time::sleep(Duration::from_secs(delay_s)).await;
         }
-        tracing::info!(within_s = timeouts.drain_seconds, "shutting down, draining");
+        tracing::info!(within_s = timeouts.drain_timeout_s, "shutting down, draining");
         let drain = node.drain(shared.role.spread());
-        if tokio::time::timeout(Duration::from_secs(timeouts.drain_seconds), drain).await.is_err() {
+        if tokio::time::timeout(Duration::from_secs(timeouts.drain_timeout_s), drain).await.is_err()
+        {
             tracing::warn!(
                 shards = node.served_shards().len(),
                 sessions = node.sessions(),
@@ -468,7 +469,7 @@ impl Process {
             );
         }
         shared.tasks.stop(STOP_TIMEOUT).await;
-        node.stop(Duration::from_secs(timeouts.stop_seconds)).await;
+        node.stop(Duration::from_secs(timeouts.stop_timeout_s)).await;
     }
 }
 

@@ -75,7 +75,7 @@ pub async fn run(direction: Direction, options: Options) -> anyhow::Result<()> {
         (direction, region.state) != (Direction::Add, RegionState::Retired),
         "{name} is retired and cannot return: add a region with a new name and id"
     );
-    let steps = direction.steps(config.store.copies.get());
+    let steps = direction.steps(config.store.replication_factor.get());
     let change = Change { options, direction, config, world, region, steps };
     let mut zones = Vec::new();
     for zone in &change.world.zones {

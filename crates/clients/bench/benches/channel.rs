@@ -17,7 +17,7 @@ const CONNECTED: usize = 6_000;
 const MESSAGES: u32 = 20;
 /// Number of readers that each admin adds. More would exceed the admin's hourly limit.
 const PER_ADMIN: usize = 50_000;
-const CROSSINGS: &str = "hearth_feed_crossings_total{kind=\"conversations\"}";
+const CROSSINGS: &str = "hearth_feed_cross_region_changes_total{kind=\"conversations\"}";
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run() {

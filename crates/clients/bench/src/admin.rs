@@ -76,7 +76,7 @@ impl AdminClient {
         Some(Traffic {
             local_bytes: sum(&text, "hearth_mesh_sent_bytes_total", "own-region"),
             cross_region_bytes: sum(&text, "hearth_mesh_sent_bytes_total", "other-region"),
-            crossings: sum(&text, "hearth_feed_crossings_total", "conversations"),
+            crossings: sum(&text, "hearth_feed_cross_region_changes_total", "conversations"),
         })
     }
 

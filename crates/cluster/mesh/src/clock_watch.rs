@@ -34,7 +34,7 @@ pub(crate) async fn watch(ctx: Arc<NodeContext>) {
         if jump_ms != 0 {
             // The peers' clocks have not jumped, so adjust their recorded offsets.
             links.iter().for_each(|link| link.on_clock_jump(jump_ms));
-            metrics::counter!("hearth_clock_leaps_total").increment(1);
+            metrics::counter!("hearth_clock_jumps_total").increment(1);
             tracing::warn!(
                 node = %ctx.node,
                 leapt_ms = jump_ms,
@@ -56,7 +56,7 @@ pub(crate) async fn watch(ctx: Arc<NodeContext>) {
             clippy::cast_precision_loss,
             reason = "realistic millisecond offsets fit in an f64"
         )]
-        metrics::gauge!("hearth_clock_ahead_seconds").set(ahead as f64 / 1000.0);
+        metrics::gauge!("hearth_clock_offset_seconds").set(ahead as f64 / 1000.0);
         if is_skewed != (ahead.abs() > WARN_SKEW_MS) {
             is_skewed = !is_skewed;
             if is_skewed {

@@ -67,7 +67,7 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
     let mut checks = 0u32;
     let connection = &link.connection;
     let to = if link.peer.region == ctx.node.region { "own-region" } else { "other-region" };
-    let sent = metrics::counter!("hearth_mesh_sent_bytes_total", "to" => to);
+    let sent = metrics::counter!("hearth_mesh_sent_bytes_total", "destination" => to);
     let mut counted = 0;
     loop {
         tokio::select! {

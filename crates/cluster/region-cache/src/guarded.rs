@@ -53,7 +53,7 @@ impl<S> Guarded<S> {
     }
 
     fn report_availability(&self, is_up: bool) {
-        let up = metrics::gauge!("hearth_regional_up", "zone" => self.zone.clone());
+        let up = metrics::gauge!("hearth_region_cache_up", "zone" => self.zone.clone());
         up.set(f64::from(u8::from(is_up)));
     }
 
@@ -81,7 +81,7 @@ impl<S> Guarded<S> {
 
     fn failed(&self, call: &'static str, error: &Unavailable) {
         let zone = self.zone.clone();
-        metrics::counter!("hearth_regional_failures_total", "zone" => zone, "call" => call)
+        metrics::counter!("hearth_region_cache_failures_total", "zone" => zone, "operation" => call)
             .increment(1);
         let mut circuit = self.circuit.lock();
         circuit.failures += 1;
@@ -117,7 +117,7 @@ impl<S> Guarded<S> {
 #[boxed_async]
 impl<S: SoftState> SoftState for Guarded<S> {
     async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
-        self.call("beat", BULK_TIMEOUT, self.inner.heartbeat(run)).await
+        self.call("heartbeat", BULK_TIMEOUT, self.inner.heartbeat(run)).await
     }
 
     async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable> {
@@ -134,11 +134,11 @@ impl<S: SoftState> SoftState for Guarded<S> {
     }
 
     async fn register(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
-        self.call("keep", BULK_TIMEOUT, self.inner.register(sessions)).await
+        self.call("register", BULK_TIMEOUT, self.inner.register(sessions)).await
     }
 
     async fn unregister(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
-        self.call("forget", BULK_TIMEOUT, self.inner.unregister(sessions)).await
+        self.call("unregister", BULK_TIMEOUT, self.inner.unregister(sessions)).await
     }
 
     async fn sessions(&self, user: &UserKey) -> Result<Vec<SessionEntry>, Unavailable> {
@@ -150,7 +150,7 @@ impl<S: SoftState> SoftState for Guarded<S> {
     }
 
     async fn remove_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable> {
-        self.call("forget_device", TIMEOUT, self.inner.remove_device(user, device)).await
+        self.call("remove_device", TIMEOUT, self.inner.remove_device(user, device)).await
     }
 
     async fn last_seen(&self, users: &[UserKey]) -> Result<Vec<Option<u64>>, Unavailable> {
@@ -166,7 +166,7 @@ impl<S: SoftState> SoftState for Guarded<S> {
     }
 
     async fn put_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable> {
-        self.call("keep_page", TIMEOUT, self.inner.put_page(key, page)).await
+        self.call("put_page", TIMEOUT, self.inner.put_page(key, page)).await
     }
 
     async fn purge(&self, users: UserFilter<'_>) -> Result<(), Unavailable> {

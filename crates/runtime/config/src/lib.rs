@@ -10,6 +10,8 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod errors;
+mod field;
+mod renamed;
 mod render;
 mod section;
 mod table;
@@ -17,8 +19,10 @@ mod table;
 use std::path::{Path, PathBuf};
 
 pub use errors::{ConfigError, ConfigErrors, Diagnostics, LoadError, suggest};
+pub use field::{Field, Kind, Layout, leaves};
+pub use renamed::RENAMED_KEYS;
 pub use render::{example, reference};
-pub use section::{Field, Kind, Layout, Nested, Section, leaves};
+pub use section::{Nested, Section};
 pub use table::{Located, Table};
 
 /// Reads a file and passes its root table to `read`. See [`parse`].

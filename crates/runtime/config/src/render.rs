@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::section::one_line;
+use crate::field::one_line;
 use crate::{Field, Kind, Layout, leaves};
 
 /// The plain keys under one TOML header. The header of the root table is empty.

@@ -1,11 +1,10 @@
-//! The [`section!`](crate::section!) macro and the metadata that it generates.
+//! The [`section!`](crate::section!) macro and the traits through which sections are read.
 
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
-use toml::de::DeValue;
 
-use crate::{Located, Table};
+use crate::{Field, Kind, Layout, Located, Table, leaves};
 
 /// Declares a struct that is read from a TOML table. Its doc comments are the user documentation.
 ///
@@ -33,7 +32,7 @@ use crate::{Located, Table};
 ///         /// File that contains the bearer token.
 ///         token_file: Option<std::path::PathBuf> = optional(r#""admin.token""#),
 ///         /// Request timeout.
-///         timeout as "timeout_seconds": Duration = default("5") in 1..=60 => Duration::from_secs,
+///         timeout as "timeout_s": Duration = default("5") in 1..=60 => Duration::from_secs,
 ///     }
 ///     internal {
 ///         backlog: u32 = 128,
@@ -128,24 +127,13 @@ impl<T: Section> Section for Located<T> {
     }
 }
 
-/// The declaration of one key.
-#[derive(Clone, Copy, Debug)]
-pub struct Field {
-    pub key: &'static str,
-    pub doc: &'static str,
-    pub kind: Kind,
-    /// Inclusive bounds of a numeric value.
-    pub range: Option<(f64, f64)>,
-}
-
-/// The way in which a key is read. The strings are TOML: an example value, or the default.
-#[derive(Clone, Copy, Debug)]
-pub enum Kind {
-    Required(&'static str),
-    Optional(&'static str),
-    Default(&'static str),
-    Inline(&'static [Field]),
-    Nested { layout: Layout, doc: &'static str, fields: &'static [Field] },
+impl Table<'_> {
+    /// Reads the table as `T` and rejects keys that `T` does not declare.
+    #[must_use]
+    pub fn read<T: Section>(&self) -> Option<T> {
+        self.reject_unknown(&leaves(T::FIELDS).iter().map(|field| field.key).collect::<Vec<_>>());
+        T::read(self)
+    }
 }
 
 impl Kind {
@@ -153,42 +141,6 @@ impl Kind {
     pub const fn nested<T: Nested>() -> Self {
         Self::Nested { layout: T::LAYOUT, doc: T::Item::DOC, fields: T::Item::FIELDS }
     }
-}
-
-impl Field {
-    /// The default or example value, as TOML.
-    pub(crate) fn example(&self) -> &'static str {
-        match self.kind {
-            Kind::Required(toml) | Kind::Optional(toml) | Kind::Default(toml) => toml,
-            Kind::Inline(_) | Kind::Nested { .. } => "{}",
-        }
-    }
-
-    /// The TOML type of the key, taken from its example.
-    pub(crate) fn type_name(&self) -> &'static str {
-        DeValue::parse(self.example()).map_or("value", |value| value.get_ref().type_str())
-    }
-}
-
-/// Returns the keys of a table with these fields, with inline sections expanded.
-#[must_use]
-pub fn leaves(fields: &'static [Field]) -> Vec<&'static Field> {
-    let expand = |field: &'static Field| match field.kind {
-        Kind::Inline(inner) => leaves(inner),
-        _ => vec![field],
-    };
-    fields.iter().flat_map(expand).collect()
-}
-
-/// The TOML syntax of a subsection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Layout {
-    /// `[key]`
-    Table,
-    /// `[[key]]`
-    Array,
-    /// `[key.NAME]`
-    Map,
 }
 
 /// A type that holds subsections: a [`Section`] (read as empty if absent), or an `Option`, `Vec` or
@@ -240,9 +192,4 @@ impl<K: DeserializeOwned + Ord, T: Section> Nested for BTreeMap<K, T> {
         };
         Some(map.keys().filter_map(entry).collect())
     }
-}
-
-/// Joins the lines of a doc comment.
-pub(crate) fn one_line(doc: &str) -> String {
-    doc.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -7,8 +7,8 @@ use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
-use crate::section::one_line;
-use crate::{Diagnostics, Field, Kind, Section, leaves, suggest};
+use crate::field::one_line;
+use crate::{Diagnostics, Field, Kind, renamed, suggest};
 
 /// A value or section with its line number, for errors that are found after reading.
 #[derive(Clone, Debug)]
@@ -113,18 +113,12 @@ impl<'a> Table<'a> {
         self.get(key).is_some()
     }
 
-    /// Reads the table as `T` and rejects keys that `T` does not declare.
-    #[must_use]
-    pub fn read<T: Section>(&self) -> Option<T> {
-        self.reject_unknown(&leaves(T::FIELDS).iter().map(|field| field.key).collect::<Vec<_>>());
-        T::read(self)
-    }
-
     pub fn reject_unknown(&self, known: &[&str]) {
         for key in self.entries.into_iter().flat_map(DeTable::keys) {
             let name: &str = key.get_ref();
             if !known.contains(&name) {
-                let hint = suggest(name, known.iter().copied())
+                let hint = renamed::hint(name, known)
+                    .or_else(|| suggest(name, known.iter().copied()))
                     .unwrap_or_else(|| format!("valid keys are {}", known.join(", ")));
                 let problem = format!("unknown key \"{name}\"{}", self.location());
                 self.errors.add(key.span().start, problem, hint);

@@ -100,6 +100,21 @@ fn every_error_is_reported_with_its_line_and_a_hint() {
 }
 
 #[test]
+fn a_renamed_key_names_its_replacement_only_where_that_is_valid() {
+    for (old, new) in RENAMED_KEYS {
+        let hint = |known: &str| {
+            let result = parse(&format!("{old} = 1"), |table| {
+                table.reject_unknown(&[known]);
+                Some(())
+            });
+            result.unwrap_err().0.remove(0).hint
+        };
+        assert_eq!(hint(new), format!("it was renamed to \"{new}\""));
+        assert_eq!(hint("name"), "valid keys are name");
+    }
+}
+
+#[test]
 fn validation_does_not_run_on_fallback_values() {
     let text = "name = 'x'\n[listener]\nalso = []\ntimeout_ms = 0\n";
     assert_eq!(read(text).unwrap_err(), "line 2: conflict; change one");

@@ -46,7 +46,7 @@ config::section! {
         /// Rate limit for each incoming webhook at one node.
         posts_per_minute: NonZeroU32 = default("100"),
         /// Maximum backoff between attempts to deliver an event.
-        retry_pause_ms_max: NonZeroU64 = default("300000"),
+        retry_backoff_max_ms: NonZeroU64 = default("300000"),
         /// An event older than this many seconds becomes a dead letter when an attempt fails.
         retry_window_s: u64 = default("86400"),
         /// Whether to fetch previews of the pages that messages link to. `[egress.zones]` applies.

@@ -42,7 +42,7 @@ pub(crate) async fn notify(
         return suppressed("no_device");
     }
     let Some(chosen) = retrying(|| recipient.choose(conversation, &missed)).await? else {
-        return suppressed("unwanted");
+        return suppressed("filtered");
     };
     let (message_ref, class) = ((conversation, chosen.seq), chosen.class);
     let (budget, mut trial) = (recipient.shared.config.budget, entries.state.clone());

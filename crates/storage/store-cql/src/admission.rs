@@ -50,10 +50,10 @@ pub(super) struct AdmissionPermit<'a> {
 }
 
 impl Admission {
-    pub(super) fn new(in_flight_max: usize, waiting_max: usize) -> Self {
+    pub(super) fn new(in_flight_max: usize, queued_max: usize) -> Self {
         let permits = |factor: usize| {
             let running = in_flight_max.saturating_mul(factor).clamp(1, Semaphore::MAX_PERMITS / 2);
-            let waiting = waiting_max.min(Semaphore::MAX_PERMITS / 2);
+            let waiting = queued_max.min(Semaphore::MAX_PERMITS / 2);
             Permits {
                 running: Semaphore::new(running),
                 admitted: queue::semaphore("store_requests", running + waiting),

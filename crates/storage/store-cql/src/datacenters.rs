@@ -52,16 +52,16 @@ pub(super) fn check_sizes(
     actual: &Datacenters,
     servers_min: usize,
 ) -> Vec<SchemaIssue> {
-    let copies = options.copies;
+    let copies = options.replication_factor;
     let configured =
         actual.iter().filter(|(name, _)| options.datacenters.iter().any(|(_, it)| it == *name));
     let small = configured.filter(|(_, servers)| servers.total < servers_min);
     let issues = small.map(|(name, servers)| SchemaIssue {
         problem: format!(
-            "[store] copies = {copies} exceeds the number of servers in datacenter {name} ({})",
+            "[store] replication_factor = {copies} exceeds the number of servers in datacenter {name} ({})",
             servers.total
         ),
-        hint: format!("set copies = {}, or add servers", servers.total),
+        hint: format!("set replication_factor = {}, or add servers", servers.total),
     });
     issues.collect()
 }
@@ -82,15 +82,15 @@ pub(super) fn redundancy(
         }
         let lost: Vec<usize> =
             regions.iter().filter_map(|&region| options.datacenter(region)).map(down).collect();
-        if survives_datacenter(options.copies, &vec![0; lost.len()]) {
-            let survives = survives_datacenter(options.copies, &lost);
+        if survives_datacenter(options.replication_factor, &vec![0; lost.len()]) {
+            let survives = survives_datacenter(options.replication_factor, &lost);
             redundancy.push((*zone, Durability::MultiRegion, survives));
         }
-        if survives_server(options.copies, 0) {
+        if survives_server(options.replication_factor, 0) {
             redundancy.push((
                 *zone,
                 Durability::Region,
-                survives_server(options.copies, local_down),
+                survives_server(options.replication_factor, local_down),
             ));
         }
     }
@@ -125,10 +125,13 @@ mod tests {
 
     use super::*;
 
-    fn options(copies: usize) -> ScyllaOptions {
+    fn options(replication_factor: usize) -> ScyllaOptions {
         let datacenters = (1..=3).map(|n| (RegionId(n), format!("dc{n}"))).collect();
         let zones = vec![(ZoneId(1), (1..=3).map(RegionId).collect())];
-        ScyllaOptions { copies, ..ScyllaOptions::new(vec![], RegionId(1), datacenters, zones) }
+        ScyllaOptions {
+            replication_factor,
+            ..ScyllaOptions::new(vec![], RegionId(1), datacenters, zones)
+        }
     }
 
     fn cluster(total: usize, up: [usize; 3]) -> Datacenters {
@@ -151,7 +154,7 @@ mod tests {
         assert_eq!(check_sizes(&options(3), &cluster(3, [3, 3, 0]), 3), []);
         let issues = check_sizes(&options(3), &cluster(1, [1, 1, 1]), 3);
         assert_eq!(issues.len(), 3);
-        assert!(issues[0].hint.starts_with("set copies = 1,"), "{issues:?}");
+        assert!(issues[0].hint.starts_with("set replication_factor = 1,"), "{issues:?}");
     }
 
     #[test]

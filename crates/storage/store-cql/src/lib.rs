@@ -119,7 +119,7 @@ pub struct ScyllaOptions {
     pub log_retention: Vec<(ZoneId, Duration)>,
     /// Replication factor in each datacenter. Use three, so that a region survives the loss of a
     /// server. Tests use one.
-    pub copies: usize,
+    pub replication_factor: usize,
     /// Prefix of all keyspace names, so that several meshes can share a cluster. At most 24
     /// letters, digits and underscores.
     pub prefix: SmolStr,
@@ -132,7 +132,7 @@ pub struct ScyllaOptions {
     /// Maximum number of waiting requests in each lane. Further requests fail with
     /// [`StoreError::Unavailable`](store::StoreError::Unavailable) without being sent, so a slow
     /// cluster causes backpressure instead of unbounded memory use.
-    pub waiting_max: usize,
+    pub queued_max: usize,
 }
 
 impl ScyllaOptions {
@@ -154,11 +154,11 @@ impl ScyllaOptions {
             retired: Vec::new(),
             founding_params: Vec::new(),
             log_retention: Vec::new(),
-            copies: 3,
+            replication_factor: 3,
             prefix: SmolStr::default(),
             access: Access::default(),
             in_flight_max: 256,
-            waiting_max: 4_096,
+            queued_max: 4_096,
         }
     }
 
@@ -267,7 +267,7 @@ impl Scylla {
         let credentials = Credentials::new(&options.access)?;
         let profiles = Profiles::new(&options);
         let session = open(&options, &profiles, &credentials).await?;
-        let admission = Admission::new(options.in_flight_max, options.waiting_max);
+        let admission = Admission::new(options.in_flight_max, options.queued_max);
         Ok(Self {
             session: Arc::new(session),
             options: Arc::new(options),

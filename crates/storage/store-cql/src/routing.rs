@@ -130,10 +130,10 @@ pub(super) fn for_shard(
     let zone = shard.zone;
     let regions = regions_of_zone(options, zone, shard.home)?;
     let ((profile, speculation), copies) = match durability {
-        Durability::MultiRegion => (&profiles.quorum, regions.len() * options.copies),
+        Durability::MultiRegion => (&profiles.quorum, regions.len() * options.replication_factor),
         Durability::Region if regions.contains(&target_region) => (
             profiles.local.get(&target_region).expect("the options were validated"),
-            options.copies,
+            options.replication_factor,
         ),
         Durability::Region => return Err(StoreError::NotInZone { region: target_region, zone }),
     };
@@ -159,7 +159,7 @@ pub(super) fn conditional(
     zone: ZoneId,
     data_region: RegionId,
 ) -> Result<Routing, StoreError> {
-    let copies = regions_of_zone(options, zone, data_region)?.len() * options.copies;
+    let copies = regions_of_zone(options, zone, data_region)?.len() * options.replication_factor;
     Ok(Routing {
         profile: profiles.conditional.clone(),
         zone,

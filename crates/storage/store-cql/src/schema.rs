@@ -139,7 +139,7 @@ fn keyspace(
 ) -> String {
     let mut replication = String::from("'class': 'NetworkTopologyStrategy'");
     for datacenter in zone_datacenters(options, zone) {
-        _ = write!(replication, ", '{datacenter}': {}", options.copies);
+        _ = write!(replication, ", '{datacenter}': {}", options.replication_factor);
     }
     let tablets = match (dialect, conditional) {
         (Dialect::Cassandra, _) => "",
@@ -162,7 +162,8 @@ impl Schema<'_> {
     /// replicas.
     pub async fn plan(&self) -> Result<Vec<Step>, SchemaError> {
         let actual = datacenters::from_cluster(&self.session.get_cluster_state());
-        let small = datacenters::check_sizes(self.options, &actual, self.options.copies);
+        let small =
+            datacenters::check_sizes(self.options, &actual, self.options.replication_factor);
         if let Some(issue) =
             datacenters::check_names(self.options, &actual).or(small.into_iter().next())
         {
@@ -202,8 +203,11 @@ impl Schema<'_> {
             }
         }
         // Cores must still start when a datacenter has permanently lost a server.
-        let mut issues =
-            datacenters::check_sizes(self.options, &actual, self.options.copies / 2 + 1);
+        let mut issues = datacenters::check_sizes(
+            self.options,
+            &actual,
+            self.options.replication_factor / 2 + 1,
+        );
         let dialect = self.dialect().await?;
         for (zone, _) in &self.options.zones {
             let (ctl, z) = keyspaces(self.options, *zone);

@@ -2,7 +2,7 @@
 regions:
   eu-west: { url: "https://chat.example.org", domain: eu-west.mesh.example.org, workers: 2 }
 image: { pullSecrets: [registry] }
-store: { contact_points: ["127.0.0.1:1"], datacenters: { eu-west: dc1 }, copies: 3, wait_seconds: 1 }
+store: { contact_points: ["127.0.0.1:1"], datacenters: { eu-west: dc1 }, replication_factor: 3, startup_timeout_s: 1 }
 secrets: { admin: hearth-admin, store: hearth-store }
 mesh:
   certManager: { enabled: true }

@@ -45,11 +45,11 @@ admin:
   {{- if $values.secrets.admin }}
   token_file: /etc/hearth/admin/token
   {{- end }}
-shutdown: { drain_seconds: 30, stop_seconds: 5 }
+shutdown: { drain_timeout_s: 30, stop_timeout_s: 5 }
 {{- if eq (last .) "edge" }}
 auth: { keys: /etc/hearth/keys }
 edge:
-  shutdown_delay_seconds: 10
+  shutdown_delay_s: 10
   {{- with $values.edge.mqttPort }}
   mqtt_bind: 0.0.0.0:1883
   mqtt_public_port: {{ . }}
@@ -59,7 +59,7 @@ edge:
   tls_key: /etc/hearth/tls/tls.key
   {{- end }}
   {{- if $values.edge.ingress.enabled }}
-  proxies_tell: x-forwarded-for
+  proxy_header: x-forwarded-for
   {{- end }}
 {{- else }}
   {{- $datacenters := dict }}

@@ -40,8 +40,8 @@ spec:
   {{- toYaml . | nindent 2 }}
   {{- end }}
   {{- if $isNode }}
-  {{- $delay := dig "edge" "shutdown_delay_seconds" 0 $config }}
-  terminationGracePeriodSeconds: {{ add $delay $config.shutdown.drain_seconds $config.shutdown.stop_seconds 10 }}
+  {{- $delay := dig "edge" "shutdown_delay_s" 0 $config }}
+  terminationGracePeriodSeconds: {{ add $delay $config.shutdown.drain_timeout_s $config.shutdown.stop_timeout_s 10 }}
   {{- if not (hasKey .pod "topologySpreadConstraints") }}
   topologySpreadConstraints:
     {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}

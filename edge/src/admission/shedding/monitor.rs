@@ -21,7 +21,7 @@ impl LoadMonitor {
         Self {
             overload: Overload::new(Work::ALL, admission.env.now_ms()),
             delay: metrics::gauge!("hearth_edge_delay_seconds", "edge" => edge.clone()),
-            shed: metrics::gauge!("hearth_edge_shed_kinds", "edge" => edge),
+            shed: metrics::gauge!("hearth_edge_shed_level", "edge" => edge),
         }
     }
 

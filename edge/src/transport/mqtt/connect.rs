@@ -75,7 +75,7 @@ impl From<Refusal> for Rejection {
 pub(super) async fn accept(shared: Arc<Shared>, mut link: Link, client: Client) {
     let (connection, mut decoder) = (client.connection.clone(), Decoder::default());
     let first = tokio::select! {
-        first = timeout(shared.env.limits.http_head, read_first(&mut link, &mut decoder)) => first,
+        first = timeout(shared.env.limits.http_head_timeout, read_first(&mut link, &mut decoder)) => first,
         () = connection.evicted() => return,
     };
     let Ok(Some(first)) = first else { return };

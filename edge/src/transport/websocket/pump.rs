@@ -90,7 +90,8 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut Socket<S>,
 ) -> End {
     let limits = &shared.env.limits;
-    let wait = if session.outbox.is_holding() { limits.resume_wait } else { limits.settle };
+    let wait =
+        if session.outbox.is_holding() { limits.resume_wait } else { limits.first_frame_wait };
     let settle = Some(Box::pin(tokio::time::sleep(wait)));
     let (bad_frames, close_timer, throttled_read, throttled_write) = Default::default();
     let mut pump = Pump {

@@ -70,7 +70,7 @@ pub(super) async fn export_metrics(
                 .set(replica.reserve_bytes as f64);
             for state in STATES {
                 let value = f64::from(u8::from(replica.state == state));
-                metrics::gauge!("hearth_store_copy", "region" => name(), "state" => state)
+                metrics::gauge!("hearth_store_replica_state", "region" => name(), "state" => state)
                     .set(value);
             }
         }

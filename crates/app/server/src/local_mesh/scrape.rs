@@ -27,8 +27,7 @@ impl LocalWorld {
                 .set(u8::from(is_reachable));
         }
         if let Some(expiry) = nodes.iter().map(|node| node.mesh.certificate_expiry()).min() {
-            metrics::gauge!("hearth_certificate_expiry_seconds").set(expiry as f64);
-            metrics::gauge!("hearth_certificate_ends_seconds").set(expiry as f64);
+            gauges::certificate_expiry("mesh").set(expiry as f64);
         }
         for zone in &world.zones {
             gauges::set_shards(world, zone, &nodes);
@@ -62,7 +61,7 @@ impl LocalWorld {
                         replicas.iter().any(|it| it.region == shard.home && it.up > 0)
                     }
                 };
-                gauges::store_answers(kind).set(u8::from(is_writable));
+                gauges::store_available(kind).set(u8::from(is_writable));
             }
         }
     }

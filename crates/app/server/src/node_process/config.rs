@@ -116,9 +116,9 @@ section! {
     pub(crate) struct ShutdownSection {
         /// Time allowed for shards or sessions to move to other nodes. No acknowledged data is lost
         /// if it expires.
-        drain_seconds: u64 = default("30"),
+        drain_timeout_s: u64 = default("30"),
         /// Time allowed for tasks to stop after the drain.
-        stop_seconds: u64 = default("5"),
+        stop_timeout_s: u64 = default("5"),
     }
 }
 
@@ -133,7 +133,7 @@ section! {
         /// The cluster's datacenter name for each region.
         datacenters: BTreeMap<String, String> = required(r#"{ eu-west = "dc1", us-east = "dc2", ap-south = "dc3" }"#),
         /// Replication factor per datacenter. With 3, a region tolerates the loss of one server.
-        copies: NonZeroUsize = default("3"),
+        replication_factor: NonZeroUsize = default("3"),
         /// Prefix for keyspace names, so that several meshes can share a cluster. Letters, digits
         /// and underscores only.
         prefix: String = default(r#""""#),
@@ -156,12 +156,12 @@ section! {
         /// Maximum number of concurrent requests per lane, times 4 for lanes that cross regions.
         in_flight_max: NonZeroUsize = default("256"),
         /// Maximum number of queued requests per lane. Further requests fail without being sent.
-        waiting_max: NonZeroUsize = default("4096"),
+        queued_max: NonZeroUsize = default("4096"),
         /// Whether to verify keyspaces, tables and server settings at startup, and exit if they are
         /// wrong.
         check: bool = default("true"),
         /// How long to wait for the cluster at startup.
-        wait_seconds: u64 = default("60"),
+        startup_timeout_s: u64 = default("60"),
     }
     validate StoreSection::validate;
 }
@@ -214,13 +214,13 @@ section! {
         proxies: Vec<Network> = default("[]"),
         /// How proxies report the client's address: "proxy-v2" or "x-forwarded-for". With
         /// "proxy-v2", a proxy connection without a PROXY protocol version 2 header is closed.
-        proxies_tell: ProxyProtocol = default(r#""proxy-v2""#),
+        proxy_header: ProxyProtocol = default(r#""proxy-v2""#),
         /// After SIGTERM, the edge reports not ready but serves normally for this long before it
         /// drains, so that load balancers stop sending it new connections first.
-        shutdown_delay_seconds: u64 = default("5"),
+        shutdown_delay_s: u64 = default("5"),
         /// When the edge drains, it spreads the disconnection of its sessions over this time. Must
-        /// be less than `drain_seconds`.
-        spread_seconds: u64 = default("10"),
+        /// be less than `drain_timeout_s`.
+        drain_window_s: u64 = default("10"),
         /// Web origins allowed to use this edge (CORS), such as "https://chat.example.org", in
         /// addition to the URLs of all edges. "*" allows any origin.
         origins: Vec<Origin> = default("[]"),
@@ -377,11 +377,11 @@ impl EdgeConfig {
     }
 
     fn validate(&self, table: &Table<'_>) {
-        let (spread, drain) = (self.edge.spread_seconds, self.common.shutdown.drain_seconds);
+        let (spread, drain) = (self.edge.drain_window_s, self.common.shutdown.drain_timeout_s);
         if spread >= drain {
             table.error(
-                format!("[edge] spread_seconds = {spread} leaves no time to finish draining"),
-                format!("use a value below [shutdown] drain_seconds = {drain}"),
+                format!("[edge] drain_window_s = {spread} leaves no time to finish draining"),
+                format!("use a value below [shutdown] drain_timeout_s = {drain}"),
             );
         }
     }
@@ -423,7 +423,7 @@ impl Role {
     pub(crate) fn spread(&self) -> Duration {
         match self {
             Self::Core(_) | Self::Worker(_) => Duration::ZERO,
-            Self::Edge(config) => Duration::from_secs(config.edge.spread_seconds),
+            Self::Edge(config) => Duration::from_secs(config.edge.drain_window_s),
         }
     }
 }

@@ -52,7 +52,7 @@ impl Process {
         else {
             return Vec::new();
         };
-        let total = u8::try_from(config.store.copies.get()).unwrap_or(u8::MAX);
+        let total = u8::try_from(config.store.replication_factor.get()).unwrap_or(u8::MAX);
         let actual = store.datacenters();
         let replicas = config.store.datacenters.iter().filter_map(|(region, name)| {
             let region = self.shared.context.world.region_by_name(region)?.id;

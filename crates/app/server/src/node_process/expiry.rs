@@ -6,6 +6,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tasks::clock;
 
+use crate::gauges;
+
 /// `/readyz` warns if a chain expires in fewer days than this.
 const WARNING_DAYS: u64 = 14;
 const DAY_S: u64 = 24 * 60 * 60;
@@ -17,19 +19,13 @@ pub(super) struct Expiries(Mutex<BTreeMap<&'static str, u64>>);
 
 impl Expiries {
     pub(super) fn set_mesh(&self, expires_at: u64) {
-        metrics::gauge!("hearth_certificate_ends_seconds").set(expires_at as f64);
-        self.set("mesh", expires_at);
+        gauges::certificate_expiry("mesh").set(expires_at as f64);
+        self.0.lock().insert("mesh", expires_at);
     }
 
+    /// The edge sets the gauge of this chain itself.
     pub(super) fn set_edge(&self, tls: &edge::Tls) {
-        self.set("edge", tls.expires_at());
-    }
-
-    fn set(&self, section: &'static str, expires_at: u64) {
-        let mut chains = self.0.lock();
-        chains.insert(section, expires_at);
-        let earliest = chains.values().copied().fold(expires_at, u64::min);
-        metrics::gauge!("hearth_certificate_expiry_seconds").set(earliest as f64);
+        self.0.lock().insert("edge", tls.expires_at());
     }
 
     /// Returns a reason not to be ready for each chain that has expired.

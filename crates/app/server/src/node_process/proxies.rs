@@ -43,7 +43,7 @@ pub(crate) enum ProxyProtocol {
 impl EdgeSection {
     pub(super) fn proxies(&self) -> Proxies {
         let networks = self.proxies.iter().map(|network| network.0).collect();
-        let header = match self.proxies_tell {
+        let header = match self.proxy_header {
             ProxyProtocol::ProxyV2 => ProxyHeader::ProxyV2,
             ProxyProtocol::XForwardedFor => ProxyHeader::ForwardedFor,
         };

@@ -17,9 +17,14 @@ impl Process {
             let name = world.region_name(node.region);
             drop(metrics::gauge!("hearth_region_reachable", "region" => name));
         }
+        if let Role::Edge(config) = &self.shared.role
+            && config.edge.tls_cert.is_some()
+        {
+            drop(gauges::certificate_expiry("edge"));
+        }
         let (Role::Core(config) | Role::Worker(config)) = &self.shared.role else { return };
         for kind in store::probe_shards(world, id.region).into_keys() {
-            drop(gauges::store_answers(kind));
+            drop(gauges::store_available(kind));
         }
         for name in config.store.datacenters.values() {
             drop(

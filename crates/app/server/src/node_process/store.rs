@@ -110,16 +110,16 @@ pub(crate) fn options(
         retired: world.retired.iter().map(|region| region.id).collect(),
         founding_params: world.zones.iter().map(|zone| (zone.id, zone.founding_line())).collect(),
         log_retention: world.zones.iter().map(|zone| (zone.id, zone.log_kept)).collect(),
-        copies: store.copies.get(),
+        replication_factor: store.replication_factor.get(),
         prefix: store.prefix.as_str().into(),
         access: store_credentials::read(store).with_context(|| file.to_string())?,
         in_flight_max: store.in_flight_max.get(),
-        waiting_max: store.waiting_max.get(),
+        queued_max: store.queued_max.get(),
         ..ScyllaOptions::new(store.contact_points.clone(), region, datacenters, zones)
     })
 }
 
-/// Connects to the store, validates it and opens it. Retries for up to `wait_seconds` while the
+/// Connects to the store, validates it and opens it. Retries for up to `startup_timeout_s` while the
 /// cluster is unavailable.
 ///
 /// # Errors
@@ -131,7 +131,7 @@ pub(crate) async fn open(
 ) -> anyhow::Result<(Scylla, Arc<dyn Store>)> {
     let options = options(config, &context.world, context.node.region)?;
     let kms = kms(config, &context.world)?;
-    let deadline = Instant::now() + Duration::from_secs(config.store.wait_seconds);
+    let deadline = Instant::now() + Duration::from_secs(config.store.startup_timeout_s);
     loop {
         match Box::pin(try_to_open(&options, config, &context.world, &kms)).await {
             Ok(opened) => {
@@ -142,7 +142,7 @@ pub(crate) async fn open(
             Err(OpenFailure::Unavailable(error)) if Instant::now() >= deadline => {
                 let (file, points) =
                     (config.common.file.display(), config.store.contact_points.join(", "));
-                let waited = config.store.wait_seconds;
+                let waited = config.store.startup_timeout_s;
                 return Err(error.context(format!(
                     "{file}: [store] contact_points {points}: the store is still \
                      unavailable after {waited} s; check that the cluster is running"
@@ -318,7 +318,7 @@ pub(crate) async fn watch(
                 Ok(_) => store.write_fence(*shard, Epoch(0)).await,
                 Err(error) => Err(error),
             };
-            metrics::gauge!("hearth_store_answers", "kind" => kind.clone())
+            metrics::gauge!("hearth_store_available", "kind" => kind.clone())
                 .set(f64::from(u8::from(result.is_ok())));
             health.set(kind, result.map_err(|error| error.to_string()));
         }

@@ -31,7 +31,7 @@ impl ConfigDir {
         dir.write("world.toml", &world(""));
         dir.write("nodes.toml", &format!("{CORE}{EDGE}"));
         let edge = "node = \"eu-west/edge/1\"\n[mesh]\nbind = \"127.0.0.1:0\"\n[edge]\nbind = \"127.0.0.1:0\"\n\
-                    spread_seconds = 0\nshutdown_delay_seconds = 0\n[shutdown]\ndrain_seconds = 20\n[admin]\nbind = \"127.0.0.1:0\"\n";
+                    drain_window_s = 0\nshutdown_delay_s = 0\n[shutdown]\ndrain_timeout_s = 20\n[admin]\nbind = \"127.0.0.1:0\"\n";
         dir.write("edge.toml", edge);
         dir.issue("r1/edge/1");
         StreamKey::load_or_create(&dir.path("keys")).unwrap();

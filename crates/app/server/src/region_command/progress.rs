@@ -56,7 +56,7 @@ impl<'a> ZoneProgress<'a> {
             "[store] datacenters: {name} shares {datacenter} with another region"
         );
         let is_member = matches!(region.state, RegionState::Active | RegionState::Leaving);
-        let replicas = if is_member { config.store.copies.get() } else { 0 };
+        let replicas = if is_member { config.store.replication_factor.get() } else { 0 };
         let schema = self.connection.schema();
         Box::pin(schema.expect_replicas(self.zone.id, datacenter, replicas)).await.with_context(
             || format!("the database does not fit state = \"{}\" of {name}", region.state.name()),
@@ -107,10 +107,10 @@ fn resume(change: &Change, record: &RegionChange) -> anyhow::Result<usize> {
     let unfinished =
         format!("finish `hearth region {verb} {}` first", change.world.region_name(region));
     ensure!(region == change.region.id, "{unfinished}");
-    let steps = direction.steps(change.config.store.copies.get());
+    let steps = direction.steps(change.config.store.replication_factor.get());
     let step = steps.get(usize::try_from(record.step)?).copied();
     let step = step.filter(|step| step.allows_nodes() == record.in_service);
-    let step = step.context("[store] copies must not change during a region change")?;
+    let step = step.context("[store] replication_factor must not change during a region change")?;
     let step = if direction == change.direction { Some(step) } else { direction.undo(step) };
     change.steps.iter().position(|it| Some(*it) == step).context(unfinished)
 }

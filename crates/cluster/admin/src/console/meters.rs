@@ -92,11 +92,11 @@ impl<R: Recorder> Recorder for MirrorRecorder<R> {
         let copy = match key.name() {
             "hearth_edge_behind_total" => Arc::clone(&Meters::current().behind),
             "hearth_terms_fenced_total" => Arc::clone(&Meters::current().fenced),
-            "hearth_edge_refused_total" => refused(label(key)),
+            "hearth_edge_auth_failures_total" => refused(label(key)),
             "hearth_edge_home_unavailable_total" => refused("home_unavailable"),
             "hearth_edge_overloaded_total" | "hearth_requests_shed_total" => refused("overloaded"),
             "hearth_edge_rate_limited_total" => refused("rate_limited"),
-            "hearth_residency_refusals_total" => refused("wrong_zone"),
+            "hearth_residency_rejections_total" => refused("wrong_zone"),
             _ => return counter,
         };
         Counter::from_arc(Arc::new(Mirrored(counter, copy)))

@@ -187,7 +187,7 @@ impl Pool {
         }
         out[head.len()..head.len() + 2].copy_from_slice(&accepted.to_be_bytes());
         if accepted < count {
-            metrics::counter!("hearth_gossip_not_believed_total")
+            metrics::counter!("hearth_gossip_rejected_total")
                 .increment(u64::from(count - accepted));
         }
         Ok((out, declares_me_dead))

@@ -84,7 +84,7 @@ pub(super) struct Policy {
 impl Policy {
     pub(super) fn new(config: &Config) -> Self {
         Self {
-            pause_max: Duration::from_millis(config.retry_pause_ms_max.get()),
+            pause_max: Duration::from_millis(config.retry_backoff_max_ms.get()),
             window: Duration::from_secs(config.retry_window_s),
         }
     }

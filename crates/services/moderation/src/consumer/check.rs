@@ -39,7 +39,7 @@ impl Check {
             retry(|| Box::pin(self.enforce(&tenant, rule))).await
         };
         if let Err(Refusal { code, .. }) = checked.await {
-            count_unchecked("refused");
+            count_unchecked("rejected");
             let (conversation, seq) = (self.conversation, self.message.seq);
             tracing::warn!(%conversation, seq, %code, "moderation check failed permanently, skipping it");
         }

@@ -72,7 +72,7 @@ impl Checks {
 }
 
 pub(crate) fn count_unchecked(reason: &'static str) {
-    metrics::counter!("hearth_moderation_unchecked_total", "why" => reason).increment(1);
+    metrics::counter!("hearth_moderation_unchecked_total", "reason" => reason).increment(1);
 }
 
 #[cfg(test)]

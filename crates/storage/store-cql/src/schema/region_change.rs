@@ -103,11 +103,12 @@ impl Schema<'_> {
         replicas: usize,
     ) -> Result<(), SchemaError> {
         let actual = datacenters::from_cluster(&self.session.get_cluster_state());
-        let small = datacenters::check_sizes(self.options, &actual, self.options.copies).pop();
+        let small =
+            datacenters::check_sizes(self.options, &actual, self.options.replication_factor).pop();
         if let Some(issue) = datacenters::check_names(self.options, &actual).or(small) {
             return Err(SchemaError::Datacenters(issue));
         }
-        if self.options.copies > 2
+        if self.options.replication_factor > 2
             && self.dialect().await? != Dialect::Cassandra
             && self.any_server_has("rf_rack_valid_keyspaces", "true").await?
         {

@@ -94,7 +94,7 @@ impl Schema<'_> {
 
     pub(super) fn configured_copies(&self, zone: ZoneId) -> Copies {
         let datacenters = zone_datacenters(self.options, zone).into_iter();
-        datacenters.map(|name| (name.to_owned(), self.options.copies)).collect()
+        datacenters.map(|name| (name.to_owned(), self.options.replication_factor)).collect()
     }
 }
 
@@ -125,7 +125,7 @@ fn difference(
         format_copies(actual),
         format_copies(configured)
     );
-    let match_existing = "set [store] copies and datacenters, and the zone's regions in the \
+    let match_existing = "set [store] replication_factor and datacenters, and the zone's regions in the \
         world file, to the values the keyspace was created with";
     let removes_replicas =
         actual.iter().any(|(name, copies)| configured.get(name).is_none_or(|it| it < copies));

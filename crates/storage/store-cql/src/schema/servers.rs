@@ -69,7 +69,7 @@ impl Schema<'_> {
             let nodes = state.get_nodes_info().iter();
             let local = nodes.filter(|node| node.datacenter.as_ref() == Some(datacenter));
             let racks: BTreeSet<_> = local.map(|node| &node.rack).collect();
-            check_racks(datacenter, racks.len(), self.options.copies)
+            check_racks(datacenter, racks.len(), self.options.replication_factor)
         }))
     }
 
@@ -160,7 +160,7 @@ fn check_enforced_tablets(version: &str) -> Option<SchemaIssue> {
 fn check_racks(datacenter: &str, racks: usize, copies: usize) -> Option<SchemaIssue> {
     (copies != 1 && copies != racks).then(|| SchemaIssue {
         problem: format!(
-            "the cluster has rf_rack_valid_keyspaces: true, and [store] copies = {copies} differs \
+            "the cluster has rf_rack_valid_keyspaces: true, and [store] replication_factor = {copies} differs \
              from the number of racks in datacenter {datacenter} ({racks})"
         ),
         hint: format!("spread the servers of each datacenter over exactly {copies} racks"),

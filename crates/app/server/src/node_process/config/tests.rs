@@ -32,10 +32,10 @@ fn a_core_requires_only_its_identity_and_its_store() {
         (common.log.format, common.log.level.as_str()),
         (LogFormat::Json, "info,scylla=off")
     );
-    assert_eq!((common.shutdown.drain_seconds, common.shutdown.stop_seconds), (30, 5));
+    assert_eq!((common.shutdown.drain_timeout_s, common.shutdown.stop_timeout_s), (30, 5));
     let store = &config.store;
     assert_eq!(
-        (store.copies.get(), store.in_flight_max.get(), store.waiting_max.get()),
+        (store.replication_factor.get(), store.in_flight_max.get(), store.queued_max.get()),
         (3, 256, 4096)
     );
     assert_eq!((store.prefix.as_str(), store.check), ("", true));
@@ -46,10 +46,10 @@ fn a_core_requires_only_its_identity_and_its_store() {
 fn store_defaults_match_the_scylla_options() {
     let config = core(CORE).unwrap().store;
     let options = store_cql::ScyllaOptions::new(vec![], wire::RegionId(1), vec![], vec![]);
-    assert_eq!(config.copies.get(), options.copies);
+    assert_eq!(config.replication_factor.get(), options.replication_factor);
     assert_eq!(
-        (config.in_flight_max.get(), config.waiting_max.get()),
-        (options.in_flight_max, options.waiting_max)
+        (config.in_flight_max.get(), config.queued_max.get()),
+        (options.in_flight_max, options.queued_max)
     );
     assert_eq!(config.prefix.as_str(), options.prefix.as_str());
 }
@@ -69,7 +69,7 @@ fn datacenters_can_be_a_subtable_and_paths_are_relative_to_the_file() {
 #[test]
 fn every_error_names_the_file_and_line_and_has_a_hint() {
     for (extra, expected) in [
-        ("copies = 0", "line 5: invalid value for \"copies\""),
+        ("replication_factor = 0", "line 5: invalid value for \"replication_factor\""),
         ("user = \"u\"", "user requires password_file in [store]"),
         ("tls_cert = \"c\"", "tls_cert requires tls_key"),
         ("tls_name = \"c\"", "tls_name requires tls_ca"),
@@ -81,10 +81,10 @@ fn every_error_names_the_file_and_line_and_has_a_hint() {
         ),
         ("[mesh]\nwithhold_features = [\"wings\"]", "unknown variant `wings`, expected `test`"),
         ("[log]\nformat = \"xml\"", "expected `text` or `json`"),
-        ("[shutdown]\ndrain_seconds = -1", "\"drain_seconds\""),
+        ("[shutdown]\ndrain_timeout_s = -1", "\"drain_timeout_s\""),
         ("[admn]\nbind = \"127.0.0.1:1\"", "did you mean \"admin\"?"),
         ("[edge]\nbind = \"127.0.0.1:1\"", "unknown key \"edge\""),
-        ("copies = ", "invalid TOML"),
+        ("replication_factor = ", "invalid TOML"),
         ("[limits]\nframes_in_flight = 0", "line 6: frames_in_flight = 0 is out of range"),
         ("[limits]\nsessions = 1", "unknown key \"sessions\" in [limits]"),
     ] {
@@ -108,8 +108,8 @@ fn an_edge_requires_only_its_identity_and_enough_time_to_drain() {
     assert_eq!((config.edge.bind.port(), config.auth.dev_tokens), (8080, false));
     assert_eq!(config.auth.keys, config.common.file.with_file_name("keys"));
     assert_eq!(Role::Edge(config).spread(), Duration::from_secs(10));
-    let error = edge("node = \"eu-west/edge/1\"\n[shutdown]\ndrain_seconds = 10\n").unwrap_err();
-    assert!(error.contains("use a value below [shutdown] drain_seconds = 10"), "{error}");
+    let error = edge("node = \"eu-west/edge/1\"\n[shutdown]\ndrain_timeout_s = 10\n").unwrap_err();
+    assert!(error.contains("use a value below [shutdown] drain_timeout_s = 10"), "{error}");
 }
 
 /// Uncomments keys such as `#bind = "…"` and removes the descriptive comments.
@@ -140,5 +140,34 @@ fn the_identity_can_come_from_the_command_line() {
     for text in ["", "node = 'eu-west/edge/1'"] {
         let config = read(text, |path| EdgeConfig::read_as(path, Some("eu-west/edge/pod")));
         assert_eq!(config.unwrap().common.who.node, "eu-west/edge/pod");
+    }
+}
+
+/// Sets the old name in each section of the file `T` that declares the new name, and checks the
+/// error. Returns the number of those sections.
+fn check_renamed_key<T: Section>(old: &str, new: &str) -> usize {
+    let mut sections = 0;
+    for section in config::leaves(T::FIELDS) {
+        let config::Kind::Nested { fields, .. } = section.kind else { continue };
+        if config::leaves(fields).iter().any(|field| field.key == new) {
+            let header = format!("[{}]", section.key);
+            let result = config::parse(&format!("{header}\n{old} = 1"), |root| root.read::<T>());
+            let errors = result.err().expect("the old key is rejected").to_string();
+            let expected = format!("\"{old}\" in {header}; it was renamed to \"{new}\"");
+            assert!(errors.contains(&expected), "{errors}");
+            sections += 1;
+        }
+    }
+    sections
+}
+
+#[test]
+fn every_renamed_key_is_rejected_with_its_new_name_in_every_file() {
+    for (old, new) in config::RENAMED_KEYS {
+        let sections = check_renamed_key::<CoreConfig>(old, new)
+            + check_renamed_key::<EdgeConfig>(old, new)
+            + check_renamed_key::<crate::limits::LimitsFile>(old, new)
+            + check_renamed_key::<crate::services::Services>(old, new);
+        assert!(sections > 0, "no file declares {new}");
     }
 }

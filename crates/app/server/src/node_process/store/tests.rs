@@ -19,7 +19,10 @@ fn store_options_identify_regions_by_id() {
     let world = World::shipped("one-region").unwrap();
     let options = options(&config("{ eu-west = \"dc9\" }"), &world, RegionId(1)).unwrap();
     assert_eq!(options.datacenters, [(RegionId(1), "dc9".to_owned())]);
-    assert_eq!((options.zones.len(), options.prefix.as_str(), options.copies), (1, "p_", 3));
+    assert_eq!(
+        (options.zones.len(), options.prefix.as_str(), options.replication_factor),
+        (1, "p_", 3)
+    );
 }
 
 #[test]
