@@ -9,8 +9,8 @@ use service::suspensions::Suspensions;
 use service::{Cache, ServiceContext};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
-use wire::command::Refusal;
-use wire::{TenantId, UserId};
+use wire::command::{Actor, Refusal};
+use wire::{ErrorCode, TenantId, UserId};
 
 use crate::bot_table;
 
@@ -94,4 +94,23 @@ impl Accounts {
         };
         Ok(self.suspended.get(tenant.clone(), Box::pin(read)).await?.contains(user))
     }
+}
+
+/// Returns `unauthenticated` if the actor is a deleted bot.
+pub(crate) async fn reject_deleted_bot(
+    context: &ServiceContext,
+    actor: &Actor,
+) -> Result<(), Refusal> {
+    if actor.user.is_bot() && !is_bot_listed(context, &actor.tenant, &actor.user).await? {
+        return Err(Refusal::new(ErrorCode::Unauthenticated, "this bot was deleted"));
+    }
+    Ok(())
+}
+
+pub(crate) async fn is_bot_listed(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    bot: &UserId,
+) -> Result<bool, Refusal> {
+    Ok(bot_table(context, tenant).get::<StoredBot>(bot.as_str()).await?.is_some())
 }

@@ -13,7 +13,7 @@ use wire::command::{Actor, Refusal, UserCommand};
 use wire::person::ProfileChange;
 use wire::{ErrorCode, TenantId, UserId};
 
-use crate::accounts::{Account, Accounts};
+use crate::accounts::{Account, Accounts, is_bot_listed};
 use crate::names::{self, Name, NameRequest};
 use crate::outgoing::Outgoing;
 use crate::{ADMIN, audit, bot_table, not_found};
@@ -83,7 +83,7 @@ pub(crate) async fn delete(
     let admin = call.actor()?;
     let bot = UserId::new(call.path(0)?).ok().filter(UserId::is_bot);
     let bot = bot.ok_or_else(|| not_found("bot"))?;
-    let was_listed = is_listed(context, &admin.tenant, &bot).await?;
+    let was_listed = is_bot_listed(context, &admin.tenant, &bot).await?;
     if was_listed {
         bot_table(context, &admin.tenant).delete(bot.as_str()).await?;
         audit(context, &admin, "bot.delete", json!({"user_id": bot})).await;
@@ -121,20 +121,4 @@ pub(crate) async fn confirm(accounts: &Accounts, call: Call) -> Result<Reply, Re
             Err(Refusal::new(ErrorCode::Unauthenticated, "this bot's token is no longer valid"))
         }
     }
-}
-
-/// Returns `unauthenticated` if the actor is a deleted bot.
-pub(crate) async fn check(context: &ServiceContext, actor: &Actor) -> Result<(), Refusal> {
-    if actor.user.is_bot() && !is_listed(context, &actor.tenant, &actor.user).await? {
-        return Err(Refusal::new(ErrorCode::Unauthenticated, "this bot was deleted"));
-    }
-    Ok(())
-}
-
-async fn is_listed(
-    context: &ServiceContext,
-    tenant: &TenantId,
-    bot: &UserId,
-) -> Result<bool, Refusal> {
-    Ok(bot_table(context, tenant).get::<Bot>(bot.as_str()).await?.is_some())
 }

@@ -18,7 +18,7 @@ use super::event::EventType;
 use super::health::DeliveryError;
 use super::signature::Secret;
 use super::subscriptions::{SUBSCRIPTIONS_PER_USER, State, Subscription};
-use crate::{ADMIN, audit, bad_request, bots, names, not_found, over_quota};
+use crate::{ADMIN, accounts, audit, bad_request, names, not_found, over_quota};
 
 const URL_BYTES: usize = 2_048;
 
@@ -130,7 +130,7 @@ impl Outgoing {
         self.subscriptions.update(&actor.tenant, &actor.user, add).await?;
         // Edges accept a deleted bot's token for a short time. The bot must not leave a
         // subscription behind.
-        if let Err(refusal) = bots::check(&self.context, &actor).await {
+        if let Err(refusal) = accounts::reject_deleted_bot(&self.context, &actor).await {
             self.remove(&actor.tenant, &[subscription]).await?;
             return Err(refusal);
         }
