@@ -3,6 +3,7 @@
 //!
 //! The check fails open, so that the loss of a user's home does not lock them out.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const FIRST_CHECK_WAIT: Duration = Duration::from_secs(1);
 /// Nobody is erased while the service is down, so further checks are rare and delay no request.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Beyond this number, the least recently active user is checked like a new one.
-const USERS_MAX: usize = 100_000;
+const USERS_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("the value is non-zero");
 
 pub(crate) struct ClosedStreams {
     route: Arc<Route<Dispatcher>>,
@@ -32,7 +33,7 @@ pub(crate) struct ClosedStreams {
 
 impl ClosedStreams {
     pub(crate) fn new(route: Arc<Route<Dispatcher>>, erased: Arc<ErasedUsers>) -> Self {
-        Self { route, erased, checked_at: Mutex::new(LruCache::unbounded()) }
+        Self { route, erased, checked_at: Mutex::new(LruCache::sparse(USERS_MAX)) }
     }
 
     /// # Errors
@@ -52,16 +53,8 @@ impl ClosedStreams {
         if previous.is_none() {
             _ = timeout(FIRST_CHECK_WAIT, task).await;
         }
-        self.mark_checked(subject);
+        self.checked_at.lock().put(subject, Instant::now());
         if self.erased.contains(tenant, user) { Err(problem::erased()) } else { Ok(()) }
-    }
-
-    fn mark_checked(&self, subject: Subject) {
-        let mut checked_at = self.checked_at.lock();
-        checked_at.put(subject, Instant::now());
-        if checked_at.len() > USERS_MAX {
-            checked_at.pop_lru();
-        }
     }
 }
 

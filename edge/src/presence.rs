@@ -92,7 +92,7 @@ impl Presences {
             has_sent_snapshot: false,
             has_stream: false,
             ended: EndedSessions::default(),
-            attended_ms: LruCache::unbounded(),
+            attended_ms: LruCache::sparse(idle::USERS_MAX),
             resuming: HashMap::new(),
         };
         let hub = HubService::start(node.clone(), world.clone(), mesh.clone(), tasks);

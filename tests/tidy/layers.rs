@@ -39,7 +39,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     ("store", &["telemetry", "conversation", "encryption", "wire"]),
     ("store-cql", &["conversation", "encryption", "store", "telemetry", "wire"]),
     ("consumer", &["telemetry", "conversation", "shard-client", "store", "tasks", "wire"]),
-    ("region-cache", &["tasks", "wire"]),
+    ("region-cache", &["limits", "tasks", "wire"]),
     ("auth", &["wire"]),
     ("static-files", &[]),
     ("admin", &["telemetry", "static-files", "net", "tasks", "topology", "wire"]),

@@ -4,32 +4,34 @@
 
 use std::time::Duration;
 
+use limits::Pacer;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// Interval between two notes (2,500 per second).
-const INTERVAL: Duration = Duration::from_micros(400);
-/// Interval between two notes while messages are being committed (500 per second).
-const BUSY_INTERVAL: Duration = Duration::from_millis(2);
+const NOTES_PER_SECOND: u64 = 2_500;
+/// The rate while messages are being committed.
+const BUSY_NOTES_PER_SECOND: u64 = 500;
 /// How long the lower rate applies after a message.
 const BUSY_PERIOD: Duration = Duration::from_millis(200);
 /// Maximum expected timer delay. Up to this much idle time is credited to later notes.
 const SLACK: Duration = Duration::from_millis(2);
 
 /// The rate limiter, shared by all shards of a core.
-#[derive(Default)]
-pub(super) struct Pace(Mutex<Last>);
+pub(super) struct Pace {
+    pacer: Pacer<()>,
+    last_message: Mutex<Option<Instant>>,
+}
 
-#[derive(Default)]
-struct Last {
-    note: Option<Instant>,
-    message: Option<Instant>,
+impl Default for Pace {
+    fn default() -> Self {
+        Self { pacer: Pacer::new(SLACK), last_message: Mutex::new(None) }
+    }
 }
 
 impl Pace {
     /// Records that the core committed a message.
     pub(super) fn record_message(&self) {
-        self.0.lock().message = Some(Instant::now());
+        *self.last_message.lock() = Some(Instant::now());
     }
 
     /// Waits until one more note may be sent. Frames that request one note at a time are served
@@ -44,12 +46,10 @@ impl Pace {
     }
 
     fn reserve_slot(&self, now: Instant, use_higher_rate: bool) -> Instant {
-        let mut last = self.0.lock();
-        let is_quiet = last.message.is_none_or(|message| message + BUSY_PERIOD <= now);
-        let interval = if is_quiet || use_higher_rate { INTERVAL } else { BUSY_INTERVAL };
-        let earliest = now.checked_sub(SLACK).unwrap_or(now);
-        let slot = last.note.map_or(now, |note| (note + interval).max(earliest));
-        *last.note.insert(slot)
+        let is_quiet = self.last_message.lock().is_none_or(|message| message + BUSY_PERIOD <= now);
+        let rate =
+            if is_quiet || use_higher_rate { NOTES_PER_SECOND } else { BUSY_NOTES_PER_SECOND };
+        now + self.pacer.reserve((), 1, rate, now.into_std()).unwrap_or_default()
     }
 }
 
@@ -57,14 +57,20 @@ impl Pace {
 mod tests {
     use super::*;
 
+    const INTERVAL: Duration = Duration::from_micros(400);
+    const BUSY_INTERVAL: Duration = Duration::from_millis(2);
+
     #[test]
     fn notes_slow_down_during_messages_and_idle_time_does_not_accumulate() {
         let (pace, now) = (Pace::default(), Instant::now());
         let end = |notes, now| (0..notes).map(|_| pace.reserve_slot(now, false)).max().unwrap();
-        assert_eq!(end(101, now), now + INTERVAL * 100);
-        pace.0.lock().message = Some(now);
-        assert_eq!(end(10, now), now + INTERVAL * 100 + BUSY_INTERVAL * 10);
-        assert_eq!(pace.reserve_slot(now, true), now + INTERVAL * 101 + BUSY_INTERVAL * 10);
+        let start = now - SLACK;
+        assert_eq!(end(101, now), start + INTERVAL * 100);
+        *pace.last_message.lock() = Some(now);
+        // The interval of a note delays the next one.
+        assert_eq!(end(10, now), start + INTERVAL * 101 + BUSY_INTERVAL * 9);
+        assert_eq!(pace.reserve_slot(now, true), start + INTERVAL * 101 + BUSY_INTERVAL * 10);
+        assert_eq!(pace.reserve_slot(now, true), start + INTERVAL * 102 + BUSY_INTERVAL * 10);
         let later = now + BUSY_PERIOD;
         assert_eq!(end(101, later), later - SLACK + INTERVAL * 100);
     }

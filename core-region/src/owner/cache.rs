@@ -76,6 +76,7 @@ pub(super) struct ConversationCache {
 impl ConversationCache {
     pub(super) fn new(count_max: usize, bytes_max: usize) -> Self {
         Self {
+            // Only idle conversations may be evicted, so `evict_idle` enforces the bounds.
             slots: LruCache::unbounded(),
             count_max,
             bytes_max,

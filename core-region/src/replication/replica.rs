@@ -18,7 +18,9 @@ use std::sync::Arc;
 
 use conversation::completeness::{Anonymized, ChangeRange, Revisions};
 use conversation::inbox::search::Search;
+use conversation::sequencer::Conversation;
 use conversation::visibility;
+use limits::WeightedLru;
 use lru::LruCache;
 use mesh::WallClock;
 use parking_lot::{Mutex, MutexGuard};
@@ -31,7 +33,6 @@ use wire::stream::AsOf;
 use wire::{ConversationId, Durability, Epoch, ErrorCode, ShardId};
 
 use self::latest::Readers;
-use self::streams::StreamCache;
 use super::follower::Followers;
 use crate::heads::Heads;
 use crate::input::{Turns, holder};
@@ -58,7 +59,7 @@ pub(crate) struct Replica {
     followers: Followers,
     heads: Heads,
     readers: Readers,
-    streams: Mutex<StreamCache>,
+    streams: Mutex<WeightedLru<ConversationId, Conversation>>,
     wall_clock: WallClock,
     /// For each conversation, a range of changes that is known to be complete in this region.
     verified: Mutex<LruCache<ConversationId, ChangeRange>>,
@@ -85,7 +86,8 @@ impl Replica {
             Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)),
             queue::fair_semaphore("core_replica_reads", concurrency),
         );
-        let (readers, streams) = (Readers::new(), Mutex::new(StreamCache::new()));
+        let readers = Readers::new();
+        let streams = Mutex::new(WeightedLru::new(streams::CACHED_BYTES_MAX));
         Self {
             pages,
             followers,

@@ -41,8 +41,7 @@ struct State {
 
 impl RoleReports {
     pub(super) fn new() -> Arc<Self> {
-        let mut reported = LruCache::unbounded();
-        reported.resize(REPORTED_MAX);
+        let reported = LruCache::sparse(REPORTED_MAX);
         Arc::new(Self(Mutex::new(State { reported, batches: HashMap::new() })))
     }
 

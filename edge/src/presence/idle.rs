@@ -1,6 +1,7 @@
 //! Tracks whether users are at their devices, which decides about pushes and digests. Privacy
 //! settings do not apply, because no other user sees this.
 
+use std::num::NonZeroUsize;
 use std::sync::atomic::Ordering;
 
 use conversation::presence::{Presence, TenantUser};
@@ -12,7 +13,8 @@ use crate::client::Session;
 
 /// Maximum number of users whose last activity is remembered. The oldest is evicted, after which
 /// that user's digest waits only for its messages to reach their age.
-const USERS_MAX: usize = 65_536;
+pub(super) const USERS_MAX: NonZeroUsize =
+    NonZeroUsize::new(65_536).expect("the value is non-zero");
 
 impl Presences {
     /// Records that a session has changed its state or ended.
@@ -21,9 +23,6 @@ impl Presences {
         let was_away = session.is_away.swap(!presence.is_attended(), Ordering::Relaxed);
         if !was_away && self.is_in_zone(tenant, self.region) {
             state.attended_ms.put(Subject::of(tenant, user), self.now_ms());
-            if state.attended_ms.len() > USERS_MAX {
-                state.attended_ms.pop_lru();
-            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! Message latency metrics between this edge and one home region. Each message is measured once,
 //! regardless of the number of recipients.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ use wire::command::{Answer, Delivery, Refusal};
 
 /// The number of acknowledged messages whose delivery is awaited. The oldest is then forgotten,
 /// because a conversation without a session at this edge is never delivered here.
-const UNDELIVERED_MAX: usize = 2_048;
+const UNDELIVERED_MAX: NonZeroUsize = NonZeroUsize::new(2_048).expect("the value is non-zero");
 
 /// The histograms of one home region, resolved once per link.
 pub(super) struct Latency {
@@ -31,7 +32,7 @@ impl Latency {
             ack: metrics::histogram!("hearth_edge_ack_seconds", "home" => home.clone()),
             deliver: metrics::histogram!("hearth_edge_deliver_seconds", "home" => home),
             send_to_deliver: metrics::histogram!("hearth_delivery_seconds", "scope" => scope),
-            undelivered: Mutex::new(LruCache::unbounded()),
+            undelivered: Mutex::new(LruCache::sparse(UNDELIVERED_MAX)),
         }
     }
 
@@ -50,11 +51,7 @@ impl Latency {
             if let Ok(Answer::Ack(ack)) = &result
                 && !ack.duplicate
             {
-                let mut undelivered = latency.undelivered.lock();
-                undelivered.put((conversation, ack.seq), started);
-                if undelivered.len() > UNDELIVERED_MAX {
-                    undelivered.pop_lru();
-                }
+                latency.undelivered.lock().put((conversation, ack.seq), started);
             }
             reply(result);
         }

@@ -2,7 +2,6 @@
 //! reads only the changes since.
 
 use conversation::sequencer::Conversation;
-use lru::LruCache;
 use store::StoreError;
 use wire::stream::AsOf;
 use wire::{ConversationId, Durability};
@@ -10,29 +9,7 @@ use wire::{ConversationId, Durability};
 use super::{CHANGES_MAX, Replica};
 
 /// Maximum memory used by the cached streams.
-const CACHED_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-pub(super) struct StreamCache {
-    streams: LruCache<ConversationId, Conversation>,
-    bytes: usize,
-}
-
-impl StreamCache {
-    pub(super) fn new() -> Self {
-        Self { streams: LruCache::unbounded(), bytes: 0 }
-    }
-
-    fn put(&mut self, stream: Conversation) {
-        self.bytes += stream.estimated_bytes();
-        let replaced = self.streams.put(stream.id(), stream);
-        self.bytes = self.bytes.saturating_sub(replaced.map_or(0, |it| it.estimated_bytes()));
-        while self.bytes > CACHED_BYTES_MAX
-            && let Some((_, evicted)) = self.streams.pop_lru()
-        {
-            self.bytes = self.bytes.saturating_sub(evicted.estimated_bytes());
-        }
-    }
-}
+pub(super) const CACHED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 impl Replica {
     /// Returns a user stream that includes all changes up to `as_of`, or `None` if some are
@@ -47,7 +24,7 @@ impl Replica {
         if !is_durable && !self.has_all(id, 0, as_of, 1).await? {
             return Ok(None);
         }
-        let cached = self.streams.lock().streams.get(&id).cloned();
+        let cached = self.streams.lock().get(&id).cloned();
         let mut stream = cached.unwrap_or_else(|| Conversation::empty(id));
         let missing = as_of.ver.saturating_sub(stream.head_ver());
         let count = usize::try_from(missing).unwrap_or(usize::MAX).min(CHANGES_MAX);
@@ -57,7 +34,7 @@ impl Replica {
                 return Ok(None);
             }
             if is_durable {
-                self.streams.lock().put(stream.clone());
+                self.streams.lock().put(id, stream.clone(), stream.estimated_bytes());
             }
         }
         Ok((stream.head_ver() >= as_of.ver && !stream.is_closed()).then_some(stream))

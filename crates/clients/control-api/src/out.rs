@@ -33,8 +33,8 @@ pub fn print_error(error: &anyhow::Error) {
 
 /// Formats a count followed by a noun with a regular plural, such as "1 edge" or "2 edges".
 #[must_use]
-pub fn pluralize<N: std::fmt::Display + PartialEq + From<u8>>(count: N, noun: &str) -> String {
-    let suffix = if count == N::from(1) { "" } else { "s" };
+pub fn pluralize(count: impl std::fmt::Display, noun: &str) -> String {
+    let suffix = if count.to_string() == "1" { "" } else { "s" };
     format!("{count} {noun}{suffix}")
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
+use limits::WeightedLru;
 use lru::LruCache;
 use parking_lot::{Mutex, MutexGuard};
 use tasks::clock::unix_time;
@@ -44,8 +45,7 @@ struct State {
     runs: BTreeMap<EdgeRun, Duration>,
     /// Numbers of the sessions that each run should end.
     end_requests: BTreeMap<EdgeRun, Vec<u64>>,
-    pages: LruCache<(TenantId, ConversationId), Pages>,
-    pages_bytes: usize,
+    pages: WeightedLru<(TenantId, ConversationId), Pages>,
 }
 
 type BucketKey = (TenantId, Option<UserId>, &'static str);
@@ -85,8 +85,7 @@ impl InProcess {
             buckets: LruCache::new(BUCKETS),
             runs: BTreeMap::new(),
             end_requests: BTreeMap::new(),
-            pages: LruCache::unbounded(),
-            pages_bytes: 0,
+            pages: WeightedLru::new(ALL_PAGES_BYTES),
         }))
     }
 
@@ -177,14 +176,9 @@ impl State {
         {
             self.buckets.pop_lru();
         }
-        while self.pages.peek_lru().is_some_and(|(_, pages)| pages.until <= now) {
-            self.drop_oldest_pages();
+        while self.pages.peek_lru().is_some_and(|pages| pages.until <= now) {
+            self.pages.pop_lru();
         }
-    }
-
-    fn drop_oldest_pages(&mut self) {
-        let dropped = self.pages.pop_lru().map_or(0, |(_, pages)| pages.bytes());
-        self.pages_bytes = self.pages_bytes.saturating_sub(dropped);
     }
 }
 
@@ -300,7 +294,6 @@ impl SoftState for InProcess {
         let now = state.now;
         let cache_key = (key.tenant.clone(), key.conversation);
         let existing = state.pages.pop(&cache_key);
-        let before = existing.as_ref().map_or(0, Pages::bytes);
         let is_reusable = |existing: &Pages| {
             existing.until > now
                 && (existing.pages.len() < PAGES_MAX || existing.pages.contains_key(&key.page))
@@ -309,11 +302,8 @@ impl SoftState for InProcess {
             .filter(is_reusable)
             .unwrap_or_else(|| Pages { until: now + PAGE_TTL, pages: BTreeMap::new() });
         pages.pages.insert(key.page.clone(), page);
-        state.pages_bytes = state.pages_bytes.saturating_sub(before) + pages.bytes();
-        state.pages.put(cache_key, pages);
-        while state.pages_bytes > ALL_PAGES_BYTES {
-            state.drop_oldest_pages();
-        }
+        let bytes = pages.bytes();
+        state.pages.put(cache_key, pages, bytes);
         Ok(())
     }
 
@@ -325,7 +315,6 @@ impl SoftState for InProcess {
             user.clone().is_some_and(|user| users(&UserKey { tenant: tenant.clone(), user }))
         });
         state.pages.clear();
-        state.pages_bytes = 0;
         Ok(())
     }
 }

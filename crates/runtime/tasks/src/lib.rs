@@ -5,6 +5,7 @@
 //! | [`tasks`] | Named, supervised tasks with panic reporting and an ordered, time-limited shutdown |
 //! | [`backoff`] | Growing, jittered delays between attempts |
 //! | [`retry`] | Retries an operation with backoff until it succeeds |
+//! | [`thread_pool`] | Runs fallible work on a blocking thread |
 //! | [`clock`] | The wall clock |
 //! | [`signals`] | Shutdown and reload signals from the operating system |
 
@@ -15,7 +16,9 @@ pub mod clock;
 pub mod retry;
 pub mod signals;
 pub mod tasks;
+pub mod thread_pool;
 
 pub use backoff::Backoff;
 pub use signals::{Signal, Signals};
 pub use tasks::{Stopped, Tasks};
+pub use thread_pool::blocking;

@@ -23,9 +23,7 @@ pub struct Cache<K, V> {
 impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     #[must_use]
     pub fn new(capacity: usize, ttl: Duration) -> Self {
-        // Resizing an unbounded cache avoids allocating the full capacity up front.
-        let mut entries = LruCache::unbounded();
-        entries.resize(NonZeroUsize::new(capacity).unwrap_or(NonZeroUsize::MIN));
+        let entries = LruCache::sparse(NonZeroUsize::new(capacity).unwrap_or(NonZeroUsize::MIN));
         Self { entries: Mutex::new(entries), ttl }
     }
 

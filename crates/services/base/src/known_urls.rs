@@ -5,12 +5,13 @@
 //! listed here grants no access.
 
 use std::hash::{BuildHasher as _, RandomState};
+use std::num::NonZeroUsize;
 
 use lru::LruCache;
 use parking_lot::Mutex;
 
 /// Beyond this number, the least recently used URL is forgotten.
-const URLS_MAX: usize = 65_536;
+const URLS_MAX: NonZeroUsize = NonZeroUsize::new(65_536).expect("the value is non-zero");
 
 /// Stores keyed hashes of [locators](wire::service::locator).
 pub struct KnownUrls {
@@ -20,18 +21,14 @@ pub struct KnownUrls {
 
 impl Default for KnownUrls {
     fn default() -> Self {
-        Self { hasher: RandomState::new(), hashes: Mutex::new(LruCache::unbounded()) }
+        Self { hasher: RandomState::new(), hashes: Mutex::new(LruCache::sparse(URLS_MAX)) }
     }
 }
 
 impl KnownUrls {
     /// Records a valid locator.
     pub fn insert(&self, locator: &str) {
-        let mut hashes = self.hashes.lock();
-        hashes.put(self.hasher.hash_one(locator), ());
-        if hashes.len() > URLS_MAX {
-            hashes.pop_lru();
-        }
+        self.hashes.lock().put(self.hasher.hash_one(locator), ());
     }
 
     pub(crate) fn contains(&self, locator: &str) -> bool {

@@ -1,7 +1,7 @@
 //! The types with which services share bounded resources between tenants and their users.
 //! `docs/guides/limits.md` lists the resources.
 
-pub use limits::{Capacity, Exhausted, FairSemaphore, Pacer, Pool, PoolPermit};
+pub use limits::{Capacity, Exhausted, FairSemaphore, Pacer, Pool, PoolPermit, WeightedLru};
 pub use telemetry::queue;
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, UserId};

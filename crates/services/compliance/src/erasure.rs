@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use service::Cache;
+use service::pools::Pacer;
 use tokio::time::{Instant, sleep};
 use topology::world::Zone;
 use wire::command::Refusal;
@@ -52,7 +53,7 @@ const LATE_JOINS_WAIT: Duration = Duration::from_secs(10);
 pub(crate) struct Erasures {
     ledgers: Archives,
     gate: gate::Gate,
-    pace: walk::Pace,
+    pacer: Pacer<()>,
     /// Lets concurrent jobs share one barrier.
     barriers: Cache<ZoneId, Result<(), Blocked>>,
 }
@@ -60,7 +61,7 @@ pub(crate) struct Erasures {
 impl Erasures {
     pub(crate) fn new(ledgers: Archives) -> Self {
         let barriers = Cache::new(usize::MAX, Duration::ZERO);
-        Self { ledgers, gate: gate::Gate::default(), pace: walk::Pace::default(), barriers }
+        Self { ledgers, gate: gate::Gate::default(), pacer: Pacer::new(Duration::ZERO), barriers }
     }
 }
 

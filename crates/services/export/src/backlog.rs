@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use lru::LruCache;
+use service::pools::WeightedLru;
 use store::{Store, StoreError};
 use wire::change::{Change, Event, Recorded, Setting};
 use wire::{ConversationId, Durability, ShardId, UserId};
@@ -28,8 +28,7 @@ pub(crate) struct Backlog {
     shard: ShardId,
     /// The store of the region that serves the shard. Other regions may lack a recent deletion.
     source: Option<Arc<dyn Store>>,
-    pages: LruCache<ConversationId, Page>,
-    cached: usize,
+    pages: WeightedLru<ConversationId, Page>,
 }
 
 struct Page {
@@ -41,12 +40,12 @@ struct Page {
 
 impl Backlog {
     pub(crate) fn new(store: Arc<dyn Store>, shard: ShardId) -> Self {
-        Self { store, shard, source: None, pages: LruCache::unbounded(), cached: 0 }
+        Self { store, shard, source: None, pages: WeightedLru::new(CACHED_MAX) }
     }
 
     pub(crate) fn clear(&mut self) {
         self.pages.clear();
-        (self.cached, self.source) = (0, None);
+        self.source = None;
     }
 
     /// Returns the change to export instead of this one, if any.
@@ -55,20 +54,15 @@ impl Backlog {
         change: &Change,
     ) -> Result<Option<Change>, BacklogError> {
         let Change { conversation, ver, epoch, ts_ms, .. } = *change;
-        let cached = self.pages.pop(&conversation).inspect(|it| self.cached -= it.events.len() + 1);
+        let cached = self.pages.pop(&conversation);
         let page = match cached.filter(|page| page.vers.contains(&ver)) {
             Some(page) => page,
             None => Box::pin(Page::read(&*self.source().await?, conversation, ver)).await?,
         };
         let event =
             if page.is_closed { Some(Event::hidden()) } else { page.events.get(&ver).cloned() };
-        self.cached += page.events.len() + 1;
-        self.pages.put(conversation, page);
-        while self.cached > CACHED_MAX
-            && let Some((_, oldest)) = self.pages.pop_lru()
-        {
-            self.cached -= oldest.events.len() + 1;
-        }
+        let weight = page.events.len() + 1;
+        self.pages.put(conversation, page, weight);
         Ok(event.map(|event| Change { conversation, ver, epoch, ts_ms, event }))
     }
 

@@ -1,4 +1,7 @@
 //! A rate limit with a fixed one-minute window, which starts with a key's first use.
+//!
+//! A token bucket with the same burst would admit twice the limit in the first minute. `governor`
+//! also can neither check a key without charging it, nor charge it beyond the limit.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;

@@ -10,24 +10,29 @@ use std::path::PathBuf;
 
 use futures_util::TryStreamExt as _;
 use object_store::path::Path;
+use tokio::task::spawn_blocking;
 use wire::command::Refusal;
 
 use super::space::Disk;
-use super::{Chunks, blocking, not_found, unavailable};
+use super::{Chunks, not_found, unavailable};
 
 const SLICE_BYTES: usize = 64 << 10;
 
 /// Writes an object atomically and durably. An error or a cancellation leaves no partial file.
 pub(super) async fn write(disk: Disk, key: &Path, chunks: Chunks<'_>) -> Result<(), Refusal> {
     let target = disk.root.join(key.as_ref());
-    let mut staged = blocking(move || StagedFile::create(disk, target).map_err(failed)).await?;
+    let create = spawn_blocking(move || StagedFile::create(disk, target).map_err(failed));
+    let mut staged = create.await.map_err(|error| unavailable(&error))??;
     while let Some(chunk) = chunks.try_next().await? {
         staged.buffer.extend_from_slice(&chunk);
         if staged.buffer.len() >= SLICE_BYTES {
-            staged = blocking(move || staged.flush().map(|()| staged)).await?;
+            let flush = spawn_blocking(move || staged.flush().map(|()| staged));
+            staged = flush.await.map_err(|error| unavailable(&error))??;
         }
     }
-    blocking(move || staged.flush().and_then(|()| staged.commit().map_err(failed))).await
+    let commit =
+        spawn_blocking(move || staged.flush().and_then(|()| staged.commit().map_err(failed)));
+    commit.await.map_err(|error| unavailable(&error))?
 }
 
 /// A file that is removed on drop unless it was committed. All methods block.

@@ -26,6 +26,7 @@ use object_store::{
     Attribute, Attributes, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload,
 };
 use service::{Body, Egress, ServiceContext};
+use tokio::task::spawn_blocking;
 use url::Url;
 use wire::command::Refusal;
 use wire::{ErrorCode, RegionId, ZoneId};
@@ -187,7 +188,7 @@ impl Storage {
     /// Returns `quota_exceeded` if a folder's disk has no space for `bytes`. It reserves nothing.
     pub async fn check_space(&self, bytes: u64) -> Result<(), Refusal> {
         let Some(disk) = self.disk().cloned() else { return Ok(()) };
-        blocking(move || disk.check(bytes)).await
+        spawn_blocking(move || disk.check(bytes)).await.map_err(|error| unavailable(&error))?
     }
 
     fn disk(&self) -> Option<&Disk> {
@@ -331,12 +332,6 @@ fn root_cause(error: &object_store::Error) -> &dyn std::error::Error {
 
 fn not_found() -> Refusal {
     Refusal::new(ErrorCode::NotFound, "no such file")
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
-) -> Result<T, Refusal> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| unavailable(&error))?
 }
 
 fn unavailable(error: &dyn std::error::Error) -> Refusal {

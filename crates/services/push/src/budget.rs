@@ -1,6 +1,8 @@
 //! A token bucket that a user's conversations share by dynamic thresholds (Choudhury and Hahne,
 //! 1998): a conversation must leave as many tokens as it has used, up to half of the bucket. A busy
 //! conversation therefore cannot silence a quiet one. Performs no I/O.
+//!
+//! The bucket is stored and shared between nodes, which the in-memory limiters do not support.
 
 use serde::{Deserialize, Serialize};
 use wire::ConversationId;

@@ -1,21 +1,22 @@
 //! The `push` consumer. It only adds frames to the schedule and makes no requests. A separate task
 //! starts the rounds that are due.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use lru::LruCache;
 use parking_lot::Mutex;
+use service::pools::WeightedLru;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use wire::Slot;
 use wire::change::{Change, Event};
 use wire::limits::CHANNEL_MEMBERS;
-use wire::{ConversationId, Slot};
 
 use crate::hold::{Hold, Holds};
 use crate::member_list::MemberList;
@@ -31,7 +32,7 @@ const AGE_MS_MAX: u64 = 60 * 60 * 1000;
 /// Maximum number of conversations in the schedule. When it is full, the consumer waits and falls
 /// behind.
 const PENDING_MAX: usize = 65_536;
-const LISTS_CACHED: usize = 4_096;
+const LISTS_CACHED: NonZeroUsize = NonZeroUsize::new(4_096).expect("the value is non-zero");
 /// Maximum total number of members in a shard's cached member lists.
 const MEMBERS_CACHED: usize = 2 * CHANNEL_MEMBERS;
 
@@ -129,7 +130,7 @@ impl State {
 
     async fn run(self: Arc<Self>, context: ConsumerContext, mut last_slot: watch::Receiver<Slot>) {
         let (shared, context) = (&self.shared, &context);
-        let mut lists = MemberLists { cached: LruCache::unbounded(), members: 0 };
+        let mut lists = WeightedLru::with_len_max(MEMBERS_CACHED, LISTS_CACHED);
         let mut running = FuturesUnordered::new();
         let mut ticks = tokio::time::interval_at(self.started_at, TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -138,7 +139,10 @@ impl State {
             tokio::select! {
                 changed = last_slot.changed() => if changed.is_err() { return },
                 Some((id, list)) = running.next() => {
-                    lists.put(id, list);
+                    if let Some(list) = list {
+                        let members = MemberList::len(&list);
+                        lists.put(id, list, members);
+                    }
                     self.schedule.lock().finish(id);
                 }
                 _ = ticks.tick(), if is_busy => {
@@ -146,34 +150,11 @@ impl State {
                     let slot = *last_slot.borrow();
                     for (id, round, hold) in due {
                         let runner = RoundRunner { shared, context, id, slot, hold };
-                        let cached = lists.take(id);
+                        let cached = lists.pop(&id);
                         running.push(async move { (id, runner.run(&round, cached).await) });
                     }
                 }
             }
-        }
-    }
-}
-
-/// An LRU cache of member lists, kept between rounds.
-struct MemberLists {
-    cached: LruCache<ConversationId, MemberList>,
-    members: usize,
-}
-
-impl MemberLists {
-    fn take(&mut self, id: ConversationId) -> Option<MemberList> {
-        self.cached.pop(&id).inspect(|list| self.members -= list.len())
-    }
-
-    fn put(&mut self, id: ConversationId, list: Option<MemberList>) {
-        let Some(list) = list else { return };
-        self.members += list.len();
-        self.cached.put(id, list);
-        while (self.members > MEMBERS_CACHED || self.cached.len() > LISTS_CACHED)
-            && let Some((_, oldest)) = self.cached.pop_lru()
-        {
-            self.members -= oldest.len();
         }
     }
 }

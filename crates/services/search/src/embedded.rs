@@ -13,9 +13,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
+use tasks::blocking;
 
 use self::folder::IndexDir;
-use crate::engine::{Engine, EngineError, Opened, blocking, unavailable};
+use crate::engine::{Engine, EngineError, Opened, unavailable};
 
 pub struct Embedded {
     dir: PathBuf,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use boxed_async::boxed_async;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
+use tokio::task::JoinError;
 use wire::{ConversationId, UserId};
 
 use crate::document::{Document, FileKind, Floor};
@@ -153,14 +154,13 @@ pub(crate) fn unavailable(error: impl fmt::Display) -> EngineError {
     EngineError::Unavailable(error.to_string())
 }
 
-/// Runs CPU-bound or disk-bound work on a blocking thread.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
-) -> Result<T, EngineError> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
+impl From<JoinError> for EngineError {
+    fn from(error: JoinError) -> Self {
         // tantivy panics on some damaged files.
-        Err(error) if error.is_panic() => Err(EngineError::Damaged("the engine panicked".into())),
-        Err(error) => Err(unavailable(error)),
+        if error.is_panic() {
+            Self::Damaged("the engine panicked".into())
+        } else {
+            unavailable(error)
+        }
     }
 }

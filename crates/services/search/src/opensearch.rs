@@ -16,13 +16,14 @@ use boxed_async::boxed_async;
 use http::Method;
 use serde_json::{Value, json};
 use service::{Egress, ServiceContext, StartError};
+use tasks::blocking;
 use wire::ZoneId;
 
 use self::client::Client;
 use crate::config::{Cluster, Config};
 use crate::document::{Document, Floor};
 use crate::engine::{
-    Engine, EngineError, Opened, Purge, Rank, Reader, Request, Writer, blocking, unavailable,
+    Engine, EngineError, Opened, Purge, Rank, Reader, Request, Writer, unavailable,
 };
 
 const BULK_DOCUMENTS: usize = 2_000;
@@ -231,8 +232,9 @@ impl Writer for Index {
             self.create().await?;
         }
         let bulk = |chunk: &[Document]| chunk.iter().map(bodies::bulk).collect::<String>();
-        let bulks =
-            blocking(move || Ok(batch.chunks(BULK_DOCUMENTS).map(bulk).collect::<Vec<_>>()));
+        let bulks = blocking(move || {
+            Ok::<_, EngineError>(batch.chunks(BULK_DOCUMENTS).map(bulk).collect::<Vec<_>>())
+        });
         for body in bulks.await? {
             self.bulk(body).await?;
         }

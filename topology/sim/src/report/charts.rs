@@ -1,10 +1,10 @@
 //! The time chart: faults and recovery as bars, with plots of throughput, latency and backlog below
 //! them on the same axis.
 
+use control_api::out::pluralize;
+
 use super::axis::{LEFT, RIGHT, TimeAxis, ValueAxis, WIDTH};
-use super::text::{
-    Escaped, coord, duration, duration_f64, grouped, pluralize, shortened, timestamp,
-};
+use super::text::{Escaped, coord, duration, duration_f64, grouped, shortened, timestamp};
 use super::{faults, labels, lanes};
 use crate::outcome::{Outcome, Second};
 
@@ -35,7 +35,7 @@ pub(super) fn section(outcome: &Outcome) -> String {
     }
     let omitted = lanes::omitted_faults(outcome);
     if omitted > 0 {
-        let rest = pluralize(omitted as u64, "more fault");
+        let rest = pluralize(grouped(omitted as u64), "more fault");
         notes.push_str(&format!("<p class=\"quiet\">{rest} not drawn; see the table.</p>"));
     }
     format!(
@@ -79,7 +79,7 @@ fn description(outcome: &Outcome) -> String {
     let peak = waiting.map_or_else(String::new, |second| {
         format!(" Peak backlog: {} at {}.", grouped(second.waiting), timestamp(second.at_ms))
     });
-    let faults = pluralize(outcome.faults.len() as u64, "fault");
+    let faults = pluralize(grouped(outcome.faults.len() as u64), "fault");
     format!("{faults}; acks, latency and backlog for each second.{peak}")
 }
 

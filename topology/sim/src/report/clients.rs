@@ -1,6 +1,8 @@
 //! The table of ack latencies for each region's clients before, during and after the faults.
 
-use super::text::{Escaped, coord, duration, duration_f64, grouped, pluralize};
+use control_api::out::pluralize;
+
+use super::text::{Escaped, coord, duration, duration_f64, grouped};
 use crate::outcome::{Latency, Outcome, RegionClients};
 
 /// Width of the longest bar.
@@ -38,7 +40,7 @@ fn body(clients: &RegionClients, longest: f64) -> String {
         "<tbody><tr><th scope=\"rowgroup\" rowspan=\"{rows}\">{} <span class=\"quiet\">longest pause {}<br>{}</span></th>",
         Escaped(&clients.region),
         duration(clients.longest_pause_ms),
-        pluralize(clients.reconnects, "reconnect")
+        pluralize(grouped(clients.reconnects), "reconnect")
     );
     if clients.latency.is_empty() {
         out.push_str("<td colspan=\"6\" class=\"quiet\">nothing was measured</td>");

@@ -1,7 +1,9 @@
 //! The faults as a table, for screen readers and for copying.
 
+use control_api::out::pluralize;
+
 use super::lanes;
-use super::text::{Escaped, exact, pluralize, timestamp};
+use super::text::{Escaped, exact, grouped, timestamp};
 use crate::outcome::{FaultSpan, Outcome};
 
 /// Maximum number of rows. A random scenario has few faults, but a file can have any number.
@@ -20,7 +22,7 @@ pub(super) fn table(outcome: &Outcome) -> String {
          scope=\"col\" class=\"num\">End</th><th scope=\"col\" \
          class=\"num\">Duration</th><th scope=\"col\" class=\"side\">Target</th><th \
          scope=\"col\">Fault</th></tr></thead><tbody>{rows}</tbody></table></div></details>",
-        pluralize(outcome.faults.len() as u64, "fault")
+        pluralize(grouped(outcome.faults.len() as u64), "fault")
     )
 }
 

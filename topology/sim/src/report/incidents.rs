@@ -1,6 +1,8 @@
 //! The impact of each region outage in disaster recovery terms, with their definitions.
 
-use super::text::{Escaped, MISSING, exact, grouped, pluralize, timestamp};
+use control_api::out::pluralize;
+
+use super::text::{Escaped, MISSING, exact, grouped, timestamp};
 use crate::outcome::{ClassIncident, Incident, Outcome};
 
 /// The heading of each column, and whether the column is numeric.
@@ -123,7 +125,7 @@ fn class_summary(class: &ClassIncident) -> String {
         0 => "no acknowledged message was at risk".to_owned(),
         count => format!(
             "at risk: {}, up to {} old",
-            pluralize(count, "acknowledged message"),
+            pluralize(grouped(count), "acknowledged message"),
             exact(class.rpo_ms)
         ),
     };
@@ -173,7 +175,7 @@ fn class_cells(class: &ClassIncident) -> String {
         Escaped(&class.durability),
         class.pause_ms.map_or_else(|| MISSING.to_owned(), exact),
         grouped(class.backlog),
-        pluralize(class.at_risk, "message"),
+        pluralize(grouped(class.at_risk), "message"),
         exact(class.rpo_ms),
         exact_or_never(class.rto_ms)
     )

@@ -1,11 +1,13 @@
 //! The world map, which shows regions and links and highlights those affected by faults.
 
+use control_api::out::pluralize;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::basemap::{self, HEIGHT, WIDTH, point};
 use super::labels::{self, Area, LabelLayout};
 use super::lanes::link_name;
-use super::text::{Escaped, coord, duration_f64, pluralize, shortened};
+use super::text::{Escaped, coord, duration_f64, grouped, shortened};
 use crate::outcome::{LinkInfo, Outcome, RegionInfo};
 
 const FONT: f64 = 13.0;
@@ -102,8 +104,8 @@ fn dot(
          <text x=\"{}\" y=\"{}\" text-anchor=\"{anchor}\">{}</text></g>",
         spans_attribute(spans),
         Escaped(&region.name),
-        pluralize(region.cores.into(), "core"),
-        pluralize(region.edges.into(), "edge"),
+        pluralize(grouped(region.cores.into()), "core"),
+        pluralize(grouped(region.edges.into()), "edge"),
         Escaped(&zone_list(region)),
         coord(text_x),
         coord(text_y),

@@ -94,12 +94,6 @@ pub(super) fn grouped(count: u64) -> String {
     out
 }
 
-/// Formats a count with a noun: `1 message`, `12 messages`.
-pub(super) fn pluralize(count: u64, noun: &str) -> String {
-    let plural = if count == 1 { "" } else { "s" };
-    format!("{} {noun}{plural}", grouped(count))
-}
-
 /// Formats an SVG coordinate. A non-finite value becomes 0, so that the drawing stays valid.
 pub(super) fn coord(value: f64) -> String {
     if value.is_finite() { trimmed(value, 1) } else { "0".to_owned() }

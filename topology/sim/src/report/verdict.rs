@@ -1,7 +1,9 @@
 //! The top of the page: the verdict, the replay command, and any violations with the events that
 //! preceded them.
 
-use super::text::{Escaped, MISSING, duration, duration_or, pluralize, timestamp};
+use control_api::out::pluralize;
+
+use super::text::{Escaped, MISSING, duration, duration_or, grouped, timestamp};
 use super::timeline;
 use crate::outcome::{ClassIncident, Outcome, Violation};
 
@@ -52,7 +54,7 @@ fn first_violation(outcome: &Outcome) -> String {
     };
     let more = match outcome.broken.len() - 1 {
         0 => String::new(),
-        count => format!("; {} below", pluralize(count as u64, "later violation")),
+        count => format!("; {} below", pluralize(grouped(count as u64), "later violation")),
     };
     format!("First violation: {} at {}{more}.", first.invariant, timestamp(first.at_ms))
 }
@@ -124,7 +126,7 @@ fn violations(outcome: &Outcome) -> String {
         0 => String::new(),
         _ => format!(
             "<p class=\"quiet\">{} not shown. The JSON output has all of them.</p>",
-            pluralize(omitted, "later violation")
+            pluralize(grouped(omitted), "later violation")
         ),
     };
     format!(

@@ -10,6 +10,7 @@ use control_api::discovery::LocalRegion;
 use control_api::{NodeStatus, RegionState, RegionStatus};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
+use tasks::blocking;
 use tokio::time::error::Elapsed;
 use wire::{NodeId, NodeRole, RegionId};
 
@@ -386,10 +387,4 @@ fn for_each_in_parallel(nodes: Vec<RunningNode>, action: fn(RunningNode)) {
             scope.spawn(move || action(node));
         }
     });
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
-) -> anyhow::Result<T> {
-    tokio::task::spawn_blocking(work).await.context("a blocking task panicked")?
 }

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use conversation::directory::letters;
 use conversation::scrub::directory_letters;
 use futures_util::future::join_all;
-use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 use wire::change::{Event, Message};
 use wire::command::{Actor, Answer, MeshCommand, Query, Refusal, ScrubTarget};
 use wire::limits::{CHANNEL_SEGMENTS, HISTORY_PAGE_MAX};
@@ -31,10 +30,6 @@ const STEP_COST: u64 = 2;
 /// The cost of each request after the first [`SHORT_WALK_STEPS`], which reads a full page.
 const PAGE_COST: u64 = 20;
 const SHORT_WALK_STEPS: u64 = 8;
-
-/// The time at which a node's erasures have used up their budget.
-#[derive(Default)]
-pub(super) struct Pace(Mutex<Option<Instant>>);
 
 #[derive(Clone, Copy)]
 pub(super) struct Walk<'a> {
@@ -227,12 +222,10 @@ impl Walk<'_> {
             return;
         }
         let rate = u64::from(self.shared.config.erasure_rewrites_per_second);
-        let until = {
-            let (mut spent, now) = (erasures.pace.0.lock(), Instant::now());
-            let from = spent.map_or(now, |spent| spent.max(now));
-            *spent.insert(from + Duration::from_micros(cost.saturating_mul(1_000_000) / rate))
-        };
-        sleep_until(until).await;
+        let units = usize::try_from(cost).unwrap_or(usize::MAX);
+        let backlog = erasures.pacer.reserve((), units, rate, Instant::now().into_std());
+        let reserved = Duration::from_secs_f64(cost as f64 / rate as f64);
+        sleep(backlog.unwrap_or_default() + reserved).await;
     }
 }
 

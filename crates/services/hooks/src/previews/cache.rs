@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use lru::LruCache;
 use parking_lot::Mutex;
 use service::Cache;
+use service::pools::WeightedLru;
 use tokio::time::Instant;
 use wire::command::Refusal;
 use wire::{TenantId, UserId};
@@ -28,8 +28,7 @@ pub(super) struct Responses {
 }
 
 struct Share {
-    entries: LruCache<String, Entry>,
-    bytes: usize,
+    entries: WeightedLru<String, Entry>,
 }
 
 struct Entry {
@@ -53,7 +52,7 @@ impl Share {
             excess.extend((bytes > bytes_max).then(|| key.clone()));
         }
         for key in excess {
-            self.bytes -= self.entries.pop(&key).map_or(0, |entry| entry.size());
+            self.entries.pop(&key);
         }
     }
 }
@@ -96,22 +95,20 @@ impl Responses {
     fn insert(&self, tenant: &TenantId, user: &UserId, key: String, body: Bytes, ttl: Duration) {
         let entry = Entry { body, expires: Instant::now() + ttl, loaded_by: user.clone() };
         let mut tenants = self.tenants.lock();
-        let used: usize = tenants.values().map(|share| share.bytes).sum();
+        let used: usize = tenants.values().map(|share| share.entries.weight()).sum();
         let is_full = used + entry.size() > self.bytes_max;
-        let empty = || Share { entries: LruCache::unbounded(), bytes: 0 };
+        // The bound applies to the sum of all shares.
+        let empty = || Share { entries: WeightedLru::new(usize::MAX) };
         let own = tenants.entry(tenant.clone()).or_insert_with(empty);
-        own.bytes += entry.size();
-        if let Some(replaced) = own.entries.put(key, entry) {
-            own.bytes -= replaced.size();
-        }
+        let size = entry.size();
+        own.entries.put(key, entry, size);
         if is_full {
             own.trim(user, self.bytes_max / USER_SHARES);
         }
-        while tenants.values().map(|share| share.bytes).sum::<usize>() > self.bytes_max
-            && let Some(largest) = tenants.values_mut().max_by_key(|share| share.bytes)
-            && let Some((_, evicted)) = largest.entries.pop_lru()
+        while tenants.values().map(|share| share.entries.weight()).sum::<usize>() > self.bytes_max
+            && let Some(largest) = tenants.values_mut().max_by_key(|share| share.entries.weight())
         {
-            largest.bytes -= evicted.size();
+            largest.entries.pop_lru();
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Counts a sender's messages in a conversation by their timestamps in the log, so that a consumer
 //! that is catching up does not detect a false flood.
 
+use std::num::NonZeroUsize;
+
 use lru::LruCache;
 use wire::{ConversationId, UserId};
 
@@ -8,15 +10,14 @@ use wire::{ConversationId, UserId};
 pub(super) const MESSAGES_MAX: usize = 100;
 /// Maximum number of senders tracked per shard. The least recently active sender is evicted and
 /// starts again from zero.
-const SENDERS_MAX: usize = 4_096;
+const SENDERS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("the value is non-zero");
 
 /// The timestamps of each sender's most recent messages.
 pub(crate) struct RecentSends(LruCache<(ConversationId, UserId), Vec<u64>>);
 
 impl RecentSends {
     pub(crate) fn new() -> Self {
-        // A bounded cache would allocate its full capacity up front, in every shard.
-        Self(LruCache::unbounded())
+        Self(LruCache::sparse(SENDERS_MAX))
     }
 
     /// Records a message and returns the timestamps of the sender's earlier messages. Must be
@@ -28,9 +29,6 @@ impl RecentSends {
             times.remove(0);
         }
         times.push(ts_ms);
-        if self.0.len() > SENDERS_MAX {
-            self.0.pop_lru();
-        }
         earlier
     }
 
@@ -56,7 +54,7 @@ mod tests {
             sends.record(id, &ann, ts_ms);
         }
         assert_eq!(sends.record(id, &ann, 150), (50..150).collect::<Vec<_>>());
-        for other in 0..SENDERS_MAX {
+        for other in 0..SENDERS_MAX.get() {
             assert!(sends.record(id, &UserId::new(other.to_string()).unwrap(), 151).is_empty());
         }
         assert!(sends.record(id, &ann, 152).is_empty());

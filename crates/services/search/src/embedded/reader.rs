@@ -12,10 +12,11 @@ use tantivy::query::{
 };
 use tantivy::schema::{Field, IndexRecordOption};
 use tantivy::{DocId, Searcher, Term};
+use tasks::blocking;
 
 use super::folder::IndexDir;
 use super::schema::FIELDS;
-use crate::engine::{EngineError, Order, Rank, Reader, Request, blocking};
+use crate::engine::{EngineError, Order, Rank, Reader, Request};
 use crate::query::Clause;
 
 /// Maximum number of terms, over all segments, to which a prefix is expanded. A broader prefix is

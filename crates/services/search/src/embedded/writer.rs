@@ -9,12 +9,13 @@ use tantivy::indexer::IndexWriterOptions;
 use tantivy::query::RangeQuery;
 use tantivy::schema::IndexRecordOption;
 use tantivy::{DocSet as _, IndexReader, IndexWriter, Searcher, TERMINATED, TantivyDocument, Term};
+use tasks::blocking;
 use wire::ConversationId;
 
 use super::folder::IndexDir;
 use super::schema::FIELDS;
 use crate::document::{Document, Floor, tag};
-use crate::engine::{EngineError, Purge, Writer, blocking};
+use crate::engine::{EngineError, Purge, Writer};
 
 pub(super) struct DirWriter {
     dir: IndexDir,
@@ -44,7 +45,7 @@ impl DirWriter {
                 None => reader.searcher().index().writer_with_options(options)?,
             };
             let result = work(&mut writer, &reader)?;
-            Ok((writer, result))
+            Ok::<_, EngineError>((writer, result))
         })
         .await?;
         self.writer = Some(writer);
