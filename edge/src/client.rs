@@ -429,7 +429,7 @@ mod tests {
 
     fn limits() -> Limits {
         let (heartbeat, stall) = (Duration::from_secs(20), Duration::from_secs(30));
-        Limits { heartbeat, stall, ..Limits::default() }
+        Limits { heartbeat, stall_timeout: stall, ..Limits::default() }
     }
 
     fn code(session: &Session) -> Option<u16> {

@@ -65,7 +65,7 @@ const AFTER_CHAT: &[&str] = &[
     r#"queue_depth{queue="edge_sessions"} = 1"#,
     r#"queue_capacity{queue="core_inputs"} > 0"#,
     r#"zone_quorum{zone="global"} = 1"#,
-    "certificate_expiry_seconds > 0",
+    r#"certificate_expiry_seconds{certificate="mesh"} > 0"#,
     "disk_size_bytes > 0",
     "ready = 1",
     "peers_missing = 0",

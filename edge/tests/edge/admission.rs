@@ -87,7 +87,8 @@ async fn a_session_ends_when_its_token_expires() {
 #[tokio::test]
 async fn a_session_outlives_its_stream_token_but_not_its_identity_token() {
     let stream_token = Duration::from_secs(4);
-    let harness = Harness::with_limits(Limits { stream_token, ..Limits::default() }).await;
+    let harness =
+        Harness::with_limits(Limits { stream_token_ttl: stream_token, ..Limits::default() }).await;
     let edge = harness.edge.local_addr();
     let identity = harness.tenant_token("demo", "ann", 9);
     let response = http(edge, "POST", "/v1/ws/token", Some(&identity), "").await;

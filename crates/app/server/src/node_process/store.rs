@@ -119,8 +119,8 @@ pub(crate) fn options(
     })
 }
 
-/// Connects to the store, validates it and opens it. Retries for up to `startup_timeout_s` while the
-/// cluster is unavailable.
+/// Connects to the store, validates it and opens it. Retries for up to `startup_timeout_s` while
+/// the cluster is unavailable.
 ///
 /// # Errors
 /// Fails if the cluster does not become available in time, or is misconfigured.
