@@ -156,11 +156,10 @@ async fn supervise(
             .nodes
             .iter()
             .map(|(node, state)| (node, state.draining || (is_draining && *node == options.node)));
-        let live = LiveNodes::from_view(nodes).with_failed_over(failovers.clone());
-        let with_draining = LiveNodes::new(view.nodes.keys().cloned()).with_failed_over(failovers);
+        let live = LiveNodes::from_view(nodes).with_failed_over(failovers);
         let owners = Owners::compute(&options.world, &live);
         for (shard, desired_owner) in &desired_owners {
-            let desired = desired(&options, shard, &owners, &live, &with_draining);
+            let desired = desired(&options, shard, &owners, &live);
             desired_owner.send_if_modified(|old| {
                 let changed = *old != desired;
                 *old = desired;
@@ -180,14 +179,17 @@ fn desired(
     shard: &ShardId,
     owners: &Owners,
     live: &LiveNodes,
-    with_draining: &LiveNodes,
 ) -> DesiredOwner {
-    let may_claim = |live| placement::may_claim(&options.world, shard, &options.node, live);
-    match owners.get(shard) {
-        Some(owner) if *owner != options.node => DesiredOwner::Other(owner.clone()),
-        Some(_) if may_claim(live) => DesiredOwner::ThisCore,
-        None if may_claim(with_draining) => DesiredOwner::LastResort,
-        _ => DesiredOwner::Nobody,
+    let Some(owner) = owners.get(shard) else { return DesiredOwner::Nobody };
+    let is_draining = !live.contains(owner);
+    if *owner != options.node && !is_draining {
+        DesiredOwner::Other(owner.clone())
+    } else if !placement::may_claim(&options.world, shard, &options.node, live) {
+        DesiredOwner::Nobody
+    } else if is_draining {
+        DesiredOwner::LastResort
+    } else {
+        DesiredOwner::ThisCore
     }
 }
 

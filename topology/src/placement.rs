@@ -8,6 +8,8 @@
 //! home region is failed over, the shard moves to a successor too and stays there until the
 //! failback. The first successor of a retired region acts as the home of its shards.
 //!
+//! A draining core is chosen only if none of those regions has another core.
+//!
 //! The hash is SHA-256 over explicit bytes, because placement must be the same in every process of
 //! every build. `hashring`'s own hasher has fixed keys, but the bytes that `#[derive(Hash)]` feeds
 //! it depend on the machine's word size and byte order.
@@ -26,10 +28,11 @@ use crate::world::{World, Zone};
 const POINTS_PER_CORE: u16 = 64;
 
 /// One node's view of the dynamic inputs to placement: the cores that are alive and not draining,
-/// and the regions that are failed over.
+/// the draining cores, and the regions that are failed over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LiveNodes {
     cores: BTreeSet<NodeId>,
+    draining: BTreeSet<NodeId>,
     failed_over: FailedOver,
 }
 
@@ -40,12 +43,19 @@ impl LiveNodes {
     /// Creates a view from live nodes, ignoring those that are not cores.
     pub fn new(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         let cores = nodes.into_iter().filter(|node| node.role == NodeRole::Core).collect();
-        Self { cores, failed_over: FailedOver::new() }
+        Self { cores, ..Self::default() }
     }
 
     /// Creates a view from pairs of a live node and whether it is draining.
     pub fn from_view<'a>(nodes: impl IntoIterator<Item = (&'a NodeId, bool)>) -> Self {
-        Self::new(nodes.into_iter().filter(|(_, draining)| !draining).map(|(node, _)| node.clone()))
+        let mut live = Self::default();
+        for (node, is_draining) in nodes {
+            if node.role == NodeRole::Core {
+                let cores = if is_draining { &mut live.draining } else { &mut live.cores };
+                cores.insert(node.clone());
+            }
+        }
+        live
     }
 
     /// Sets the regions that are failed over.
@@ -54,7 +64,7 @@ impl LiveNodes {
         Self { failed_over, ..self }
     }
 
-    /// Returns whether `node` is a live core.
+    /// Returns whether `node` is a live core that is not draining.
     #[must_use]
     pub fn contains(&self, node: &NodeId) -> bool {
         self.cores.contains(node)
@@ -69,6 +79,20 @@ impl LiveNodes {
     pub fn in_region(&self, region: RegionId) -> impl Iterator<Item = &NodeId> {
         self.cores.iter().filter(move |node| node.region == region)
     }
+
+    /// Returns the cores among which a shard is placed: those of the first region in `order` that
+    /// has live cores, or else those of the first that has draining cores.
+    fn preferred(&self, order: &[RegionId]) -> Vec<&NodeId> {
+        for cores in [&self.cores, &self.draining] {
+            for region in order {
+                let found: Vec<_> = cores.iter().filter(|core| core.region == *region).collect();
+                if !found.is_empty() {
+                    return found;
+                }
+            }
+        }
+        Vec::new()
+    }
 }
 
 /// Returns the cores that may serve the shard in order of preference: the live cores of the home
@@ -79,7 +103,8 @@ pub fn candidates(world: &World, shard: &ShardId, live: &LiveNodes) -> Vec<NodeI
     Rings::new(live).candidates(&region_order(world, shard, live), shard)
 }
 
-/// Returns the core that should serve the shard, which is the first of its [`candidates`].
+/// Returns the core that should serve the shard, which is the first of its [`candidates`]. Without
+/// a candidate it is a draining core, which should claim the shard only if no other core serves it.
 #[must_use]
 pub fn owner(world: &World, shard: &ShardId, live: &LiveNodes) -> Option<NodeId> {
     owner_in(&region_order(world, shard, live), shard, live)
@@ -97,15 +122,21 @@ pub fn request_target(world: &World, shard: &ShardId, live: &LiveNodes) -> Optio
 /// to the local edges. This is the region's first live core in ring order.
 #[must_use]
 pub fn follower(shard: &ShardId, region: RegionId, live: &LiveNodes) -> Option<NodeId> {
+    voter(shard, region, live).filter(|core| live.contains(core))
+}
+
+/// Returns the core of `region` that votes for the shard. This is the [`follower`], or a draining
+/// core if the region has no other.
+#[must_use]
+pub fn voter(shard: &ShardId, region: RegionId, live: &LiveNodes) -> Option<NodeId> {
     owner_in(&[region], shard, live)
 }
 
 fn owner_in(order: &[RegionId], shard: &ShardId, live: &LiveNodes) -> Option<NodeId> {
-    let region = order.iter().find(|region| live.in_region(**region).next().is_some())?;
-    ring(live.in_region(*region)).get(&Key(shard)).map(|point| point.core.clone())
+    ring(live.preferred(order).into_iter()).get(&Key(shard)).map(|point| point.core.clone())
 }
 
-/// Returns whether `me` may claim the shard. It must be the first candidate. Outside the home
+/// Returns whether `me` may claim the shard. It must be the [`owner`]. Outside the home
 /// region, it must also see live cores in a majority of the zone's regions, including its own, so a
 /// partitioned region claims nothing. If both sides of a partition claimed, the conditional write
 /// would let only one win each time, but they would keep taking the shard from each other.
@@ -114,7 +145,7 @@ pub fn may_claim(world: &World, shard: &ShardId, me: &NodeId, live: &LiveNodes) 
     let Some(zone) = world.zone(shard.zone) else { return false };
     owner(world, shard, live).as_ref() == Some(me)
         && (me.region == world.serving_home(shard)
-            || regions_with_live_cores(zone, live) >= zone.majority())
+            || regions_with_cores(zone, me, live) >= zone.majority())
 }
 
 /// Returns whether `me` sees enough of a zone to conclude that an unreachable owner has failed. It
@@ -201,9 +232,10 @@ impl Owners {
         live: &LiveNodes,
         order: impl Fn(&ShardId) -> Vec<RegionId>,
     ) -> Self {
-        let rings = Rings::new(live);
+        let mut rings = BTreeMap::new();
         let owner = |shard: ShardId| {
-            let ring = order(&shard).iter().find_map(|region| rings.0.get(region))?;
+            let cores = live.preferred(&order(&shard));
+            let ring = rings.entry(cores).or_insert_with_key(|cores| ring(cores.iter().copied()));
             Some((shard, ring.get(&Key(&shard))?.core.clone()))
         };
         Self(world.all_shards().into_iter().filter_map(owner).collect())
@@ -216,8 +248,12 @@ impl Owners {
     }
 }
 
-fn regions_with_live_cores(zone: &Zone, live: &LiveNodes) -> usize {
-    zone.active_regions().filter(|region| live.in_region(*region).next().is_some()).count()
+/// Counts the zone's active regions in which `me` sees a core. Draining cores count only if `me`
+/// is one of them.
+fn regions_with_cores(zone: &Zone, me: &NodeId, live: &LiveNodes) -> usize {
+    let draining = live.draining.iter().filter(|_| live.draining.contains(me));
+    let seen: BTreeSet<RegionId> = live.cores().chain(draining).map(|core| core.region).collect();
+    zone.active_regions().filter(|region| seen.contains(region)).count()
 }
 
 /// One hash ring per region.

@@ -184,10 +184,9 @@ async fn read(mut receiver: Receiver, unanswered: &Unanswered, backoff: &mut Bac
     }
 }
 
-/// Returns the shard's voter in a region. A draining core votes only if there is no other.
+/// Returns the shard's voter in a region.
 fn voter(membership: &Membership, shard: ShardId, region: RegionId) -> Option<NodeId> {
-    let first = |live: LiveNodes| placement::follower(&shard, region, &live);
-    let nodes = || membership.nodes.iter().filter(|(node, _)| node.region == region);
-    first(LiveNodes::from_view(nodes().map(|(node, state)| (node, state.draining))))
-        .or_else(|| first(LiveNodes::new(nodes().map(|(node, _)| node.clone()))))
+    let nodes = membership.nodes.iter().filter(|(node, _)| node.region == region);
+    let live = LiveNodes::from_view(nodes.map(|(node, state)| (node, state.draining)));
+    placement::voter(&shard, region, &live)
 }

@@ -143,6 +143,33 @@ fn an_isolated_home_region_may_still_claim_its_own_shards() {
 }
 
 #[test]
+fn a_draining_core_is_chosen_only_if_there_is_no_other() {
+    let world = World::default_world();
+    let nodes = world.nodes();
+    let home = RegionId(1);
+    let live = LiveNodes::from_view(nodes.iter().map(|node| (node, node.region == home)));
+    let shard = shard(1, Durability::Region);
+    let usual = owner(&world, &shard, &all_live(&world)).unwrap();
+    assert_eq!(Owners::compute(&world, &live).get(&shard), Some(&usual));
+    assert!(may_claim(&world, &shard, &usual, &live));
+    assert_eq!(voter(&shard, home, &live), Some(usual));
+    assert_eq!(follower(&shard, home, &live), None);
+    assert_eq!(request_target(&world, &shard, &live).unwrap().region, RegionId(2));
+}
+
+#[test]
+fn only_a_draining_claimant_counts_draining_cores_towards_its_majority() {
+    let world = World::default_world();
+    let shard = shard(1, Durability::MultiRegion);
+    let claimant = node("r2/core/1");
+    let other = node("r3/core/1");
+    for is_draining in [false, true] {
+        let live = LiveNodes::from_view([(&claimant, is_draining), (&other, true)]);
+        assert_eq!(may_claim(&world, &shard, &claimant, &live), is_draining);
+    }
+}
+
+#[test]
 fn a_draining_core_is_not_a_candidate() {
     let world = World::default_world();
     let nodes = world.nodes();

@@ -13,8 +13,6 @@ use wire::{NodeId, NodeRole, ShardId};
 #[derive(Default)]
 pub struct OwnerView {
     owners: Owners,
-    /// The cores to contact in a zone whose cores are all draining, and so keep their shards.
-    draining_owners: Owners,
     live: LiveNodes,
     membership: Arc<Membership>,
 }
@@ -42,20 +40,13 @@ impl OwnerView {
         let live = LiveNodes::from_view(
             membership.nodes.iter().map(|(node, state)| (node, state.draining)),
         );
-        let draining = membership.nodes.iter().filter(|(_, state)| state.draining);
-        let draining = LiveNodes::new(draining.map(|(node, _)| node.clone()));
-        Self {
-            owners: Owners::request_targets(world, &live),
-            draining_owners: Owners::request_targets(world, &draining),
-            live,
-            membership,
-        }
+        Self { owners: Owners::request_targets(world, &live), live, membership }
     }
 
     /// Returns the node that should own the shard or can redirect to its owner.
     #[must_use]
     pub fn owner(&self, shard: &ShardId) -> Option<&NodeId> {
-        self.owners.get(shard).or_else(|| self.draining_owners.get(shard))
+        self.owners.get(shard)
     }
 
     /// Returns the core that relays the shard's feed to this edge and the other edges of its

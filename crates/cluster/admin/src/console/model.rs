@@ -103,19 +103,15 @@ impl Model<'_> {
                 .reachable(current.map_or(self.world.serving_home(shard), |owner| owner.region));
         }
         let cores = self.active(NodeRole::Core).filter(|core| side.contains(&core.region));
-        let live = LiveNodes::new(cores.cloned()).with_failed_over(self.failed_over.clone());
-        // A running owner hands the shard over, which needs no majority of cores.
-        if let Some(next) = placement::owner(self.world, shard, &live) {
-            let can_move =
-                current.is_some() || placement::may_claim(self.world, shard, &next, &live);
-            return can_move.then_some(next);
-        }
-        // Without an active candidate, a draining core keeps the shard or takes it over.
         let draining = self.nodes.keys().filter(|node| is(node, Liveness::Leaving));
-        let live = LiveNodes::new(draining.cloned()).with_failed_over(self.failed_over.clone());
-        let claimant =
-            || live.cores().find(|it| placement::may_claim(self.world, shard, it, &live));
-        current.or_else(claimant).cloned()
+        let nodes = cores.chain(draining).map(|node| (node, is(node, Liveness::Leaving)));
+        let live = LiveNodes::from_view(nodes).with_failed_over(self.failed_over.clone());
+        let next = placement::owner(self.world, shard, &live);
+        match current {
+            // A running owner hands over only to an active core, and needs no majority for that.
+            Some(current) => next.filter(|it| live.contains(it)).or_else(|| Some(current.clone())),
+            None => next.filter(|it| placement::may_claim(self.world, shard, it, &live)),
+        }
     }
 
     /// Returns the settled model after `command`.
