@@ -492,6 +492,6 @@ impl OwnerTask {
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn feeds_too_early() -> bool {
-    fail::fail_point!("feed-past-the-mark", |_| true);
+    fail::fail_point!("feed-before-commit", |_| true);
     false
 }

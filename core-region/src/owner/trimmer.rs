@@ -153,6 +153,6 @@ impl Trimmer {
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn ignores_readers() -> bool {
-    fail::fail_point!("trims-what-is-read", |_| true);
+    fail::fail_point!("trim-ignores-readers", |_| true);
     false
 }

@@ -66,7 +66,7 @@ async fn wait_while_superseded(options: &OwnershipOptions, on_wait: &impl Fn(Nod
 /// isolated core declares its peers dead one by one, and the last remaining peer would make it
 /// appear connected.
 fn is_connected_to_zone(options: &OwnershipOptions, shard: ShardId) -> bool {
-    fail::fail_point!("alone-is-enough", |_| true);
+    fail::fail_point!("isolated-core-claims", |_| true);
     placement::is_connected_to_zone(
         &options.world,
         shard.zone,

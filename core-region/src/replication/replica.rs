@@ -376,6 +376,6 @@ impl ExpectedContent {
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn skips_completeness_check() -> bool {
-    fail::fail_point!("shows-what-is-here", |_| true);
+    fail::fail_point!("incomplete-page-served", |_| true);
     false
 }

@@ -84,7 +84,7 @@ impl ReplicationWatermark {
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn skips_replication_wait() -> bool {
-    fail::fail_point!("here-is-everywhere", |_| true);
+    fail::fail_point!("move-skips-replication", |_| true);
     false
 }
 

@@ -157,7 +157,7 @@ impl Watches for Interest {
 
 /// A fault that the simulator injects to test its checker. Always false in other builds.
 fn loses_interest() -> bool {
-    fail::fail_point!("interest-lost", |_| true);
+    fail::fail_point!("subscription-lost", |_| true);
     false
 }
 

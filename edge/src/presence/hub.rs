@@ -324,6 +324,6 @@ impl link::HubClient for RemoteRegion {
 
 /// A fault that the simulator injects to test its checker. Always false in other builds.
 fn keeps_stale_presence() -> bool {
-    fail::fail_point!("ghosts-stay", |_| true);
+    fail::fail_point!("stale-presence-kept", |_| true);
     false
 }

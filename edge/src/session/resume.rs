@@ -86,7 +86,7 @@ pub(super) async fn resume(
 
 /// A fault that the simulator injects to test its checker. Always false in other builds.
 fn injects_lost_interest() -> bool {
-    fail::fail_point!("interest-lost-on-resume", |_| true);
+    fail::fail_point!("subscription-lost-on-resume", |_| true);
     false
 }
 

@@ -40,38 +40,38 @@ pub enum Mutant {
     /// A new owner does not deduplicate sends from earlier terms.
     DedupeForgotten,
     /// The feed publishes changes before they are committed.
-    FeedPastTheMark,
+    FeedBeforeCommit,
     /// An edge resubscribes at the newest change and skips the ones that it missed.
     GapSkipped,
     /// An edge does not resubscribe after its stream to the owner breaks.
-    InterestLost,
+    SubscriptionLost,
     /// An edge loses the subscribers of a resumed session's conversations.
-    InterestLostOnResume,
+    SubscriptionLostOnResume,
     /// An edge does not subscribe to a moved conversation at its new home.
     MoveNotFollowed,
     /// A new owner does not continue its predecessor's moves.
     MoveForgotten,
     /// The owner of a single-region shard does not wait for its projections to reach every region.
-    HereIsEverywhere,
+    MoveSkipsReplication,
     /// A claimant revokes a timed lease before it is certain to have expired.
     LeaseNotWaitedFor,
     /// A salvaged change is not marked as recovered.
     SalvageUnflagged,
     /// An isolated core claims shards from live owners.
-    AloneIsEnough,
+    IsolatedCoreClaims,
     /// A node accepts gossip that contradicts its own links.
-    LiarIsBelieved,
+    FalseGossipAccepted,
     /// A core timestamps messages with its own clock even if its peers disagree with it.
-    OwnClockIsEnough,
+    ClockSkewIgnored,
     /// An owner trims frames that takeovers, followers and consumers still need.
-    TrimsWhatIsRead,
+    TrimIgnoresReaders,
     /// The latest receipt wins instead of the highest, so a user's cursor can move backwards.
     CursorMovesBack,
     /// A presence hub keeps the users of a failed edge. Detecting this requires two edges per
     /// region.
-    GhostsStay,
+    StalePresenceKept,
     /// A replica serves a page without checking that it is complete.
-    ShowsWhatIsHere,
+    IncompletePageServed,
     /// An edit's row hides a deletion that closely follows it.
     EditOvertakesDelete,
     /// A new owner does not load the existing reactions to a message.
@@ -122,22 +122,22 @@ impl Mutant {
     #[must_use]
     pub fn fail_point(self) -> Option<&'static str> {
         match self {
-            Self::FeedPastTheMark => Some("feed-past-the-mark"),
+            Self::FeedBeforeCommit => Some("feed-before-commit"),
             Self::GapSkipped => Some("gap-skipped"),
-            Self::InterestLost => Some("interest-lost"),
-            Self::InterestLostOnResume => Some("interest-lost-on-resume"),
+            Self::SubscriptionLost => Some("subscription-lost"),
+            Self::SubscriptionLostOnResume => Some("subscription-lost-on-resume"),
             Self::MoveNotFollowed => Some("move-not-followed"),
             Self::MoveForgotten => Some("move-forgotten"),
-            Self::HereIsEverywhere => Some("here-is-everywhere"),
+            Self::MoveSkipsReplication => Some("move-skips-replication"),
             Self::LeaseNotWaitedFor => Some("lease-not-waited-for"),
             Self::SalvageUnflagged => Some("salvage-unflagged"),
-            Self::AloneIsEnough => Some("alone-is-enough"),
-            Self::LiarIsBelieved => Some("liar-is-believed"),
-            Self::OwnClockIsEnough => Some("own-clock-is-enough"),
-            Self::TrimsWhatIsRead => Some("trims-what-is-read"),
+            Self::IsolatedCoreClaims => Some("isolated-core-claims"),
+            Self::FalseGossipAccepted => Some("false-gossip-accepted"),
+            Self::ClockSkewIgnored => Some("clock-skew-ignored"),
+            Self::TrimIgnoresReaders => Some("trim-ignores-readers"),
             Self::CursorMovesBack => Some("cursor-moves-back"),
-            Self::GhostsStay => Some("ghosts-stay"),
-            Self::ShowsWhatIsHere => Some("shows-what-is-here"),
+            Self::StalePresenceKept => Some("stale-presence-kept"),
+            Self::IncompletePageServed => Some("incomplete-page-served"),
             Self::EditOvertakesDelete => Some("edit-overtakes-delete"),
             Self::ReactionCountedTwice => Some("reaction-counted-twice"),
             Self::AnswerUnfenced => Some("answer-unfenced"),

@@ -44,12 +44,12 @@ fn last_caught_by(mutant: Mutant) -> u64 {
         (Mutant::TailReadBeforeFence, 6),
         (Mutant::FenceNotMax, 43),
         (Mutant::AcksOutOfOrder, 6),
-        (Mutant::InterestLostOnResume, 6),
+        (Mutant::SubscriptionLostOnResume, 6),
         (Mutant::MoveForgotten, 208),
-        (Mutant::FeedPastTheMark, 27),
-        (Mutant::InterestLost, 2),
-        (Mutant::HereIsEverywhere, 2),
-        (Mutant::ShowsWhatIsHere, 5),
+        (Mutant::FeedBeforeCommit, 27),
+        (Mutant::SubscriptionLost, 2),
+        (Mutant::MoveSkipsReplication, 2),
+        (Mutant::IncompletePageServed, 5),
         (Mutant::ReactionCountedTwice, 2),
         (Mutant::LeaseNotWaitedFor, 19),
         (Mutant::SalvageOverwrites, 2),
@@ -78,7 +78,7 @@ fn detect(mutant: Mutant) -> Option<String> {
                 let drawn = draw::from_seed(seed);
                 Scenario { world: Arc::new(with_fence(&drawn.world, Fence::Lease)), ..drawn }
             }
-            Mutant::TrimsWhatIsRead => {
+            Mutant::TrimIgnoresReaders => {
                 let world = |_: &str| {
                     Ok(with_log_retention(&draw::small_world(), Duration::from_millis(300)))
                 };
@@ -116,16 +116,16 @@ fn detect(mutant: Mutant) -> Option<String> {
                     |_: &str| Ok(World::parse(include_str!("../worlds/growing.toml")).unwrap());
                 Scenario::parse(include_str!("region-change.toml"), &world).unwrap()
             }
-            Mutant::GhostsStay => {
+            Mutant::StalePresenceKept => {
                 let world = |_: &str| Ok(with_edges(&draw::small_world(), 2));
                 Scenario::parse(include_str!("two-edges.toml"), &world).unwrap()
             }
             // Few random scenarios trigger these mutants.
             Mutant::SalvageUnflagged => shipped("region-failover").unwrap(),
-            Mutant::AloneIsEnough => shipped("shut-out-core").unwrap(),
-            Mutant::OwnClockIsEnough => shipped("wrong-clock").unwrap(),
-            Mutant::LiarIsBelieved => shipped("liar").unwrap(),
-            Mutant::HereIsEverywhere => shipped("moving-out-of-a-lost-region").unwrap(),
+            Mutant::IsolatedCoreClaims => shipped("shut-out-core").unwrap(),
+            Mutant::ClockSkewIgnored => shipped("wrong-clock").unwrap(),
+            Mutant::FalseGossipAccepted => shipped("liar").unwrap(),
+            Mutant::MoveSkipsReplication => shipped("moving-out-of-a-lost-region").unwrap(),
             _ => draw::from_seed(seed),
         };
         (scenario, RunOptions { seed, mutant: Some(mutant), ..RunOptions::default() })

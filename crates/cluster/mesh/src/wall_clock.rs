@@ -43,7 +43,7 @@ impl WallClock {
     /// correction.
     #[must_use]
     pub fn unix_ms(&self) -> u64 {
-        fail::fail_point!("own-clock-is-enough", |_| clock::unix_ms());
+        fail::fail_point!("clock-skew-ignored", |_| clock::unix_ms());
         let state = self.state.lock();
         let (wall, expected) = (clock::unix_ms(), state.expected());
         let has_jumped = signed_difference(wall, expected).abs() > JUMP_MS;

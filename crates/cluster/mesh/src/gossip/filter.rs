@@ -45,7 +45,7 @@ impl Update<'_> {
     /// Returns whether to accept the update. The fail point lets a simulator mutant accept
     /// everything; it has no effect elsewhere.
     pub(super) fn is_accepted(&self, local_view: &impl LocalView) -> bool {
-        fail::fail_point!("liar-is-believed", |_| true);
+        fail::fail_point!("false-gossip-accepted", |_| true);
         let subject = self.rumor.id();
         if subject.node == self.sender.node {
             return subject == self.sender;

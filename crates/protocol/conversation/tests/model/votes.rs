@@ -1,5 +1,5 @@
-//! Checks commits by votes, fast takeovers, and their mixture with full takeovers and with the older
-//! protocol (rules V1 to V6 and T1 to T6). It runs the production `Owner`, `Learner`,
+//! Checks commits by votes, fast takeovers, and their mixture with full takeovers and with
+//! `fence = "read"` (rules V1 to V6 and T1 to T6). It runs the production `Owner`, `Learner`,
 //! `FastTakeover` and `Takeover`.
 //!
 //! Each region's local quorum is a [`Site`], and the zone's quorum is one more. A read finds every
@@ -20,7 +20,7 @@ use wire::{Epoch, Position, RegionId, Slot};
 
 use crate::search::{self, Model, Step};
 use crate::{format_trace, is_full_run, seed};
-use Kind::{Fast, Full, Older};
+use Kind::{Fast, Full, Read};
 
 const ACTORS_MAX: usize = 5;
 const SLOTS_MAX: u64 = 4;
@@ -31,7 +31,7 @@ enum Kind {
     Fast,
     Full,
     /// A full takeover for a term that reads the fence at the zone's quorum.
-    Older,
+    Read,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -39,9 +39,9 @@ enum Mutant {
     FenceReadBeforeWrite,
     TailReadBeforeFence,
     /// A claimant uses only the zone's quorum after a voting term.
-    OlderClaimant,
+    PreviousVotersIgnored,
     /// The owner of a voting term uses only the zone's quorum.
-    OlderOwner,
+    CommitWithoutVotes,
     OneVoteSuffices,
     RowShownPastHole,
     FramesShownBeforeOpening,
@@ -239,7 +239,7 @@ fn assert_safe(world: World) {
 
 #[test]
 fn one_takeover_keeps_everything_shown_while_the_log_is_trimmed() {
-    for actors in [&[Full, Fast], &[Full, Full], &[Older, Full], &[Full, Older]] {
+    for actors in [&[Full, Fast], &[Full, Full], &[Read, Full], &[Full, Read]] {
         assert_safe(World { trims: true, ..world(2, actors) });
     }
 }
@@ -252,12 +252,12 @@ fn five_regions_keep_everything_shown() {
 
 #[test]
 fn two_claimants_keep_everything_shown() {
-    for actors in [&[Full, Fast, Fast], &[Full, Fast, Older], &[Older, Full, Fast]] {
+    for actors in [&[Full, Fast, Fast], &[Full, Fast, Read], &[Read, Full, Fast]] {
         assert_safe(world(1, actors));
     }
     if is_full_run() {
         assert_safe(World { trims: true, ..world(1, &[Full, Fast, Full]) });
-        assert_safe(world(2, &[Full, Fast, Older]));
+        assert_safe(world(2, &[Full, Fast, Read]));
     }
 }
 
@@ -275,7 +275,7 @@ fn random_walks_with_four_claimants_keep_everything_shown() {
     let walks = if is_full_run() { 100_000 } else { 500 };
     for (regions, actors) in [
         (3, &[Full, Fast, Fast, Fast, Fast]),
-        (3, &[Older, Full, Fast, Fast, Older]),
+        (3, &[Read, Full, Fast, Fast, Read]),
         (5, &[Full, Fast, Fast, Fast, Full]),
     ] {
         let world = World { regions, trims: true, retries: true, ..world(3, actors) };
@@ -294,12 +294,12 @@ fn random_walks_with_four_claimants_keep_everything_shown() {
 
 #[test]
 fn every_mutant_is_caught() {
-    let (fast, both) = (world(1, &[Full, Fast]), world(1, &[Full, Fast, Older]));
+    let (fast, both) = (world(1, &[Full, Fast]), world(1, &[Full, Fast, Read]));
     for (mutant, world) in [
         (Mutant::FenceReadBeforeWrite, fast),
         (Mutant::TailReadBeforeFence, fast),
-        (Mutant::OlderClaimant, world(1, &[Full, Older])),
-        (Mutant::OlderOwner, fast),
+        (Mutant::PreviousVotersIgnored, world(1, &[Full, Read])),
+        (Mutant::CommitWithoutVotes, fast),
         (Mutant::OneVoteSuffices, fast),
         (Mutant::RowShownPastHole, World { slots: 2, ..fast }),
         (Mutant::FramesShownBeforeOpening, both),

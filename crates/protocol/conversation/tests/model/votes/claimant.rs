@@ -52,12 +52,12 @@ impl State {
 
 impl World {
     fn claimant(&self, actor: usize) -> Claimant {
-        let older =
+        let reading =
             Claimant::untimed(Nonce(actor as u128 + 1), RegionId(1), Durability::MultiRegion);
         match self.actors[actor] {
-            Kind::Older => older,
+            Kind::Read => reading,
             Kind::Fast | Kind::Full => {
-                Claimant { fence_mode: FenceMode::Votes(self.voters()), ..older }
+                Claimant { fence_mode: FenceMode::Votes(self.voters()), ..reading }
             }
         }
     }
@@ -213,7 +213,7 @@ impl World {
                     .map(|extra| ("read the tail", read(extra)))
                     .collect();
             }
-            Op::Vote { voters, .. } if self.has(Mutant::OlderClaimant) => {
+            Op::Vote { voters, .. } if self.has(Mutant::PreviousVotersIgnored) => {
                 let promise = Promise { until: Slot(SLOTS_MAX), ..Promise::default() };
                 let empty = |region| (region, Vote { promise: promise.clone(), ..Vote::default() });
                 return vec![(

@@ -76,7 +76,7 @@ impl Serving {
 
 impl World {
     fn ack_by(&self, serving: &Serving) -> AckBy {
-        if self.has(Mutant::OlderOwner) && serving.opening == 0 {
+        if self.has(Mutant::CommitWithoutVotes) && serving.opening == 0 {
             AckBy::Fence
         } else {
             serving.term.ack_by
