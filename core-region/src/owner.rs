@@ -6,8 +6,8 @@
 //!
 //! 1. Append the frame at (slot, epoch) with a quorum write. If the outcome is unknown, retry the
 //!    same frame in the same slot.
-//! 2. Confirm ownership. Depending on the zone and the durability class, read the fence (the read
-//!    must start after the append succeeded), check the clock against the timed lease, or both.
+//! 2. Confirm ownership. Read the fence (the read must start after the append succeeded). A
+//!    single-region shard that can fail over then checks the clock against the timed lease.
 //!    By default, a multi-region shard instead collects the [votes](crate::votes) of the regions
 //!    during step 1.
 //! 3. If there is no newer epoch and the lease is valid, acknowledge the frame, publish it to the

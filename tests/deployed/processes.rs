@@ -294,10 +294,10 @@ async fn a_single_region_conversation_can_move_but_not_while_a_region_is_down() 
     load.finish().await.assert_clean();
 }
 
-/// With `fence = "lease"`, owners of multi-region shards acknowledge without reading the fence.
+/// Changes the zone to `fence = "read"` and back under load.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
+async fn killing_and_pausing_owners_without_votes_loses_no_messages() {
     let Some(deployment) = Deployment::healthy().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
     // Restart one core per region at a time, so that every shard is handed over between the two
@@ -312,7 +312,7 @@ async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
             deployment.until_healthy().await;
         }
     };
-    deployment.set_world(&world().replacen("# fence = \"votes\"", "fence = \"lease\"", 1));
+    deployment.set_world(&world().replacen("# fence = \"votes\"", "fence = \"read\"", 1));
     restart_cores().await;
     until_all_acked(&load, Instant::now()).await;
     let shard = load.groups[0].shard();
@@ -322,7 +322,7 @@ async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
     let since = Instant::now();
     until_all_acked(&load, since).await;
     print_pauses(
-        "an owner with a timed lease was killed",
+        "an owner without votes was killed",
         &deployment,
         &load,
         since,
@@ -337,7 +337,7 @@ async fn killing_and_pausing_owners_with_timed_leases_loses_no_messages() {
     let since = Instant::now();
     until_all_acked(&load, since).await;
     print_pauses(
-        "an owner with a timed lease was paused",
+        "an owner without votes was paused",
         &deployment,
         &load,
         since,

@@ -139,9 +139,6 @@ pub enum Fence {
     Votes,
     /// The owner reads the fence at quorum after every append. This does not depend on clocks.
     Read,
-    /// The owner checks its process's timed lease, which needs fewer store requests. This
-    /// assumes that clock drift stays within the stated bound.
-    Lease,
 }
 
 impl Fence {
@@ -151,7 +148,6 @@ impl Fence {
         match self {
             Self::Votes => "votes",
             Self::Read => "read",
-            Self::Lease => "lease",
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use conversation::log::{LogFrame, LogFrameError, LogRow};
 use conversation::shard::{
-    Cas, Claimant, FastTakeover, Lease, Op, OpResult, Takeover, TakeoverError, Term, Uptime,
+    AckBy, Cas, Claimant, FastTakeover, Lease, Op, OpResult, Takeover, TakeoverError, Term, Uptime,
 };
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -171,6 +171,7 @@ pub(super) fn report_takeover(term: &Term, started_at: Instant) {
         epoch = term.epoch.0,
         start = term.start.0,
         tail = term.tail.len(),
+        votes = matches!(term.ack_by, AckBy::Votes(_)),
         took_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX),
         "took over the shard"
     );

@@ -12,10 +12,10 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use conversation::shard::{Beat, FenceMode, Lease, Nonce};
+use conversation::shard::{Beat, Lease, Nonce};
 use tokio::time::Instant;
 use topology::placement;
-use wire::{Durability, NodeId, ShardId};
+use wire::{NodeId, ShardId};
 
 use super::OwnershipOptions;
 
@@ -128,9 +128,7 @@ fn poll_interval(renewal: Duration) -> Duration {
 
 /// Returns whether the takeover itself waits for the owner's lease to expire.
 fn takeover_waits_for_lease(options: &OwnershipOptions, shard: ShardId, lease: &Lease) -> bool {
-    let by_lease =
-        shard.durability == Durability::MultiRegion && lease.fence_mode == FenceMode::Lease;
-    by_lease || lease.remote_term(shard.durability, options.node.region).is_some()
+    lease.remote_term(shard.durability, options.node.region).is_some()
 }
 
 /// Returns the owner recorded in the store, unless it is this core, it has released the shard, or

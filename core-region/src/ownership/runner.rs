@@ -56,8 +56,6 @@ pub(super) struct Runner {
     backoff: Backoff,
     /// Until this time, this core serves the shard even if another core is the desired owner.
     handoff_until: Option<Instant>,
-    /// Whether this core claims the shard to change its fence mode, whoever the desired owner is.
-    is_switching_mode: bool,
 }
 
 impl Runner {
@@ -75,7 +73,6 @@ impl Runner {
             progress,
             backoff,
             handoff_until: None,
-            is_switching_mode: false,
         }
     }
 
@@ -157,24 +154,16 @@ impl Runner {
 
     /// Waits until this core is the desired owner or receives a handover request.
     async fn wait_until_desired(&mut self) {
-        self.is_switching_mode &= self.handoff_until.is_some_and(|until| Instant::now() < until);
-        if self.is_switching_mode {
-            return;
-        }
         loop {
             let desired = self.desired_owner.borrow_and_update().clone();
             let is_last_resort = desired == DesiredOwner::LastResort;
-            let owner = match desired {
+            match desired {
                 DesiredOwner::ThisCore => return,
-                DesiredOwner::Unknown => None,
-                DesiredOwner::Other(owner) => Some(Some(owner)),
-                DesiredOwner::Nobody | DesiredOwner::LastResort => Some(None),
-            };
-            let owner = owner.inspect(|owner| self.set_not_owner(owner.clone())).flatten();
+                DesiredOwner::Unknown => {}
+                DesiredOwner::Other(owner) => self.set_not_owner(Some(owner)),
+                DesiredOwner::Nobody | DesiredOwner::LastResort => self.set_not_owner(None),
+            }
             tokio::select! {
-                () = fence_mode::wait_until_stranded(&self.shared, self.shard, owner.as_ref()) => {
-                    return self.switch_mode();
-                }
                 () = wait_until_orphaned(&self.shared, self.shard), if is_last_resort => return,
                 changed = self.desired_owner.changed() => if changed.is_err() { std::future::pending::<()>().await },
                 Some(handoff_from) = self.handoff.recv() => {
@@ -184,12 +173,6 @@ impl Runner {
                 }
             }
         }
-    }
-
-    fn switch_mode(&mut self) {
-        tracing::info!("starting a term to change the fence mode");
-        self.is_switching_mode = true;
-        self.handoff_until = Some(Instant::now() + HANDOFF_GRACE);
     }
 
     fn set_not_owner(&self, owner: Option<NodeId>) {
@@ -229,7 +212,7 @@ impl Runner {
         }
         metrics::histogram!("hearth_takeover_step_seconds", "step" => "wait")
             .record(started_at.elapsed());
-        let claimant = fence_mode::claimant(shared, shard, lease.as_ref()).await;
+        let claimant = fence_mode::claimant(shared, shard).await;
         let (store, node) = (shared.store.clone(), shared.node.clone());
         Claim::new(store, shard, node, claimant, restore.era, lease)?.prepare().await
     }
@@ -272,7 +255,9 @@ impl Runner {
             let cores = shared.world.nodes().into_iter().filter(|node| node.role == NodeRole::Core);
             let mut neighbours =
                 cores.filter(|node| Some(node.region) == previous_region && is_alive(node));
-            if let Some(holder) = owner.or_else(|| neighbours.next()) {
+            if let Some(holder) = owner.or_else(|| neighbours.next())
+                && !skips_release_request()
+            {
                 tracing::info!(%holder, "timed lease is still being renewed, requesting a handover from its holder");
                 handover::request_claim(&shared.mesh, shard, &holder, None).await;
             }
@@ -339,4 +324,10 @@ async fn read_lease(shared: &OwnershipOptions, shard: ShardId) -> Option<Lease> 
         Some(lease) if lease.owner.as_ref().is_some_and(is_dead) => Some(lease),
         Some(_) | None => shared.store.lease(shard).await.ok(),
     }
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn skips_release_request() -> bool {
+    fail::fail_point!("release-not-requested", |_| true);
+    false
 }

@@ -12,16 +12,16 @@ use hearth_core_region::{Limits, Stage};
 use store::simulated::ReplicaFaults;
 use store::{Layer, Layered, Mark, Store, StoreError};
 use tokio::time::{Instant, sleep};
+use topology::Fence;
 use wire::command::{Actor, Answer, Query};
 use wire::stream::{Purpose, ToVoter, VoteRequest};
-use wire::version::{Feature, Features};
 use wire::{ConversationId, Epoch, ErrorCode, RegionId, ShardId};
 
 use super::edge::{Edge, Stream, ack, actor, send};
 use super::harness::{Harness, THREE, TWO_AT_HOME, eventually, node};
 
 const ONE_WAY: Duration = Duration::from_millis(80);
-/// Long enough for claims, switches of the fence mode and checkpoints to finish.
+/// Long enough for claims and checkpoints to finish.
 const SETTLE: Duration = Duration::from_secs(10);
 
 fn ann() -> Actor {
@@ -217,31 +217,20 @@ async fn a_term_that_ends_before_it_is_recorded_keeps_its_messages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_owner_votes_only_while_every_core_supports_it() {
+async fn a_changed_fence_setting_applies_at_the_next_takeover() {
     let mut scene = Scene::start(THREE).await;
-    let other = node("r3/core/1");
-    for (name, withheld) in [("a", &[Feature::Test][..]), ("b", &[])] {
-        scene.harness.kill(&other);
+    let home = node("r1/core/1");
+    for fence in [Fence::Read, Fence::Votes] {
+        scene.harness.kill(&home);
         sleep(SETTLE).await;
-        assert_ne!(scene.lease().await.voters().is_some(), withheld.is_empty(), "while it is down");
-        scene.harness.features = Features::all_except(withheld);
-        scene.harness.add(&other);
+        assert!(scene.lease().await.voters().is_some(), "the successor's setting is unchanged");
+        Arc::make_mut(&mut scene.harness.world).zones[0].fence = fence;
+        scene.harness.add(&home);
         sleep(SETTLE).await;
-        assert_eq!(scene.lease().await.voters().is_some(), withheld.is_empty());
-        scene.edge.send(&ann(), scene.id, name, "x").await;
+        assert_eq!(scene.lease().await.voters().is_some(), fence == Fence::Votes);
+        scene.edge.send(&ann(), scene.id, fence.name(), "x").await;
     }
     assert_eq!(scene.edge.history(&ann(), scene.id).await.len(), 3);
-}
-
-#[tokio::test(start_paused = true)]
-async fn another_core_switches_the_mode_if_the_owner_restarts_with_an_older_build() {
-    let mut scene = Scene::start(THREE).await;
-    scene.harness.kill(&node("r1/core/1"));
-    scene.harness.features = Features::all_except(&[Feature::Test]);
-    // Like such a build, this node is the desired owner and never claims.
-    let _older = scene.harness.join(&node("r1/core/1"), true);
-    sleep(3 * SETTLE).await;
-    assert_eq!(scene.lease().await.voters(), None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -51,8 +51,8 @@ const EDGES_SALT: u64 = 0xed6e_2ed6_e2ed_6e2e;
 const CHANNELS_SALT: u64 = 0xc4a2_2e15_c4a2_2e15;
 /// Salt for edits, deletions and reactions.
 const AMENDMENTS_SALT: u64 = 0xa3e7_d3e7_75a3_e7d3;
-/// Salt for timed leases.
-const LEASES_SALT: u64 = 0x71ed_1ea5_e71e_d1ea;
+/// Salt for `fence = "read"`.
+const FENCE_SALT: u64 = 0x71ed_1ea5_e71e_d1ea;
 /// Salt for manual failovers.
 const FAILOVERS_SALT: u64 = 0xfa11_0e6f_a110_e6fa;
 /// Salt for automatic failovers (`max_rpo`).
@@ -116,17 +116,10 @@ pub fn from_seed(seed: u64) -> Scenario {
     draw(&world_of(seed), seed)
 }
 
-/// Generates the scenario of `seed` without a scene or variations, as before scenes existed.
-#[must_use]
-pub fn base_from_seed(seed: u64) -> Scenario {
-    base_scenario(&world_of(seed), seed)
-}
-
 /// Returns the world of `seed`. One seed in 13 has five regions. Of the others, four in five use
 /// the small world, and the rest the built-in three-region world.
 #[must_use]
 pub fn world_of(seed: u64) -> Arc<World> {
-    // No regression seed from before this world existed has this remainder.
     if seed % 13 == 3 {
         return Arc::new(World::parse(FIVE_REGIONS).expect("the fixed seeds use this world"));
     }
@@ -145,7 +138,7 @@ pub fn small_world() -> Arc<World> {
 /// period.
 ///
 /// Some seeds add variations: a scene of related faults (2 in 5), moves of multi-region (1 in 3)
-/// and single-region (1 in 4) conversations, timed leases (1 in 4), manual failover (1 in 5),
+/// and single-region (1 in 4) conversations, fence reads (1 in 8), manual failover (1 in 5),
 /// automatic failover by `max_rpo` (1 in 8), log trimming under load (1 in 3), message edits,
 /// deletions and reactions (1 in 2), two edges per region (1 in 5), and channels instead of groups
 /// (1 in 6).
@@ -169,8 +162,8 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
     if rng.inner.random_ratio(1, 2) {
         scenario.load.amendments_per_s = rng.tenths(5..=60);
     }
-    if SmallRng::seed_from_u64(seed.rotate_left(48) ^ LEASES_SALT).random_ratio(1, 4) {
-        scenario.world = Arc::new(with_fence(world, Fence::Lease));
+    if SmallRng::seed_from_u64(seed.rotate_left(48) ^ FENCE_SALT).random_ratio(1, 8) {
+        scenario.world = Arc::new(with_fence(world, Fence::Read));
     }
     let mut rng = ScenarioRng::new(world, seed.rotate_left(24) ^ FAILOVERS_SALT);
     if rng.inner.random_ratio(1, 5) {
@@ -230,6 +223,7 @@ fn base_scenario(world: &Arc<World>, seed: u64) -> Scenario {
         name: format!("random-{seed}"),
         about: String::new(),
         world: Arc::clone(world),
+        fence_after_restart: None,
         load_ms,
         quiet_ms: QUIET_MS,
         converge_ms: CONVERGE_MS,

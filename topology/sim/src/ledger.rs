@@ -30,6 +30,8 @@ pub struct SendRecord {
     pub sent_ms: u64,
     /// Time of the first ack, in virtual milliseconds.
     pub acked_ms: Option<u64>,
+    /// The newest epoch of the conversation that any client had seen before the first send.
+    pub known_epoch: u64,
 }
 
 /// A message delivered to a guest, who is allowed to see only part of a conversation.
@@ -59,6 +61,8 @@ struct Inner {
     unacked: BTreeSet<String>,
     /// Conversations that may lose single-region messages until their region returns.
     forkable: BTreeSet<ConversationId>,
+    /// Whether a clock may drift by more than timed leases tolerate.
+    has_clock_drift: bool,
     /// The highest acknowledged or delivered (epoch, seq) of each conversation.
     heads: BTreeMap<ConversationId, (u64, u64)>,
     /// The last (epoch, seq) received by each observer that must see a whole conversation.
@@ -108,6 +112,11 @@ impl Ledger {
         inner.forkable.insert(conversation);
     }
 
+    /// Allows a failed-over region to acknowledge messages after its leases should have expired.
+    pub fn allow_clock_drift(&self) {
+        self.lock().has_clock_drift = true;
+    }
+
     /// Requires `observer` to receive every message of the conversation.
     pub fn require_all_messages(&self, observer: &str, conversation: ConversationId) {
         self.lock().watching.entry((observer.to_owned(), conversation)).or_default();
@@ -136,6 +145,7 @@ impl Ledger {
             body_hash: body_hash(body),
             sent_ms: now_ms,
             acked_ms: None,
+            known_epoch: inner.heads.get(&conversation).map_or(0, |(epoch, _)| *epoch),
         };
         inner.sends.insert(name.clone(), sent);
         drop(inner);
@@ -173,7 +183,16 @@ impl Ledger {
             if let Some(sent) = inner.sends.get_mut(&name) {
                 sent.acked_ms = Some(now_ms);
                 let span = sent.sent_ms..=now_ms;
+                let known_epoch = sent.known_epoch;
                 inner.answers.acked(conversation, wire_ack.ver, span);
+                let may_overlap = inner.has_clock_drift && inner.forkable.contains(&conversation);
+                if ack.epoch < known_epoch && !may_overlap {
+                    let detail = format!(
+                        "{name} was sent in epoch {known_epoch} and acknowledged by epoch {}",
+                        ack.epoch
+                    );
+                    inner.record_violation("split-brain", now_ms, detail);
+                }
             }
         } else {
             inner.counts.resent += 1;

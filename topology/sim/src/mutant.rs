@@ -55,6 +55,8 @@ pub enum Mutant {
     MoveSkipsReplication,
     /// A claimant revokes a timed lease before it is certain to have expired.
     LeaseNotWaitedFor,
+    /// A claimant waits forever for the timed lease of a live core that does not serve the shard.
+    ReleaseNotRequested,
     /// A salvaged change is not marked as recovered.
     SalvageUnflagged,
     /// An isolated core claims shards from live owners.
@@ -130,6 +132,7 @@ impl Mutant {
             Self::MoveForgotten => Some("move-forgotten"),
             Self::MoveSkipsReplication => Some("move-skips-replication"),
             Self::LeaseNotWaitedFor => Some("lease-not-waited-for"),
+            Self::ReleaseNotRequested => Some("release-not-requested"),
             Self::SalvageUnflagged => Some("salvage-unflagged"),
             Self::IsolatedCoreClaims => Some("isolated-core-claims"),
             Self::FalseGossipAccepted => Some("false-gossip-accepted"),

@@ -30,7 +30,7 @@ use crate::observe::{self, OBSERVE_INTERVAL, Observer, millis};
 use crate::operators::Operators;
 use crate::outcome::Outcome;
 use crate::panics;
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, with_fence};
 use crate::timeline::Timeline;
 use crate::verdict::{self, Evidence};
 use crate::workload::operations::Invitations;
@@ -205,6 +205,9 @@ impl<'a> Run<'a> {
         for node in self.scenario.world.nodes() {
             self.cluster.start(&node)?;
         }
+        if let Some(fence) = self.scenario.fence_after_restart {
+            self.cluster.world = Arc::new(with_fence(&self.cluster.world, fence));
+        }
         self.wait_until("every shard is served", SETTLE_TIMEOUT, |run| {
             observe::unserved(&run.cluster).is_empty()
         })?;
@@ -216,6 +219,9 @@ impl<'a> Run<'a> {
                 .iter()
                 .filter(|conversation| conversation.id.shard.durability == Durability::Region);
             forkable.for_each(|conversation| self.ledger.may_fork(conversation.id));
+        }
+        if self.scenario.faults.iter().any(|it| matches!(it.fault, Fault::Clock { .. })) {
+            self.ledger.allow_clock_drift();
         }
         let erasures = self.start_erasures()?;
         let races = self.start_commit_races();

@@ -19,6 +19,8 @@ pub struct Scenario {
     /// One or two sentences on what the scenario demonstrates. May be empty.
     pub about: String,
     pub world: Arc<World>,
+    /// The `fence` setting of nodes that have restarted, if an operator is changing it.
+    pub fence_after_restart: Option<Fence>,
     /// Duration of the load in virtual milliseconds. All faults end at least `quiet_ms` earlier.
     pub load_ms: u64,
     /// Time between the end of the faults and the end of the load, for measuring the recovered

@@ -1,4 +1,6 @@
-//! Tests the invariant checks: each mutant must be detected by one of the first few seeds.
+//! Tests the invariant checks: each mutant must be detected by a bounded search over seeds.
+//! Schedules change with the product, so a mutant that few random scenarios expose needs a scenario
+//! file in which many seeds do.
 //!
 //! This is a separate test binary with a single test, because fail points are global to the
 //! process.
@@ -36,30 +38,6 @@ fn every_mutant_is_detected() {
     );
 }
 
-/// Returns the seed that last detected `mutant`. It is tried first to save CI the search, and may
-/// need updating when the product changes.
-fn last_caught_by(mutant: Mutant) -> u64 {
-    const SEEDS: &[(Mutant, u64)] = &[
-        (Mutant::NoFenceRead, 2),
-        (Mutant::TailReadBeforeFence, 6),
-        (Mutant::FenceNotMax, 43),
-        (Mutant::AcksOutOfOrder, 6),
-        (Mutant::SubscriptionLostOnResume, 6),
-        (Mutant::MoveForgotten, 208),
-        (Mutant::FeedBeforeCommit, 27),
-        (Mutant::SubscriptionLost, 2),
-        (Mutant::MoveSkipsReplication, 2),
-        (Mutant::IncompletePageServed, 5),
-        (Mutant::ReactionCountedTwice, 2),
-        (Mutant::LeaseNotWaitedFor, 19),
-        (Mutant::SalvageOverwrites, 2),
-        (Mutant::ReusedSeqInherits, 2),
-        (Mutant::ErasureLedgerIgnored, 5),
-        (Mutant::EarlyReadUncorrected, 3),
-    ];
-    SEEDS.iter().find(|(it, _)| *it == mutant).map_or(1, |(_, seed)| *seed)
-}
-
 fn in_small_world(scenario: &str) -> Scenario {
     let world = |_: &str| Ok(World::clone(&draw::small_world()));
     Scenario::parse(scenario, &world).unwrap()
@@ -73,10 +51,11 @@ fn without_votes(scenario: Scenario) -> Scenario {
 fn detect(mutant: Mutant) -> Option<String> {
     let scenario_of = move |seed| {
         let scenario = match mutant {
-            // Only zones with timed leases exercise this mutant.
-            Mutant::LeaseNotWaitedFor => {
-                let drawn = draw::from_seed(seed);
-                Scenario { world: Arc::new(with_fence(&drawn.world, Fence::Lease)), ..drawn }
+            Mutant::LeaseNotWaitedFor => in_small_world(include_str!("live-lease.toml")),
+            Mutant::ReleaseNotRequested => in_small_world(include_str!("unreleased-shard.toml")),
+            Mutant::MoveForgotten => in_small_world(include_str!("interrupted-moves.toml")),
+            Mutant::NoFenceRead | Mutant::FenceNotMax | Mutant::FeedBeforeCommit => {
+                in_small_world(include_str!("stalled-owners.toml"))
             }
             Mutant::TrimIgnoresReaders => {
                 let world = |_: &str| {
@@ -89,7 +68,7 @@ fn detect(mutant: Mutant) -> Option<String> {
             Mutant::SealNotConditional => {
                 without_votes(in_small_world(include_str!("slow-claims.toml")))
             }
-            Mutant::TailReadBeforeFence => without_votes(draw::from_seed(seed)),
+            Mutant::TailReadBeforeFence => in_small_world(include_str!("competing-owners.toml")),
             Mutant::VoteBeforeWrite | Mutant::DeliveredWithoutMajority => {
                 in_small_world(include_str!("slow-claims.toml"))
             }
@@ -130,9 +109,7 @@ fn detect(mutant: Mutant) -> Option<String> {
         };
         (scenario, RunOptions { seed, mutant: Some(mutant), ..RunOptions::default() })
     };
-    let first = last_caught_by(mutant);
-    let mut seeds = [first].into_iter().chain((1..=SEEDS_MAX).filter(|seed| *seed != first));
-    seeds.find_map(|seed| {
+    (1..=SEEDS_MAX).find_map(|seed| {
         let (scenario, options) = scenario_of(seed);
         let violation = run(&scenario, &options).ok()?.broken.into_iter().next()?;
         Some(format!("seed {seed} violates {}: {}", violation.invariant, violation.what))

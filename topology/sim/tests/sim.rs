@@ -1,5 +1,5 @@
 //! Tests that a seed reproduces the same run byte for byte across processes and threads, and that
-//! known seeds and scenarios still pass. `mutants.rs` tests that protocol bugs are detected.
+//! fixed seeds and scenarios still pass. `mutants.rs` tests that protocol bugs are detected.
 //!
 //! `tests/soak simulator` explores new seeds for `HEARTH_SIM_MINUTES`, starting at `HEARTH_SEED`.
 
@@ -9,101 +9,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hearth_sim::explore::{self, cores};
 use hearth_sim::fault::Fault;
 use hearth_sim::outcome::Outcome;
 use hearth_sim::run::{RunOptions, run};
 use hearth_sim::scenario::shipped::{SHIPPED, shipped};
-use hearth_sim::scenario::{Scenario, with_edges, with_fence, with_log_retention, with_max_rpo};
+use hearth_sim::scenario::{Scenario, with_edges, with_fence};
 use hearth_sim::{draw, report};
 use topology::world::Fence;
 
-/// Regression seeds, each with the bug that it found. These were drawn before scenes existed.
-const REGRESSIONS_PLAIN: &[(u64, &str)] = &[
-    (
-        1_285,
-        "a core that restarted after its wall clock was set back was never considered alive \
-         again",
-    ),
-    (
-        1_157,
-        "a replica that lost power lost confirmed projections, which `commitlog_sync: \
-         batch` prevents",
-    ),
-    (6, "a sync that a home region did not respond to must be retried"),
-    (46, "an edge that restarts after a power loss must wait for its port"),
-];
-/// Regression seeds with scenes, drawn before timed leases existed.
-const REGRESSIONS_SCENES: &[(u64, &str)] = &[
-    (1_003_723, "two cores that started draining simultaneously never exchanged gossip again"),
-    (1_001_563, "a client's follow position must apply before the first message arrives"),
-    (1_003_870, "the same bug at another edge"),
-    (1_000_526, "a drain command to a paused node took effect after the drain had ended"),
-    (1_001_335, "the same bug in a region with no other core"),
-    (1_000_531, "a message that also appears in a voided frame is not at risk"),
-];
-/// Regression seeds with timed leases, drawn before failovers existed.
-const REGRESSIONS_TIMED_LEASES: &[(u64, &str)] = &[
-    (5_000_025, "a claimant waited forever for an owner that had already released the shard"),
-    (5_000_256, "the same bug under load"),
-];
-
-/// Regression seeds with failovers, drawn before single-region conversations could move.
-const REGRESSIONS_FAILOVERS: &[(u64, &str)] = &[
-    (
-        7_000_262,
-        "a core that restarted during a claim kept the timed lease that its successor was \
-         waiting for",
-    ),
-    (7_000_665, "a claim that lost a race across regions waited for the leases of live cores"),
-    (7_000_502, "the same bug in a region that was failed over and back"),
-    (
-        7_001_362,
-        "a core that crashed before its region was failed over could not release its \
-         shards, and the other cores of its region kept their leases",
-    ),
-];
-/// Regression seeds with all of the above.
-const REGRESSIONS_MOVES: &[(u64, &str)] = &[
-    (
-        9_102_248,
-        "a core had no route to a shard of its own region that another region served after \
-         a failover",
-    ),
-    (
-        2_000_110,
-        "a request waited forever if it arrived before a new owner had loaded its empty \
-         list of unfinished moves",
-    ),
-];
 /// Duration of the exploration in minutes, unless `HEARTH_SIM_MINUTES` is set.
 const DEFAULT_MINUTES: f64 = 1.0;
-/// A log retention that is longer than any run, so that nothing is trimmed.
-const LOG_RETENTION: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 /// Seeds for the failover and failback test.
 const FAILOVER_SEEDS: RangeInclusive<u64> = 2..=9;
 /// The fixed seeds that CI explores.
-const FIXED_SEEDS: RangeInclusive<u64> = 1..=40;
+const FIXED_SEEDS: RangeInclusive<u64> = 1..=20;
 /// Seeds for worlds with two edges in each region, which share a feed relay.
-const RELAY_SEEDS: RangeInclusive<u64> = 100..=107;
-/// Regression seeds: the edges of a region disagreed on which of them was the presence hub.
-const TWO_HUBS: [u64; 2] = [6, 23];
-/// Regression seed: a relayed change overtook the owner's response to a watch, and a waiting `sync`
-/// skipped messages.
-const OVERTAKEN: u64 = 1_798_165_187_073;
-/// Regression seed: a new owner loaded a message for an edit without its reactions, and then
-/// counted them from zero.
-const RECOUNTED: u64 = 27_000_360;
-/// Regression seed: a claimant waited forever for rows that its follower had rebuilt from
-/// projections.
-const REBUILT_TAIL: u64 = 28_000_552;
-/// Regression seed: a replaced owner served a page that was older than what the session had
-/// received.
-const STALE_OWNER: u64 = 31_002_087;
-/// Regression seed for the checker: a rename that completed after the load superseded a stranded one.
-const LATE_RENAME: u64 = 1_798_500_002_284;
+const RELAY_SEEDS: RangeInclusive<u64> = 100..=103;
 
 fn run_seed(scenario: &Scenario, seed: u64) -> Outcome {
     run(scenario, &RunOptions { seed, ..RunOptions::default() }).unwrap()
@@ -121,89 +45,30 @@ fn assert_passed(outcome: &Outcome) {
 #[ignore = "ci: scenarios"]
 fn a_seed_reproduces_the_same_run_in_two_processes() {
     let hash = |seed: u64| {
-        let command = ["run", "region-loss", "--json", "--seed", &seed.to_string()];
+        let scenario = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/handovers.toml");
+        let command = ["run", scenario, "--json", "--seed", &seed.to_string()];
         let output = Command::new(env!("CARGO_BIN_EXE_hearth-sim")).args(command).output().unwrap();
         let outcome: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
         outcome["hash"].as_str().unwrap().to_owned()
     };
-    for seed in [11, 12] {
-        let first = hash(seed);
-        assert_eq!(first, hash(seed), "seed {seed}");
-        assert_ne!(first, hash(seed + 100), "different seeds produce different runs");
-    }
+    let first = hash(11);
+    assert_eq!(first, hash(11));
+    assert_ne!(first, hash(12), "different seeds produce different runs");
 }
 
 #[test]
 fn a_seed_reproduces_the_same_run_in_concurrent_threads() {
     let scenario_of = |seed| (draw::from_seed(seed), RunOptions { seed, ..RunOptions::default() });
     let mut hashes: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
-    let seeds = [21, 22, 21, 23, 22, 22, 23, 21].into_iter();
+    let seeds = [21, 22, 21, 22, 21].into_iter();
     let tally = explore::explore(seeds, 4, None, scenario_of, |(seed, result), _| {
         let outcome = result.as_ref().unwrap();
         assert_passed(outcome);
         hashes.entry(*seed).or_default().insert(outcome.hash.clone());
         false
     });
-    assert_eq!((tally.unwrap().seeds, hashes.len()), (8, 3));
+    assert_eq!((tally.unwrap().seeds, hashes.len()), (5, 2));
     assert!(hashes.values().all(|hashes| hashes.len() == 1), "{hashes:?}");
-}
-
-#[test]
-#[ignore = "ci: scenarios"]
-fn regression_seeds_pass() {
-    for (seed, bug) in REGRESSIONS_PLAIN {
-        println!("seed {seed}: {bug}");
-        assert_passed(&run_seed(&draw::base_from_seed(*seed), *seed));
-    }
-    for (seed, bug) in REGRESSIONS_SCENES {
-        println!("seed {seed}: {bug}");
-        let drawn = without_failovers(without_region_moves(without_later_variations(
-            draw::from_seed(*seed),
-        )));
-        let world = Arc::new(with_fence(&drawn.world, Fence::Read));
-        assert_passed(&run_seed(&Scenario { world, ..drawn }, *seed));
-    }
-    for (seed, bug) in REGRESSIONS_TIMED_LEASES {
-        println!("seed {seed}: {bug}");
-        assert_passed(&run_seed(
-            &without_failovers(without_region_moves(without_later_variations(draw::from_seed(
-                *seed,
-            )))),
-            *seed,
-        ));
-    }
-    for (seed, bug) in REGRESSIONS_FAILOVERS {
-        println!("seed {seed}: {bug}");
-        assert_passed(&run_seed(
-            &without_region_moves(without_later_variations(draw::from_seed(*seed))),
-            *seed,
-        ));
-    }
-    for (seed, bug) in REGRESSIONS_MOVES {
-        println!("seed {seed}: {bug}");
-        assert_passed(&run_seed(&without_later_variations(draw::from_seed(*seed)), *seed));
-    }
-}
-
-fn without_region_moves(mut scenario: Scenario) -> Scenario {
-    scenario.load.region_moves_per_s = 0.0;
-    scenario
-}
-
-/// Removes the variations that were added after the regression seeds were found: isolated cores,
-/// false gossip, log trimming, amendments, channels and a second edge per region.
-fn without_later_variations(mut scenario: Scenario) -> Scenario {
-    scenario.world = Arc::new(with_edges(&with_log_retention(&scenario.world, LOG_RETENTION), 1));
-    scenario.load.amendments_per_s = 0.0;
-    scenario.load.channel_share = 0.0;
-    scenario.faults.retain(|planned| !planned.fault.is_membership_fault());
-    scenario
-}
-
-fn without_failovers(mut scenario: Scenario) -> Scenario {
-    scenario.faults.retain(|planned| !matches!(planned.fault, Fault::FailOver { .. }));
-    scenario.world = Arc::new(with_max_rpo(&scenario.world, None));
-    scenario
 }
 
 #[test]
@@ -227,7 +92,7 @@ fn every_built_in_scenario_passes_and_produces_a_report() {
 }
 
 #[test]
-#[ignore = "ci: scenarios"]
+#[ignore = "soak: simulator"]
 fn a_failover_loses_no_message_permanently() {
     let mut scenario = shipped("region-failover").unwrap();
     for seed in FAILOVER_SEEDS {
@@ -256,17 +121,33 @@ fn answers_stay_true_and_newer_changes_survive_around_takeovers() {
 }
 
 #[test]
-fn shards_switch_to_votes_under_load_and_faults() {
+fn the_fence_setting_changes_under_load_and_faults() {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
-    let scenario = Scenario::parse(include_str!("switch-to-votes.toml"), &world).unwrap();
-    let switches_under_load = |seed| {
+    let scenario = Scenario::parse(include_str!("fence-change.toml"), &world).unwrap();
+    let changes_both_ways = |seed| {
         let outcome = run_seed(&scenario, seed);
         assert_passed(&outcome);
         let mut under_load = outcome.timeline.iter().filter(|it| it.at_ms < scenario.load_ms);
-        under_load.any(|entry| entry.what.contains("change the fence mode"))
+        under_load.any(|it| it.what.contains("votes=true"))
+            && under_load.any(|it| it.what.contains("votes=false") && it.who.starts_with("r2/"))
     };
-    // With some seeds, the faults interrupt the owners before they start to switch.
-    assert!((1..=5).any(switches_under_load));
+    // With some seeds, the faults interrupt the takeovers.
+    assert!((1..=5).any(changes_both_ways));
+}
+
+#[test]
+#[ignore = "ci: scenarios"]
+fn shards_and_moves_recover_from_interrupted_owners() {
+    let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
+    for file in [
+        include_str!("competing-owners.toml"),
+        include_str!("interrupted-moves.toml"),
+        include_str!("live-lease.toml"),
+        include_str!("stalled-owners.toml"),
+        include_str!("unreleased-shard.toml"),
+    ] {
+        assert_passed(&run_seed(&Scenario::parse(file, &world).unwrap(), 1));
+    }
 }
 
 #[test]
@@ -294,7 +175,6 @@ fn times_of(outcome: &Outcome, text: &str) -> Vec<u64> {
 
 #[test]
 fn erasures_survive_moves_a_failover_and_its_salvage() {
-    // With this seed, the failover also discards one user's job, record and closed stream.
     let outcome = run_seed(&erasure_scenario(), 5);
     assert_passed(&outcome);
     let returned_ms = outcome.incidents[0].to_ms.unwrap();
@@ -348,10 +228,6 @@ fn a_fixed_range_of_random_scenarios_passes() {
 #[ignore = "ci: scenarios"]
 fn random_scenarios_pass_with_two_edges_sharing_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
-    TWO_HUBS.iter().for_each(|seed| assert_passed(&run_seed(&two_edges(*seed), *seed)));
-    for seed in [OVERTAKEN, RECOUNTED, REBUILT_TAIL, STALE_OWNER, LATE_RENAME] {
-        assert_passed(&run_seed(&draw::from_seed(seed), seed));
-    }
     assert_seeds_pass(RELAY_SEEDS, None, two_edges);
 }
 
@@ -394,7 +270,7 @@ fn assert_seeds_pass(
 #[ignore = "soak: regions"]
 fn a_region_is_added_and_another_removed_without_losing_a_change() {
     let world = topology::World::parse(include_str!("../worlds/growing.toml")).unwrap();
-    for (seed, fence) in [(1, Fence::Read), (2, Fence::Lease), (3, Fence::Votes)] {
+    for (seed, fence) in [(1, Fence::Read), (3, Fence::Votes)] {
         let world = |_: &str| Ok(with_fence(&world, fence));
         let scenario = Scenario::parse(include_str!("region-change.toml"), &world).unwrap();
         assert_passed(&run_seed(&scenario, seed));

@@ -71,8 +71,6 @@ section! {
         /// How the owner of a multi-region shard confirms its ownership. "votes" commits in one
         /// round trip between regions and has the fastest takeover. "read" takes two round trips
         /// but fewer database requests, and replaces "votes" in a zone of more than seven regions.
-        /// "lease" takes one round trip with the requests of "read", but assumes bounded clock
-        /// drift and adds 5 s to a takeover.
         fence: Fence = default(r#""votes""#),
         /// Recovery point objective for automatic failover. A failed region is failed over
         /// automatically if its single-region shards can lose at most this many seconds of data. If

@@ -166,8 +166,8 @@ fn every_error_names_its_line_and_a_hint() {
         ("lat = 60.0", "lat = \"60\"", "line 5: invalid type for \"lat\": expected float"),
         (
             "fence = \"read\"",
-            "fence = \"paxos\"",
-            "line 28: invalid value for \"fence\": unknown variant `paxos`, expected one of `votes`, `read`, `lease`",
+            "fence = \"lease\"",
+            "line 28: invalid value for \"fence\": unknown variant `lease`, expected `votes` or `read`",
         ),
         (
             "fence = \"read\"",

@@ -17,7 +17,7 @@ use super::Runner;
 use crate::input::Input;
 use crate::owner::{OwnerOptions, OwnerTask, ShutdownNotice, TermEnd, Warmup};
 use crate::ownership::fast_claim::Acquired;
-use crate::ownership::{DesiredOwner, fence_mode, handover};
+use crate::ownership::{DesiredOwner, handover};
 use crate::replication::salvage::Salvager;
 use crate::shard_table::ShardState;
 use crate::votes::{Phase, VoteCollector};
@@ -41,8 +41,6 @@ const OWNER_HINT_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 enum StopReason {
     Successor(NodeId),
-    /// The next term of this core will have another fence mode.
-    ModeSwitch,
     Stopping,
 }
 
@@ -55,9 +53,6 @@ impl Runner {
     ) {
         let started_at = Instant::now();
         self.discard_handoffs();
-        if std::mem::take(&mut self.is_switching_mode) {
-            self.handoff_until = None;
-        }
         let handle = warmup.handle();
         let serving = OwnerTask::start(self.options(collector.clone()), &term, warmup);
         term.tail = Vec::new();
@@ -65,7 +60,7 @@ impl Runner {
         self.state.send_replace(ShardState::Serving(handle));
         let (reason_tx, mut reason) = watch::channel(StopReason::Stopping);
         let drain = async {
-            reason_tx.send_replace(self.wait_for_stop(term.ack_by).await);
+            reason_tx.send_replace(self.wait_for_stop().await);
             // A successor needs a full claim unless the term is recorded.
             if let Some(collector) = &collector {
                 collector.reached(Phase::Recorded).await;
@@ -105,17 +100,13 @@ impl Runner {
         }
     }
 
-    async fn wait_for_stop(&mut self, ack_by: AckBy) -> StopReason {
-        let Self { shared, shard, desired_owner, handoff_until, draining, .. } = self;
+    async fn wait_for_stop(&mut self) -> StopReason {
+        let Self { shared, desired_owner, handoff_until, draining, .. } = self;
         let stopping = shared.tasks.stopping();
         tokio::select! {
             successor = wait_for_successor(desired_owner, *handoff_until, draining) => {
-                // The successor may be too old to take over a voting term.
-                let must_switch = matches!(ack_by, AckBy::Votes(_))
-                    && fence_mode::is_outdated(shared, *shard, ack_by);
-                if must_switch { StopReason::ModeSwitch } else { StopReason::Successor(successor) }
+                StopReason::Successor(successor)
             }
-            () = fence_mode::wait_until_outdated(shared, *shard, ack_by) => StopReason::ModeSwitch,
             () = stopping.cancelled() => StopReason::Stopping,
         }
     }
@@ -142,16 +133,13 @@ impl Runner {
             self.release(term.epoch, term.nonce, end).await;
         }
         match reason {
-            StopReason::Successor(successor) => {
-                return self.hand_over(successor, None, notice).await;
-            }
-            StopReason::ModeSwitch => self.switch_mode(),
+            StopReason::Successor(successor) => self.hand_over(successor, None, notice).await,
             StopReason::Stopping => {
                 tracing::info!("stopped serving");
                 self.set_not_owner(None);
+                notice.end(&StreamEnd::Stopping);
             }
         }
-        notice.end(&StreamEnd::Stopping);
     }
 
     fn salvager(&self, term: &Term, inputs: mpsc::Sender<Input>) -> Salvager {

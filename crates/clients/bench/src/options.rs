@@ -125,7 +125,7 @@ pub(super) struct Common {
     pub(super) output: Output,
     /// The `fence` setting of the deployment's zone, or of the temporary mesh [default: votes; for
     /// latency also read]
-    #[arg(long, value_parser = ["votes", "read", "lease"])]
+    #[arg(long, value_parser = ["votes", "read"])]
     pub(super) fence: Option<String>,
     #[command(flatten, next_help_heading = "Local mesh")]
     pub(super) data: DataDir,

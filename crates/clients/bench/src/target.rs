@@ -217,8 +217,8 @@ async fn deployment(common: &Common) -> anyhow::Result<Target> {
         }
     }
     let users = Users::from_tokens(tokens, &regions[0].edges[0], &trust).await?;
-    let is_requested = |fence: &Fence| common.fence.as_deref() == Some(fence.name());
-    let fence = [Fence::Read, Fence::Lease].into_iter().find(is_requested).unwrap_or(Fence::Votes);
+    let is_read = common.fence.as_deref() == Some(Fence::Read.name());
+    let fence = if is_read { Fence::Read } else { Fence::Votes };
     let admins = AdminClient::new(options.admin.clone());
     ensure!(
         options.admin.is_empty() || admins.is_reachable().await,

@@ -4,8 +4,8 @@
 //! A core that should own a shard drives a [`takeover::Takeover`] until it yields a [`Term`],
 //! creates an [`owner::Owner`] from it, and serves until it is stopped. Owners exchange no
 //! messages. Conditional writes to the [`lease`] decide which core may write, and an old owner
-//! learns from the fence that its term has ended. The protocol does not rely on clocks, unless a
-//! zone or durability class requires a timed lease per process ([`core_lease`]), which [`renewal`]
+//! learns from the fence that its term has ended. The protocol does not rely on clocks, except that
+//! single-region failover requires a timed lease per process ([`core_lease`]), which [`renewal`]
 //! keeps alive and a claimant revokes. [`salvage`] recovers the rows that a takeover left behind in
 //! a lost region.
 //!

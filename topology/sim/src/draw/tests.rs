@@ -6,6 +6,11 @@ use super::*;
 /// Enough seeds to draw the rarest kind of fault.
 const SEEDS: u64 = 500;
 
+/// Generates the scenario of `seed` without a scene or variations.
+fn base_from_seed(seed: u64) -> Scenario {
+    base_scenario(&world_of(seed), seed)
+}
+
 #[test]
 fn the_same_seed_generates_the_same_scenario() {
     for seed in [0, 7, u64::MAX] {

@@ -26,8 +26,10 @@ config::section! {
         about: String = default(r#""""#),
         /// Name of a built-in world, or the path of a world file relative to this file.
         world: Option<Located<String>> = required(r#""three-regions""#),
-        /// Overrides `fence` in every zone of the world: "read" or "lease".
-        fence: Option<Fence> = optional(r#""lease""#),
+        /// Overrides `fence` in every zone of the world: "votes" or "read".
+        fence: Option<Fence> = optional(r#""read""#),
+        /// The `fence` setting of nodes that have restarted.
+        fence_after_restart: Option<Fence> = optional(r#""votes""#),
         /// Duration of the load in seconds.
         seconds: Option<f64> = required("40.0") in 1..=3_600,
         /// Seconds between the end of the last fault and the end of the load. Defaults to a quarter
@@ -76,10 +78,20 @@ fn read(root: &Table<'_>, load_world: LoadWorld<'_>) -> Option<Scenario> {
     let faults = root.accept_single_tables().tables("fault");
     let faults =
         faults.iter().filter_map(|it| faults::read(it, world.as_ref(), deadline_ms)).collect();
-    let (ScenarioFile { name, about, converge_ms, tick_ms, load, .. }, (load_ms, quiet_ms)) =
-        (file?, times?);
-    let (name, world) = (name?.value, Arc::new(world?));
-    Some(Scenario { name, about, world, load_ms, quiet_ms, converge_ms, tick_ms, load, faults })
+    let ScenarioFile { name, about, fence_after_restart, converge_ms, tick_ms, load, .. } = file?;
+    let (load_ms, quiet_ms) = times?;
+    Some(Scenario {
+        name: name?.value,
+        about,
+        world: Arc::new(world?),
+        fence_after_restart,
+        load_ms,
+        quiet_ms,
+        converge_ms,
+        tick_ms,
+        load,
+        faults,
+    })
 }
 
 fn quiet_ms(load_ms: u64, quiet_s: Option<&Located<f64>>, errors: &Diagnostics) -> u64 {

@@ -123,12 +123,12 @@ mod tests {
     fn every_built_in_world_gets_a_tenant_per_fence_mode() {
         for (name, text) in topology::world::SHIPPED {
             let world =
-                World::parse(&with_bench_tenants(text, &["read", "lease"]).unwrap()).unwrap();
+                World::parse(&with_bench_tenants(text, &["read", "votes"]).unwrap()).unwrap();
             let shipped = World::shipped(name).unwrap();
             let zones = world.tenants.iter().map(|tenant| world.zone(tenant.zone).unwrap());
             let regions = &shipped.zone(shipped.tenants[0].zone).unwrap().regions;
             let found: Vec<_> = zones.map(|zone| (zone.fence, &zone.regions)).collect();
-            assert_eq!(found, [(Fence::Read, regions), (Fence::Lease, regions)], "{name}");
+            assert_eq!(found, [(Fence::Read, regions), (Fence::Votes, regions)], "{name}");
             assert_eq!(world.tenants[1].limits.sends_per_second, u16::MAX);
         }
     }

@@ -1,5 +1,5 @@
-//! The timed lease of one incarnation of a core process. Shards with `fence = "lease"` and shards
-//! with single-region durability need it to acknowledge writes.
+//! The timed lease of one incarnation of a core process. Shards with single-region durability need
+//! it to acknowledge writes, if another region could take them over (R1).
 //!
 //! A core keeps its lease alive ([`Renewal`](super::Renewal)). A claimant that must be sure that
 //! the core has stopped waits for the lease to expire and then revokes it

@@ -36,9 +36,9 @@ pub enum FenceMode {
     /// A quorum read of the fence after every append. Does not rely on clocks.
     #[default]
     Read,
-    /// The timed lease of the owner's process ([`CoreLease`](super::CoreLease)). Relies on clock
-    /// drift staying within the configured rate. A single-region shard also reads the fence in its
-    /// region (R1).
+    /// For single-region shards: a read of the fence in the region, and then a check of the timed
+    /// lease of the owner's process ([`CoreLease`](super::CoreLease), R1). Relies on clock drift
+    /// staying within the configured rate.
     Lease,
     /// The votes of a majority of these regions. Does not rely on clocks. The claim of such a term
     /// records [`FenceMode::Read`], and its seal sets this mode (V6).

@@ -6,27 +6,18 @@
 
 use std::mem;
 
-use wire::{NodeId, RegionId};
+use wire::RegionId;
 
 use super::core_lease::{Beat, CoreLease, Timing, Uptime};
 use super::lease::{Cas, Nonce};
 use super::takeover::{Op, OpResult, TakeoverError};
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum RevocationScope {
-    /// All incarnations of all cores in a region, because there is no way to determine from outside
-    /// which of them still acknowledges under an older term (R1).
-    Region(RegionId),
-    /// All incarnations of a node, which include the one that owns the shard.
-    Node(NodeId),
-}
-
 /// The lease revocation state machine for one takeover.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct LeaseRevoker {
-    scope: RevocationScope,
-    /// The claimant's own incarnation, which is not revoked because it knows that it has stopped.
-    except: Nonce,
+    /// All incarnations of all cores in this region are revoked, because there is no way to
+    /// determine from outside which of them still acknowledges under an older term (R1).
+    region: RegionId,
     timing: Timing,
     step: Step,
 }
@@ -40,17 +31,13 @@ enum Step {
 }
 
 impl LeaseRevoker {
-    pub(super) fn of_region(region: RegionId, except: Nonce, timing: Timing) -> Self {
-        Self { scope: RevocationScope::Region(region), except, timing, step: Step::Read }
+    pub(super) fn new(region: RegionId, timing: Timing) -> Self {
+        Self { region, timing, step: Step::Read }
     }
 
-    pub(super) fn of_node(node: NodeId, except: Nonce, timing: Timing) -> Self {
-        Self { scope: RevocationScope::Node(node), except, timing, step: Step::Read }
-    }
-
-    /// Returns the next operation, or `None` once all leases in scope are revoked.
+    /// Returns the next operation, or `None` once all leases are revoked.
     pub(super) fn next(&self) -> Option<Op> {
-        let region = self.region();
+        let region = self.region;
         Some(match &self.step {
             Step::Read => Op::ReadCores { region },
             Step::Wait { until, .. } => Op::WaitUntil { until: *until },
@@ -82,23 +69,12 @@ impl LeaseRevoker {
 
     fn start_wait(&self, leases: Vec<CoreLease>, replied_at: Uptime) -> Step {
         let active =
-            leases.into_iter().filter(|lease| !lease.broken && lease.incarnation != self.except);
-        let heartbeats = active.filter(|lease| match &self.scope {
-            RevocationScope::Region(region) => lease.node.region == *region,
-            RevocationScope::Node(node) => lease.node == *node,
-        });
-        let heartbeats: Vec<_> = heartbeats.map(|lease| (lease.incarnation, lease.beat)).collect();
+            leases.into_iter().filter(|lease| !lease.broken && lease.node.region == self.region);
+        let heartbeats: Vec<_> = active.map(|lease| (lease.incarnation, lease.beat)).collect();
         if heartbeats.is_empty() {
             return Step::Done;
         }
         Step::Wait { until: replied_at.after(self.timing.claim_wait()), heartbeats }
-    }
-
-    fn region(&self) -> RegionId {
-        match &self.scope {
-            RevocationScope::Region(region) => *region,
-            RevocationScope::Node(node) => node.region,
-        }
     }
 }
 
@@ -109,7 +85,6 @@ mod tests {
     use super::*;
     use crate::shard::core_lease::ClockError;
 
-    const OWN_NONCE: Nonce = Nonce(9);
     const REGION: RegionId = RegionId(1);
 
     fn timing() -> Timing {
@@ -137,7 +112,7 @@ mod tests {
 
     #[test]
     fn every_incarnation_in_a_region_is_revoked_after_the_wait() {
-        let mut lease_revoker = LeaseRevoker::of_region(REGION, OWN_NONCE, timing());
+        let mut lease_revoker = LeaseRevoker::new(REGION, timing());
         lease_revoker.on(OpResult::Unknown).unwrap();
         supply_leases(
             &mut lease_revoker,
@@ -157,7 +132,7 @@ mod tests {
     #[test]
     fn a_renewed_lease_restarts_the_wait() {
         for refused in [OpResult::Cas(Cas::Refused), OpResult::Unknown] {
-            let mut lease_revoker = LeaseRevoker::of_region(REGION, OWN_NONCE, timing());
+            let mut lease_revoker = LeaseRevoker::new(REGION, timing());
             supply_leases(
                 &mut lease_revoker,
                 vec![core("a", 1, 5, false), core("b", 3, 7, false)],
@@ -178,25 +153,9 @@ mod tests {
     }
 
     #[test]
-    fn all_incarnations_of_a_node_except_our_own_are_revoked() {
-        let node: NodeId = "r1/core/a".parse().unwrap();
-        let mut lease_revoker = LeaseRevoker::of_node(node.clone(), OWN_NONCE, timing());
-        supply_leases(
-            &mut lease_revoker,
-            vec![core("a", 9, 3, false), core("a", 1, 5, false), core("b", 3, 7, false)],
-            0,
-        );
-        lease_revoker.on(OpResult::Clock(at(10))).unwrap();
-        assert_eq!(
-            lease_revoker.next(),
-            Some(Op::RevokeCores { region: REGION, heartbeats: vec![(Nonce(1), Beat(5))] })
-        );
-        let mut lease_revoker = LeaseRevoker::of_node(node, OWN_NONCE, timing());
-        supply_leases(
-            &mut lease_revoker,
-            vec![core("a", 9, 3, false), core("a", 1, 5, true), core("b", 3, 7, false)],
-            0,
-        );
+    fn leases_that_are_already_revoked_need_no_wait() {
+        let mut lease_revoker = LeaseRevoker::new(REGION, timing());
+        supply_leases(&mut lease_revoker, vec![core("a", 1, 5, true)], 0);
         assert_eq!(lease_revoker.next(), None, "no lease is left to wait for");
     }
 }

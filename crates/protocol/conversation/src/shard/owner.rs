@@ -2,8 +2,8 @@
 //! several in flight, and determines which slots may be acknowledged.
 //!
 //! A slot may be acknowledged once it and all earlier slots are durable, **and** a check made after
-//! that has confirmed the term ([`AckBy`]). The check is a read of the fence, a comparison of the
-//! clock with the timed lease, or both. One check can cover many slots. A newer epoch in the fence
+//! that has confirmed the term ([`AckBy`]). The check is a read of the fence, which a check of the
+//! timed lease may have to follow. One check can cover many slots. A newer epoch in the fence
 //! ends the term, after which this owner acknowledges nothing further.
 //!
 //! For every frame, the driver calls [`Owner::next_slot`], encodes the frame, calls
@@ -286,7 +286,7 @@ impl Owner {
         let covers =
             if matches!(self.ack_by, AckBy::Votes(_)) { self.fenced } else { self.durable() };
         let Answers { decided, reading, fenced, .. } = self.answers;
-        let answers_wait = self.ack_by != AckBy::Lease && decided > reading && reading == fenced;
+        let answers_wait = decided > reading && reading == fenced;
         if covers <= self.reading && !answers_wait {
             return None;
         }
@@ -330,11 +330,11 @@ impl Owner {
     /// lease and there are slots to acknowledge or answers to confirm.
     #[must_use]
     pub fn start_clock_read(&self) -> Option<ClockRead> {
-        let (covers, answers) = match self.ack_by {
-            AckBy::Fence | AckBy::Votes(_) => return None,
-            AckBy::Lease => (self.durable(), self.answers.decided),
-            AckBy::FenceAndLease => (self.fenced, self.answers.fenced),
-        };
+        if !self.ack_by.uses_timed_lease() {
+            return None;
+        }
+        let covers = self.fenced;
+        let answers = self.answers.fenced;
         let is_needed = covers > self.acked || answers > self.answers.confirmed;
         (self.stopped.is_none() && is_needed).then_some(ClockRead { covers, answers })
     }

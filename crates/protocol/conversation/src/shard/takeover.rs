@@ -396,7 +396,7 @@ impl Takeover {
             epoch,
             nonce,
             start,
-            ack_by: AckBy::of(durability, sealed.fence_mode),
+            ack_by: AckBy::of(sealed.fence_mode),
             incarnation: self.claimant.incarnation.map(|incarnation| incarnation.nonce),
             starts: sealed.starts,
             checkpoint: tail.from(),

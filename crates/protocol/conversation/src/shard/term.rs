@@ -1,7 +1,7 @@
 //! The result of a takeover: the right to write a shard's log, and the checks required for each
 //! acknowledgement.
 
-use wire::{Durability, Epoch, Position, RegionId, Slot};
+use wire::{Epoch, Position, RegionId, Slot};
 
 use super::lease::{FenceMode, Fork, Nonce};
 use super::starts::Starts;
@@ -57,9 +57,6 @@ pub struct Loss {
 pub enum AckBy {
     /// A read of the fence at the quorum of the durability class.
     Fence,
-    /// A comparison of the clock with the timed lease (L3). The fence is still read, in case the
-    /// owner is idle or its clock is wrong.
-    Lease,
     /// A read of the fence at the region's local quorum, which detects claimants in the same
     /// region, followed by the lease check, which protects against claimants in other regions whose
     /// fence is not visible here (R1).
@@ -70,17 +67,16 @@ pub enum AckBy {
 
 impl AckBy {
     #[must_use]
-    pub fn of(durability: Durability, fence_mode: FenceMode) -> Self {
-        match (durability, fence_mode) {
-            (_, FenceMode::Read) => Self::Fence,
-            (Durability::MultiRegion, FenceMode::Lease) => Self::Lease,
-            (Durability::Region, FenceMode::Lease) => Self::FenceAndLease,
-            (_, FenceMode::Votes(voters)) => Self::Votes(voters),
+    pub fn of(fence_mode: FenceMode) -> Self {
+        match fence_mode {
+            FenceMode::Read => Self::Fence,
+            FenceMode::Lease => Self::FenceAndLease,
+            FenceMode::Votes(voters) => Self::Votes(voters),
         }
     }
 
     #[must_use]
     pub fn uses_timed_lease(self) -> bool {
-        matches!(self, Self::Lease | Self::FenceAndLease)
+        self == Self::FenceAndLease
     }
 }

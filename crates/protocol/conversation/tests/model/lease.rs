@@ -1,5 +1,9 @@
-//! Model checks of `fence = "lease"`. They show that rules L1-L7 of the timed lease are sufficient,
-//! and that each is necessary.
+//! Model checks of the timed lease. They show that rules L1-L7 are sufficient, and that each is
+//! necessary.
+//!
+//! The shard has single-region durability and every claimant is in another region, so no owner sees
+//! a successor's fence. Unlike in `across.rs`, all regions share the log. A takeover thus loses
+//! an acknowledged row only if the lease failed to stop the previous owner.
 //!
 //! In addition to the races in `main.rs`, they cover a zombie whose lease has expired, a pause
 //! between an append and the clock read, a renewal that races with a claim, a renewal, revocation
@@ -46,7 +50,7 @@ fn claiming_a_released_shard_without_waiting_is_safe() {
 }
 
 #[test]
-fn the_fence_mode_may_change_with_every_claim() {
+fn terms_with_and_without_a_timed_lease_can_be_mixed() {
     assert_safe(with_timed(timed(1, 2, 2), |timed| timed.mixed = true));
 }
 
@@ -128,7 +132,7 @@ fn a_tail_read_during_the_wait_misses_an_acknowledged_row() {
 }
 
 #[test]
-fn a_claimant_that_follows_its_own_fence_mode_skips_the_lease_wait() {
+fn a_claimant_that_follows_its_own_fence_mode_replaces_an_owner_that_has_no_lease() {
     assert_caught(
         Mutant::PreviousFenceModeIgnored,
         with_timed(timed(1, 2, 2), |timed| timed.mixed = true),

@@ -45,7 +45,7 @@ use search::Outcome;
 use world::{Bounds, Mutant, World};
 
 fn world(bounds: Bounds, mutant: Option<Mutant>) -> World {
-    let nodes = (0..bounds.claimants).map(|n| format!("r1/core/{n}").parse().unwrap()).collect();
+    let nodes = (1..=bounds.claimants).map(|n| format!("r{n}/core/1").parse().unwrap()).collect();
     World { bounds, mutant, nodes }
 }
 

@@ -29,7 +29,7 @@ use hearth_conversation::shard::owner::FenceRead;
 use hearth_conversation::shard::{
     Beat, Cas, Claimant, FenceMode, Incarnation, Lease, Nonce, Owner, Starts, Takeover,
 };
-use wire::{Durability, Epoch, NodeId, Position, RegionId, Slot};
+use wire::{Durability, Epoch, NodeId, Position, Slot};
 
 pub(crate) use timed::Timed;
 
@@ -48,7 +48,7 @@ pub(crate) struct Bounds {
     pub(crate) answers: u64,
     /// Whether owners may advance the checkpoint at any time.
     pub(crate) checkpoints: bool,
-    /// Bounds for `fence = "lease"`. If `None`, no process holds a timed lease.
+    /// Bounds for a single-region shard with timed leases. If `None`, the shard is multi-region.
     pub(crate) timed: Option<Timed>,
     /// Whether to apply reductions that give the same result with fewer states. See
     /// [`State::reduce`] and the uses of this flag.
@@ -105,7 +105,7 @@ pub(crate) enum Mutant {
     AckAfterRelease,
     /// A claimant reads the log tail while it is still waiting for the old lease to expire.
     TailReadBeforeLeaseExpiry,
-    /// A claimant decides whether to wait by its own fence mode instead of the previous owner's.
+    /// A claimant assumes that the previous owner has the same fence mode as itself.
     PreviousFenceModeIgnored,
 }
 
@@ -389,8 +389,8 @@ impl World {
             self.bounds.timed.map(|_| Incarnation { nonce: nonce(actor), timing: self.timing() });
         Claimant {
             nonce: nonce(actor),
-            region: RegionId(1),
-            durability: Durability::MultiRegion,
+            region: self.nodes[actor].region,
+            durability: self.durability(),
             fence_mode: self.fence_mode(actor),
             incarnation,
         }
@@ -403,9 +403,13 @@ impl World {
         }
     }
 
-    /// Returns whether any owner reads the fence.
+    fn durability(&self) -> Durability {
+        if self.bounds.timed.is_some() { Durability::Region } else { Durability::MultiRegion }
+    }
+
+    /// Returns whether an owner can see the fence of a claimant.
     fn uses_fence(&self) -> bool {
-        self.bounds.timed.is_none_or(|timed| timed.mixed)
+        self.durability() == Durability::MultiRegion
     }
 
     /// Returns `false` for mutants that acknowledge after their lease has ended, which the
@@ -461,13 +465,13 @@ impl World {
     }
 
     fn seal(&self, to: &mut State, actor: usize, epoch: Epoch, start: Slot) -> Cas {
-        if self.mutant == Some(Mutant::SealNotConditional) {
-            to.lease.starts.insert(epoch, start);
-            return Cas::Applied;
-        }
-        match to.lease.sealed_at(Durability::MultiRegion, epoch, nonce(actor), start) {
+        match to.lease.sealed_at(self.durability(), epoch, nonce(actor), start) {
             Some(sealed) => {
                 to.lease = sealed;
+                Cas::Applied
+            }
+            None if self.mutant == Some(Mutant::SealNotConditional) => {
+                to.lease.starts.insert(epoch, start);
                 Cas::Applied
             }
             None => Cas::Refused,

@@ -41,6 +41,11 @@ fn durable(owner: &mut Owner, slot: Slot) {
     assert_eq!(owner.on_append(slot, Appended::Durable), Ok(None));
 }
 
+fn read_fence(owner: &mut Owner) {
+    let read = owner.start_fence_read().unwrap();
+    owner.on_fence(read, Some(Epoch(3))).unwrap();
+}
+
 #[test]
 fn frames_take_consecutive_slots_from_the_start_of_the_term() {
     let mut owner = owner(7);
@@ -181,15 +186,17 @@ fn a_stopped_owner_acknowledges_nothing_more() {
 
 #[test]
 fn in_lease_mode_slots_durable_before_the_clock_read_are_acknowledged_until_expiry() {
-    let mut owner = owner_by(AckBy::Lease, 0);
+    let mut owner = owner_by(AckBy::FenceAndLease, 0);
     assert_eq!(owner.start_clock_read(), None);
     for frame in ["a", "b", "c"] {
         append(&mut owner, frame);
     }
     durable(&mut owner, Slot(0));
     durable(&mut owner, Slot(2));
+    read_fence(&mut owner);
     let read = owner.start_clock_read().unwrap();
     durable(&mut owner, Slot(1));
+    read_fence(&mut owner);
     assert_eq!(
         owner.on_clock(read.clone(), at(99), grant(100)),
         Ok(0..1),
@@ -206,7 +213,7 @@ fn in_lease_mode_slots_durable_before_the_clock_read_are_acknowledged_until_expi
 
 #[test]
 fn in_lease_mode_the_fence_acknowledges_nothing_but_still_ends_the_term() {
-    let mut owner = owner_by(AckBy::Lease, 0);
+    let mut owner = owner_by(AckBy::FenceAndLease, 0);
     let slot = append(&mut owner, "a");
     durable(&mut owner, slot);
     let read = owner.start_fence_read().unwrap();
@@ -241,10 +248,11 @@ fn a_single_region_owner_checks_the_lease_for_slots_confirmed_by_the_fence() {
 
 #[test]
 fn a_release_requires_all_slots_to_be_acknowledged_and_ends_the_term() {
-    let mut owner = owner_by(AckBy::Lease, 4);
+    let mut owner = owner_by(AckBy::FenceAndLease, 4);
     let slot = append(&mut owner, "a");
     assert_eq!(owner.release(), None, "a frame is still in flight");
     durable(&mut owner, slot);
+    read_fence(&mut owner);
     let read = owner.start_clock_read().unwrap();
     assert_eq!(owner.on_clock(read.clone(), at(1), grant(100)), Ok(4..5));
     assert_eq!(owner.release(), Some(Slot(5)));
@@ -305,23 +313,18 @@ fn the_fence_read_of_a_commit_also_confirms_earlier_answers() {
 
 #[test]
 fn under_a_timed_lease_an_answer_needs_the_same_checks_as_a_commit() {
-    for ack_by in [AckBy::Lease, AckBy::FenceAndLease] {
-        let mut owner = owner_by(ack_by, 0);
-        owner.on_answers(1);
-        let read = owner.start_fence_read();
-        assert_eq!(read.is_some(), ack_by == AckBy::FenceAndLease);
-        if let Some(read) = read {
-            assert_eq!(owner.start_clock_read(), None, "the fence was not read");
-            owner.on_fence(read, Some(Epoch(3))).unwrap();
-        }
-        let expired = owner.start_clock_read().unwrap();
-        owner.on_clock(expired, at(100), grant(100)).unwrap();
-        assert_eq!(owner.confirmed_answers(), 0);
-        let renewed = owner.start_clock_read().unwrap();
-        owner.on_answers(2);
-        owner.on_clock(renewed, at(100), grant(200)).unwrap();
-        assert_eq!(owner.confirmed_answers(), 1, "the second was decided after the reading");
-    }
+    let mut owner = owner_by(AckBy::FenceAndLease, 0);
+    owner.on_answers(1);
+    assert_eq!(owner.start_clock_read(), None, "the fence was not read");
+    read_fence(&mut owner);
+    let expired = owner.start_clock_read().unwrap();
+    owner.on_clock(expired, at(100), grant(100)).unwrap();
+    assert_eq!(owner.confirmed_answers(), 0);
+    let renewed = owner.start_clock_read().unwrap();
+    owner.on_answers(2);
+    read_fence(&mut owner);
+    owner.on_clock(renewed, at(100), grant(200)).unwrap();
+    assert_eq!(owner.confirmed_answers(), 1, "the second was decided after the reading");
 }
 
 fn voting_owner() -> Owner {

@@ -47,29 +47,17 @@ impl Claimant {
         &self,
         lease: &Lease,
     ) -> Result<Option<LeaseRevoker>, TakeoverError> {
-        if let Some(previous) = lease.remote_term(self.durability, self.region) {
-            // Claims made since the release are irrelevant, because none of them was sealed.
-            if lease.released.is_some() {
-                return Ok(None);
-            }
-            if previous.fence_mode == FenceMode::Read {
-                return Err(TakeoverError::Untimed { region: previous.region });
-            }
-            let Incarnation { nonce, timing } =
-                self.incarnation.ok_or(TakeoverError::NoTimedLease)?;
-            return Ok(Some(LeaseRevoker::of_region(previous.region, nonce, timing)));
+        let Some(previous) = lease.remote_term(self.durability, self.region) else {
+            return Ok(None);
+        };
+        // Claims made since the release are irrelevant, because none of them was sealed.
+        if lease.released.is_some() {
+            return Ok(None);
         }
-        let by_lease_alone =
-            self.durability == Durability::MultiRegion && lease.fence_mode == FenceMode::Lease;
-        // Another claim made after the release may seal before our claim, and then acknowledge.
-        let is_released = lease.released.is_some() && lease.sealed;
-        match &lease.owner {
-            Some(owner) if by_lease_alone && !is_released => {
-                let Incarnation { nonce, timing } =
-                    self.incarnation.ok_or(TakeoverError::NoTimedLease)?;
-                Ok(Some(LeaseRevoker::of_node(owner.clone(), nonce, timing)))
-            }
-            _ => Ok(None),
+        if previous.fence_mode == FenceMode::Read {
+            return Err(TakeoverError::Untimed { region: previous.region });
         }
+        let incarnation = self.incarnation.ok_or(TakeoverError::NoTimedLease)?;
+        Ok(Some(LeaseRevoker::new(previous.region, incarnation.timing)))
     }
 }

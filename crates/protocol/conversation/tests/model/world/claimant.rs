@@ -27,8 +27,10 @@ impl World {
                 {
                     lease.starts = early_starts.get_or_insert(lease.starts).clone();
                 }
-                if self.mutant == Some(Mutant::PreviousFenceModeIgnored) {
-                    lease.fence_mode = self.fence_mode(actor);
+                if self.mutant == Some(Mutant::PreviousFenceModeIgnored)
+                    && let Some(acting) = &mut lease.acting
+                {
+                    acting.fence_mode = self.fence_mode(actor);
                 }
                 let to = self.advance(to, actor, OpResult::Lease(lease));
                 found.push(Step { action: Action::ReadLease(actor), to });
@@ -212,7 +214,7 @@ impl World {
         };
         match machine.on(result) {
             Ok(()) => {}
-            Err(TakeoverError::Superseded { .. }) => {
+            Err(TakeoverError::Superseded { .. } | TakeoverError::Untimed { .. }) => {
                 to.actors[actor] = Actor::Gone;
                 return Ok(to);
             }

@@ -1,8 +1,8 @@
 //! The possible steps of an owner.
 
 use hearth_conversation::log::LogRow;
+use hearth_conversation::shard::Owner;
 use hearth_conversation::shard::owner::Appended;
-use hearth_conversation::shard::{AckBy, Owner};
 use wire::{Epoch, Position, Slot};
 
 use super::{Action, Actor, Mutant, QUORUM, READS, Read, State, Steps, World, frame};
@@ -45,7 +45,7 @@ impl World {
                 found.push(Step { action: Action::AppendDurable(actor, slot.0), to: Ok(to) });
             }
         }
-        if owner.ack_by() == AckBy::Lease {
+        if owner.ack_by().uses_timed_lease() {
             self.clock_steps(state, actor, found);
         } else {
             self.start_fence_read(state, actor, durable, found);

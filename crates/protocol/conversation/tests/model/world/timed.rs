@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use hearth_conversation::shard::renewal::{LeaseGrant, RenewalOp, RenewalResult};
 use hearth_conversation::shard::{
-    AckBy, Beat, Cas, ClockError, CoreLease, Nonce, Op, OpResult, Renewal, Timing, Uptime,
+    Beat, Cas, ClockError, CoreLease, Nonce, Op, OpResult, Renewal, Timing, Uptime,
 };
 
 use super::{Action, Actor, Mutant, PendingWrite, State, Steps, World, nonce};
@@ -27,7 +27,7 @@ pub(crate) struct Timed {
     pub(crate) ticks: u8,
     /// The highest beat that each incarnation may reach.
     pub(crate) beats: u64,
-    /// Whether every second claimant uses fence reads instead of a lease.
+    /// Whether every second claimant acknowledges without a timed lease.
     pub(crate) mixed: bool,
     /// Whether owners may release the shard.
     pub(crate) releases: bool,
@@ -267,7 +267,7 @@ impl World {
 
     /// Reads the clock and acknowledges the slots that were durable before the read.
     pub(super) fn clock_steps(&self, state: &State, actor: usize, found: &mut Steps) {
-        let Actor::Owner { owner, durable, .. } = &state.actors[actor] else { return };
+        let Actor::Owner { durable, .. } = &state.actors[actor] else { return };
         let out_of_order = self.mutant == Some(Mutant::AcksOutOfOrder);
         let Some(grant) = state.incarnations[actor].grant() else { return };
         for now in self.readings(state, false) {
@@ -277,14 +277,19 @@ impl World {
                 continue;
             }
             let mut to = state.clone();
+            let Actor::Owner { owner, .. } = &mut to.actors[actor] else { continue };
+            let epoch = owner.epoch();
+            // No claimant writes this region's fence, so the read needs no step of its own.
+            if let Some(read) = owner.start_fence_read() {
+                let acked = owner.on_fence(read, Some(epoch)).expect("the term has not ended");
+                assert!(acked.is_empty(), "the fence alone acknowledges nothing");
+            }
             if out_of_order && *durable != 0 {
                 found.push(Step {
                     action: Action::Acknowledge(actor),
                     to: to.acknowledge_at_once(actor),
                 });
             } else if let Some(ticket) = owner.start_clock_read() {
-                let Actor::Owner { owner, .. } = &mut to.actors[actor] else { continue };
-                let epoch = owner.epoch();
                 let acked =
                     owner.on_clock(ticket, now, Some(grant)).expect("the term has not ended");
                 found.push(Step {
@@ -352,7 +357,7 @@ impl State {
             let has_ended = incarnation.renewal.is_none()
                 || (expired && last && !may_be_confirmed(incarnation));
             match actor {
-                Actor::Owner { owner, .. } if has_ended && owner.ack_by() == AckBy::Lease => {
+                Actor::Owner { owner, .. } if has_ended && owner.ack_by().uses_timed_lease() => {
                     *actor = Actor::Gone;
                     incarnation.renewal = None;
                 }

@@ -65,40 +65,21 @@ fn claim(takeover: &mut Takeover, observed: &Lease) -> Lease {
 }
 
 #[test]
-fn in_lease_mode_the_owners_leases_are_revoked_before_the_claim() {
-    let mut takeover = Takeover::from_lease(&home(), timed(AWAY, Durability::MultiRegion)).unwrap();
-    revoke(&mut takeover, HOME, &[core("r1/core/1", 5), core("r1/core/1", 6)]);
-    claim(&mut takeover, &home());
-    assert_eq!(
-        takeover.next(),
-        Some(Op::WriteFence { epoch: Epoch(3) }),
-        "the fence is written in either mode"
-    );
-    takeover.on(OpResult::Fenced).unwrap();
-    takeover.on(OpResult::Marks { checkpoint: Some(at(2, 2)), committed: None }).unwrap();
-    takeover.on(OpResult::Tail(vec![])).unwrap();
-    takeover.on(OpResult::Cas(Cas::Applied)).unwrap();
-    let term = takeover.finished().unwrap();
-    assert_eq!((term.ack_by, term.incarnation, term.loss), (AckBy::Lease, Some(Nonce(70)), None));
-}
-
-#[test]
-fn a_released_shard_is_claimed_without_waiting_unless_it_was_claimed_since() {
-    let released = Lease { released: Some(Slot(4)), ..home() };
-    let takeover = Takeover::from_lease(&released, timed(HOME, Durability::MultiRegion)).unwrap();
-    assert!(matches!(takeover.next(), Some(Op::Claim { .. })));
-    let claimed = released.claimed(Epoch(2), &node(), Nonce(9), FenceMode::Lease).unwrap();
-    let takeover = Takeover::from_lease(&claimed, timed(HOME, Durability::MultiRegion)).unwrap();
-    assert_eq!(
-        takeover.next(),
-        Some(Op::ReadCores { region: HOME }),
-        "the other claimant may seal and acknowledge"
-    );
+fn a_superseded_claimant_stops_waiting_for_the_leases_of_live_cores() {
+    let mut takeover = cross_region(&Lease { released: Some(Slot(4)), ..home() }).unwrap();
+    let claimed = claim(&mut takeover, &home());
+    let leases = vec![core("r1/core/1", 5)];
+    takeover.on(OpResult::Cores { leases, replied_at: secs(100) }).unwrap();
+    takeover.on(OpResult::Clock(secs(110))).unwrap();
+    takeover.on(OpResult::Cas(Cas::Refused)).unwrap();
+    assert_eq!(takeover.next(), Some(Op::ReadLease));
+    let newer = claimed.claimed(claimed.epoch, &node(), Nonce(9), FenceMode::Lease).unwrap();
+    assert!(matches!(takeover.on(OpResult::Lease(newer)), Err(TakeoverError::Superseded { .. })));
 }
 
 #[test]
 fn the_lease_row_is_reread_if_the_owner_is_alive_since_it_may_have_released_the_shard() {
-    let mut takeover = Takeover::from_lease(&home(), timed(HOME, Durability::MultiRegion)).unwrap();
+    let mut takeover = cross_region(&home()).unwrap();
     takeover
         .on(OpResult::Cores { leases: vec![core("r1/core/1", 5)], replied_at: secs(100) })
         .unwrap();
@@ -112,10 +93,6 @@ fn the_lease_row_is_reread_if_the_owner_is_alive_since_it_may_have_released_the_
 #[test]
 fn a_claimant_without_a_timed_lease_cannot_take_over_from_an_owner_with_one() {
     let untimed = |region, durability| Claimant::untimed(OWN_NONCE, region, durability);
-    assert_eq!(
-        Takeover::from_lease(&home(), untimed(HOME, Durability::MultiRegion)),
-        Err(TakeoverError::NoTimedLease)
-    );
     assert_eq!(
         Takeover::from_lease(&home(), untimed(AWAY, Durability::Region)),
         Err(TakeoverError::NoTimedLease)
@@ -169,6 +146,7 @@ fn a_takeover_from_another_region_revokes_all_leases_and_reports_the_loss() {
     takeover.on(OpResult::Lease(sealed.clone())).unwrap();
     let term = takeover.finished().unwrap();
     assert_eq!(term.ack_by, AckBy::FenceAndLease);
+    assert_eq!(term.incarnation, Some(Nonce(70)));
     assert_eq!(term.loss, Some(Loss { from: HOME, frames_min: 5 }), "slots 4 to 8");
     assert_eq!(term.forks, sealed.forks);
     let old = Starts::from_iter([(Epoch(2), Slot(2))]);
