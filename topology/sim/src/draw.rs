@@ -183,23 +183,12 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
         let retention = Duration::from_millis(rng.random_range(LOG_RETENTION_MS));
         scenario.world = Arc::new(with_log_retention(&scenario.world, retention));
     }
-    // A session at an edge without features cannot detect changes lost in a failover.
-    if scenario.fails_over() {
-        for planned in &mut scenario.faults {
-            if let Fault::RollingRestart { is_upgrade: older } = &mut planned.fault {
-                *older = false;
-            }
-        }
-    }
     let mut rng = ScenarioRng::new(world, seed.rotate_left(56) ^ MEMBERSHIP_SALT);
     if rng.inner.random_ratio(1, 6) {
         scenario.faults.push(rng.membership_fault(scenario.load_ms - QUIET_MS));
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
-    // Channels cannot be created while older nodes are running.
-    if !scenario.is_upgrade()
-        && SmallRng::seed_from_u64(seed.rotate_left(28) ^ CHANNELS_SALT).random_ratio(1, 6)
-    {
+    if SmallRng::seed_from_u64(seed.rotate_left(28) ^ CHANNELS_SALT).random_ratio(1, 6) {
         scenario.load.channel_share = 1.0;
     }
     if SmallRng::seed_from_u64(seed.rotate_left(20) ^ EDGES_SALT).random_ratio(1, 5) {

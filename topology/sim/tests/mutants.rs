@@ -112,6 +112,9 @@ fn detect(mutant: Mutant) -> Option<String> {
     (1..=SEEDS_MAX).find_map(|seed| {
         let (scenario, options) = scenario_of(seed);
         let violation = run(&scenario, &options).ok()?.broken.into_iter().next()?;
+        Mutant::enable(None).unwrap();
+        let control = run(&scenario, &RunOptions { mutant: None, ..options }).unwrap();
+        assert!(control.held, "seed {seed} also fails without {mutant}: {:?}", control.broken);
         Some(format!("seed {seed} violates {}: {}", violation.invariant, violation.what))
     })
 }

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use hearth_sim::explore::{self, cores};
-use hearth_sim::fault::Fault;
 use hearth_sim::outcome::Outcome;
 use hearth_sim::run::{RunOptions, run};
 use hearth_sim::scenario::shipped::{SHIPPED, shipped};
@@ -22,8 +21,6 @@ use topology::world::Fence;
 
 /// Duration of the exploration in minutes, unless `HEARTH_SIM_MINUTES` is set.
 const DEFAULT_MINUTES: f64 = 1.0;
-/// Seeds for the failover and failback test.
-const FAILOVER_SEEDS: RangeInclusive<u64> = 2..=9;
 /// The fixed seeds that CI explores.
 const FIXED_SEEDS: RangeInclusive<u64> = 1..=20;
 /// Seeds for worlds with two edges in each region, which share a feed relay.
@@ -92,10 +89,21 @@ fn every_built_in_scenario_passes_and_produces_a_report() {
 }
 
 #[test]
-#[ignore = "soak: simulator"]
+#[ignore = "ci: scenarios"]
 fn a_failover_loses_no_message_permanently() {
+    assert_failovers_recover(2..=3);
+}
+
+#[test]
+#[ignore = "soak: simulator"]
+fn a_failover_loses_no_message_with_more_seeds() {
+    assert_failovers_recover(4..=9);
+}
+
+/// Odd seeds use channels instead of groups.
+fn assert_failovers_recover(seeds: RangeInclusive<u64>) {
     let mut scenario = shipped("region-failover").unwrap();
-    for seed in FAILOVER_SEEDS {
+    for seed in seeds {
         scenario.load.channel_share = (seed % 2) as f64;
         let outcome = run_seed(&scenario, seed);
         assert_passed(&outcome);

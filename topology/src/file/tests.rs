@@ -47,7 +47,7 @@ loss = 0.01
 "#;
 
 fn errors(text: &str) -> Vec<String> {
-    parse(text).unwrap_err().0.iter().map(ToString::to_string).collect()
+    World::parse(text).unwrap_err().0.iter().map(ToString::to_string).collect()
 }
 
 /// Returns the single error that results from replacing `from` with `to` in [`GOOD`].
@@ -60,7 +60,7 @@ fn error_after_replace(from: &str, to: &str) -> String {
 
 #[test]
 fn a_valid_file_is_parsed_correctly() {
-    let world = parse(GOOD).unwrap();
+    let world = World::parse(GOOD).unwrap();
     assert_eq!(world.name, "good");
     assert_eq!(
         world.regions.iter().map(|r| (r.id.0, r.cores, r.edges)).collect::<Vec<_>>(),
@@ -274,7 +274,7 @@ fn all_errors_are_reported_together_in_line_order() {
         .replacen("cores = 3", "cores = 0", 1)
         .replacen("zone = \"two\"", "zone = \"three\"", 1)
         .replacen("delay_ms = 30", "delay = 30", 1);
-    let errors = parse(&text).unwrap_err().0;
+    let errors = World::parse(&text).unwrap_err().0;
     assert_eq!(
         errors.iter().map(|error| error.line).collect::<Vec<_>>(),
         [5, 13, 36, 40, 42],
@@ -300,7 +300,7 @@ fn an_empty_file_reports_every_missing_part() {
 #[test]
 fn a_single_table_is_read_as_a_list_of_one() {
     let text = include_str!("../../worlds/one-region.toml").replace("[[", "[").replace("]]", "]");
-    assert_eq!(parse(&text).unwrap().regions.len(), 1);
+    assert_eq!(World::parse(&text).unwrap().regions.len(), 1);
 }
 
 #[test]
@@ -328,9 +328,9 @@ fn every_default_and_example_has_the_type_of_its_key() {
 proptest::proptest! {
     #[test]
     fn malformed_certificates_never_cause_a_panic(noise in ".{0,200}", at in 0..GOOD.len(), cut in 0..60usize) {
-        let _ = parse(&noise);
+        let _ = World::parse(&noise);
         let end = (at + cut).min(GOOD.len());
-        let _ = parse(&format!("{}{noise}{}", &GOOD[..at], &GOOD[end..]));
-        let _ = parse(&format!("{}{}", &GOOD[..at], &GOOD[end..]));
+        let _ = World::parse(&format!("{}{noise}{}", &GOOD[..at], &GOOD[end..]));
+        let _ = World::parse(&format!("{}{}", &GOOD[..at], &GOOD[end..]));
     }
 }

@@ -151,7 +151,7 @@ impl Sessions {
     /// Drops every socket without a close handshake and resets the set. Returns the resume tickets.
     pub(super) async fn disconnect_all(&mut self) -> Vec<String> {
         self.tasks.shutdown().await;
-        std::mem::replace(self, Self::new()).tickets
+        std::mem::take(self).tickets
     }
 }
 

@@ -296,6 +296,8 @@ impl Ledger {
         if let Event::Disconnected { why: reason } = event {
             state.reconnects += 1;
             state.record_error(format!("{client}: {reason}"));
+        } else if let Event::Closed { why: reason } = event {
+            state.record_error(format!("{client} was closed: {reason}"));
         } else if let Event::Error(error) = event {
             let error = format!("{client}: {}: {}", error.code, error.message);
             state.client_errors.push(error.clone());

@@ -1,6 +1,7 @@
 //! The receiving clients: one per region, each following every conversation.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::{Client, Event, Events, Options};
@@ -13,6 +14,8 @@ use crate::ledger::Ledger;
 pub struct Watchers {
     watchers: Vec<Watcher>,
     tasks: JoinSet<()>,
+    /// Set before the clients are closed on purpose.
+    is_closing: Arc<AtomicBool>,
 }
 
 pub struct Watcher {
@@ -45,6 +48,7 @@ impl Watchers {
     ) -> Result<Self, ConnectError> {
         let mut watchers = Vec::new();
         let mut tasks = JoinSet::new();
+        let is_closing = Arc::<AtomicBool>::default();
         for (index, region) in regions.iter().enumerate() {
             let name = format!("the watcher in {}", region.as_ref());
             let device = DeviceId::new(format!("watch-{index}")).expect("the device ID is valid");
@@ -55,7 +59,7 @@ impl Watchers {
                     .map_err(|error| ConnectError::Client(error.into()))?;
             }
             ledger.add_watcher(&name);
-            tasks.spawn(watch(name.clone(), events, Arc::clone(ledger)));
+            tasks.spawn(watch(name.clone(), events, Arc::clone(ledger), Arc::clone(&is_closing)));
             watchers.push(Watcher { name, client });
         }
         for Watcher { name, client } in &watchers {
@@ -64,7 +68,7 @@ impl Watchers {
             };
             ready.map_err(|error| ConnectError::Client(error.into()))?;
         }
-        Ok(Self { watchers, tasks })
+        Ok(Self { watchers, tasks, is_closing })
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Watcher> {
@@ -73,6 +77,7 @@ impl Watchers {
 
     /// Closes all watchers, and waits until their events are recorded.
     pub async fn close(mut self) {
+        self.is_closing.store(true, Ordering::Relaxed);
         for watcher in &self.watchers {
             watcher.client.close().await;
         }
@@ -80,9 +85,11 @@ impl Watchers {
     }
 }
 
-async fn watch(name: String, mut events: Events, ledger: Arc<Ledger>) {
+async fn watch(name: String, mut events: Events, ledger: Arc<Ledger>, is_closing: Arc<AtomicBool>) {
     while let Some(event) = events.next().await {
-        ledger.record_event(&name, &event);
+        if !(matches!(event, Event::Closed { .. }) && is_closing.load(Ordering::Relaxed)) {
+            ledger.record_event(&name, &event);
+        }
         if let Event::Message { conversation, message } = event {
             ledger.record_delivery(&name, conversation, &message);
         }

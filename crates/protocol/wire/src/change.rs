@@ -345,7 +345,7 @@ impl Event {
             }
             // In a direct conversation only the `ver` is sent.
             Self::Blocked(_) => Audience::Members,
-            Self::Table(_) => Audience::Nobody,
+            Self::Table(TableEvent::Listed(_) | TableEvent::Stored(_)) => Audience::Nobody,
             Self::Scrubbed(_) | Self::Closed(_) if !kind.is_chat() => Audience::Nobody,
             Self::Scrubbed(_) | Self::Expired(_) | Self::Mls(_) => Audience::Members,
             Self::Closed(_) => Audience::EachMember,

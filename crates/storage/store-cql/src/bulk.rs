@@ -131,7 +131,7 @@ impl ZoneTables {
     fn routing(&self, durability: Durability) -> Result<Routing, StoreError> {
         let Scylla { options, profiles, .. } = &self.handle.scylla;
         let any = ShardId { zone: self.zone, home: options.region, durability, n: 0 };
-        routing::for_shard(options, profiles, (any, durability), options.region)
+        routing::for_shard(options, profiles, any, durability, options.region)
             .map(Routing::for_rows)
     }
 

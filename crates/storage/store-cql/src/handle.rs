@@ -73,7 +73,7 @@ impl Handle {
     pub(super) fn routing(&self, shard: ShardId) -> Result<(Routing, &Statements), StoreError> {
         let class = if self.is_local { Durability::Region } else { shard.durability };
         let (options, profiles) = (&self.scylla.options, &self.scylla.profiles);
-        let routing = routing::for_shard(options, profiles, (shard, class), self.target_region)?;
+        let routing = routing::for_shard(options, profiles, shard, class, self.target_region)?;
         Ok((routing, self.statements(shard.zone)?))
     }
 

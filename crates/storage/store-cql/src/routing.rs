@@ -124,7 +124,8 @@ impl Routing {
 pub(super) fn for_shard(
     options: &ScyllaOptions,
     profiles: &Profiles,
-    (shard, durability): (ShardId, Durability),
+    shard: ShardId,
+    durability: Durability,
     target_region: RegionId,
 ) -> Result<Routing, StoreError> {
     let zone = shard.zone;

@@ -100,7 +100,7 @@ impl Handle {
             {
                 part = part_of(&key);
                 let overflows =
-                    !is_removal && !self.scylla.sender_budgets.take((*id, sender, part), now);
+                    !is_removal && !self.scylla.sender_budgets.take(*id, sender, part, now);
                 // A row that is removed may be in either of its two places.
                 if overflows || is_removal {
                     let name = CqlValue::Text(overflow_name(sender, &key));
@@ -175,7 +175,8 @@ impl Handle {
     /// Reads a row of a [`Partition::Sender`] from both of its possible places.
     async fn row_of_sender(
         &self,
-        (id, sender): (ConversationId, &UserId),
+        id: ConversationId,
+        sender: &UserId,
         kind: Kind,
         key: Vec<u8>,
     ) -> Result<Option<Bytes>, StoreError> {
@@ -246,7 +247,7 @@ impl Rows for Handle {
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError> {
         let key = id.key.to_bytes();
         if let Partition::Sender(conversation, sender) = &id.partition {
-            return self.row_of_sender((*conversation, sender), id.kind, key).await;
+            return self.row_of_sender(*conversation, sender, id.kind, key).await;
         }
         let (routing, statements) = self.row_routing(id.partition.conversation().shard)?;
         let mut values = self.partition_values(&id.partition, 0)?;

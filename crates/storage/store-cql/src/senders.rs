@@ -49,11 +49,7 @@ struct Window {
 
 impl Budgets {
     /// Counts a row. Returns `false` if it must overflow.
-    pub(super) fn take(
-        &self,
-        (id, sender, part): (ConversationId, &UserId, i8),
-        now: Instant,
-    ) -> bool {
+    pub(super) fn take(&self, id: ConversationId, sender: &UserId, part: i8, now: Instant) -> bool {
         let seed = xxh3_64_with_seed(&id.to_bytes(), part.unsigned_abs().into());
         let hash = xxh3_64_with_seed(sender.as_str().as_bytes(), seed);
         let index = usize::try_from(hash % COUNTERS as u64).expect("the remainder fits");
@@ -80,8 +76,8 @@ mod tests {
         let [bot, ann] = ["bot", "ann"].map(|user| UserId::new(user).unwrap());
         let (budgets, start) = (Budgets::default(), Instant::now());
         let times = (0..30 * 24 * 60 * 6).map(|n| start + Duration::from_secs(10 * n));
-        let shared = times.filter(|now| budgets.take((id, &bot, 3), *now)).count();
+        let shared = times.filter(|now| budgets.take(id, &bot, 3, *now)).count();
         assert_eq!(shared, 46_080);
-        assert!(budgets.take((id, &ann, 3), start), "other senders have their own budget");
+        assert!(budgets.take(id, &ann, 3, start), "other senders have their own budget");
     }
 }

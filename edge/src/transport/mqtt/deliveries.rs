@@ -176,11 +176,11 @@ impl Deliveries {
         let (topic, options) = self.route(frame, fields)?;
         let packet_id = options.is_acknowledged.then(|| self.next_packet_id());
         let packet = match version {
-            Version::V3 => version.publish((&topic, packet_id), json, Properties::default()),
+            Version::V3 => version.publish(&topic, packet_id, json, Properties::default()),
             Version::V5 => {
                 let (body, properties) = describe(&frame.kind, fields);
                 let payload = body.as_ref().map_or(json, String::as_bytes);
-                version.publish((&topic, packet_id), payload, properties)
+                version.publish(&topic, packet_id, payload, properties)
             }
         };
         // The standard has the server discard a packet that is too large (section 3.1.2.11.4).

@@ -175,7 +175,8 @@ impl Publishes {
     /// Appends the acknowledgements that are due. One that would exceed `bytes_max` has no properties.
     pub(super) fn acknowledge(
         &mut self,
-        (version, bytes_max): (Version, u32),
+        version: Version,
+        bytes_max: u32,
         out: &mut Vec<u8>,
     ) -> Result<(), Fatal> {
         while let Some(result) = self.pending.front_mut().and_then(|first| first.result.take()) {

@@ -192,8 +192,8 @@ impl Pump {
         }
         let bytes_max =
             if self.state.is_terse { 0 } else { self.state.deliveries.packet_bytes_max };
-        let style = (self.decoder.version(), bytes_max);
-        let acknowledged = self.state.publishes.acknowledge(style, &mut self.out);
+        let version = self.decoder.version();
+        let acknowledged = self.state.publishes.acknowledge(version, bytes_max, &mut self.out);
         acknowledged.map_err(|(reason, refusal)| End::Rejected(reason, Some(refusal)))
     }
 

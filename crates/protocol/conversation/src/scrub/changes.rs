@@ -289,8 +289,9 @@ fn without_anything(event: &Event) -> Event {
         | Event::Mls(_)
         | Event::Scrubbed(_)
         | Event::Expired(_)
-        | Event::User(_)
-        | Event::Table(_)
+        | Event::User(UserEvent::Joined(_) | UserEvent::Left(_) | UserEvent::Active(_))
+        | Event::User(UserEvent::ProfileChanged(_) | UserEvent::Configured(_))
+        | Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_))
         | Event::Unknown(_) => blank(),
     }
 }

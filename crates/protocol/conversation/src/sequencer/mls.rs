@@ -146,12 +146,12 @@ impl Conversation {
     ) -> Result<MlsDecision, Refusal> {
         match command {
             MlsCommand::Commit { client_msg_id, commit, verified } => {
-                self.decide_once(context, actor, (client_msg_id, &commit), stored, |request| {
+                self.decide_once(context, actor, client_msg_id, &commit, stored, |request| {
                     self.commit_events(context, request, commit.clone(), verified)
                 })
             }
             MlsCommand::Join { client_msg_id, device, key_package } => {
-                self.decide_once(context, actor, (client_msg_id, &key_package), stored, |request| {
+                self.decide_once(context, actor, client_msg_id, &key_package, stored, |request| {
                     self.join_events(request, device, key_package.clone())
                 })
             }
@@ -214,7 +214,8 @@ impl Conversation {
         &self,
         context: DecisionContext<'_>,
         actor: &Actor,
-        (client_msg_id, content): (ClientMsgId, &[u8]),
+        client_msg_id: ClientMsgId,
+        content: &[u8],
         stored: Option<&DedupeEntry>,
         events: impl FnOnce(MlsRequest) -> Result<Vec<Event>, Refusal>,
     ) -> Result<MlsDecision, Refusal> {

@@ -20,7 +20,6 @@ pub struct Joined {
     pub at_ver: u64,
     /// The position in that conversation of the change that caused the note. Notes are ordered by
     /// it, because a `ver` is reused after the loss of a region.
-    #[serde(default)]
     pub since: StreamPosition,
 }
 
@@ -33,7 +32,6 @@ pub struct Left {
     /// The `ver` at which the user was removed from that conversation.
     pub at_ver: u64,
     /// See [`Joined::since`].
-    #[serde(default)]
     pub since: StreamPosition,
 }
 

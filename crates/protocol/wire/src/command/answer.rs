@@ -29,7 +29,6 @@ pub struct Ack {
     /// True if an earlier request with this `client_msg_id` was already committed.
     pub duplicate: bool,
     /// The `ver` of the change.
-    #[serde(default)]
     pub ver: u64,
 }
 

@@ -75,7 +75,8 @@ impl Version {
     /// `id` is `None` at QoS 0.
     pub(crate) fn publish(
         self,
-        (topic, id): (&str, Option<u16>),
+        topic: &str,
+        id: Option<u16>,
         payload: &[u8],
         Properties(properties): Properties,
     ) -> Vec<u8> {
