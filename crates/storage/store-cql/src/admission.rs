@@ -8,27 +8,12 @@ use telemetry::queue;
 use tokio::sync::{Semaphore, SemaphorePermit, TryAcquireError};
 
 use super::call::unavailable;
-use super::routing::Routing;
+use super::routing::{Lane, Routing};
 
 /// A lane that crosses regions allows this many times more requests in flight, because they spend
 /// most of their time on the network. The factor is fixed: one that grew with the measured latency
 /// would send more requests to servers that are slow because they are overloaded.
 const CROSS_REGION_FACTOR: usize = 4;
-
-/// A request waits only for requests in the same lane.
-#[derive(Clone, Copy)]
-pub(super) struct Lane {
-    pub(super) traffic: Traffic,
-    pub(super) crosses_regions: bool,
-}
-
-#[derive(Clone, Copy)]
-pub(super) enum Traffic {
-    /// Logs, fences, progress marks and leases, on which commits and takeovers depend.
-    Commit,
-    /// Reads and writes of projection rows.
-    Rows,
-}
 
 pub(super) struct Admission {
     /// Indexed by the fields of [`Lane`].

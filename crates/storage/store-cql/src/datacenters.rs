@@ -7,7 +7,7 @@ use scylla::cluster::ClusterState;
 use wire::{Durability, ZoneId};
 
 use super::ScyllaOptions;
-use super::schema::SchemaIssue;
+use super::issue::SchemaIssue;
 
 /// Server counts of a datacenter, as seen by one connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -51,6 +51,7 @@ mod call;
 mod cores;
 mod failed_over;
 mod handle;
+mod issue;
 mod key_record;
 mod lease;
 mod outages;

@@ -15,13 +15,27 @@ use tokio::time::Instant;
 use wire::{Durability, RegionId, ShardId, ZoneId};
 
 use super::ScyllaOptions;
-use super::admission::{Lane, Traffic};
 use super::speculation::Speculation;
 
 /// Client-side timeout of one request. The servers time out after 2 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of schema changes, which wait for every server.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A request waits only for requests in the same lane.
+#[derive(Clone, Copy)]
+pub(super) struct Lane {
+    pub(super) traffic: Traffic,
+    pub(super) crosses_regions: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Traffic {
+    /// Logs, fences, progress marks and leases, on which commits and takeovers depend.
+    Commit,
+    /// Reads and writes of projection rows.
+    Rows,
+}
 
 /// The driver's execution profiles, which select the coordinators and the consistency level.
 pub(super) struct Profiles {

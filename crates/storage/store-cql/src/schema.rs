@@ -30,6 +30,7 @@ pub use self::region_change::RegionChange;
 use self::servers::Dialect;
 pub(super) use self::tables::row_table_graces;
 use self::tables::{ExistingTable, TABLES};
+pub use super::issue::SchemaIssue;
 use super::{ScyllaOptions, datacenters};
 
 /// The version of a new schema. Each format has its own hundred versions, so that a migration of
@@ -47,14 +48,6 @@ pub struct Step {
     pub version: i32,
     /// The statements, in execution order.
     pub statements: Vec<String>,
-}
-
-/// A problem with the schema or the cluster's configuration, and how to fix it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{problem}: {hint}")]
-pub struct SchemaIssue {
-    pub problem: String,
-    pub hint: String,
 }
 
 /// An error from reading or changing the schema.
