@@ -186,7 +186,18 @@ impl Harness {
 
     /// Starts the harness with custom limits, optional TLS and trusted proxies.
     pub(crate) async fn with_proxies(limits: Limits, tls: Option<Tls>, proxies: Proxies) -> Self {
-        let world = Arc::new(World::parse(WORLD).unwrap());
+        Self::in_world(WORLD, limits, tls, proxies).await
+    }
+
+    /// Starts in a zone that offers multi-region durability. Only its first region has nodes.
+    pub(crate) async fn with_three_regions() -> Self {
+        let zone = WORLD.replace(r#"["here"]"#, r#"["here", "there", "far"]"#);
+        let region = "[[region]]\nid = 3\nname = \"far\"\nlat = 0.0\nlon = 20.0\n";
+        Self::in_world(&(zone + region), Limits::default(), None, Proxies::default()).await
+    }
+
+    async fn in_world(world: &str, limits: Limits, tls: Option<Tls>, proxies: Proxies) -> Self {
+        let world = Arc::new(World::parse(world).unwrap());
         let ca = MeshCa::create().unwrap();
         let owner = Owner::new(world.clone());
         let cores: Vec<Mesh> =
@@ -266,12 +277,18 @@ impl Harness {
 
     /// Creates a group as if through another edge.
     pub(crate) fn group(&self, owner: &str, members: &[&str]) -> ConversationId {
+        self.group_with(Durability::Region, owner, members)
+    }
+
+    pub(crate) fn group_with(
+        &self,
+        durability: Durability,
+        owner: &str,
+        members: &[&str],
+    ) -> ConversationId {
         static GROUPS: AtomicU64 = AtomicU64::new(1);
         let random = u128::from(GROUPS.fetch_add(1, Ordering::Relaxed)).to_be_bytes();
-        let id = self
-            .world
-            .new_group_id(&tenant("demo"), RegionId(1), Durability::Region, random)
-            .unwrap();
+        let id = self.world.new_group_id(&tenant("demo"), RegionId(1), durability, random).unwrap();
         let members = members.iter().map(|name| user(name)).collect();
         self.execute(owner, id, UserCommand::CreateGroup { name: "tea".into(), members });
         id

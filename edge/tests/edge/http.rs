@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use wire::ConversationId;
 use wire::command::Query;
 
-use crate::harness::Harness;
+use crate::harness::{Harness, tenant, user};
 use crate::socket::{HttpResponse, http};
 
 impl Harness {
@@ -324,4 +324,22 @@ async fn a_local_mesh_issues_development_tokens_to_local_clients() {
     assert_eq!(post(json!({"user": "ann"})).await.status, 200);
     assert_eq!(post(json!({"user": "ann", "tenant": "nobody"})).await.status, 404);
     assert_eq!(post(json!({"user": ""})).await.status, 400);
+}
+
+#[tokio::test]
+async fn a_replaced_owners_page_that_lacks_a_delivered_message_is_read_again() {
+    let harness = Harness::with_three_regions().await;
+    let is_served = |name: &String| {
+        let stream = harness.world.user_stream_id(&tenant("demo"), &user(name)).unwrap();
+        stream.shard.home == wire::RegionId(1)
+    };
+    let name = (0..).map(|n| format!("user-{n}")).find(is_served).unwrap();
+    let group = harness.group_with(wire::Durability::MultiRegion, "ann", &[&name]);
+    let mut reader = harness.session(&name).await;
+    harness.send_message("ann", group, "m1", "hi");
+    reader.next_of("message.new").await;
+    harness.owner.homes().stale_pages = 2;
+    let page = harness.get(&name, &format!("/v1/conversations/{group}/messages")).await;
+    assert_eq!(page.body["messages"][0]["seq"], 1);
+    assert_eq!(harness.owner.homes().stale_pages, 0);
 }

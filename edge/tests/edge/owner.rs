@@ -47,6 +47,8 @@ pub(crate) struct Homes {
     pub(crate) newer: bool,
     /// If set, edges are redirected to this node as the owner.
     pub(crate) redirect_to: Option<wire::NodeId>,
+    /// Number of history pages to serve without the last message, as a replaced owner would.
+    pub(crate) stale_pages: usize,
     /// Commands received, with their request IDs.
     pub(crate) commands: Vec<(u64, Command)>,
     /// Queries received.
@@ -139,10 +141,16 @@ impl Owner {
             }
             ToOwner::Query { rid, actor, conversation, query } => {
                 homes.queries.push(query.clone());
-                Some(FromOwner::Reply {
-                    rid,
-                    result: homes.query(actor.as_ref(), conversation, query),
-                })
+                let mut result = homes.query(actor.as_ref(), conversation, query);
+                if homes.stale_pages > 0
+                    && let Ok(Answer::History { messages, head_seq, head_ver, .. }) = &mut result
+                {
+                    homes.stale_pages -= 1;
+                    messages.pop();
+                    *head_seq -= 1;
+                    *head_ver -= 1;
+                }
+                Some(FromOwner::Reply { rid, result })
             }
             ToOwner::Watch { rid, conversation, after_ver, users, after_epoch, relayed: _ } => {
                 homes.watch(stream, rid, conversation, after_ver.zip(Some(after_epoch)), &users);
