@@ -91,6 +91,8 @@ struct JournalEntry {
     #[serde(flatten)]
     entry: Entry,
     /// Whether an erasure has rewritten the entry, which is then already in the chain.
+    /// Services append a bare [`Entry`], which does not have this field.
+    #[serde(default)]
     redacted: bool,
 }
 

@@ -80,7 +80,8 @@ fn successive_full_policies_fit_into_a_table_entry_and_keep_their_grace() {
 
 #[test]
 fn an_unwritten_audit_entry_is_stored_with_the_policy_and_survives_later_policies() {
-    let mut stored = json!({"policy": {"keep_s": 10}, "previous": null, "effective_ms": 1});
+    let mut stored =
+        json!({"policy": {"keep_s": 10}, "previous": null, "effective_ms": 1, "unaudited": []});
     for keep_s in [20, 5, 30] {
         let loaded = serde_json::from_value(stored).unwrap();
         let schedule = put(loaded, 1_000, &json!({"keep_s": keep_s}));
