@@ -336,7 +336,7 @@ async fn a_node_waits_for_its_own_name_to_resolve() {
 async fn an_edge_serves_during_its_shutdown_delay() {
     let dir = ConfigDir::new();
     let edge = fs::read_to_string(dir.path("edge.toml")).unwrap();
-    dir.write("edge.toml", &edge.replace("delay_seconds = 0", "delay_seconds = 3600"));
+    dir.write("edge.toml", &edge.replace("delay_s = 0", "delay_s = 3600"));
     let process = dir.started().await;
     let Component::Edge(edge) = &process.node().unwrap().component else { panic!("not an edge") };
     let (http, url) =
