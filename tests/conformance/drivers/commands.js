@@ -57,5 +57,8 @@ export function driver({ Client, WebSocket, storeOf, report }) {
     watch: ({ peer }) => client.watchPresence([peer]),
     close: () => client.close(),
   };
-  return (command) => commands[command.do](command);
+  return async (command) => {
+    await commands[command.do](command);
+    report({ event: "completed", do: command.do });
+  };
 }

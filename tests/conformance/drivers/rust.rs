@@ -47,6 +47,7 @@ async fn main() {
             }
             _ => call(client.as_ref().unwrap(), &command).await,
         }
+        report(&json!({"event": "completed", "do": command["do"]}));
     }
     // Exit without closing the client, to simulate a crash.
     std::process::exit(0);

@@ -75,7 +75,7 @@ impl<'a> Lane<'a> {
             }
             LaneStep::Token { ttl_s } => {
                 self.token = token(self.mesh, self.tenant, &self.user, *ttl_s).await;
-                self.call(json!({"do": "token", "token": self.token})).await;
+                self.command(json!({"do": "token", "token": self.token})).await;
             }
             LaneStep::Send(messages) => self.send(messages).await?,
             LaneStep::Post(messages) => self.post(messages).await,
@@ -86,7 +86,7 @@ impl<'a> Lane<'a> {
                 let all = (0..times.unwrap_or(1)).map(|_| self.peer.request(method, &path, &body));
                 stream::iter(all).buffer_unordered(REQUESTS_MAX).count().await;
             }
-            LaneStep::Call(command) => self.call(command.clone()).await,
+            LaneStep::Call(command) => self.call(command).await?,
             LaneStep::Line(line) => self.proxy.set(*line).await,
             LaneStep::Fault(fault) => self.proxy.add(fault.clone()),
             LaneStep::Reload => self.driver.reload().await,
@@ -106,8 +106,8 @@ impl<'a> Lane<'a> {
             "do": "connect", "user": self.user, "edges": edges, "cursors": cursors,
             "silence_ms": silence_ms,
         });
-        self.call(json!({"do": "token", "token": self.token})).await;
-        self.call(connect).await;
+        self.command(json!({"do": "token", "token": self.token})).await;
+        self.command(connect).await;
     }
 
     async fn wait_until_in_inbox(&self, group: ConversationId) {
@@ -119,7 +119,16 @@ impl<'a> Lane<'a> {
         .await;
     }
 
-    async fn call(&mut self, mut command: Value) {
+    /// Sends a command and waits until it completes. The event of a change can arrive before the
+    /// response to its request, which would be lost if the scenario then ended and closed the proxy.
+    async fn call(&mut self, command: &Value) -> Verdict {
+        let completed = json!({"event": "completed", "do": command["do"]});
+        let earlier = self.driver.trace.find(&completed).len();
+        self.command(command.clone()).await;
+        self.driver.trace.expect(earlier + 1, &completed).await
+    }
+
+    async fn command(&mut self, mut command: Value) {
         command["conversation"] = json!(self.groups[MAIN]);
         command["peer"] = json!(self.peer.user);
         self.driver.send(&command).await;

@@ -76,7 +76,7 @@ pub(crate) enum LaneStep {
         body: Option<Value>,
         times: Option<usize>,
     },
-    /// Sends any other command to the driver, for the main group.
+    /// Sends any other command to the driver, for the main group, and waits until it completes.
     Call(Value),
     Line(NetworkState),
     Fault(Fault),
