@@ -17,12 +17,20 @@ use crate::outbox::Outbox;
 
 /// The tenant and user that a request's share of a resource is counted for. Both are `None` for a
 /// node's own request.
-pub(crate) type Holder = (Option<TenantId>, Option<UserId>);
+#[derive(Default)]
+pub(crate) struct Holder {
+    pub(crate) tenant: Option<TenantId>,
+    pub(crate) user: Option<UserId>,
+}
+
 /// Limits concurrent store reads, and serves waiting holders in turn.
 pub(crate) type Turns = limits::FairSemaphore<Option<TenantId>, Option<UserId>>;
 
 pub(crate) fn holder(actor: Option<&Actor>) -> Holder {
-    actor.map(|actor| (actor.tenant.clone(), actor.user.clone())).unzip()
+    Holder {
+        tenant: actor.map(|actor| actor.tenant.clone()),
+        user: actor.map(|actor| actor.user.clone()),
+    }
 }
 
 /// A handle to the owner task of a shard during one term.

@@ -151,8 +151,9 @@ impl Reads {
         &self,
         to: Arc<Outbox>,
         rid: u64,
-        (tenant, user): Holder,
-        (read, visible): (Read, Visible),
+        Holder { tenant, user }: Holder,
+        read: Read,
+        visible: Visible,
         committed: Slot,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
         let bound = if user.is_some() { self.admitted_per_user } else { usize::MAX };

@@ -1,4 +1,4 @@
-//! Notifies members' user streams of the messages that [`conversation::inbox::activity`] selects,
+//! Notifies members' user streams of the messages that [`conversation::activity`] selects,
 //! so that inboxes are sorted by activity.
 //!
 //! The responses are not awaited. Only a bounded number of notes can be outstanding for a home
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use conversation::inbox::activity;
+use conversation::activity;
 use conversation::log::LogFrame;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use lru::LruCache;

@@ -23,7 +23,7 @@ use super::receipts::Receipts;
 use super::relocation::Relocation;
 use super::rights;
 use super::scrub::Scrubs;
-use super::watch::{self, Watches};
+use super::watch::{self, Watch, Watches};
 use crate::feed::Feed;
 use crate::feed::replay::{self, After};
 use crate::input::{Input, OwnerRequest};
@@ -180,13 +180,13 @@ impl Dispatch {
                     after_epoch.filter(|_| self.decider.shard.durability == Durability::Region);
                 let after = after_ver.map(|ver| After { ver, epoch });
                 let to = ReplyTo { outbox: from, rid };
-                let target = (conversation, after);
-                self.watches.start(&mut self.feed, entry, to, target, &users, committed);
+                let watch = Watch { conversation, after, users: &users };
+                self.watches.start(&mut self.feed, entry, to, watch, committed);
             }
             OwnerRequest::Unwatch { conversation } => self.feed.unwatch(&from, &conversation),
             OwnerRequest::Signal { actor, signal, .. } => {
                 let shard = self.decider.shard;
-                self.receipts.receive(&self.feed, shard, entry, (&actor, &signal));
+                self.receipts.receive(&self.feed, shard, entry, &actor, &signal);
             }
             // Handled before requests are queued.
             OwnerRequest::Attach | OwnerRequest::Detach => {}

@@ -46,8 +46,8 @@ impl HeldReads {
         if !may_be_ahead || !has_messages || end <= pending.committed() {
             return Some(input);
         }
-        let (tenant, user) = input.request.holder();
-        let Ok(permit) = self.shares.try_acquire(tenant, user, 1) else {
+        let holder = input.request.holder();
+        let Ok(permit) = self.shares.try_acquire(holder.tenant, holder.user, 1) else {
             return unless_catching_up(input);
         };
         self.held.entry(end).or_default().push((input, permit));

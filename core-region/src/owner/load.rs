@@ -192,13 +192,13 @@ impl Loader {
     fn read(
         &self,
         id: ConversationId,
-        (tenant, user): Holder,
+        holder: Holder,
         early: Option<EarlyReads>,
     ) -> impl Future<Output = Loaded> + Send + use<> {
         let (store, permits) = (self.store.clone(), self.permits.clone());
         let (shard, starts) = (self.shard, self.starts.clone());
         async move {
-            let permit = || permits.acquire(tenant.clone(), user.clone());
+            let permit = || permits.acquire(holder.tenant.clone(), holder.user.clone());
             let mut rows = None;
             if let Some(early) = early {
                 let read = async {

@@ -61,7 +61,7 @@ impl MessageLookups {
         let (location, head_ver) = (entry.conversation.location().clone(), entry.committed_ver);
         Some(Box::pin(async move {
             let is_abandoned = |stamp| location.is_abandoned(stamp, &starts);
-            let loaded = read(&store, (id, head_ver), &needed, is_abandoned).await;
+            let loaded = read(&store, id, head_ver, &needed, is_abandoned).await;
             let loaded = loaded.unwrap_or_else(|error| {
                 // Treat the message as missing, so that requests that depend on it are rejected.
                 tracing::error!(%error, conversation = %id, seq = needed.seq, "failed to read a message from the store");
@@ -89,7 +89,8 @@ impl MessageLookups {
 /// change on top of its own effect.
 pub(super) async fn read(
     store: &Arc<dyn Store>,
-    (id, head_ver): (ConversationId, u64),
+    id: ConversationId,
+    head_ver: u64,
     needed: &RequiredMessage,
     is_abandoned: impl Fn(Position) -> bool,
 ) -> Result<LoadedMessage, StoreError> {

@@ -52,8 +52,7 @@ impl Queries {
             Plan::Confirm(outcome) => return decider.reply(entry, to, outcome),
             Plan::Read(read) => read,
         };
-        if let Some(fetch) = self.reads.fetch(to.outbox, to.rid, holder, (read, visible), committed)
-        {
+        if let Some(fetch) = self.reads.fetch(to.outbox, to.rid, holder, read, visible, committed) {
             self.tasks.spawn("read", fetch);
         }
     }

@@ -45,7 +45,8 @@ impl Receipts {
         feed: &Feed,
         shard: ShardId,
         entry: &mut Entry,
-        (actor, signal): (&Actor, &Signal),
+        actor: &Actor,
+        signal: &Signal,
     ) {
         let Signal::Receipt { read, seq, private, away } = *signal else { return };
         if entry.conversation.check_served_by(shard).is_err() {

@@ -119,7 +119,7 @@ impl Scrubs {
                 std::future::pending::<()>().await;
             }
             let is_abandoned = |stamp| location.is_abandoned(stamp, &starts);
-            let page = read(&store, (id, head_ver), &scrub, &is_abandoned).await;
+            let page = read(&store, id, head_ver, &scrub, &is_abandoned).await;
             let page = page.inspect_err(|error| {
                 tracing::error!(%error, conversation = %id, "failed to read the rows to scrub");
             });
@@ -139,7 +139,8 @@ fn commit(decider: &mut Decider, entry: &mut Entry, step: Step) -> Answer {
 
 async fn read(
     store: &Arc<dyn Store>,
-    (id, head_ver): (ConversationId, u64),
+    id: ConversationId,
+    head_ver: u64,
     scrub: &Scrub,
     is_abandoned: &(impl Fn(Position) -> bool + Sync),
 ) -> Result<Page, StoreError> {
@@ -157,7 +158,7 @@ async fn read(
     let reacted = scrub.reacted(&page);
     let reads = reacted
         .iter()
-        .map(|it| message_lookup::read(store, (id, head_ver), it, is_abandoned).boxed());
+        .map(|it| message_lookup::read(store, id, head_ver, it, is_abandoned).boxed());
     let loaded = all(reads).await?;
     page.reacted = reacted.iter().map(|it| it.seq).zip(loaded).collect();
     Ok(page)

@@ -362,7 +362,7 @@ impl OwnerTask {
             OwnerRequest::Signal { actor, conversation, signal } => {
                 if let Some(entry) = self.requests.cache.entry(conversation) {
                     let Dispatch { receipts, feed, decider, .. } = &mut self.dispatch;
-                    return receipts.receive(feed, decider.shard, entry, (actor, signal));
+                    return receipts.receive(feed, decider.shard, entry, actor, signal);
                 }
                 *conversation
             }

@@ -49,16 +49,23 @@ pub(super) struct Watches {
     pub(super) tasks: Tasks,
 }
 
+/// An edge's request to follow a conversation.
+pub(super) struct Watch<'a> {
+    pub(super) conversation: ConversationId,
+    /// The last change that the edge has received.
+    pub(super) after: Option<After>,
+    /// The users whose membership the edge wants to know.
+    pub(super) users: &'a [UserId],
+}
+
 impl Watches {
-    /// Starts a watch. All slots before `committed` are committed. `users` are the users whose
-    /// membership the edge wants to know.
+    /// Starts a watch. All slots before `committed` are committed.
     pub(super) fn start(
         &self,
         feed: &mut Feed,
         entry: &Entry,
         to: ReplyTo,
-        (conversation, after): (ConversationId, Option<After>),
-        users: &[UserId],
+        Watch { conversation, after, users }: Watch<'_>,
         committed: Slot,
     ) {
         let (head_ver, outbox) = (entry.committed_ver, to.outbox.clone());

@@ -35,7 +35,7 @@ use wire::{ConversationId, Durability, Epoch, ErrorCode, ShardId};
 use self::latest::Readers;
 use super::follower::Followers;
 use crate::heads::Heads;
-use crate::input::{Turns, holder};
+use crate::input::{Holder, Turns, holder};
 use crate::outbox::Outcome;
 use crate::reads::changes::needs_view;
 use crate::reads::inbox::Recent;
@@ -143,7 +143,7 @@ impl Replica {
         query: Query,
         as_of: AsOf,
     ) -> Outcome {
-        let (tenant, user) = holder(Some(&reader));
+        let Holder { tenant, user } = holder(Some(&reader));
         let inbox_pages;
         let (permits, pages) = if matches!(query, Query::Recent { .. }) {
             inbox_pages = Pages { read_permits: self.inbox_read_permits.clone(), ..pages.clone() };

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use conversation::inbox::activity;
+use conversation::activity;
 use conversation::log::LogFrame;
 use conversation::projection::project;
 use hearth_core_region::Limits;

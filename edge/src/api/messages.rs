@@ -158,7 +158,7 @@ pub(crate) async fn edit(
     let user = user.with_device(device)?;
     let edit = request.into_edit().map_err(|(code, message)| Refused::new(code, message))?;
     let client_msg_id = edit.draft.client_msg_id.clone();
-    amend(&shared, user, (&id, &seq), client_msg_id, Amendment::Edit(edit)).await
+    amend(&shared, user, &id, &seq, client_msg_id, Amendment::Edit(edit)).await
 }
 
 /// `DELETE /v1/conversations/{id}/messages/{seq}`
@@ -167,7 +167,7 @@ pub(crate) async fn delete(
     UserQuery(user, IdempotencyParams { client_msg_id }): UserQuery<IdempotencyParams>,
     PathParams([id, seq]): PathParams<2>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
-    amend(&shared, user, (&id, &seq), idempotency_key(client_msg_id)?, Amendment::Delete).await
+    amend(&shared, user, &id, &seq, idempotency_key(client_msg_id)?, Amendment::Delete).await
 }
 
 /// `PUT /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`
@@ -177,7 +177,7 @@ pub(crate) async fn react(
     PathParams([id, seq, emoji]): PathParams<3>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     let reaction = Amendment::React { emoji: emoji.into(), active: true };
-    amend(&shared, user, (&id, &seq), idempotency_key(client_msg_id)?, reaction).await
+    amend(&shared, user, &id, &seq, idempotency_key(client_msg_id)?, reaction).await
 }
 
 #[derive(Deserialize)]
@@ -204,12 +204,12 @@ pub(crate) async fn unreact(
         (Some(other), false) if other != user.actor.user => Reactors::User(other),
         (_, false) => {
             let reaction = Amendment::React { emoji: emoji.into(), active: false };
-            return amend(&shared, user, (&id, &seq), client_msg_id, reaction).await;
+            return amend(&shared, user, &id, &seq, client_msg_id, reaction).await;
         }
     };
     let command =
         |seq| UserCommand::RemoveReactions { client_msg_id, seq, emoji: emoji.into(), of };
-    change_message(&shared, user, (&id, &seq), command).await
+    change_message(&shared, user, &id, &seq, command).await
 }
 
 /// `GET /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`
@@ -239,19 +239,21 @@ fn idempotency_key(given: Option<String>) -> Result<ClientMsgId, Refused> {
 async fn amend(
     shared: &Shared,
     user: User,
-    path: (&str, &str),
+    id: &str,
+    seq: &str,
     client_msg_id: ClientMsgId,
     amendment: Amendment,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     let command = |seq| UserCommand::Amend { client_msg_id, seq, amendment };
-    change_message(shared, user, path, command).await
+    change_message(shared, user, id, seq, command).await
 }
 
 /// Submits the command that `command` builds for the message in the path.
 async fn change_message(
     shared: &Shared,
     user: User,
-    (id, seq): (&str, &str),
+    id: &str,
+    seq: &str,
     command: impl FnOnce(u64) -> UserCommand,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     let id = conversation(shared, &user, id)?;

@@ -24,7 +24,9 @@ const CHANGE_BYTES_MAX: usize = BODY_BYTES
 pub(super) async fn request(
     backfills: Arc<Backfills>,
     actor: Actor,
-    (conversation, query, as_user): (ConversationId, Query, bool),
+    conversation: ConversationId,
+    query: Query,
+    as_user: bool,
     gap: Option<Gap>,
     limit: u16,
 ) -> (Result<Answer, Refusal>, Option<Reservation>) {
@@ -33,7 +35,7 @@ pub(super) async fn request(
     let mut reservation = backfills.admission.reserve_page(&actor, bytes).await;
     let coalesced = match gap {
         Some(gap) => {
-            fetch(&backfills, &actor.tenant, conversation, gap, (limit, reservation.as_ref())).await
+            fetch(&backfills, &actor.tenant, conversation, gap, limit, reservation.as_ref()).await
         }
         None => None,
     };

@@ -242,7 +242,9 @@ impl Runner {
             let response = page::request(
                 self.backfills.clone(),
                 self.session.actor.clone(),
-                (conversation, query, as_user || is_filtered),
+                conversation,
+                query,
+                as_user || is_filtered,
                 job.gap().filter(|_| !is_filtered),
                 PAGE_SIZE / queries,
             );

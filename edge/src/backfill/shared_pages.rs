@@ -35,7 +35,8 @@ pub(super) async fn fetch(
     tenant: &TenantId,
     conversation: ConversationId,
     gap: Gap,
-    (limit, reservation): (u16, Option<&Reservation>),
+    limit: u16,
+    reservation: Option<&Reservation>,
 ) -> Option<Result<Answer, Refusal>> {
     let (epoch, min_ver) = backfills.route.interest(&conversation, |interest| {
         interest.epoch(&conversation).zip(interest.oldest_current_ver(&conversation))
@@ -55,8 +56,10 @@ pub(super) async fn fetch(
                 let flight = run_flight(
                     backfills.clone(),
                     tenant.clone(),
-                    (key.clone(), number),
-                    (gap, min_ver),
+                    key.clone(),
+                    number,
+                    gap,
+                    min_ver,
                     sender,
                 );
                 backfills.env.tasks.spawn_until_stop("page", flight);
@@ -88,11 +91,13 @@ fn is_older_than(page: &Answer, ver: u64) -> bool {
 async fn run_flight(
     backfills: Arc<Backfills>,
     tenant: TenantId,
-    (key, number): (Key, u64),
-    wanted: (Gap, u64),
+    key: Key,
+    number: u64,
+    gap: Gap,
+    min_ver: u64,
     sender: watch::Sender<Option<Arc<Page>>>,
 ) {
-    let page = Arc::new(load_page(&backfills, &tenant, &key, wanted).await);
+    let page = Arc::new(load_page(&backfills, &tenant, &key, gap, min_ver).await);
     sender.send_replace(Some(page.clone()));
     if page.is_fresh
         && let Ok(answer) = &page.answer
@@ -113,7 +118,8 @@ async fn load_page(
     backfills: &Arc<Backfills>,
     tenant: &TenantId,
     key: &Key,
-    (gap, min_ver): (Gap, u64),
+    gap: Gap,
+    min_ver: u64,
 ) -> Page {
     if let Some(answer) = cache_get(backfills, tenant, key).await
         && !is_older_than(&answer, min_ver)

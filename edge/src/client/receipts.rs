@@ -76,7 +76,8 @@ impl SentReceipts {
     pub(crate) fn record(
         &mut self,
         conversation: ConversationId,
-        (kind, seq): (ReceiptKind, u64),
+        kind: ReceiptKind,
+        seq: u64,
         head_seq: u64,
     ) {
         if self.conversation != Some(conversation) {

@@ -54,7 +54,7 @@ impl Dispatcher {
         let head_seq = self.route.interest(&conversation, |interest| {
             interest.conversations.get(&conversation).and_then(|entry| entry.watched.last_seq())
         });
-        session.sent_receipts().record(conversation, (kind, seq), head_seq.unwrap_or(0));
+        session.sent_receipts().record(conversation, kind, seq, head_seq.unwrap_or(0));
         let (actor, number) = (session.stable_actor(), session.number);
         let (route, is_shared) = (self.route.clone(), receipts::shares_read_receipts(session));
         let is_away = session.is_away.load(Ordering::Relaxed);

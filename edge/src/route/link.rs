@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use limits::overload::Work;
-use mesh::{Mesh, Receiver, Sender};
+use mesh::{Channel, Mesh, Receiver, Sender};
 use parking_lot::{Mutex, MutexGuard};
 use shard_client::{OwnerView, connect};
 use tasks::Backoff;
@@ -180,7 +180,7 @@ pub(super) async fn run<F: Feed>(
             if let Some(channel) = opened {
                 link.set_owner(Some(owner.clone()));
                 let (ended, served) =
-                    serve(&route, &link, channel.split(), &owner, placement.clone()).await;
+                    serve(&route, &link, channel, &owner, placement.clone()).await;
                 link.set_owner(None);
                 if served {
                     backoff.reset();
@@ -210,10 +210,11 @@ pub(super) async fn run<F: Feed>(
 async fn serve<F: Feed>(
     route: &Arc<Route<F>>,
     link: &Link<F>,
-    (sender, receiver): (Sender, Receiver),
+    channel: Channel,
     owner: &NodeId,
     placement: watch::Receiver<Arc<OwnerView>>,
 ) -> (StreamOutcome, bool) {
+    let (sender, receiver) = channel.split();
     link.requests().begin_stream();
     link.interest(F::Watches::begin_stream);
     link.signals().begin_stream();

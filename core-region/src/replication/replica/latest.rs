@@ -117,8 +117,8 @@ impl Replica {
         while reader.ver < head.ver {
             let count = usize::try_from(head.ver - reader.ver).ok()?;
             let entries = {
-                let (tenant, user) = holder(Some(actor));
-                let _permit = self.permits.acquire(tenant, user).await;
+                let holder = holder(Some(actor));
+                let _permit = self.permits.acquire(holder.tenant, holder.user).await;
                 self.pages.store.change_entries(id, reader.ver, count).await.ok()?
             };
             reader = reader.advance(actor, &entries, starts.as_ref());

@@ -18,7 +18,7 @@ use wire::command::Answer;
 use wire::limits::SYNC_CHANGES;
 use wire::person::ConversationSettings;
 
-pub use crate::activity;
+use crate::activity;
 use crate::projection::{ActivityRow, ConfiguredRow, InboxRow};
 
 /// The state of one conversation in a user stream.

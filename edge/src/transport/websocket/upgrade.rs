@@ -75,7 +75,7 @@ pub(crate) async fn stream(
     let tasks = shared.env.tasks.clone();
     tasks.spawn(
         "upgrade",
-        upgraded(shared, (claims, resumes), (upgrade, into_stream), starting, address),
+        upgraded(shared, claims, resumes, upgrade, into_stream, starting, address),
     );
     response
 }
@@ -118,8 +118,10 @@ pub(crate) fn check_origin(shared: &Shared, headers: &HeaderMap) -> Result<(), R
 /// connection does not keep the memory of this future.
 async fn upgraded(
     shared: Arc<Shared>,
-    (claims, resumes): (auth::Claims, bool),
-    (upgrade, into_stream): (OnUpgrade, IntoStream),
+    claims: auth::Claims,
+    resumes: bool,
+    upgrade: OnUpgrade,
+    into_stream: IntoStream,
     starting: Box<Starting>,
     address: AddressPermit,
 ) {

@@ -13,7 +13,8 @@ use wire::ConversationId;
 use wire::change::Activity;
 use wire::command::{InboxCursor, InboxItem, InboxPreview};
 
-use super::{Inbox, Join, SortKey, activity};
+use super::{Inbox, Join, SortKey};
+use crate::activity;
 
 /// Maximum number of heads requested per round. The first round requests one page, and each further
 /// round doubles the number.

@@ -13,6 +13,7 @@ use wire::limits::{ACTIVITIES_PER_NOTE, MEMBERS_PER_CHANGE};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, UserId};
 
 use super::closed::check_not_reserved;
+use super::reactions::Removal;
 use super::settings::check_name;
 use super::{Caller, Conversation, Decision, Member, Outcome, check_draft, not_found};
 use crate::dedupe::{DedupeEntry, Preload, fingerprint, is_anonymized};
@@ -123,15 +124,12 @@ impl Conversation {
             UserCommand::Join { key } => self.decide_join(context, actor, &key),
             UserCommand::RevokeInvites { key } => self.decide_revoke(context, actor, key),
             UserCommand::Restrict { user, kind, until_ms } => {
-                self.decide_restrict(context, actor, user, (kind, until_ms))
+                self.decide_restrict(context, actor, user, kind, until_ms)
             }
-            UserCommand::RemoveReactions { client_msg_id, seq, emoji, of } => self.decide_removal(
-                context,
-                actor,
-                (client_msg_id, seq),
-                (emoji.as_str(), of),
-                stored,
-            ),
+            UserCommand::RemoveReactions { client_msg_id, seq, emoji, of } => {
+                let removal = Removal { client_msg_id, seq, emoji: &emoji, of };
+                self.decide_removal(context, actor, removal, stored)
+            }
             UserCommand::ChangeProfile(change) => self.decide_profile(context, actor, &change),
             UserCommand::Block { user, active, since } => {
                 self.decide_block(context, actor, (user, active), since)

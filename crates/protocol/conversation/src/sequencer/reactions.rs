@@ -46,6 +46,14 @@ pub fn stored_reaction(text: &str, custom: &[String], is_stored: bool) -> Result
     emoji.map(|emoji| emoji.as_str().into()).ok_or_else(not_a_reaction)
 }
 
+/// An admin's request to remove other users' reactions of one kind from message `seq`.
+pub(super) struct Removal<'a> {
+    pub(super) client_msg_id: ClientMsgId,
+    pub(super) seq: u64,
+    pub(super) emoji: &'a str,
+    pub(super) of: Reactors,
+}
+
 /// A change to one kind of reaction to a message.
 pub(super) enum ReactionChange {
     /// The requester adds or removes their own reaction.
@@ -156,8 +164,7 @@ impl Conversation {
         &self,
         context: DecisionContext<'_>,
         actor: &Actor,
-        (client_msg_id, seq): (ClientMsgId, u64),
-        (emoji, of): (&str, Reactors),
+        Removal { client_msg_id, seq, emoji, of }: Removal<'_>,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         self.facts_for(&actor.tenant)?;

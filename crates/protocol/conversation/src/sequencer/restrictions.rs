@@ -115,7 +115,8 @@ impl Conversation {
         context: DecisionContext<'_>,
         actor: &Actor,
         user: UserId,
-        (kind, until_ms): (Option<RestrictionKind>, Option<u64>),
+        kind: Option<RestrictionKind>,
+        until_ms: Option<u64>,
     ) -> Result<Decision, Refusal> {
         self.role_in_group(actor)?;
         self.check_may_restrict(&actor.user, &user, kind)?;

@@ -26,7 +26,7 @@ use wire::message::{Body, Opaque, Sealed};
 use wire::{ClientMsgId, Durability, RegionId, ShardId, Slot, ZoneId};
 
 use super::*;
-use crate::inbox::activity;
+use crate::activity;
 use crate::moving::DecisionContext;
 use crate::projection::{FactsRow, HeadRow, InboxRow, LastMessageRow, MemberRow, RoleRow};
 

@@ -74,7 +74,7 @@ impl Conversation {
                 && !message.is_deleted()
                 && seq >= self.first_seq()
             {
-                events.extend(deletion(sent, (ver, self.ts_ms(context)), &mut pins));
+                events.extend(deletion(sent, ver, self.ts_ms(context), &mut pins));
             } else if let Some(seq) = scrub.reacted_seq(entry)
                 && let Some(loaded) = page.reacted.get(&seq)
                 && seq >= self.first_seq()
@@ -87,7 +87,7 @@ impl Conversation {
     }
 }
 
-fn deletion(sent: &Change, (ver, ts_ms): (u64, u64), pins: &mut Vec<u64>) -> Option<Event> {
+fn deletion(sent: &Change, ver: u64, ts_ms: u64, pins: &mut Vec<u64>) -> Option<Event> {
     let sent = MessageMeta::from_change(sent.clone())?;
     let by =
         Requester { by: &UserId::erased(), client_msg_id: request_id(ver), fingerprint: FORGOTTEN };

@@ -79,7 +79,8 @@ impl Conversation {
     pub(in crate::sequencer) fn recover_mls(
         &self,
         context: DecisionContext<'_>,
-        (stranded, changed): (&Event, &MlsChanged),
+        stranded: &Event,
+        changed: &MlsChanged,
         stored: Option<&DedupeEntry>,
     ) -> Option<Event> {
         if changed.action != (MlsAction::ProposeRemove { is_deleted: true }) {
