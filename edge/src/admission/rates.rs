@@ -4,7 +4,6 @@
 //! The tenant's [`TenantLimits`] set the bucket sizes. Full buckets are evicted. Usage at the
 //! region's other edges is counted asynchronously by [`regional`].
 
-mod bucket;
 mod claims;
 mod devices;
 mod quotas;
@@ -20,8 +19,8 @@ use std::time::{Duration, Instant};
 use governor::clock::{Clock, MonotonicClock};
 use governor::state::{InMemoryState, NotKeyed, keyed::HashMapStateStore};
 use governor::{NotUntil, Quota, RateLimiter};
-use limits::{Capacity, Pool, PoolPermit};
-use parking_lot::RwLock;
+use limits::{Capacity, Pool, PoolPermit, TokenBucket};
+use parking_lot::{Mutex, RwLock};
 use region_cache::Charge;
 use topology::World;
 use topology::world::TenantLimits;
@@ -29,7 +28,6 @@ use wire::command::{Actor, Refusal};
 use wire::{ErrorCode, TenantId, UserId};
 
 use crate::admission::shedding;
-pub(crate) use bucket::TokenBucket;
 use claims::Claims;
 pub(crate) use devices::{DeviceGroup, device_type};
 use quotas::{Quotas, as_durations, non_zero};
@@ -61,7 +59,9 @@ pub(crate) struct RateLimits {
 struct TenantBuckets {
     people: Buckets,
     bots: Buckets,
-    all_sends: Option<TokenBucket>,
+    /// An edge cannot verify the URL of an incoming webhook. It therefore checks this bucket before
+    /// it forwards a post and charges it only on success, so that invalid posts cost nothing.
+    all_sends: Option<Mutex<TokenBucket>>,
 }
 
 /// The buckets of a class of users that share the same limits.
@@ -95,7 +95,11 @@ pub(super) fn keyed<K: Hash + Eq + Clone>(quota: Quota) -> KeyedLimiter<K> {
 impl TenantBuckets {
     fn new(limits: &TenantLimits) -> Self {
         let (people, bots) = (Buckets::new(limits), Buckets::new(&limits.for_bots()));
-        Self { all_sends: people.quotas.all_sends.map(TokenBucket::new), people, bots }
+        let all_sends = people.quotas.all_sends.map(|quota| {
+            let burst = quota.burst_size().get();
+            Mutex::new(TokenBucket::new(quota.replenish_interval(), burst, Instant::now()))
+        });
+        Self { all_sends, people, bots }
     }
 
     fn for_user(&self, user: Option<&UserId>) -> &Buckets {
@@ -258,7 +262,7 @@ impl RateLimits {
         buckets: &TenantBuckets,
     ) -> Result<(), Duration> {
         let Some(all) = &buckets.all_sends else { return Ok(()) };
-        all.acquire(Instant::now())?;
+        all.lock().acquire(1, Instant::now())?;
         self.regional.acquire(tenant, None, ALL_SENDS, 1)
     }
 
@@ -281,7 +285,7 @@ impl RateLimits {
         let secret = secret.to_owned();
         let permit = self.posts.try_acquire(tenant.clone(), secret.clone(), 1).ok();
         let in_flight = u32::try_from(self.posts.held_by(tenant, &secret)).unwrap_or(u32::MAX);
-        all.check(in_flight, Instant::now()).map_err(tenant_limited)?;
+        all.lock().check(in_flight, Instant::now()).map_err(tenant_limited)?;
         self.regional.acquire(tenant, None, ALL_SENDS, 0).map_err(tenant_limited)?;
         Ok(permit)
     }
@@ -290,7 +294,7 @@ impl RateLimits {
     pub(crate) fn charge_post(&self, tenant: &TenantId) {
         let Some(buckets) = self.tenant_buckets(tenant) else { return };
         if let Some(all) = &buckets.all_sends {
-            all.charge(Instant::now());
+            all.lock().charge(1, Instant::now());
             // The post has been accepted, so it is too late to reject it.
             let _ = self.regional.acquire(tenant, None, ALL_SENDS, 1);
         }

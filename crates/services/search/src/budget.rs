@@ -1,4 +1,4 @@
-//! Charges searches by their cost, with a token bucket for each user (GCRA, ITU-T I.371).
+//! Charges searches by their cost, with a token bucket for each user.
 //!
 //! A search pays its [estimated cost](crate::query::Query::cost) in advance. If it then occupies
 //! the index for longer, it pays the difference, which delays the user's later searches.
@@ -6,7 +6,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use limits::{Exhausted, TenantMap};
+use limits::{Exhausted, TenantMap, TokenBucket};
 use parking_lot::Mutex;
 use service::pools;
 use tokio::time::Instant;
@@ -22,18 +22,17 @@ const USERS_MAX: usize = 65_536;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Budgets {
-    /// The time in which one unit is refilled.
-    refill: Duration,
-    /// When each user's bucket is full again.
-    full_at: TenantMap<TenantId, UserId, Instant>,
+    /// The cost that a full bucket covers.
+    burst: u32,
+    buckets: TenantMap<TenantId, UserId, TokenBucket>,
     swept_at: Mutex<Instant>,
 }
 
 impl Budgets {
     pub(crate) fn new(cost_per_minute: NonZeroU32) -> Self {
         Self {
-            refill: PERIOD / cost_per_minute.get(),
-            full_at: TenantMap::new(USERS_MAX),
+            burst: cost_per_minute.get(),
+            buckets: TenantMap::new(USERS_MAX),
             swept_at: Mutex::new(Instant::now()),
         }
     }
@@ -42,20 +41,13 @@ impl Budgets {
     /// admits a search of any cost. Returns `overloaded` if the tenant has no room for a bucket.
     pub(crate) fn admit(&self, actor: &Actor, cost: u32, now: Instant) -> Result<(), Refusal> {
         self.sweep(now);
-        let price = self.refill * cost;
-        let charge = |full_at: &mut Instant| {
-            let debt = full_at.saturating_duration_since(now);
-            let wait = debt.saturating_sub(PERIOD.saturating_sub(price));
-            if wait.is_zero() {
-                *full_at = now + debt + price;
-            }
-            wait
+        let now = now.into_std();
+        let charge = |bucket: &mut TokenBucket| {
+            bucket.check(cost.min(self.burst), now).map(|()| bucket.charge(cost, now))
         };
-        let wait = self.full_at.update(key(actor), || now, charge);
-        let wait = wait.ok_or_else(|| pools::rejected("searchers", Exhausted::Tenant))?;
-        if wait.is_zero() {
-            return Ok(());
-        }
+        let charged = self.buckets.update(key(actor), || self.full_bucket(now), charge);
+        let charged = charged.ok_or_else(|| pools::rejected("searchers", Exhausted::Tenant))?;
+        let Err(wait) = charged else { return Ok(()) };
         metrics::counter!("hearth_search_queries_total", "outcome" => "rate_limited").increment(1);
         let message = "too many searches, or too expensive ones; use fewer prefixes";
         let retry_after_ms = u64::try_from(wait.as_millis() + 1).ok();
@@ -66,15 +58,20 @@ impl Budgets {
         let mut swept_at = self.swept_at.lock();
         if now >= *swept_at + SWEEP_INTERVAL {
             *swept_at = now;
-            self.full_at.evict(|full_at| *full_at <= now);
+            self.buckets.evict(|bucket| bucket.is_full(now.into_std()));
         }
     }
 
     /// Charges the part of a search's time in the index that its estimated cost did not cover.
     pub(crate) fn settle(&self, actor: &Actor, paid: u32, busy: Duration, now: Instant) {
         let cost = u32::try_from(busy.as_micros() / TIME_PER_UNIT.as_micros()).unwrap_or(u32::MAX);
-        let price = self.refill.saturating_mul(cost.saturating_sub(paid)).min(PERIOD);
-        self.full_at.update(key(actor), || now, |full_at| *full_at = now.max(*full_at) + price);
+        let unpaid = cost.saturating_sub(paid).min(self.burst);
+        let now = now.into_std();
+        self.buckets.update(key(actor), || self.full_bucket(now), |it| it.charge(unpaid, now));
+    }
+
+    fn full_bucket(&self, now: std::time::Instant) -> TokenBucket {
+        TokenBucket::new(PERIOD / self.burst, self.burst, now)
     }
 }
 
@@ -106,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_full_table_rejects_only_new_users_of_the_tenant_that_filled_it() {
-        let budgets = Budgets { full_at: TenantMap::new(90), ..Budgets::new(NonZeroU32::MIN) };
+        let budgets = Budgets { buckets: TenantMap::new(90), ..Budgets::new(NonZeroU32::MIN) };
         let admit = |tenant: &str, n: usize, at| {
             let user = UserId::new(format!("u{n}")).unwrap();
             let actor = Actor { tenant: TenantId::new(tenant).unwrap(), user, device: None };

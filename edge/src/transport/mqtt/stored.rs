@@ -3,7 +3,6 @@
 //!
 //! A connection writes its entry by compare-and-swap, which fences the connection that it replaces.
 
-use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -11,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use governor::Quota;
+use limits::TokenBucket;
 use serde::{Deserialize, Serialize};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
@@ -23,7 +22,6 @@ use wire::{ConversationId, ErrorCode, codec};
 
 use super::publishes::DerivedIds;
 use super::topics::Subscriptions;
-use crate::admission::rates::TokenBucket;
 use crate::client::Session;
 use crate::client::mqtt::table_write;
 use crate::problem::internal;
@@ -37,8 +35,8 @@ pub(super) const EXPIRY_MAX_S: u32 = 30 * 24 * 3_600;
 const HANDOVER_WAIT: Duration = Duration::from_secs(2);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 /// Every checkpoint is a commit, so a busy session makes one per second after an initial burst.
-const CHECKPOINT_RATE: Quota =
-    Quota::per_second(NonZeroU32::MIN).allow_burst(NonZeroU32::new(16).expect("16 is not 0"));
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
+const CHECKPOINT_BURST: u32 = 16;
 
 /// A stored session.
 #[derive(Serialize, Deserialize)]
@@ -212,15 +210,18 @@ pub(super) struct Checkpoints {
 
 impl Checkpoints {
     pub(super) fn new(entry: Entry, expiry_s: u32) -> Self {
-        let (expiry_s, rate) = (expiry_s.min(EXPIRY_MAX_S), TokenBucket::new(CHECKPOINT_RATE));
         Self {
             entry,
-            expiry_s,
+            expiry_s: expiry_s.min(EXPIRY_MAX_S),
             is_dirty: false,
             is_urgent: false,
             writing: None,
             delay: None,
-            rate,
+            rate: TokenBucket::new(
+                CHECKPOINT_INTERVAL,
+                CHECKPOINT_BURST,
+                Instant::now().into_std(),
+            ),
         }
     }
 
@@ -270,7 +271,7 @@ impl Checkpoints {
                     let delay = self.delay.get_or_insert_with(|| tokio::time::sleep(wait).boxed());
                     ready!(delay.poll_unpin(cx));
                 }
-                self.rate.charge(now);
+                self.rate.charge(1, now);
             }
             (self.delay, self.is_dirty, self.is_urgent) = (None, false, false);
             let (mut entry, record) = (self.entry.clone(), record(self));
