@@ -3,10 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use wire::version::FORMAT;
 use wire::{Position, ShardId};
+
+use crate::engine::{EngineError, unavailable};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Checkpoint {
+    /// The [`FORMAT`] of the build that created the index.
+    format: u32,
     /// Cursors by shard name.
     cursors: BTreeMap<String, Position>,
     /// The time at which this index was started, never less than its generation. The index
@@ -23,7 +28,22 @@ pub(crate) struct Checkpoint {
 
 impl Checkpoint {
     pub(crate) fn new(generation: u64, fingerprint: String, now_ms: u64) -> Self {
-        Self { begun_ms: now_ms.max(generation), fingerprint, ..Self::default() }
+        Self { format: FORMAT, begun_ms: now_ms.max(generation), fingerprint, ..Self::default() }
+    }
+
+    /// Parses a stored checkpoint. An index of another format is unavailable instead of damaged, so
+    /// that it is not deleted.
+    pub(crate) fn parse(text: &str) -> Result<Self, EngineError> {
+        let damaged = |_| EngineError::Damaged("its checkpoint is unreadable".into());
+        let fields: serde_json::Map<_, _> = serde_json::from_str(text).map_err(damaged)?;
+        if fields.get("format") != Some(&FORMAT.into()) {
+            return Err(unavailable(format!(
+                "it does not have format {FORMAT}, which this version reads. Use the version that \
+                 wrote it, or have it rebuilt by deleting `search` in the services directory or \
+                 the zone's indexes in OpenSearch"
+            )));
+        }
+        serde_json::from_value(fields.into()).map_err(damaged)
     }
 
     pub(crate) fn cursor(&self, shard: ShardId) -> Option<Position> {
@@ -60,6 +80,18 @@ mod tests {
     use wire::{Epoch, Slot};
 
     use super::*;
+
+    #[test]
+    fn an_index_of_another_format_is_rejected_but_not_reported_as_damaged() {
+        let current = serde_json::to_string(&Checkpoint::new(0, String::new(), 100)).unwrap();
+        assert_eq!(Checkpoint::parse(&current).unwrap().begun_ms, 100);
+        let format = format!(r#""format":{FORMAT},"#);
+        for other in ["", r#""format":1,"#] {
+            let parsed = Checkpoint::parse(&current.replace(&format, other));
+            assert!(matches!(parsed, Err(EngineError::Unavailable(_))), "{parsed:?}");
+        }
+        assert!(matches!(Checkpoint::parse(&current[..20]), Err(EngineError::Damaged(_))));
+    }
 
     #[test]
     fn a_fork_triggers_a_rebuild_and_a_takeover_does_not() {

@@ -51,8 +51,7 @@ pub(crate) async fn open(
     let pending_since = (checkpoint.is_none() && generation > 0).then(Instant::now);
     let fingerprint = feed.config.fingerprint();
     let mut checkpoint = match checkpoint {
-        Some(text) => serde_json::from_str(&text)
-            .map_err(|_| EngineError::Damaged("its checkpoint is unreadable".into()))?,
+        Some(text) => Checkpoint::parse(&text)?,
         None => Checkpoint::new(generation, fingerprint.clone(), unix_ms()),
     };
     let has_outdated_terms = !checkpoint.check_fingerprint(&fingerprint);

@@ -11,6 +11,7 @@ use tantivy::directory::error::{OpenDirectoryError, OpenReadError};
 use tantivy::{Index, IndexReader, IndexSettings, ReloadPolicy, TantivyError};
 
 use super::schema::FIELDS;
+use crate::checkpoint::Checkpoint;
 use crate::engine::{EngineError, unavailable};
 
 #[derive(Clone)]
@@ -38,14 +39,16 @@ impl IndexDir {
         }
         let damaged = |reason: &str| EngineError::Damaged(reason.to_owned());
         let index = Index::open_in_dir(&dir.path)?;
+        let checkpoint = index.load_metas()?.payload.ok_or_else(|| damaged("it has no commit"))?;
         if index.schema() != FIELDS.schema {
+            // An index of another format must not be reported as damaged, which would delete it.
+            Checkpoint::parse(&checkpoint)?;
             return Err(damaged("it was written by an incompatible version"));
         }
         if !index.validate_checksum()?.is_empty() {
             return Err(damaged("checksum mismatch"));
         }
         reader_of(&index)?;
-        let checkpoint = index.load_metas()?.payload.ok_or_else(|| damaged("it has no commit"))?;
         Ok((dir, Some(checkpoint)))
     }
 

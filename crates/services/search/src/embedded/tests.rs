@@ -82,6 +82,21 @@ async fn nothing_is_created_before_a_commit_and_a_dropped_writer_releases_its_lo
 }
 
 #[tokio::test]
+async fn an_index_with_the_schema_of_another_format_is_not_reported_as_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("0");
+    fs::create_dir(&path).unwrap();
+    let schema = tantivy::schema::Schema::builder().build();
+    let index = tantivy::Index::create_in_dir(&path, schema).unwrap();
+    let mut writer = index.writer::<tantivy::TantivyDocument>(15_000_000).unwrap();
+    let mut commit = writer.prepare_commit().unwrap();
+    commit.set_payload(r#"{"format":1}"#);
+    commit.commit().unwrap();
+    let opened = Embedded::new(dir.path().to_owned()).open(0).await;
+    assert!(matches!(opened, Err(EngineError::Unavailable(_))));
+}
+
+#[tokio::test]
 async fn a_modified_truncated_or_missing_file_is_reported_as_damage() {
     let (dir, engine, mut index) = fresh().await;
     commit(&mut index, &[(1, 1, 1, "lamp")]).await.unwrap();
