@@ -8,60 +8,44 @@ use std::time::Duration;
 
 use auth::DevIssuer;
 use hearth_stories::deployment::{Deployment, Node, REGIONS};
-use hearth_stories::{eventually, eventually_within, http};
-use serde_json::{Value, json};
+use hearth_stories::user::{Retry, User};
+use hearth_stories::{eventually, eventually_within};
+use serde_json::json;
 use wire::{ConversationId, TenantId, UserId};
 
 /// A new consumer first has to read everything that earlier tests have written.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
 
-struct Admin {
-    edge: String,
-    token: String,
+fn tenant_admin(deployment: &Deployment) -> User {
+    let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
+    let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new("ada").unwrap());
+    let (roles, now_ms) = (["tenant_admin".to_owned()], tasks::clock::unix_ms());
+    let token = issuer.issue_with_roles(&tenant, &user, None, &roles, 3_600, now_ms);
+    User::with_token(deployment.edges_from(1).remove(0), token).retrying(Retry::RateLimited)
 }
 
-impl Admin {
-    fn new(deployment: &Deployment) -> Self {
-        let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
-        let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new("ada").unwrap());
-        let (roles, now_ms) = (["tenant_admin".to_owned()], tasks::clock::unix_ms());
-        let token = issuer.issue_with_roles(&tenant, &user, None, &roles, 3_600, now_ms);
-        Self { edge: deployment.edges_from(1).remove(0), token }
-    }
+/// Creates a group in one of `shards`.
+async fn group_in(user: &User, shards: &BTreeSet<String>) -> ConversationId {
+    eventually("a group in one of the shards", || async {
+        let home = REGIONS[rand::random_range(0..REGIONS.len())];
+        let durability = if rand::random() { "region" } else { "multi-region" };
+        let group =
+            json!({"name": "g", "members": [], "home_region": home, "durability": durability});
+        let group = user.request_ok("POST", "/v1/groups", group).await;
+        let id: ConversationId = group["conversation_id"].as_str().unwrap().parse().unwrap();
+        shards.contains(&id.shard.to_string()).then_some(id)
+    })
+    .await
+}
 
-    async fn request(&self, method: &str, path: &str, body: Value) -> Value {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let attempt = || async {
-            let request = http::request(method, &self.edge, path, Some(&self.token), body.clone());
-            request.await.ok().filter(|response| response.status < 300)
-        };
-        eventually(path, attempt).await.body
-    }
-
-    /// Creates a group in one of `shards`.
-    async fn group_in(&self, shards: &BTreeSet<String>) -> ConversationId {
-        eventually("a group in one of the shards", || async {
-            let home = REGIONS[rand::random_range(0..REGIONS.len())];
-            let durability = if rand::random() { "region" } else { "multi-region" };
-            let group =
-                json!({"name": "g", "members": [], "home_region": home, "durability": durability});
-            let group = self.request("POST", "/v1/groups", group).await;
-            let id: ConversationId = group["conversation_id"].as_str().unwrap().parse().unwrap();
-            shards.contains(&id.shard.to_string()).then_some(id)
-        })
-        .await
-    }
-
-    async fn assert_spam_deleted(&self, group: ConversationId, name: &str) {
-        let message = json!({"conversation_id": group, "client_msg_id": name, "body": "spam"});
-        let seq = self.request("POST", "/v1/messages", message).await["seq"].as_u64().unwrap();
-        let path = format!("/v1/conversations/{group}/messages?after={}", seq - 1);
-        eventually_within(CATCH_UP_TIMEOUT, name, || async {
-            let page = self.request("GET", &path, Value::Null).await;
-            (page["messages"][0]["deleted"] == true).then_some(())
-        })
-        .await;
-    }
+async fn assert_spam_deleted(user: &User, group: ConversationId, name: &str) {
+    let message = json!({"conversation_id": group, "client_msg_id": name, "body": "spam"});
+    let seq = user.request_ok("POST", "/v1/messages", message).await["seq"].as_u64().unwrap();
+    let path = format!("/v1/conversations/{group}/messages?after={}", seq - 1);
+    eventually_within(CATCH_UP_TIMEOUT, name, || async {
+        (user.get(&path).await["messages"][0]["deleted"] == true).then_some(())
+    })
+    .await;
 }
 
 async fn leases(worker: &Node) -> BTreeSet<String> {
@@ -87,18 +71,18 @@ async fn two_workers_share_the_shards_and_one_takes_over_when_the_other_is_kille
         "no shard of zone eu may be leased: {all:?}"
     );
 
-    let ada = Admin::new(&deployment);
+    let ada = tenant_admin(&deployment);
     let rule =
         json!({"name": "r", "action": "delete", "when": {"kind": "words", "words": ["spam"]}});
-    ada.request("PUT", "/v1/moderation/rules", json!({"rules": [rule]})).await;
+    ada.request_ok("PUT", "/v1/moderation/rules", json!({"rules": [rule]})).await;
     let mut groups = Vec::new();
     for share in &shares {
-        let group = ada.group_in(share).await;
-        ada.assert_spam_deleted(group, "both-live").await;
+        let group = group_in(&ada, share).await;
+        assert_spam_deleted(&ada, group, "both-live").await;
         groups.push(group);
     }
     first.kill();
-    ada.assert_spam_deleted(groups[0], "one-is-dead").await;
+    assert_spam_deleted(&ada, groups[0], "one-is-dead").await;
     eventually("the surviving worker to lease all shards", || async {
         (leases(second).await == all).then_some(())
     })
