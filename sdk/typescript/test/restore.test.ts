@@ -36,7 +36,16 @@ test("after a restore nothing is delivered until the fork is known, also across 
   syncs.restore(JSON.parse(JSON.stringify(first.position())));
   expect(syncs.enter(1)).toBe(false);
   syncs.open();
-  syncs.done("#1", { heads: {}, vers: {}, unknown: { [GROUP]: 12 } }, 0);
+  syncs.done(
+    "#1",
+    {
+      heads: {},
+      vers: {},
+      unknown: { [GROUP]: 12 },
+      listing: { joined_seqs: {}, partial: false, pending: [] },
+    },
+    0,
+  );
   for (const change of restored) syncs.accept(change);
   expect(syncs.lookup).toMatchObject({ id: GROUP, seq: 12, era: 0 });
   syncs.onLookup(GROUP, 5);
@@ -49,4 +58,12 @@ test("after a restore nothing is delivered until the fork is known, also across 
     { type: "outdated", conversation: GROUP },
     { type: "left", conversation: CHANNEL },
   ]);
+});
+
+test("a restore is detected although the first hello had no era", () => {
+  const syncs = new Syncs({ emit() {}, hasCapacity: true });
+  syncs.open();
+  const listing = { joined_seqs: {}, partial: false, pending: [] };
+  syncs.done("#1", { heads: {}, vers: {}, unknown: { [GROUP]: 12 }, listing }, 0);
+  expect(syncs.enter(1)).toBe(true);
 });

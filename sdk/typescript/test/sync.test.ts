@@ -82,13 +82,31 @@ test("the client stays behind until the announced message arrives", () => {
 test("after a reconnect, conversations that began or were active meanwhile are followed", () => {
   const { syncs, delivered } = setUp();
   syncs.open();
-  syncs.done("#1", { heads: {}, vers: {}, unknown: { [GROUP]: 7 } }, 0);
+  syncs.done(
+    "#1",
+    {
+      heads: {},
+      vers: {},
+      unknown: { [GROUP]: 7 },
+      listing: { joined_seqs: {}, partial: false, pending: [] },
+    },
+    0,
+  );
   expect([delivered.splice(0), [...syncs.due(0)]]).toEqual([[{ type: "listed" }], []]);
   syncs.onDisconnect();
   syncs.resume("used");
   syncs.onRejected("#2", undefined, { code: "resume_invalid", message: "" }, 0);
   expect([...syncs.due(0)]).toMatchObject([{ id: "#3", type: "sync" }]);
-  syncs.done("#3", { heads: {}, vers: {}, unknown: { [GROUP]: 9, [CHANNEL]: 150 } }, 0);
+  syncs.done(
+    "#3",
+    {
+      heads: {},
+      vers: {},
+      unknown: { [GROUP]: 9, [CHANNEL]: 150 },
+      listing: { joined_seqs: {}, partial: false, pending: [] },
+    },
+    0,
+  );
   expect(delivered).toEqual([
     { type: "discovered", conversation: CHANNEL, headSeq: 150 },
     { type: "listed" },

@@ -76,7 +76,8 @@ impl Position {
 
     /// Records the era in a `hello`. If it has risen, marks every cursor as stale and returns true.
     pub(crate) fn enter(&mut self, era: Era) -> bool {
-        // Earlier releases listed conversations, but had no restores.
+        // A `hello` has no era if no owner has responded yet. Positions from that session may be of
+        // any era, so assume the first.
         let known = self.era.unwrap_or(if self.listed { Era(0) } else { era });
         self.era = Some(known.max(era));
         if known >= era {
@@ -176,5 +177,19 @@ impl Position {
         }
         self.listed |= !listing.partial;
         missed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_is_detected_although_the_first_hello_had_no_era() {
+        assert!(!Position::default().enter(Era(1)), "a new client has nothing to rewind");
+        let mut position = Position::default();
+        let start = FirstSession::default();
+        position.on_listing(&BTreeMap::new(), &Listing::default(), start, |_| false);
+        assert!(position.enter(Era(1)));
     }
 }

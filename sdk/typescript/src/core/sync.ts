@@ -83,8 +83,7 @@ export class Syncs {
   }
 
   restore({ listed, sinceMs, conversations, era, stale }: Position): void {
-    // Earlier releases listed conversations, but had no restores.
-    this.#era = era ?? (listed ? 0 : undefined);
+    this.#era = era;
     this.#quiet.stale = { ...stale };
     this.#quiet.isListed = listed;
     this.#quiet.sinceMs = sinceMs;
@@ -100,7 +99,9 @@ export class Syncs {
    * conversation until a lookup has found the last message that the restore has kept.
    */
   enter(era: number): boolean {
-    const known = this.#era ?? era;
+    // A `hello` has no era if no owner has responded yet. Positions from that session may be of any
+    // era, so assume the first.
+    const known = this.#era ?? (this.#quiet.isListed ? 0 : era);
     this.#era = Math.max(known, era);
     if (known >= era) return false;
     const { seqs, stale } = this.#quiet;
@@ -274,8 +275,7 @@ export class Syncs {
       if (order.wantsSync) this.#notBefore = Math.max(this.#notBefore, now + RETRY_MS);
     }
     this.#opening = "answered";
-    // Edges of earlier versions send only `unknown`.
-    if (listing || Object.keys(unknown).length > 0) this.#onListing(unknown, listing ?? {}, now);
+    if (listing) this.#onListing(unknown, listing, now);
     this.firstResponse.resolve();
   }
 

@@ -78,8 +78,6 @@ export class EventStream {
         await this.#read(this.#request.signal);
       } catch (thrown) {
         const { code, retryAfterMs = INTERVAL_MS } = asHearthError(thrown);
-        // An edge of an earlier version rejects `list`, which must not close the client.
-        if (code === "bad_request") throw new Error(String(thrown));
         if (code === "rate_limited" && this.#cursor) this.#notBefore = now() + retryAfterMs;
         else if (code !== "unreachable" || !this.#isOutdated) throw thrown;
       } finally {

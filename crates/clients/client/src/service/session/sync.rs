@@ -162,13 +162,13 @@ impl Service {
             state.syncs.not_before = Instant::now() + RETRY_BACKOFF;
         }
         state.syncs.has_response = true;
-        // Edges of earlier versions send only `unknown`.
-        if self.options.read != Read::Acks && (done.listing.is_some() || !done.unknown.is_empty()) {
-            let listing = done.listing.clone().unwrap_or_default();
+        if self.options.read != Read::Acks
+            && let Some(listing) = &done.listing
+        {
             state.syncs.is_listed = listing.is_complete();
             state.syncs.list_at =
                 (!listing.is_complete()).then(|| Instant::now() + state.syncs.list_delay);
-            self.on_listing(&done.unknown, &listing, state);
+            self.on_listing(&done.unknown, listing, state);
         }
     }
 
