@@ -175,7 +175,7 @@ impl<F: Feed> Route<F> {
             return false;
         }
         tracing::debug!(%conversation, shard = %home.shard, n = home.generation, "the conversation has moved");
-        metrics::counter!("hearth_edge_moved_total").increment(1);
+        metrics::counter!("hearth_edge_conversation_moves_total").increment(1);
         let new = self.link(&home.shard);
         let requests = old.requests().take(&conversation);
         let refused: Vec<_> = {

@@ -44,8 +44,9 @@ async fn one_stalled_reader_among_a_thousand_blocks_no_others_and_costs_one_outb
         }
         peak = peak.max(http::counter(&admin, OUTBOXES).await);
     }
-    let is_behind =
-        || async { (http::counter(&admin, "hearth_edge_behind_total").await > 0).then_some(()) };
+    let is_behind = || async {
+        (http::counter(&admin, "hearth_edge_sessions_lagged_total").await > 0).then_some(())
+    };
     eventually("the stalled reader to fall behind", is_behind).await;
     println!("{ROUNDS} MB were not read; all outboxes of the edge held {} KiB at most", peak >> 10);
     assert!(peak <= OUTBOX_BYTES_MAX, "{peak} bytes");

@@ -43,7 +43,7 @@ export const region = dashboard("Region", {
       named("started", rate("hearth_sessions_started_total")),
       named("ended: {{reason}}", rate("hearth_disconnects_total", "reason")),
     ),
-    graph("Scheduling delay", "s", max("hearth_edge_delay_seconds", "instance")),
+    graph("Scheduling delay", "s", max("hearth_edge_scheduling_delay_seconds", "instance")),
     graph(
       "Load shedding level",
       "short",

@@ -14,7 +14,7 @@ export const services = dashboard("Services", {
       "Not retried",
       "ops",
       named("push", rate("hearth_push_abandoned_total")),
-      named("webhooks", rate("hearth_hooks_overflows_total")),
+      named("webhooks", rate("hearth_hooks_retries_dropped_total")),
     ),
   ],
   Search: [

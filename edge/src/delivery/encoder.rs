@@ -478,6 +478,6 @@ pub(crate) fn notify_behind(
         let frame = frame::notice("behind", Some(conversation.to_string()), payload);
         session.outbox.push_always(Queued { conversation: Some(conversation), seq: 0, frame });
         telemetry::queue::dropped("edge_outbox_bytes");
-        metrics::counter!("hearth_edge_behind_total").increment(1);
+        metrics::counter!("hearth_edge_sessions_lagged_total").increment(1);
     }
 }

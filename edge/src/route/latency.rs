@@ -30,7 +30,7 @@ impl Latency {
         let scope = if is_local { "local" } else { "remote" };
         Self {
             ack: metrics::histogram!("hearth_edge_ack_seconds", "home" => home.clone()),
-            deliver: metrics::histogram!("hearth_edge_deliver_seconds", "home" => home),
+            deliver: metrics::histogram!("hearth_edge_feed_latency_seconds", "home" => home),
             send_to_deliver: metrics::histogram!("hearth_delivery_seconds", "scope" => scope),
             undelivered: Mutex::new(LruCache::sparse(UNDELIVERED_MAX)),
         }

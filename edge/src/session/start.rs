@@ -42,7 +42,7 @@ pub(super) async fn start(
     // The channel carries no value. It closes when the last guard is dropped.
     let attached = sessions.env.stop.run_until_cancelled(attached.recv());
     if tokio::time::timeout(sessions.env.limits.hello_wait, attached).await.is_err() {
-        metrics::counter!("hearth_edge_late_attaches_total").increment(1);
+        metrics::counter!("hearth_edge_partial_session_starts_total").increment(1);
         tracing::info!(session = session.number, "sending hello before all homes have responded");
     }
     session.outbox.greet(hello(sessions, session));

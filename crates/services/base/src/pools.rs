@@ -23,6 +23,7 @@ pub fn rejected(resource: &'static str, bound: Exhausted) -> Refusal {
         Exhausted::User => ErrorCode::RateLimited,
         Exhausted::Tenant | Exhausted::Total => ErrorCode::Overloaded,
     };
-    let refusal = Refusal::new(code, format!("too many concurrent {resource}: {bound}"));
+    let message = format!("too many concurrent {}: {bound}", resource.replace('_', " "));
+    let refusal = Refusal::new(code, message);
     Refusal { retry_after_ms: Some(RETRY_AFTER_MS), ..refusal }
 }

@@ -93,7 +93,7 @@ impl Previews {
         let Some(url) = link.filter(|url| self.is_enabled && is_wanted(url)) else {
             return Ok(Reply::json(200, &LinkPreviewResponse { preview: None }));
         };
-        let rejected = |bound| pools::rejected("link previews", bound);
+        let rejected = |bound| pools::rejected("link_previews", bound);
         let slot = self.waiting.try_acquire(actor.tenant.clone(), actor.user.clone(), 1);
         let slot = slot.map_err(rejected)?;
         // Conversations share no entries, because a fast response would reveal what others link to.

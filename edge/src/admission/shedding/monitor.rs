@@ -20,7 +20,7 @@ impl LoadMonitor {
         let edge = admission.env.node.to_string();
         Self {
             overload: Overload::new(Work::ALL, admission.env.now_ms()),
-            delay: metrics::gauge!("hearth_edge_delay_seconds", "edge" => edge.clone()),
+            delay: metrics::gauge!("hearth_edge_scheduling_delay_seconds", "edge" => edge.clone()),
             shed: metrics::gauge!("hearth_edge_shed_level", "edge" => edge),
         }
     }

@@ -90,7 +90,7 @@ impl<R: Recorder> Recorder for MirrorRecorder<R> {
         let counter = self.0.register_counter(key, metadata);
         let refused = |code| Meters::current().refused.get_or_create(code);
         let copy = match key.name() {
-            "hearth_edge_behind_total" => Arc::clone(&Meters::current().behind),
+            "hearth_edge_sessions_lagged_total" => Arc::clone(&Meters::current().behind),
             "hearth_terms_fenced_total" => Arc::clone(&Meters::current().fenced),
             "hearth_edge_auth_failures_total" => refused(label(key)),
             "hearth_edge_home_unavailable_total" => refused("home_unavailable"),
@@ -107,7 +107,9 @@ impl<R: Recorder> Recorder for MirrorRecorder<R> {
         let copy = match key.name() {
             "hearth_commit_seconds" => Arc::clone(&Meters::current().commit),
             "hearth_edge_ack_seconds" => Meters::current().ack.get_or_create(label(key)),
-            "hearth_edge_deliver_seconds" => Meters::current().deliver.get_or_create(label(key)),
+            "hearth_edge_feed_latency_seconds" => {
+                Meters::current().deliver.get_or_create(label(key))
+            }
             _ => return histogram,
         };
         Histogram::from_arc(Arc::new(Mirrored(histogram, copy)))

@@ -210,7 +210,7 @@ impl Outgoing {
     /// `POST /v1/subscriptions/{id}/test`: makes one delivery attempt, unordered relative to real
     /// events.
     pub(crate) async fn test(&self, call: Call) -> Result<Reply, Refusal> {
-        let rejected = |bound| pools::rejected("subscription tests", bound);
+        let rejected = |bound| pools::rejected("subscription_tests", bound);
         let actor = call.actor()?;
         let slot = self.tests.try_acquire(actor.tenant, actor.user, 1).map_err(rejected)?;
         let (tenant, subscription) = self.lookup(call).await?;

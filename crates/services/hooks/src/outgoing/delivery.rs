@@ -209,7 +209,7 @@ impl Delivery {
             }
             // The tenant's table is full. Waiting for space would stall the other tenants.
             Err(refusal) => {
-                metrics::counter!("hearth_hooks_overflows_total").increment(1);
+                metrics::counter!("hearth_hooks_retries_dropped_total").increment(1);
                 tracing::error!(%conversation, ver, %refusal, "failed to store the webhook cursor, attempting its events only once");
                 while matches!(self.deliver_page().await, Ok(Next::Read))
                     || !self.mailbox.close_if_read()
