@@ -56,7 +56,8 @@ pub async fn create(
     options: &CreateOptions,
     settings: &Settings,
 ) -> anyhow::Result<Summary> {
-    manifest::check_newest_format(repository).await?;
+    // This fails if the location has a backup of another format.
+    manifest::all(repository).await?;
     status::ensure_restored(&*zone.raw, &zone.zone).await?;
     Box::pin(fork::on_backup(zone, repository)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;

@@ -197,8 +197,8 @@ async fn reserve_era(
     let (own, mut others_ms) = (backup.manifest(), BTreeSet::new());
     let (mut highest, mut last) = (own.highest_epoch, Era(era_min.unwrap_or(0).saturating_sub(1)));
     for repository in original.into_iter().chain([&backup.repository]) {
-        let epochs = manifest::all(repository).await?.into_iter().map(|it| it.highest_epoch);
-        highest = epochs.fold(highest, Ord::max);
+        let epochs = manifest::highest_epochs(repository).await?;
+        highest = epochs.into_iter().fold(highest, Ord::max);
         for key in repository.list(ERAS).await? {
             let Some(era) = era_of(&key) else { continue };
             last = last.max(era);

@@ -149,16 +149,6 @@ fn check_format(manifest: &[u8], repository: &Repository, id: &str) -> anyhow::R
     Ok(())
 }
 
-/// Fails if the newest finished backup has another format.
-pub(crate) async fn check_newest_format(repository: &Repository) -> anyhow::Result<()> {
-    for id in repository.ids().await?.into_iter().rev() {
-        if let Some(bytes) = repository.get(&key(&id)).await? {
-            return check_format(&bytes, repository, &id);
-        }
-    }
-    Ok(())
-}
-
 /// Returns the intact manifests, oldest first. Fails if one has another format.
 pub(crate) async fn all(repository: &Repository) -> anyhow::Result<Vec<Manifest>> {
     let mut manifests = Vec::new();
@@ -169,6 +159,17 @@ pub(crate) async fn all(repository: &Repository) -> anyhow::Result<Vec<Manifest>
     }
     manifests.sort_by_key(|manifest| manifest.created_ms);
     Ok(manifests)
+}
+
+/// Returns the highest epoch of each intact backup. Backups of another format are skipped: their
+/// data cannot have been carried over, so their epochs belong to an unrelated history.
+pub(crate) async fn highest_epochs(repository: &Repository) -> anyhow::Result<Vec<Epoch>> {
+    let mut epochs = Vec::new();
+    for id in repository.ids().await? {
+        let Some(bytes) = repository.get(&key(&id)).await? else { continue };
+        epochs.extend(Manifest::decode(&bytes, repository, &id).map(|it| it.highest_epoch));
+    }
+    Ok(epochs)
 }
 
 /// Lists the finished backups, oldest first.

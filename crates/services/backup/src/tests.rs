@@ -344,3 +344,17 @@ async fn backups_of_an_older_format_are_not_read_extended_or_pruned() {
     repository.put(&key, current).await.unwrap();
     site.restored().await.assert_frames(SHARD, 3).await;
 }
+
+#[tokio::test]
+async fn a_location_with_mixed_formats_is_restored_but_not_extended() {
+    let site = Site::used().await;
+    site.back_up().await;
+    let older = manifest::key("20200101T000000Z-00000000");
+    site.repository.put(&older, "hearth-backup-1 0\n{}".into()).await.unwrap();
+
+    let options = CreateOptions { id: new_id(), zones: vec![], extend: None, warnings: vec![] };
+    let created = Box::pin(create(&site.zone, &site.repository, &options, &Settings::new())).await;
+    let error = created.err().unwrap().to_string();
+    assert!(error.contains("has format 1, but"), "{error}");
+    site.restored().await.assert_frames(SHARD, 3).await;
+}
