@@ -109,9 +109,12 @@ pub fn run(options: Options, commit: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Checks that the report file is writable before a long run starts, and installs the signal
-/// handlers.
+/// Checks the build and that the report file is writable before a long run starts, and installs the
+/// signal handlers.
 fn prepare(output: &Output) -> anyhow::Result<Interrupts> {
+    if let Some(warning) = warnings::check_build() {
+        out::note(format_args!("warning: {warning}"));
+    }
     if let Some(file) = &output.report {
         let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty());
         tempfile::tempfile_in(dir.unwrap_or(".".as_ref()))
