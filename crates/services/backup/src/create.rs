@@ -56,8 +56,7 @@ pub async fn create(
     options: &CreateOptions,
     settings: &Settings,
 ) -> anyhow::Result<Summary> {
-    // This fails if the location has a backup of another format.
-    manifest::all(repository).await?;
+    manifest::check_formats(repository).await?;
     status::ensure_restored(&*zone.raw, &zone.zone).await?;
     Box::pin(fork::on_backup(zone, repository)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;

@@ -149,11 +149,27 @@ fn check_format(manifest: &[u8], repository: &Repository, id: &str) -> anyhow::R
     Ok(())
 }
 
+/// Returns the ID and the undecoded manifest of each finished backup.
+async fn read_all(repository: &Repository) -> anyhow::Result<Vec<(String, Bytes)>> {
+    let mut manifests = Vec::new();
+    for id in repository.ids().await? {
+        manifests.extend(repository.get(&key(&id)).await?.map(|bytes| (id, bytes)));
+    }
+    Ok(manifests)
+}
+
+/// Fails if a backup in the repository has another format.
+pub(crate) async fn check_formats(repository: &Repository) -> anyhow::Result<()> {
+    read_all(repository)
+        .await?
+        .iter()
+        .try_for_each(|(id, bytes)| check_format(bytes, repository, id))
+}
+
 /// Returns the intact manifests, oldest first. Fails if one has another format.
 pub(crate) async fn all(repository: &Repository) -> anyhow::Result<Vec<Manifest>> {
     let mut manifests = Vec::new();
-    for id in repository.ids().await? {
-        let Some(bytes) = repository.get(&key(&id)).await? else { continue };
+    for (id, bytes) in read_all(repository).await? {
         check_format(&bytes, repository, &id)?;
         manifests.extend(Manifest::decode(&bytes, repository, &id).ok());
     }
@@ -164,12 +180,10 @@ pub(crate) async fn all(repository: &Repository) -> anyhow::Result<Vec<Manifest>
 /// Returns the highest epoch of each intact backup. Backups of another format are skipped: their
 /// data cannot have been carried over, so their epochs belong to an unrelated history.
 pub(crate) async fn highest_epochs(repository: &Repository) -> anyhow::Result<Vec<Epoch>> {
-    let mut epochs = Vec::new();
-    for id in repository.ids().await? {
-        let Some(bytes) = repository.get(&key(&id)).await? else { continue };
-        epochs.extend(Manifest::decode(&bytes, repository, &id).map(|it| it.highest_epoch));
-    }
-    Ok(epochs)
+    let manifests = read_all(repository).await?;
+    let intact =
+        manifests.iter().filter_map(|(id, bytes)| Manifest::decode(bytes, repository, id).ok());
+    Ok(intact.map(|manifest| manifest.highest_epoch).collect())
 }
 
 /// Lists the finished backups, oldest first.
