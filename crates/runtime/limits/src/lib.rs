@@ -14,8 +14,8 @@
 //! | [`fair_queue`] | deficit round robin over tenants and their users |
 //! | [`overload`] | selects the kinds of work to shed from the measured queueing delay |
 //!
-//! For other request rates, use the token buckets of the `governor` crate. For a cache that is bounded
-//! only by its number of entries, use `lru::LruCache::sparse`, which does not preallocate.
+//! For other request rates, use the token buckets of the `governor` crate. For a cache that is
+//! bounded only by its number of entries, use `lru::LruCache::sparse`, which does not preallocate.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
