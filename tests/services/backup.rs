@@ -9,7 +9,7 @@ use auth::DevIssuer;
 use hearth_stories::deployment::{Deployment, REGIONS};
 use hearth_stories::erasure::{group, send};
 use hearth_stories::media::servers::Server;
-use hearth_stories::mesh::{Mesh, small_world, with_encryption};
+use hearth_stories::mesh::{Mesh, assert_fails, small_world, with_encryption};
 use hearth_stories::user::User;
 use hearth_stories::{deployment, eventually, http, markers};
 use serde_json::{Value, json};
@@ -28,12 +28,6 @@ async fn succeeds(mut command: Command) -> Vec<Value> {
     let output = run(command).await;
     assert!(output.status.success(), "{output:?}");
     serde_json::Deserializer::from_slice(&output.stdout).into_iter().map(Result::unwrap).collect()
-}
-
-async fn fails(command: Command, reason: &str) {
-    let output = run(command).await;
-    let has_reason = String::from_utf8_lossy(&output.stderr).contains(reason);
-    assert!(output.status.code() == Some(1) && has_reason, "{output:?}");
 }
 
 /// Returns bytes that do not compress.
@@ -146,30 +140,32 @@ async fn all_zones_of_a_busy_mesh_are_restored_with_their_files_keys_and_tokens(
     assert_eq!((stopped.len(), &stopped[0]["incremental"]), (1, &json!(true)));
     assert_eq!(succeeds(mesh.command(&["backup", "list", "--from", &url])).await.len(), 5);
 
-    fails(mesh.command(&restore[..4]), "is not empty").await;
+    assert_fails(mesh.command(&restore[..4]), "is not empty").await;
     let id = stopped[0]["backup_id"].as_str().unwrap();
     for lost in [folder.path().join(format!("eu/backups/{id}/logs-0")), folder.path().join("eu")] {
         fs::rename(&lost, mesh.dir().join("aside")).unwrap();
         for verb in ["list", "verify"] {
-            fails(mesh.command(&["backup", verb, "--from", &url]), "is missing").await;
+            assert_fails(mesh.command(&["backup", verb, "--from", &url]), "is missing").await;
         }
-        fails(mesh.command(&restore), "is missing").await;
+        assert_fails(mesh.command(&restore), "is missing").await;
         assert_eq!(fs::read_dir(target.path()).unwrap().count(), 0);
         fs::rename(mesh.dir().join("aside"), &lost).unwrap();
     }
 
     let inside = format!("file://{}/us-east/backups", mesh.dir().display());
-    fails(mesh.command(&["backup", "create", "--to", &inside]), "inside a region's data").await;
+    assert_fails(mesh.command(&["backup", "create", "--to", &inside]), "inside a region's data")
+        .await;
     let key = target.path().join("keys/dev.pem");
     fs::create_dir(target.path().join("keys")).and_then(|()| fs::write(&key, "other")).unwrap();
-    fails(mesh.command(&restore), "differs from the backup's").await;
+    assert_fails(mesh.command(&restore), "differs from the backup's").await;
     fs::remove_file(key).unwrap();
 
     // An unusable KMS configuration interrupts the restore.
     fs::write(target.path().join("kms.toml"), "invalid").unwrap();
-    fails(mesh.command(&restore), "partly restored").await;
+    assert_fails(mesh.command(&restore), "partly restored").await;
     fs::remove_file(target.path().join("kms.toml")).unwrap();
-    fails(mesh.command(&["up", "--supervised", "--data", restore[5]]), "has not finished").await;
+    assert_fails(mesh.command(&["up", "--supervised", "--data", restore[5]]), "has not finished")
+        .await;
     assert_eq!(succeeds(mesh.command(&restore)).await.len(), 2);
     let restored = Mesh::up_on(target);
     (global.user.edge, pinned.user.edge) = (restored.edge("us-east"), restored.edge("eu-west"));
@@ -221,21 +217,25 @@ async fn a_busy_deployment_is_restored_from_a_bucket_into_new_keyspaces_and_buck
     })
     .await;
     // The pinned zone's egress rules list no host.
-    fails(backup("create", "--to", "eu"), "zone eu").await;
+    assert_fails(backup("create", "--to", "eu"), "zone eu").await;
     assert!(!s3.bucket_dir("backups").join("a/b/eu").exists());
     succeeds(backup("verify", "--from", "global")).await;
-    fails(backup("restore", "--from", "global"), "not empty").await;
+    assert_fails(backup("restore", "--from", "global"), "not empty").await;
 
     deployment.nodes.iter().for_each(|node| node.kill());
     for core in deployment.nodes_with(NodeRole::Core) {
         let config = fs::read_to_string(core.config()).unwrap();
         fs::write(core.config(), config.replace("prefix = \"", "prefix = \"r")).unwrap();
     }
-    // Missing buckets interrupt the restore.
     let file = deployment.dir().join("services.toml");
     fs::write(&file, services(&s3, "new").replacen("s3://new", "s3://missing", 3)).unwrap();
-    fails(backup("restore", "--from", "global"), "partly restored").await;
+    assert_fails(backup("restore", "--from", "global"), "cannot use the bucket").await;
+    // The server cannot store files below a key that is an object, which interrupts the restore.
     fs::write(&file, services(&s3, "new")).unwrap();
+    let obstacles = REGIONS.map(|region| s3.bucket_dir(&format!("new-{region}")).join("m"));
+    obstacles.iter().for_each(|path| fs::write(path, "").unwrap());
+    assert_fails(backup("restore", "--from", "global"), "partly restored").await;
+    obstacles.iter().for_each(|path| fs::remove_file(path).unwrap());
     core.start();
     eventually("the refusal to serve", || async {
         core.log_tail().contains("has not finished").then_some(())
@@ -243,7 +243,7 @@ async fn a_busy_deployment_is_restored_from_a_bucket_into_new_keyspaces_and_buck
     .await;
     core.kill();
     succeeds(backup("restore", "--from", "global")).await;
-    fails(backup("restore", "--from", "global"), "not empty").await;
+    assert_fails(backup("restore", "--from", "global"), "not empty").await;
     deployment.repair().await;
     Box::pin(content.assert_restored(acknowledged)).await;
 }

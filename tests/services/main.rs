@@ -10,6 +10,7 @@ mod clients;
 mod compliance;
 mod e2ee;
 mod export;
+mod formats;
 mod history_visibility;
 mod hooks;
 mod isolation;

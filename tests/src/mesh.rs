@@ -9,6 +9,8 @@ use std::sync::OnceLock;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::HANG_TIMEOUT;
+
 /// Returns the path of the `hearth` binary: `HEARTH_BIN` if set, and otherwise a build with the
 /// same profile as the tests.
 ///
@@ -84,6 +86,15 @@ pub fn small_world() -> String {
 #[must_use]
 pub fn with_encryption(world: &str) -> String {
     world.replacen("[[zone]]\n", "[[zone]]\nencryption = \"on\"\n", 1)
+}
+
+/// Runs a command that must exit with code 1, and checks that its error contains `reason`.
+pub async fn assert_fails(command: Command, reason: &str) {
+    let output = tokio::process::Command::from(command).kill_on_drop(true).output();
+    let output = tokio::time::timeout(HANG_TIMEOUT, output).await;
+    let output = output.expect("the command exits").expect("hearth runs");
+    let has_reason = String::from_utf8_lossy(&output.stderr).contains(reason);
+    assert!(output.status.code() == Some(1) && has_reason, "expected {reason}: {output:?}");
 }
 
 /// A local mesh with its own data directory. It is killed when dropped.

@@ -74,7 +74,8 @@ async fn the_doctor_tells_right_from_wrong_settings_on_real_servers() {
         Mesh::up_with(&["--services", file.path().to_str().unwrap(), "--redis", &server]);
     eventually("the index to be created", || async { failed(&mesh).is_empty().then_some(()) })
         .await;
-    assert_eq!(fs::read_dir(s3.bucket_dir("files")).unwrap().count(), 0, "an object was left");
+    let objects = fs::read_dir(s3.bucket_dir("files")).unwrap().map(|it| it.unwrap().file_name());
+    assert_eq!(objects.collect::<Vec<_>>(), ["hearth-format"], "a test object was left");
 
     mesh.run_ok(&["region", "kill", "ap-south"]);
     assert_eq!(failed(&mesh), "node reachability store");

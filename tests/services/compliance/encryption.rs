@@ -8,9 +8,9 @@ use std::path::Path;
 use std::process::Command;
 
 use hearth_stories::media::{fetch, filler};
-use hearth_stories::mesh::{Mesh, load_world, small_world, with_encryption};
+use hearth_stories::mesh::{Mesh, assert_fails, load_world, small_world, with_encryption};
 use hearth_stories::user::User;
-use hearth_stories::{HANG_TIMEOUT, eventually, markers};
+use hearth_stories::{eventually, markers};
 use serde_json::{Value, json};
 
 /// A group with a message and a file, and an unfinished upload, each with its own marker.
@@ -89,13 +89,6 @@ fn keys(mesh: &Mesh, verb: &str, zone: &str) -> Value {
 
 fn write_secret(path: &Path, text: &str) {
     auth::private::replace(path, text.as_bytes()).unwrap();
-}
-
-async fn assert_fails(command: Command, reason: &str) {
-    let output = tokio::process::Command::from(command).kill_on_drop(true).output();
-    let output = tokio::time::timeout(HANG_TIMEOUT, output).await.expect("it exits").unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && stderr.contains(reason), "expected {reason}: {stderr}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

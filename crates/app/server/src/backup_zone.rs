@@ -9,6 +9,7 @@ use objects::{BucketConfig, Path, Storage};
 use serde::{Deserialize, Serialize};
 use wire::RegionId;
 
+use crate::service_storage;
 use crate::services::Services;
 
 /// The body of `POST /v1/backup`. The response is a [`Summary`].
@@ -65,7 +66,7 @@ pub(crate) struct Folders {
 }
 
 /// Adds the buckets and folders of the enabled services to a zone. Returns a warning for each one
-/// that this machine cannot access.
+/// that this machine cannot access, and fails if one has another format.
 pub(crate) async fn add_files(
     zone: &mut ZoneAccess,
     services: &Services,
@@ -83,12 +84,15 @@ pub(crate) async fn add_files(
             let (storage, ledger) = if let Some(config) = buckets.iter().find(is_here) {
                 let bucket = objects::open_bucket(config, &zone.kms.egress, zone.zone.id);
                 let bucket = bucket.map_err(|error| anyhow!("{config:?}: {error}"))?;
+                let checked = bucket.ensure_format().await;
+                checked.with_context(|| format!("cannot use the bucket {}", config.url))?;
                 (bucket.clone(), bucket)
             } else if let Some(folders) = folders(region) {
                 let dir = folders.services.join(subdirectory);
                 if !folders.creates && !dir.try_exists()? {
                     continue;
                 }
+                service_storage::open_directory(&folders.services).await?;
                 (open_folder(dir).await?, open_folder(folders.ledger_parent).await?)
             } else {
                 warnings.push(format!(

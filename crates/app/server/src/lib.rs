@@ -36,6 +36,7 @@ mod pages;
 pub mod region_command;
 mod residency;
 pub mod schema_command;
+mod service_storage;
 mod services;
 mod status;
 mod traces;

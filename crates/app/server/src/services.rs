@@ -20,8 +20,7 @@ use topology::world::Zone;
 use wire::version::Features;
 use wire::{RegionId, ZoneId};
 
-pub(crate) const BUCKET_HINT: &str = "check the bucket's name, endpoint, access key and secret in \
-    services.toml or the environment, its policy, and [egress.zones]";
+use crate::service_storage;
 
 config::section! {
     /// The contents of `services.toml`. A node runs the services whose sections are present.
@@ -103,7 +102,7 @@ impl Services {
     /// consumers and stop the context's tasks.
     ///
     /// # Errors
-    /// Fails if a section is invalid.
+    /// Fails if a section is invalid, or the directory has another format.
     pub(crate) async fn start(
         self,
         world: Arc<World>,
@@ -124,6 +123,10 @@ impl Services {
             dir,
             config_dir,
         });
+        let (world, region) = (&context.world, context.node.region);
+        if self.has_local_files(world, region) {
+            service_storage::watch_directory(&context).await?;
+        }
         let (mut consumers, mut handlers) = (Consumers::new(), HashMap::new());
         for (name, start) in self.enabled() {
             let service = start(context.clone()).await.with_context(|| format!("[{name}]"))?;
@@ -136,7 +139,9 @@ impl Services {
             }
         }
         service::server::start(&context, handlers);
-        self.report_unusable_buckets(&context);
+        for (service, zone, config) in self.buckets(world, region) {
+            service_storage::watch_bucket(&context, service, zone, config);
+        }
         Ok((context, consumers))
     }
 
@@ -158,19 +163,13 @@ impl Services {
             .collect()
     }
 
-    /// Tries the region's buckets in the background. A failure does not stop the node, because
-    /// messages do not depend on them.
-    fn report_unusable_buckets(&self, context: &ServiceContext) {
-        for (service, zone, config) in self.buckets(&context.world, context.node.region) {
-            let opened = objects::open_bucket(config, &context.egress, zone);
-            let bucket = config.url.clone();
-            context.tasks.spawn_until_stop("bucket probe", async move {
-                if let Err(error) = async { opened?.probe_read().await }.await {
-                    let hint = BUCKET_HINT;
-                    tracing::error!(service, bucket, error, hint, "cannot access a bucket");
-                }
-            });
-        }
+    /// Returns whether the media or compliance service writes to [`Self::data_dir`] in a region.
+    /// The compliance service keeps its signing key there, even if it has buckets.
+    pub(crate) fn has_local_files(&self, world: &World, region: RegionId) -> bool {
+        let buckets = self.buckets(world, region);
+        let has_bucket = |zone: &Zone| buckets.iter().any(|(_, id, _)| *id == zone.id);
+        self.compliance.is_some()
+            || (self.media.is_some() && !world.zones_of(region).all(has_bucket))
     }
 
     /// Returns the named zone if its egress rules allow all of `hosts`.

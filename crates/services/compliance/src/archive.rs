@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use objects::{ObjectLock, Path, Storage, Writer};
+use objects::{Bucket, ObjectLock, Path, Storage, Writer};
 use parking_lot::Mutex;
 use service::{Body, ServiceContext, StartError};
 use wire::command::Refusal;
@@ -35,49 +35,68 @@ pub(crate) fn prefix(area: &str, tenant: &TenantId) -> String {
 pub(crate) struct Archives {
     context: ServiceContext,
     reserve_bytes: u64,
-    /// Buckets are opened at the start, and folders on first use.
+    buckets: HashMap<ZoneId, Bucket>,
+    object_lock: bool,
+    retention: Duration,
+    /// The archives that have been used.
     opened: Mutex<HashMap<ZoneId, Archive>>,
 }
 
 impl Archives {
     pub(crate) fn new(context: &ServiceContext, config: &Config) -> Result<Self, StartError> {
-        let mut buckets = objects::open_buckets(context, &config.buckets).map_err(StartError)?;
-        let (region, mut opened) = (context.node.region, HashMap::new());
+        let mut all = objects::open_buckets(context, &config.buckets).map_err(StartError)?;
+        let (region, mut buckets) = (context.node.region, HashMap::new());
         if config.object_lock && config.buckets.is_empty() {
             return Err(StartError("object_lock requires a [[compliance.bucket]]".into()));
         }
         for zone in context.world.zones_of(region) {
-            let Some(storage) = buckets.remove(&(zone.id, region)) else {
+            let Some(bucket) = all.remove(&(zone.id, region)) else {
                 if config.object_lock {
                     tracing::warn!(zone = %zone.name, "no compliance bucket, objects are not locked");
                 }
                 continue;
             };
-            let lock = storage.lock.clone().filter(|_| config.object_lock);
-            if config.object_lock && lock.is_none() {
+            if config.object_lock && bucket.unchecked().lock.is_none() {
                 return Err(StartError("object_lock requires s3:// buckets".into()));
             }
-            let retention = Duration::from_secs(u64::from(config.audit_lock_days) * 86_400);
-            opened.insert(zone.id, Archive { storage: Arc::new(storage), lock, retention });
+            buckets.insert(zone.id, bucket);
         }
-        let reserve_bytes = config.reserve_bytes;
-        Ok(Self { context: context.clone(), reserve_bytes, opened: Mutex::new(opened) })
+        Ok(Self {
+            context: context.clone(),
+            reserve_bytes: config.reserve_bytes,
+            buckets,
+            object_lock: config.object_lock,
+            retention: Duration::from_secs(u64::from(config.audit_lock_days) * 86_400),
+            opened: Mutex::default(),
+        })
     }
 
     /// Returns archives that keep all zones in the given storage.
     pub(crate) fn with_storage(context: &ServiceContext, storage: &Arc<Storage>) -> Self {
         let zones = context.world.zones_of(context.node.region);
         let opened = zones.map(|zone| (zone.id, Archive::unlocked(storage.clone()))).collect();
-        Self { context: context.clone(), reserve_bytes: 0, opened: Mutex::new(opened) }
+        Self {
+            context: context.clone(),
+            reserve_bytes: 0,
+            buckets: HashMap::new(),
+            object_lock: false,
+            retention: Duration::ZERO,
+            opened: Mutex::new(opened),
+        }
     }
 
     pub(crate) async fn open(&self, zone: ZoneId) -> Result<Archive, Refusal> {
         if let Some(archive) = self.opened.lock().get(&zone) {
             return Ok(archive.clone());
         }
-        let storage = Storage::local(self.context.dir.clone(), self.reserve_bytes).await?;
-        let storage = storage.with_keys(self.context.store.zone_keys(zone));
-        let archive = Archive::unlocked(Arc::new(storage));
+        let archive = if let Some(bucket) = self.buckets.get(&zone) {
+            let storage = Arc::new(bucket.checked().await?.clone());
+            let lock = storage.lock.clone().filter(|_| self.object_lock);
+            Archive { storage, lock, retention: self.retention }
+        } else {
+            let storage = Storage::local(self.context.dir.clone(), self.reserve_bytes).await?;
+            Archive::unlocked(Arc::new(storage.with_keys(self.context.store.zone_keys(zone))))
+        };
         self.opened.lock().insert(zone, archive.clone());
         Ok(archive)
     }

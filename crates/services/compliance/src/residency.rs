@@ -99,10 +99,10 @@ pub async fn find_in_bucket(
     let opened = objects::open_buckets(context, std::slice::from_ref(config));
     let opened = opened.map_err(|error| Refusal::new(ErrorCode::Internal, error))?;
     let Some(bucket) = opened.into_values().next() else { return Ok(Vec::new()) };
-    let mut found = Vec::new();
-    let root = bucket.objects.list_with_delimiter(None).await.map_err(objects::failed)?;
+    let (objects, mut found) = (&bucket.unchecked().objects, Vec::new());
+    let root = objects.list_with_delimiter(None).await.map_err(objects::failed)?;
     for area in root.common_prefixes {
-        let listed = bucket.objects.list_with_delimiter(Some(&area)).await;
+        let listed = objects.list_with_delimiter(Some(&area)).await;
         let prefixes = listed.map_err(objects::failed)?.common_prefixes;
         for tenant in tenants {
             let names = key_names(tenant);

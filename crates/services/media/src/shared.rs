@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use objects::{Storage, open_buckets};
+use objects::{Bucket, Storage, open_buckets};
 use parking_lot::Mutex;
 use service::pools::{Capacity, FairSemaphore, Pacer, Pool, queue};
 use service::{ServiceContext, Table};
@@ -33,7 +33,7 @@ const TRANSFERS: Capacity = Capacity::new(192).per_tenant(128).per_user(24);
 pub(crate) struct Shared {
     pub(crate) context: ServiceContext,
     pub(crate) config: Config,
-    buckets: HashMap<(ZoneId, RegionId), Storage>,
+    buckets: HashMap<(ZoneId, RegionId), Bucket>,
     /// The region's local folder, created on first use. Each zone opens it with its own keys.
     local: HashMap<ZoneId, OnceCell<Storage>>,
     /// Limits are per tenant, so that a slow scan does not delay other tenants.
@@ -104,10 +104,11 @@ impl Shared {
     /// Returns this region's storage for a zone, or `None` if nothing has ever been uploaded.
     pub(crate) async fn existing_storage(&self, zone: ZoneId) -> Result<Option<&Storage>, Refusal> {
         match self.buckets.get(&(zone, self.context.node.region)) {
+            Some(bucket) => bucket.checked().await.map(Some),
             None if self.context.dir.join("media").exists() => {
                 self.local_storage(zone).await.map(Some)
             }
-            bucket => Ok(bucket),
+            None => Ok(None),
         }
     }
 
@@ -170,7 +171,7 @@ impl File {
         CallHead { region: Some(region), ..head }
     }
 
-    pub(crate) fn bucket(&self, region: RegionId) -> Option<&Storage> {
+    pub(crate) fn bucket(&self, region: RegionId) -> Option<&Bucket> {
         self.shared.buckets.get(&(self.zone, region))
     }
 
@@ -181,7 +182,7 @@ impl File {
 
     pub(crate) async fn storage_in(&self, region: RegionId) -> Result<&Storage, Refusal> {
         match self.bucket(region) {
-            Some(bucket) => Ok(bucket),
+            Some(bucket) => bucket.checked().await,
             None if self.can_access(region) => self.shared.local_storage(self.zone).await,
             None => Err(not_found()),
         }

@@ -8,6 +8,7 @@ mod bucket_config;
 mod download;
 mod encrypted;
 mod folder;
+mod format;
 mod probe;
 mod space;
 mod writer;
@@ -35,6 +36,7 @@ use wire::{ErrorCode, RegionId, ZoneId};
 pub use bucket::Connector;
 pub use bucket_config::BucketConfig;
 pub use download::requested_span;
+pub use format::{Bucket, FormatError, Marker};
 pub use object_store::path::Path;
 pub use space::Disk;
 pub use writer::Writer;
@@ -92,7 +94,7 @@ pub trait ObjectLock: Send + Sync {
 pub fn open_buckets(
     context: &ServiceContext,
     configs: &[BucketConfig],
-) -> Result<HashMap<(ZoneId, RegionId), Storage>, String> {
+) -> Result<HashMap<(ZoneId, RegionId), Bucket>, String> {
     #[cfg(feature = "cloud-storage")]
     return bucket::open_all(context, configs);
     #[cfg(not(feature = "cloud-storage"))]
@@ -102,7 +104,8 @@ pub fn open_buckets(
     }
 }
 
-/// Opens one bucket without encryption keys. Requests follow the egress rules of `zone`.
+/// Opens one bucket without encryption keys, and without checking its format. Requests follow the
+/// egress rules of `zone`.
 #[cfg_attr(not(feature = "cloud-storage"), expect(unused_variables))]
 pub fn open_bucket(
     config: &BucketConfig,
@@ -334,7 +337,7 @@ fn not_found() -> Refusal {
     Refusal::new(ErrorCode::NotFound, "no such file")
 }
 
-fn unavailable(error: &dyn std::error::Error) -> Refusal {
+fn unavailable(error: &dyn std::fmt::Display) -> Refusal {
     tracing::warn!(%error, "object storage failed, rejecting the request");
     metrics::counter!("hearth_media_storage_errors_total").increment(1);
     Refusal::new(ErrorCode::HomeUnavailable, "the file storage is unavailable; try again")

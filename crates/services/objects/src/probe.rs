@@ -25,7 +25,7 @@ impl Storage {
     }
 }
 
-fn describe(operation: &str, error: &object_store::Error) -> String {
+pub(crate) fn describe(operation: &str, error: &object_store::Error) -> String {
     let text = root_cause(error).to_string();
     // After its message, an S3 error quotes the request, which may include a session token.
     let text = text.split_inclusive("</Message>").next().unwrap_or_default();

@@ -31,19 +31,24 @@ impl Checkpoint {
         Self { format: FORMAT, begun_ms: now_ms.max(generation), fingerprint, ..Self::default() }
     }
 
-    /// Parses a stored checkpoint. An index of another format is unavailable instead of damaged, so
-    /// that it is not deleted.
-    pub(crate) fn parse(text: &str) -> Result<Self, EngineError> {
-        let damaged = |_| EngineError::Damaged("its checkpoint is unreadable".into());
-        let fields: serde_json::Map<_, _> = serde_json::from_str(text).map_err(damaged)?;
-        if fields.get("format") != Some(&FORMAT.into()) {
+    /// Fails if a stored checkpoint has another format. Its index is then unavailable instead of
+    /// damaged, so that it is not deleted. An unreadable checkpoint passes.
+    pub(crate) fn check_format(text: &str) -> Result<(), EngineError> {
+        let fields = serde_json::from_str::<serde_json::Map<_, _>>(text);
+        if fields.is_ok_and(|fields| fields.get("format") != Some(&FORMAT.into())) {
             return Err(unavailable(format!(
                 "it does not have format {FORMAT}, which this version reads. Use the version that \
                  wrote it, or have it rebuilt by deleting `search` in the services directory or \
                  the zone's indexes in OpenSearch"
             )));
         }
-        serde_json::from_value(fields.into()).map_err(damaged)
+        Ok(())
+    }
+
+    pub(crate) fn parse(text: &str) -> Result<Self, EngineError> {
+        Self::check_format(text)?;
+        serde_json::from_str(text)
+            .map_err(|_| EngineError::Damaged("its checkpoint is unreadable".into()))
     }
 
     pub(crate) fn cursor(&self, shard: ShardId) -> Option<Position> {

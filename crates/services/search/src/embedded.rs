@@ -9,11 +9,12 @@ mod tests;
 mod writer;
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
 use tasks::blocking;
+use wire::{NodeId, ZoneId};
 
 use self::folder::IndexDir;
 use crate::engine::{Engine, EngineError, Opened, unavailable};
@@ -27,6 +28,30 @@ impl Embedded {
     pub fn new(dir: PathBuf) -> Self {
         Self { dir }
     }
+}
+
+/// Returns the directory of a zone's indexes. Several nodes may share a services directory, so the
+/// path includes the node id.
+pub(crate) fn zone_dir(services_dir: &Path, node: &NodeId, zone: ZoneId) -> PathBuf {
+    let node = node.to_string().replace('/', "-");
+    services_dir.join("search").join(node).join(format!("z{}", zone.0))
+}
+
+/// Checks the format of a node's indexes of a zone, without writing anything.
+///
+/// # Errors
+/// Fails if one has another format, or their directory cannot be read.
+pub async fn check_format(
+    services_dir: PathBuf,
+    node: &NodeId,
+    zone: ZoneId,
+) -> Result<(), EngineError> {
+    let engine = Embedded::new(zone_dir(&services_dir, node, zone));
+    for generation in engine.generations().await? {
+        let path = engine.dir.join(generation.to_string());
+        blocking(move || IndexDir::check_format(&path)).await?;
+    }
+    Ok(())
 }
 
 #[boxed_async]

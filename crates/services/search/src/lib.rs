@@ -69,8 +69,6 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
         return Err(StartError(format!("search.opensearch: the world has no zone {name:?}")));
     }
     let config = Arc::new(config);
-    // Several nodes may share `context.dir`, so the path includes the node id.
-    let dir = context.dir.join("search").join(context.node.to_string().replace('/', "-"));
     // Searches leave half of the processors to the messages.
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let local_turns = queue::fair_semaphore("search_queries", processors.div_ceil(2));
@@ -78,7 +76,9 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     for zone in context.world.zones_of(context.node.region) {
         let engine: Box<dyn Engine> = match config.opensearch.get(&zone.name) {
             Some(cluster) => Box::new(OpenSearch::new(&context, zone.id, cluster)?),
-            None => Box::new(Embedded::new(dir.join(format!("z{}", zone.id.0)))),
+            None => {
+                Box::new(Embedded::new(embedded::zone_dir(&context.dir, &context.node, zone.id)))
+            }
         };
         let turns = if engine.is_local() {
             local_turns.clone()

@@ -20,6 +20,7 @@ use tasks::blocking;
 use wire::ZoneId;
 
 use self::client::Client;
+use crate::checkpoint::Checkpoint;
 use crate::config::{Cluster, Config};
 use crate::document::{Document, Floor};
 use crate::engine::{
@@ -64,7 +65,13 @@ async fn index_names(client: &Client, prefix: &str) -> Result<Vec<String>, Engin
     Ok(found.iter().filter_map(Value::as_object).flat_map(|found| found.keys()).cloned().collect())
 }
 
-/// Checks that a zone's cluster accepts the credentials and can read all shards of its indexes.
+async fn read_checkpoint(client: &Client, index: &str) -> Result<Option<String>, EngineError> {
+    let found = client.send(Method::GET, &format!("{index}/_doc/checkpoint"), "").await?;
+    Ok(found.unwrap_or_default()["_source"]["checkpoint"].as_str().map(str::to_owned))
+}
+
+/// Checks that a zone's cluster accepts the credentials, and that the zone's indexes have the
+/// current format and can be read.
 ///
 /// # Errors
 /// Returns the reason why it does not.
@@ -75,13 +82,22 @@ pub async fn probe(
     cluster: &Cluster,
 ) -> Result<(), EngineError> {
     let client = Client::new(egress, config_dir, zone, cluster).map_err(unavailable)?;
-    let path = format!("{}*/_count", index_prefix(cluster, zone));
-    let reply = client.send(Method::GET, &path, "").await?.unwrap_or_default();
+    let prefix = index_prefix(cluster, zone);
+    let reply =
+        client.send(Method::GET, &format!("{prefix}*/_count"), "").await?.unwrap_or_default();
     match ["successful", "total"].map(|field| reply["_shards"][field].as_u64()) {
-        [Some(up), Some(total)] if up == total => Ok(()),
-        [Some(up), Some(total)] => Err(unavailable(format!("{up} of {total} shards responded"))),
-        _ => Err(unavailable("the server is not OpenSearch")),
+        [Some(up), Some(total)] if up == total => {}
+        [Some(up), Some(total)] => {
+            return Err(unavailable(format!("{up} of {total} shards responded")));
+        }
+        _ => return Err(unavailable("the server is not OpenSearch")),
     }
+    for name in index_names(&client, &prefix).await? {
+        if let Some(checkpoint) = read_checkpoint(&client, &name).await? {
+            Checkpoint::check_format(&checkpoint)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the URLs of a zone's indexes in the clusters that this node uses. The node must be
@@ -135,9 +151,7 @@ impl Engine for OpenSearch {
             name: format!("{}{generation}", self.prefix),
             alias: Arc::default(),
         };
-        let path = format!("{}/_doc/checkpoint", index.name);
-        let found = self.client.send(Method::GET, &path, "").await?.unwrap_or_default();
-        let checkpoint = found["_source"]["checkpoint"].as_str().map(str::to_owned);
+        let checkpoint = read_checkpoint(&self.client, &index.name).await?;
         if checkpoint.is_some() {
             index.read_alias().await?;
         }

@@ -3,43 +3,58 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
+use objects::{FormatError, Storage};
 use service::Egress;
 use topology::World;
-use wire::RegionId;
+use wire::{NodeId, RegionId};
 
 use super::{Check, Checks};
-use crate::services::{BUCKET_HINT, Services};
+use crate::service_storage::BUCKET_HINT;
+use crate::services::Services;
 
 const DISK_HINT: &str = "free or add disk space, and check the directory's owner and mount options";
+const FORMAT_HINT: &str = "see \"Incompatible formats\" in docs/guides/upgrade.md";
 
-/// Checks the services of a node in `region`.
+/// Checks the services of a node.
 pub(crate) fn check_services<'a>(
     checks: &mut Checks<'a>,
     world: &World,
-    region: RegionId,
+    node: &'a NodeId,
     services: &'a Services,
     egress: &'a Egress,
 ) {
+    let region = node.region;
     let is_locked = services.compliance.as_ref().is_some_and(|it| it.object_lock);
     for (service, zone, config) in services.buckets(world, region) {
-        checks.add("bucket", format!("{service} bucket {}", config.url), BUCKET_HINT, async move {
+        // Object Lock could make a test object permanent.
+        let may_write = !(is_locked && service == "compliance");
+        let subject = format!("{service} bucket {}", config.url);
+        checks.add_many("bucket", subject.clone(), BUCKET_HINT, async move {
             let bucket = objects::open_bucket(config, egress, zone).map_err(anyhow::Error::msg)?;
-            bucket.probe_read().await.map_err(anyhow::Error::msg)?;
-            // Object Lock could make a test object permanent.
-            if is_locked && service == "compliance" {
-                return Ok("readable");
+            if let Some(failed) = check_format("bucket", &subject, &bucket).await? {
+                return Ok(vec![failed]);
             }
-            bucket.probe_write().await.map_err(anyhow::Error::msg)?;
-            Ok("readable and writable")
+            bucket.probe_read().await.map_err(anyhow::Error::msg)?;
+            if may_write {
+                bucket.probe_write().await.map_err(anyhow::Error::msg)?;
+            }
+            let state = if may_write { "readable and writable" } else { "readable" };
+            Ok(vec![Check::passed("bucket", format!("{subject}: {state}"))])
         });
     }
-    let mut uses_disk = false;
+    let mut uses_disk = services.has_local_files(world, region);
+    if uses_disk {
+        let (dir, subject) = (services.data_dir(), services.data_dir().display().to_string());
+        checks.add_many("disk", subject.clone(), DISK_HINT, async move {
+            if !dir.try_exists()? {
+                return Ok(Vec::new());
+            }
+            let storage = Storage::local(dir, 0).await?;
+            Ok(check_format("disk", &subject, &storage).await?.into_iter().collect())
+        });
+    }
     for zone in world.zones_of(region) {
-        let buckets = services.buckets(world, region).into_iter().filter(|it| it.1 == zone.id);
-        let needed =
-            usize::from(services.media.is_some()) + usize::from(services.compliance.is_some());
-        uses_disk |= buckets.count() < needed;
         let Some(config) = &services.search else { continue };
         let Some(cluster) = config.opensearch.get(&zone.name) else {
             uses_disk = true;
@@ -47,6 +62,16 @@ pub(crate) fn check_services<'a>(
             checks.add("search", "embedded index".into(), DISK_HINT, async {
                 test.await.map(|_| "its directory can be written or created")
             });
+            let test = search::embedded::check_format(services.data_dir(), node, zone.id);
+            checks.add(
+                "search",
+                format!("embedded index of zone {}", zone.name),
+                FORMAT_HINT,
+                async {
+                    test.await?;
+                    Ok("no other format was found")
+                },
+            );
             continue;
         };
         let hint = "check url and credentials_file in [search.opensearch], [egress.zones], and the \
@@ -60,6 +85,19 @@ pub(crate) fn check_services<'a>(
     check_push(checks, world, region, services, egress);
     if uses_disk {
         check_disk(checks, services);
+    }
+}
+
+/// Returns a failed check if the storage has another format, and an error if it is inaccessible.
+async fn check_format(
+    name: &str,
+    subject: &str,
+    storage: &Storage,
+) -> anyhow::Result<Option<Check>> {
+    match storage.check_format().await {
+        Ok(_) => Ok(None),
+        Err(FormatError::Inaccessible(reason)) => bail!(reason),
+        Err(error) => Ok(Some(Check::failed(name, format!("{subject}: {error}"), FORMAT_HINT))),
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
         doctor::check_redis(&mut checks, region.id, resources.redis_servers(region.id));
     }
     for (services, core) in &cores {
-        doctor::check_services(&mut checks, world, core.region, services, &egress);
+        doctor::check_services(&mut checks, world, core, services, &egress);
         if mesh.region_of(core)?.status().state != RegionState::Killed {
             check_peers(&mut checks, resources, core)?;
         }

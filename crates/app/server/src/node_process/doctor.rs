@@ -49,7 +49,7 @@ pub(crate) async fn run(
             checks.add_many("store", "the cluster".into(), hint, test);
             services = Services::read(config.services.file.as_deref())?;
             egress = services.egress_client(world)?;
-            doctor::check_services(&mut checks, world, region, &services, &egress);
+            doctor::check_services(&mut checks, world, &context.node, &services, &egress);
         }
         Role::Edge(config) => {
             if let Some(tls) = tls::read(&config.edge, &context)? {

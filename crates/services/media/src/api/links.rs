@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::Method;
-use objects::{Storage, failed};
+use objects::failed;
 use serde::Deserialize;
 use service::Call;
 use tasks::clock::unix_ms;
@@ -125,21 +125,21 @@ impl<'a> Links<'a> {
     async fn presigned_url(&self, record: &Record, action: Action) -> Result<Option<Url>, Refusal> {
         let regions = self.file.regions(record.content());
         let bucket = regions.first().and_then(|it| self.file.bucket(*it)).filter(|_| !self.proxy);
-        let (Some(bucket), Some(signer)) = (bucket, bucket.and_then(Storage::url_signer)) else {
-            return Ok(None);
-        };
+        let Some(bucket) = bucket else { return Ok(None) };
+        let Some(signer) = bucket.unchecked().url_signer() else { return Ok(None) };
         let File { shared, keys, .. } = self.file;
         let ttl = Duration::from_secs(shared.config.url_ttl_s.into());
         match action {
             Action::Write(part) => {
                 let bytes = record.part_bytes(part).ok_or_else(not_found)?;
+                bucket.checked().await?;
                 signer.sign_put(&keys.part(part), bytes, ttl).await.map_err(failed)
             }
             Action::Read(variant) => {
                 let key = keys.object(&record.content().ok_or_else(not_found)?.attempt, variant);
                 // If this bucket has failed, the service reads another replica for the client.
-                if regions.len() > 1
-                    && !matches!(timeout(FAILOVER_TIMEOUT, bucket.size(&key)).await, Ok(Ok(_)))
+                let size = bucket.unchecked().size(&key);
+                if regions.len() > 1 && !matches!(timeout(FAILOVER_TIMEOUT, size).await, Ok(Ok(_)))
                 {
                     return Ok(None);
                 }

@@ -3,7 +3,7 @@
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -40,9 +40,9 @@ impl IndexDir {
         let damaged = |reason: &str| EngineError::Damaged(reason.to_owned());
         let index = Index::open_in_dir(&dir.path)?;
         let checkpoint = index.load_metas()?.payload.ok_or_else(|| damaged("it has no commit"))?;
+        // This comes first, because an index that is reported as damaged is deleted.
+        Checkpoint::check_format(&checkpoint)?;
         if index.schema() != FIELDS.schema {
-            // An index of another format must not be reported as damaged, which would delete it.
-            Checkpoint::parse(&checkpoint)?;
             return Err(damaged("it was written by an incompatible version"));
         }
         if !index.validate_checksum()?.is_empty() {
@@ -50,6 +50,14 @@ impl IndexDir {
         }
         reader_of(&index)?;
         Ok((dir, Some(checkpoint)))
+    }
+
+    /// Fails if the directory has an index of another format. A damaged one passes, because the
+    /// service rebuilds it.
+    pub(super) fn check_format(path: &Path) -> Result<(), EngineError> {
+        let metadata = Index::open_in_dir(path).and_then(|index| index.load_metas());
+        let checkpoint = metadata.ok().and_then(|metadata| metadata.payload);
+        checkpoint.map_or(Ok(()), |checkpoint| Checkpoint::check_format(&checkpoint))
     }
 
     /// Returns the index reader, or `None` before the first commit.

@@ -84,16 +84,20 @@ async fn nothing_is_created_before_a_commit_and_a_dropped_writer_releases_its_lo
 #[tokio::test]
 async fn an_index_with_the_schema_of_another_format_is_not_reported_as_damage() {
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("0");
-    fs::create_dir(&path).unwrap();
+    let (node, zone) = ("r1/core/1".parse().unwrap(), wire::ZoneId(1));
+    let check = || check_format(dir.path().to_owned(), &node, zone);
+    let indexes = zone_dir(dir.path(), &node, zone);
+    let path = indexes.join("0");
+    fs::create_dir_all(&path).unwrap();
+    check().await.unwrap();
     let schema = tantivy::schema::Schema::builder().build();
     let index = tantivy::Index::create_in_dir(&path, schema).unwrap();
     let mut writer = index.writer::<tantivy::TantivyDocument>(15_000_000).unwrap();
     let mut commit = writer.prepare_commit().unwrap();
     commit.set_payload(r#"{"format":1}"#);
     commit.commit().unwrap();
-    let opened = Embedded::new(dir.path().to_owned()).open(0).await;
-    assert!(matches!(opened, Err(EngineError::Unavailable(_))));
+    assert!(matches!(Embedded::new(indexes).open(0).await, Err(EngineError::Unavailable(_))));
+    assert!(matches!(check().await, Err(EngineError::Unavailable(_))));
 }
 
 #[tokio::test]
