@@ -229,7 +229,7 @@ async fn a_busy_deployment_is_restored_from_a_bucket_into_new_keyspaces_and_buck
     }
     let file = deployment.dir().join("services.toml");
     fs::write(&file, services(&s3, "new").replacen("s3://new", "s3://missing", 3)).unwrap();
-    assert_fails(backup("restore", "--from", "global"), "cannot use the bucket").await;
+    assert_fails(backup("restore", "--from", "global"), "cannot use s3://missing").await;
     // The server cannot store files below a key that is an object, which interrupts the restore.
     fs::write(&file, services(&s3, "new")).unwrap();
     let obstacles = REGIONS.map(|region| s3.bucket_dir(&format!("new-{region}")).join("m"));

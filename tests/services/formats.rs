@@ -1,4 +1,4 @@
-//! A new store is given the services directory or the buckets of an older build.
+//! Services directories, erasure ledgers and buckets that another build has written.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +15,17 @@ use serde_json::json;
 use wire::version::FORMAT;
 
 const MARKER: &str = "hearth-format";
+const UNMARKED: &str = "without the format marker";
 const REGION: &str = "eu-west";
+
+fn ann(mesh: &Mesh) -> User {
+    User::new(mesh, REGION, "demo-eu", "ann")
+}
+
+/// Declares an upload once, and returns the error code or `ok`.
+async fn declare_upload(mesh: &Mesh) -> String {
+    ann(mesh).retrying(Retry::Never).code("POST", "/v1/media", announcement(5)).await
+}
 
 /// Returns the content of every file under `dir`.
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -32,30 +42,51 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_services_directory_of_another_format_is_rejected_and_left_untouched() {
+async fn a_services_directory_or_ledger_of_another_format_is_rejected_and_left_untouched() {
     let mut mesh = Mesh::in_world(&small_world());
-    let id = User::new(&mesh, REGION, "demo-eu", "ann").upload(b"an old file").await;
+    let id = ann(&mesh).upload(b"an old file").await;
     mesh.kill_9();
-    let dir = mesh.dir().join(REGION).join("services");
     let backups = tempfile::tempdir().unwrap();
     let to = format!("file://{}", backups.path().display());
+    // This registers the destination in the ledger.
+    mesh.run_ok(&["backup", "create", "--to", &to]);
 
-    for (marker, reason) in [(Some("2\n"), "has format 2"), (None, "no format marker")] {
-        match marker {
-            Some(content) => fs::write(dir.join(MARKER), content).unwrap(),
-            None => fs::remove_file(dir.join(MARKER)).unwrap(),
+    for dir in ["services", "ledger"].map(|name| mesh.dir().join(REGION).join(name)) {
+        for (marker, reason) in [(Some("2\n"), "has format 2"), (None, UNMARKED)] {
+            match marker {
+                Some(content) => fs::write(dir.join(MARKER), content).unwrap(),
+                None => fs::remove_file(dir.join(MARKER)).unwrap(),
+            }
+            let before = files(&dir);
+            assert_fails(mesh.command(&["up"]), reason).await;
+            assert_fails(mesh.command(&["backup", "create", "--to", &to]), reason).await;
+            assert_eq!(files(&dir), before);
         }
-        let before = files(&dir);
-        assert_fails(mesh.command(&["up"]), reason).await;
-        assert_fails(mesh.command(&["backup", "create", "--to", &to]), reason).await;
-        assert_eq!(files(&dir), before);
+        // The error recommends this if only the marker was lost.
+        fs::write(dir.join(MARKER), FORMAT.to_string()).unwrap();
     }
-
-    // The error recommends this if only the marker was lost.
-    fs::write(dir.join(MARKER), FORMAT.to_string()).unwrap();
     mesh.start();
-    let file = User::new(&mesh, REGION, "demo-eu", "ann").download(&id).await;
-    assert_eq!(file.body(), &b"an old file"[..]);
+    assert_eq!(ann(&mesh).download(&id).await.body(), &b"an old file"[..]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_is_checked_again_while_the_mesh_runs() {
+    let mut mesh = Mesh::in_world(&small_world());
+    let dir = mesh.dir().join(REGION).join("services");
+    ann(&mesh).upload(b"an old file").await;
+    fs::write(dir.join(MARKER), "2\n").unwrap();
+    let before = files(&dir.join("media"));
+    assert_eq!(declare_upload(&mesh).await, "home_unavailable");
+    assert_eq!(files(&dir.join("media")), before);
+    assert_eq!(failed_checks(mesh.command(&[]), &[]), "disk");
+
+    // A directory that was emptied gets a new marker before its next file.
+    fs::rename(&dir, dir.with_file_name("moved")).unwrap();
+    fs::create_dir_all(dir.join("media")).unwrap();
+    let id = ann(&mesh).upload(b"a new file").await;
+    mesh.kill_9();
+    mesh.start();
+    assert_eq!(ann(&mesh).download(&id).await.body(), &b"a new file"[..]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -66,7 +97,6 @@ async fn a_bucket_of_an_older_format_is_rejected_and_left_untouched() {
     let media = s3.bucket_config("eu", REGION, "files");
     let compliance = media.replace("media.", "compliance.");
     let with_egress = |sections: &str| format!("[egress.zones]\neu = ['127.0.0.1']\n{sections}");
-    let ann = |mesh: &Mesh| User::new(mesh, REGION, "demo-eu", "ann");
     let older = Mesh::with_services(&with_egress(&media));
     ann(&older).upload(b"an old file").await;
     drop(older);
@@ -82,8 +112,7 @@ async fn a_bucket_of_an_older_format_is_rejected_and_left_untouched() {
         (errors > 0).then_some(())
     })
     .await;
-    let impatient = ann(&mesh).retrying(Retry::Never);
-    assert_eq!(impatient.code("POST", "/v1/media", announcement(5)).await, "home_unavailable");
+    assert_eq!(declare_upload(&mesh).await, "home_unavailable");
     let room = group(&ann(&mesh), json!({"name": "room"})).await;
     send(&ann(&mesh), &room, "m1", json!({"body": "hi"})).await;
     assert_eq!(failed_checks(mesh.command(&[]), &[]), "bucket");
@@ -91,25 +120,21 @@ async fn a_bucket_of_an_older_format_is_rejected_and_left_untouched() {
 
     // Services may share a bucket, so each of them must recognize the objects of the other.
     let dir = tempfile::tempdir().unwrap();
-    let [services, log] = ["services.toml", "log"].map(|name| dir.path().join(name));
+    let path = |name| dir.path().join(name).display().to_string();
+    let (services, backups) = (path("services.toml"), format!("file://{}", path("backups")));
     fs::write(&services, with_egress(&compliance)).unwrap();
-    let services = services.to_str().unwrap();
-    let mut up = tokio::process::Command::from(mesh.command(&["up", "--services", services]));
-    let mut up = up.stderr(fs::File::create(&log).unwrap()).kill_on_drop(true).spawn().unwrap();
-    eventually("the compliance service to reject the bucket", || async {
-        fs::read_to_string(&log)
-            .unwrap()
-            .contains("failed to read the erasure ledger")
-            .then_some(())
-    })
-    .await;
-    up.kill().await.unwrap();
-    let to = format!("file://{}/backups", dir.path().display());
-    let back_up = mesh.command(&["backup", "create", "--to", &to, "--services", services]);
-    assert_fails(back_up, "no format marker").await;
+    mesh.run_ok(&["backup", "create", "--to", &backups]);
+    for command in [
+        &["up"][..],
+        &["backup", "create", "--to", &backups],
+        &["backup", "restore", "--from", &backups, "--data", &path("restored")],
+    ] {
+        let command = mesh.command(&[command, &["--services", &services]].concat());
+        assert_fails(command, UNMARKED).await;
+    }
     assert_eq!(files(&bucket), before);
 
     mesh.start();
     fs::write(bucket.join(MARKER), FORMAT.to_string()).unwrap();
-    assert_eq!(ann(&mesh).code("POST", "/v1/media", announcement(5)).await, "ok");
+    assert_eq!(declare_upload(&mesh).await, "ok");
 }

@@ -3,11 +3,12 @@
 use std::fs;
 
 use hearth_stories::doctor::failed_checks;
-use hearth_stories::eventually;
 use hearth_stories::media::servers::Server;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::opensearch::OpenSearch;
 use hearth_stories::push::Receivers;
+use hearth_stories::{eventually, http};
+use serde_json::json;
 use test_cluster::Redis;
 
 /// Nothing listens on port 1.
@@ -75,7 +76,15 @@ async fn the_doctor_tells_right_from_wrong_settings_on_real_servers() {
     eventually("the index to be created", || async { failed(&mesh).is_empty().then_some(()) })
         .await;
     let objects = fs::read_dir(s3.bucket_dir("files")).unwrap().map(|it| it.unwrap().file_name());
-    assert_eq!(objects.collect::<Vec<_>>(), ["hearth-format"], "a test object was left");
+    assert_eq!(objects.filter(|it| it != "hearth-format").count(), 0, "an object was left");
+
+    let older = json!({"checkpoint": r#"{"format": 1}"#}).to_string();
+    let index = "/hearth-z2-older";
+    http::request("PUT", &search.url, &format!("{index}/_doc/checkpoint"), None, older)
+        .await
+        .unwrap();
+    assert_eq!(failed(&mesh), "search");
+    http::request("DELETE", &search.url, index, None, "").await.unwrap();
 
     mesh.run_ok(&["region", "kill", "ap-south"]);
     assert_eq!(failed(&mesh), "node reachability store");

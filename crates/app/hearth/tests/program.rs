@@ -63,4 +63,6 @@ fn a_data_directory_of_an_older_format_is_rejected_and_left_untouched() {
         assert!(stderr.contains("has format 2") && stderr.contains("--data DIR"), "{stderr}");
         assert_eq!(snapshot(root.path()), before, "{command:?}");
     }
+    let doctor = hearth(&["doctor", "--data", data.to_str().unwrap()]);
+    assert!(String::from_utf8(doctor.stdout).unwrap().contains("has format 2"));
 }

@@ -5,11 +5,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, anyhow};
 use backup::{CreateOptions, Location, Place, Settings, Summary, ZoneAccess};
-use objects::{BucketConfig, Path, Storage};
+use objects::{BucketConfig, FormatError, Path, Scope, Storage};
 use serde::{Deserialize, Serialize};
 use wire::RegionId;
 
-use crate::service_storage;
 use crate::services::Services;
 
 /// The body of `POST /v1/backup`. The response is a [`Summary`].
@@ -57,6 +56,13 @@ pub(crate) fn concise(error: anyhow::Error) -> anyhow::Error {
     anyhow!(text)
 }
 
+/// The operation for which a zone is opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Backup,
+    Restore,
+}
+
 /// The directories of a region on this machine.
 pub(crate) struct Folders {
     pub(crate) services: PathBuf,
@@ -70,6 +76,7 @@ pub(crate) struct Folders {
 pub(crate) async fn add_files(
     zone: &mut ZoneAccess,
     services: &Services,
+    purpose: Purpose,
     folders: impl Fn(RegionId) -> Option<Folders>,
 ) -> anyhow::Result<Vec<String>> {
     let media = services.media.iter().map(|it| ("media", &it.buckets, media::AREAS, "media"));
@@ -84,16 +91,19 @@ pub(crate) async fn add_files(
             let (storage, ledger) = if let Some(config) = buckets.iter().find(is_here) {
                 let bucket = objects::open_bucket(config, &zone.kms.egress, zone.zone.id);
                 let bucket = bucket.map_err(|error| anyhow!("{config:?}: {error}"))?;
-                let checked = bucket.ensure_format().await;
-                checked.with_context(|| format!("cannot use the bucket {}", config.url))?;
+                let checked = check_formats(service, &bucket, &bucket, purpose).await;
+                checked.with_context(|| format!("cannot use {}", config.url))?;
                 (bucket.clone(), bucket)
             } else if let Some(folders) = folders(region) {
                 let dir = folders.services.join(subdirectory);
                 if !folders.creates && !dir.try_exists()? {
                     continue;
                 }
-                service_storage::open_directory(&folders.services).await?;
-                (open_folder(dir).await?, open_folder(folders.ledger_parent).await?)
+                let root = open_folder(folders.services.clone()).await?;
+                let ledger = open_folder(folders.ledger_parent).await?;
+                let checked = check_formats(service, &root, &ledger, purpose).await;
+                checked.with_context(|| format!("cannot use the folders of {region_name}"))?;
+                (open_folder(dir).await?, ledger)
             } else {
                 warnings.push(format!(
                     "the {service} files of {region_name} are not included: they have no bucket, \
@@ -107,6 +117,24 @@ pub(crate) async fn add_files(
         }
     }
     Ok(warnings)
+}
+
+/// Checks the format of a service's storage, and marks the parts that will be written. A backup only
+/// reads the files, but it registers its destination in the ledger.
+async fn check_formats(
+    service: &str,
+    files: &Storage,
+    ledger: &Storage,
+    purpose: Purpose,
+) -> Result<(), FormatError> {
+    files.check_format(Scope::Files).await?;
+    if service == "compliance" {
+        ledger.ensure_format(Scope::Ledger).await?;
+    }
+    if purpose == Purpose::Restore {
+        files.ensure_format(Scope::Files).await?;
+    }
+    Ok(())
 }
 
 async fn open_folder(dir: PathBuf) -> anyhow::Result<Storage> {

@@ -25,6 +25,8 @@ use crate::assembly::fetch;
 /// Timeout of each check.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 
+pub(crate) const FORMAT_HINT: &str = "see \"Incompatible formats\" in docs/guides/upgrade.md";
+
 /// The checks, in the order of the output.
 const NAMES: [&str; 12] = [
     "config",

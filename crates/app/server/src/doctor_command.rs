@@ -7,7 +7,7 @@ use control_api::discovery::DataDir;
 use control_api::out;
 use http_body_util::BodyExt as _;
 
-use crate::doctor::{Check, TIMEOUT};
+use crate::doctor::{Check, FORMAT_HINT, TIMEOUT};
 use crate::{control_request, node_process};
 
 /// Check clocks, certificates, reachability, the store, Redis, buckets, search, push providers,
@@ -47,6 +47,8 @@ async fn execute(Options { data, config, node, advertise, json }: Options) -> an
         let checks = Box::pin(node_process::doctor::run(&file, node.as_deref(), advertise)).await;
         let hint = "correct this first, because the other checks need the node's files";
         checks.unwrap_or_else(|error| vec![Check::failed("config", error, hint)])
+    } else if let Ok(Err(error)) = data.path().map(|dir| store::embedded::check_format(&dir)) {
+        vec![Check::failed("store", error, FORMAT_HINT)]
     } else {
         let hint = "start the mesh with `hearth up`, or check a deployed node with --config FILE";
         ask_local_mesh(&data).await.unwrap_or_else(|error| vec![Check::failed("node", error, hint)])

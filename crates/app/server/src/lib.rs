@@ -14,7 +14,7 @@
 //! | [`backup_command`], [`encryption_command`], [`export_command`], [`region_command`], [`schema_command`] | the commands that connect directly to the store |
 //!
 //! This is the only crate that depends on all services. Messages never pass through its code, so
-//! release builds optimise it lightly: keep generic code of the message path out of it.
+//! development builds do not optimise it: keep generic code of the message path out of it.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -36,7 +36,6 @@ mod pages;
 pub mod region_command;
 mod residency;
 pub mod schema_command;
-mod service_storage;
 mod services;
 mod status;
 mod traces;

@@ -1,6 +1,8 @@
 //! Reads `services.toml` and starts the enabled services on a node. This is the only module that
 //! depends on all of them.
 
+pub(crate) mod storage;
+
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
@@ -20,14 +22,12 @@ use topology::world::Zone;
 use wire::version::Features;
 use wire::{RegionId, ZoneId};
 
-use crate::service_storage;
-
 config::section! {
     /// The contents of `services.toml`. A node runs the services whose sections are present.
     #[derive(Clone, Debug)]
     pub(crate) struct Services: Default {
-        /// Directory for the search index and local media. Defaults to `services`. Paths are
-        /// relative to this file.
+        /// Directory for the search index, signing keys, and files that have no bucket. Defaults to
+        /// `services`. Paths are relative to this file. `hearth up` uses `DATA/REGION/services`.
         dir: Option<PathBuf> = optional(r#""services""#),
         egress: service::egress::Config = nested(),
         push: Option<push::Config> = nested(),
@@ -102,7 +102,7 @@ impl Services {
     /// consumers and stop the context's tasks.
     ///
     /// # Errors
-    /// Fails if a section is invalid, or the directory has another format.
+    /// Fails if a section is invalid, or the storage of the services has another format.
     pub(crate) async fn start(
         self,
         world: Arc<World>,
@@ -123,10 +123,7 @@ impl Services {
             dir,
             config_dir,
         });
-        let (world, region) = (&context.world, context.node.region);
-        if self.has_local_files(world, region) {
-            service_storage::watch_directory(&context).await?;
-        }
+        Box::pin(storage::check_at_startup(&self, &context)).await?;
         let (mut consumers, mut handlers) = (Consumers::new(), HashMap::new());
         for (name, start) in self.enabled() {
             let service = start(context.clone()).await.with_context(|| format!("[{name}]"))?;
@@ -139,9 +136,7 @@ impl Services {
             }
         }
         service::server::start(&context, handlers);
-        for (service, zone, config) in self.buckets(world, region) {
-            service_storage::watch_bucket(&context, service, zone, config);
-        }
+        storage::report_unusable_buckets(&self, &context);
         Ok((context, consumers))
     }
 
@@ -161,15 +156,6 @@ impl Services {
         all.filter(|(_, it)| it.region == world.region_name(region))
             .filter_map(|(service, it)| Some((service, world.zone_by_name(&it.zone)?.id, it)))
             .collect()
-    }
-
-    /// Returns whether the media or compliance service writes to [`Self::data_dir`] in a region.
-    /// The compliance service keeps its signing key there, even if it has buckets.
-    pub(crate) fn has_local_files(&self, world: &World, region: RegionId) -> bool {
-        let buckets = self.buckets(world, region);
-        let has_bucket = |zone: &Zone| buckets.iter().any(|(_, id, _)| *id == zone.id);
-        self.compliance.is_some()
-            || (self.media.is_some() && !world.zones_of(region).all(has_bucket))
     }
 
     /// Returns the named zone if its egress rules allow all of `hosts`.

@@ -2,13 +2,13 @@
 //! share. Keys have the form `AREA/TENANT/...`.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use objects::{Bucket, ObjectLock, Path, Storage, Writer};
-use parking_lot::Mutex;
+use objects::{Bucket, ObjectLock, Path, Scope, Storage, Writer};
 use service::{Body, ServiceContext, StartError};
 use wire::command::Refusal;
 use wire::service::locator;
@@ -31,20 +31,23 @@ pub(crate) fn prefix(area: &str, tenant: &TenantId) -> String {
     format!("{area}/{}", name.replace('~', "hex."))
 }
 
-/// The archives of a node.
+/// The archives or the erasure ledgers of a node.
 pub(crate) struct Archives {
     context: ServiceContext,
-    reserve_bytes: u64,
+    config: Config,
+    scope: Scope,
+    /// Holds the zones that have no bucket.
+    dir: PathBuf,
     buckets: HashMap<ZoneId, Bucket>,
-    object_lock: bool,
-    retention: Duration,
-    /// The archives that have been used.
-    opened: Mutex<HashMap<ZoneId, Archive>>,
 }
 
 impl Archives {
-    pub(crate) fn new(context: &ServiceContext, config: &Config) -> Result<Self, StartError> {
-        let mut all = objects::open_buckets(context, &config.buckets).map_err(StartError)?;
+    pub(crate) fn new(
+        context: &ServiceContext,
+        config: &Config,
+        scope: Scope,
+    ) -> Result<Self, StartError> {
+        let mut all = objects::open_buckets(context, &config.buckets, scope).map_err(StartError)?;
         let (region, mut buckets) = (context.node.region, HashMap::new());
         if config.object_lock && config.buckets.is_empty() {
             return Err(StartError("object_lock requires a [[compliance.bucket]]".into()));
@@ -61,44 +64,34 @@ impl Archives {
             }
             buckets.insert(zone.id, bucket);
         }
-        Ok(Self {
-            context: context.clone(),
-            reserve_bytes: config.reserve_bytes,
-            buckets,
-            object_lock: config.object_lock,
-            retention: Duration::from_secs(u64::from(config.audit_lock_days) * 86_400),
-            opened: Mutex::default(),
-        })
+        let dir = match (scope, &config.ledger_parent) {
+            (Scope::Ledger, Some(parent)) => parent.clone(),
+            (Scope::Ledger, None) | (Scope::Files, _) => context.dir.clone(),
+        };
+        Ok(Self { context: context.clone(), config: config.clone(), scope, dir, buckets })
     }
 
     /// Returns archives that keep all zones in the given storage.
-    pub(crate) fn with_storage(context: &ServiceContext, storage: &Arc<Storage>) -> Self {
+    pub(crate) fn with_storage(context: &ServiceContext, storage: &Storage, scope: Scope) -> Self {
+        let bucket = || Bucket::new(String::new(), storage.clone(), scope);
         let zones = context.world.zones_of(context.node.region);
-        let opened = zones.map(|zone| (zone.id, Archive::unlocked(storage.clone()))).collect();
-        Self {
-            context: context.clone(),
-            reserve_bytes: 0,
-            buckets: HashMap::new(),
-            object_lock: false,
-            retention: Duration::ZERO,
-            opened: Mutex::new(opened),
-        }
+        let buckets = zones.map(|zone| (zone.id, bucket())).collect();
+        let dir = context.dir.clone();
+        Self { context: context.clone(), config: Config::default(), scope, dir, buckets }
     }
 
+    /// Opens a zone's archive. Fails if its storage has another format.
     pub(crate) async fn open(&self, zone: ZoneId) -> Result<Archive, Refusal> {
-        if let Some(archive) = self.opened.lock().get(&zone) {
-            return Ok(archive.clone());
-        }
-        let archive = if let Some(bucket) = self.buckets.get(&zone) {
-            let storage = Arc::new(bucket.checked().await?.clone());
-            let lock = storage.lock.clone().filter(|_| self.object_lock);
-            Archive { storage, lock, retention: self.retention }
+        let Self { context, config, scope, dir, buckets } = self;
+        let storage = if let Some(bucket) = buckets.get(&zone) {
+            bucket.checked().await?.clone()
         } else {
-            let storage = Storage::local(self.context.dir.clone(), self.reserve_bytes).await?;
-            Archive::unlocked(Arc::new(storage.with_keys(self.context.store.zone_keys(zone))))
+            let folder = objects::open_directory(dir.clone(), *scope, config.reserve_bytes).await?;
+            folder.with_keys(context.store.zone_keys(zone))
         };
-        self.opened.lock().insert(zone, archive.clone());
-        Ok(archive)
+        let lock = storage.lock.clone().filter(|_| config.object_lock);
+        let retention = Duration::from_secs(u64::from(config.audit_lock_days) * 86_400);
+        Ok(Archive { storage: Arc::new(storage), lock, retention })
     }
 
     /// Opens the archive of a tenant's zone.
@@ -118,10 +111,6 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    pub(crate) fn unlocked(storage: Arc<Storage>) -> Self {
-        Self { storage, lock: None, retention: Duration::ZERO }
-    }
-
     pub(crate) fn is_bucket(&self) -> bool {
         matches!(self.storage.backend, objects::Backend::Bucket(_))
     }

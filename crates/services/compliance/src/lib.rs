@@ -27,6 +27,7 @@ mod zone_scan;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use objects::Scope;
 use service::{Service, ServiceContext, StartError};
 
 use crate::jobs::{Job, Scheduler};
@@ -113,10 +114,8 @@ pub fn add_schemas(
 /// # Errors
 /// Fails if the configuration is invalid.
 pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
-    let archives = archive::Archives::new(&context, &config)?;
-    let mut ledger_context = context.clone();
-    ledger_context.dir = config.ledger_parent.clone().unwrap_or_else(|| context.dir.clone());
-    let ledgers = archive::Archives::new(&ledger_context, &config)?;
+    let archives = archive::Archives::new(&context, &config, Scope::Files)?;
+    let ledgers = archive::Archives::new(&context, &config, Scope::Ledger)?;
     let shared = Shared::new(context, config, archives, ledgers);
     erasure::start(&shared);
     purge::start(&shared);
@@ -130,7 +129,8 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
 /// uses this, because its other invariants assume that history is never rewritten.
 #[must_use]
 pub fn start_erasure_only(context: ServiceContext, storage: &Arc<objects::Storage>) -> Service {
-    let [archives, ledgers] = [(); 2].map(|()| archive::Archives::with_storage(&context, storage));
+    let [archives, ledgers] = [Scope::Files, Scope::Ledger]
+        .map(|scope| archive::Archives::with_storage(&context, storage, scope));
     let shared = Shared::new(context, Config::default(), archives, ledgers);
     erasure::start(&shared);
     let service = Service::new().handler(api::Api(shared.clone()));

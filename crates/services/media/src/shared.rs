@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use objects::{Bucket, Storage, open_buckets};
+use objects::{Bucket, Scope, Storage, open_buckets, open_directory};
 use parking_lot::Mutex;
 use service::pools::{Capacity, FairSemaphore, Pacer, Pool, queue};
 use service::{ServiceContext, Table};
@@ -68,7 +68,7 @@ impl Default for TenantLimiters {
 impl Shared {
     pub(crate) fn new(context: ServiceContext, config: Config) -> Result<Self, String> {
         config.check(&context.world)?;
-        let buckets = open_buckets(&context, &config.buckets)?;
+        let buckets = open_buckets(&context, &config.buckets, Scope::Files)?;
         let zones = context.world.zones_of(context.node.region);
         let local = zones.map(|zone| (zone.id, OnceCell::new())).collect();
         Ok(Self {
@@ -113,6 +113,7 @@ impl Shared {
     }
 
     async fn local_storage(&self, zone: ZoneId) -> Result<&Storage, Refusal> {
+        open_directory(self.context.dir.clone(), Scope::Files, 0).await?;
         let open = || async {
             let folder = Storage::local(self.context.dir.join("media"), self.config.reserve_bytes);
             folder.await.map(|folder| folder.with_keys(self.context.store.zone_keys(zone)))

@@ -1,162 +1,206 @@
-//! The format marker of a bucket or a services directory: the object `hearth-format`, which holds
-//! the [`FORMAT`] and is written before anything else.
+//! Format markers in a bucket or a services directory: objects named `hearth-format`, which hold the
+//! [`FORMAT`] and are written before anything else.
 //!
-//! The services delete objects that the store has no record of, and overwrite others. Storage that
-//! another format has written must therefore be rejected before they use it.
+//! The services delete files that the store has no record of, overwrite audit pages and repeat the
+//! erasures of a ledger. Storage that another format has written must be rejected before they use it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 use wire::command::Refusal;
 use wire::version::FORMAT;
 
 use crate::probe::describe;
-use crate::{Path, Storage, unavailable};
+use crate::{Disk, Path, Storage, unavailable};
 
-const MARKER: &str = "hearth-format";
+/// How long the check of a bucket is valid. It is repeated because a bucket may be emptied or
+/// replaced while a node runs. A directory is checked on every use.
+const BUCKET_CHECK_TTL: Duration = Duration::from_secs(5);
 
-/// The directories of the builds that wrote no marker. Services may share a bucket, so each must
-/// recognize those of the others. `ledger` is absent because a restore requires operators to carry
-/// it over, and `search` because an index records its own format.
-const UNMARKED_DIRECTORIES: [&str; 11] = [
-    "audit",
-    "due",
-    "in",
-    "legal-holds",
-    "m",
-    "media/due",
-    "media/in",
-    "media/m",
-    "media/scan",
-    "scan",
-    "takeouts",
-];
-/// The same builds wrote a file with this prefix to the services directory when they started.
-const UNMARKED_FILE_PREFIX: &str = "last-purge-";
+/// The compliance service writes a file with this prefix to its directory when it starts.
+const LAST_PURGE_PREFIX: &str = "last-purge-";
 
-const OTHER_FORMAT_FIX: &str = "Use the version of Hearth that wrote the data, or give the \
-    services a new directory and new buckets";
+const OTHER_FORMAT_FIX: &str = "Use the version of Hearth that wrote it, or start without it: move \
+    a directory's contents away, or configure new buckets";
+
+/// The part of a bucket or services directory that one marker covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The files of the media and compliance services, which may share a bucket.
+    Files,
+    /// The erasure ledger. It has its own marker, because operators carry it over by itself.
+    Ledger,
+}
+
+impl Scope {
+    fn marker(self) -> &'static str {
+        match self {
+            Self::Files => "hearth-format",
+            Self::Ledger => "ledger/hearth-format",
+        }
+    }
+
+    /// The directories that show that the storage is in use. Every upload has an object in `due` or
+    /// `m`. A search index records its own format.
+    fn directories(self) -> &'static [&'static str] {
+        match self {
+            Self::Files => {
+                &["audit", "legal-holds", "takeouts", "due", "m", "media/due", "media/m"]
+            }
+            Self::Ledger => &["ledger"],
+        }
+    }
+}
 
 /// The reason why storage cannot be used. None of its objects was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
-    #[error("it has format {found}, but this version reads format {FORMAT}. {OTHER_FORMAT_FIX}")]
-    Other { found: u32 },
     #[error(
-        "it contains {key} but no format marker, so an older version wrote it. {OTHER_FORMAT_FIX}. \
-         If this version wrote it and the marker was lost, create {MARKER} there with the content \
+        "{marker} has format {found}, but this version reads format {FORMAT}. {OTHER_FORMAT_FIX}"
+    )]
+    Other { marker: &'static str, found: u32 },
+    #[error(
+        "{key} exists without the format marker {marker}, so an older version may have written it. \
+         {OTHER_FORMAT_FIX}. Only if this version wrote it, create the marker with the content \
          {FORMAT}"
     )]
-    Unmarked { key: Path },
+    Unmarked { marker: &'static str, key: Path },
     #[error(
-        "its format marker is damaged. If this version wrote the data, replace the content of \
-         {MARKER} with {FORMAT}"
+        "the format marker {marker} is damaged. If this version wrote the data, replace its \
+         content with {FORMAT}"
     )]
-    Damaged,
+    Damaged { marker: &'static str },
     #[error("{0}")]
     Inaccessible(String),
 }
 
 /// The state of storage that this version can use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Marker {
+pub enum FormatMarker {
     Present,
     /// No service has used the storage yet.
     Absent,
 }
 
 impl Storage {
-    /// Checks that the storage has the current format or is unused. Writes nothing.
-    pub async fn check_format(&self) -> Result<Marker, FormatError> {
-        if self.read_marker().await? == Marker::Present {
-            return Ok(Marker::Present);
+    /// Checks that a scope has the current format or is unused. Writes nothing.
+    pub async fn check_format(&self, scope: Scope) -> Result<FormatMarker, FormatError> {
+        let marker = scope.marker();
+        if self.read_marker(marker).await? == FormatMarker::Present {
+            return Ok(FormatMarker::Present);
         }
-        let Some(key) = self.find_unmarked().await? else { return Ok(Marker::Absent) };
+        let Some(key) = self.find_any(scope).await? else { return Ok(FormatMarker::Absent) };
         // Another node may have written the marker and that object since the first read.
-        match self.read_marker().await? {
-            Marker::Present => Ok(Marker::Present),
-            Marker::Absent => Err(FormatError::Unmarked { key }),
+        match self.read_marker(marker).await? {
+            FormatMarker::Present => Ok(FormatMarker::Present),
+            FormatMarker::Absent => Err(FormatError::Unmarked { marker, key }),
         }
     }
 
-    /// Like [`Storage::check_format`], and marks unused storage.
-    pub async fn ensure_format(&self) -> Result<(), FormatError> {
-        match self.check_format().await? {
-            Marker::Present => Ok(()),
-            Marker::Absent => self.write_marker().await,
+    /// Like [`Storage::check_format`], and marks an unused scope.
+    pub async fn ensure_format(&self, scope: Scope) -> Result<(), FormatError> {
+        if self.check_format(scope).await? == FormatMarker::Absent {
+            let written =
+                self.objects.put(&scope.marker().into(), format!("{FORMAT}\n").into()).await;
+            written.map_err(inaccessible("write"))?;
         }
+        Ok(())
     }
 
-    /// Replaces a missing marker, whatever the storage contains. Only a node that has been using
-    /// the storage since [`Storage::ensure_format`] succeeded may call this.
-    pub async fn replace_lost_marker(&self) -> Result<(), FormatError> {
-        match self.read_marker().await? {
-            Marker::Present => Ok(()),
-            Marker::Absent => self.write_marker().await,
-        }
-    }
-
-    async fn read_marker(&self) -> Result<Marker, FormatError> {
-        let read = async { self.objects.get(&MARKER.into()).await?.bytes().await };
+    async fn read_marker(&self, marker: &'static str) -> Result<FormatMarker, FormatError> {
+        let read = async { self.objects.get(&marker.into()).await?.bytes().await };
         let content = match read.await {
-            Err(object_store::Error::NotFound { .. }) => return Ok(Marker::Absent),
+            Err(object_store::Error::NotFound { .. }) => return Ok(FormatMarker::Absent),
             content => content.map_err(inaccessible("read"))?,
         };
         match String::from_utf8_lossy(&content).trim().parse() {
-            Ok(FORMAT) => Ok(Marker::Present),
-            Ok(found) => Err(FormatError::Other { found }),
-            Err(_) => Err(FormatError::Damaged),
+            Ok(FORMAT) => Ok(FormatMarker::Present),
+            Ok(found) => Err(FormatError::Other { marker, found }),
+            Err(_) => Err(FormatError::Damaged { marker }),
         }
     }
 
-    async fn write_marker(&self) -> Result<(), FormatError> {
-        let written = self.objects.put(&MARKER.into(), format!("{FORMAT}\n").into()).await;
-        written.map(drop).map_err(inaccessible("write"))
-    }
-
-    /// Returns any object of a service. Other objects, such as backups, may share the storage.
-    async fn find_unmarked(&self) -> Result<Option<Path>, FormatError> {
-        for directory in UNMARKED_DIRECTORIES {
+    /// Returns any object of a scope. Other objects, such as backups, may share the storage.
+    async fn find_any(&self, scope: Scope) -> Result<Option<Path>, FormatError> {
+        for &directory in scope.directories() {
             let first = self.objects.list(Some(&directory.into())).try_next().await;
             if let Some(object) = first.map_err(inaccessible("list"))? {
                 return Ok(Some(object.location));
             }
         }
-        if self.disk().is_none() {
-            return Ok(None);
+        match (scope, self.disk()) {
+            (Scope::Files, Some(Disk { root, .. })) => Ok(find_last_purge(root).await?),
+            (Scope::Files, None) | (Scope::Ledger, _) => Ok(None),
         }
-        let root = self.objects.list_with_delimiter(None).await.map_err(inaccessible("list"))?;
-        let mut keys = root.objects.into_iter().map(|object| object.location);
-        Ok(keys.find(|key| key.as_ref().starts_with(UNMARKED_FILE_PREFIX)))
     }
+}
+
+/// Reads the directory itself, because a listing by `object_store` fails on unusual file names.
+async fn find_last_purge(dir: &std::path::Path) -> std::io::Result<Option<Path>> {
+    let mut entries = tokio::fs::read_dir(dir).await?;
+    while let Some(entry) = entries.next_entry().await? {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with(LAST_PURGE_PREFIX) {
+            return Ok(Some(name.into()));
+        }
+    }
+    Ok(None)
 }
 
 fn inaccessible(operation: &'static str) -> impl Fn(object_store::Error) -> FormatError {
     move |error| FormatError::Inaccessible(describe(operation, &error))
 }
 
-/// A bucket whose format is checked on first use, because a node must start while it is unreachable.
+impl From<std::io::Error> for FormatError {
+    fn from(error: std::io::Error) -> Self {
+        Self::Inaccessible(error.to_string())
+    }
+}
+
+/// Opens a services directory, creating and marking it if necessary. Returns `home_unavailable` if
+/// it has another format or cannot be checked.
+pub async fn open_directory(
+    dir: PathBuf,
+    scope: Scope,
+    reserve_bytes: u64,
+) -> Result<Storage, Refusal> {
+    let name = dir.display().to_string();
+    let storage = Storage::local(dir, reserve_bytes).await?;
+    ensure_or_refuse(&storage, scope, &name).await.map(|()| storage)
+}
+
+async fn ensure_or_refuse(storage: &Storage, scope: Scope, name: &str) -> Result<(), Refusal> {
+    let checked = Box::pin(storage.ensure_format(scope)).await;
+    checked.map_err(|error| unavailable(&format!("{name}: {error}")))
+}
+
+/// A bucket whose format is checked when it is used, because a node must start while it is
+/// unreachable.
 pub struct Bucket {
     url: String,
     storage: Storage,
-    /// Not a `OnceCell`, which would make requests wait for each other's timeouts.
-    is_checked: AtomicBool,
+    scope: Scope,
+    /// Not held during a check, which would make requests wait for each other's timeouts.
+    checked_at: Mutex<Option<Instant>>,
 }
 
 impl Bucket {
     #[must_use]
-    pub fn new(url: String, storage: Storage) -> Self {
-        Self { url, storage, is_checked: AtomicBool::new(false) }
+    pub fn new(url: String, storage: Storage, scope: Scope) -> Self {
+        Self { url, storage, scope, checked_at: Mutex::default() }
     }
 
-    /// Returns the storage, or `home_unavailable` if it has another format or cannot be checked.
-    /// The next call then checks it again.
+    /// Returns the storage, and marks it if necessary. Returns `home_unavailable` if it has another
+    /// format or cannot be checked.
     pub async fn checked(&self) -> Result<&Storage, Refusal> {
-        if !self.is_checked.load(Ordering::Relaxed) {
-            let checked = Box::pin(self.storage.ensure_format()).await;
-            checked.map_err(|error| unavailable(&format!("bucket {}: {error}", self.url)))?;
-            self.is_checked.store(true, Ordering::Relaxed);
+        let is_checked = self.checked_at.lock().is_some_and(|at| at.elapsed() < BUCKET_CHECK_TTL);
+        if !is_checked {
+            ensure_or_refuse(&self.storage, self.scope, &self.url).await?;
+            *self.checked_at.lock() = Some(Instant::now());
         }
         Ok(&self.storage)
     }
@@ -187,46 +231,59 @@ mod tests {
 
     #[tokio::test]
     async fn storage_without_objects_of_a_service_gets_the_marker() {
-        let files = ["ledger/demo/1.json", "backups/eu/latest", "media/lost+found/1", "mail/1"];
+        let files = ["ledger/demo/1.json", "in/backups/1/manifest", "media/lost+found/1", "mail/1"];
         let (dir, storage) = directory(&files).await;
         fs::create_dir_all(dir.path().join("audit/demo")).unwrap();
-        assert_eq!(storage.check_format().await.unwrap(), Marker::Absent);
-        assert!(!dir.path().join(MARKER).exists());
-        storage.ensure_format().await.unwrap();
+        std::os::unix::fs::symlink(".", dir.path().join("loop")).unwrap();
+        assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Absent);
+        assert!(!dir.path().join("hearth-format").exists());
+        storage.ensure_format(Scope::Files).await.unwrap();
         storage.mark(&"audit/demo/1.json".into()).await.unwrap();
-        assert_eq!(storage.check_format().await.unwrap(), Marker::Present);
+        assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Present);
     }
 
     #[tokio::test]
     async fn objects_without_a_marker_are_rejected() {
-        for file in ["audit/demo/1.json", "m/demo/1/full", "media/due/demo/1", "last-purge-1"] {
+        for (scope, file) in [
+            (Scope::Files, "audit/demo/1.json"),
+            (Scope::Files, "m/demo/1/full"),
+            (Scope::Files, "media/due/demo/1"),
+            (Scope::Files, "last-purge-1"),
+            (Scope::Ledger, "ledger/demo/1.json"),
+            (Scope::Ledger, "ledger/mirrors.z1/1"),
+        ] {
             let (dir, storage) = directory(&[file]).await;
-            let error = storage.ensure_format().await.unwrap_err();
-            assert!(matches!(&error, FormatError::Unmarked { key } if key.as_ref() == file));
-            assert!(!dir.path().join(MARKER).exists());
+            let error = storage.ensure_format(scope).await.unwrap_err();
+            assert!(matches!(&error, FormatError::Unmarked { key, .. } if key.as_ref() == file));
+            assert!(!dir.path().join(scope.marker()).exists());
         }
     }
 
     #[tokio::test]
     async fn another_or_a_damaged_marker_is_never_replaced() {
         let (dir, storage) = directory(&[]).await;
-        let newer = (FORMAT + 1).to_string();
-        for (content, reason) in [("1", "format 1,"), (&newer, "it has format"), ("", "damaged")] {
-            fs::write(dir.path().join(MARKER), content).unwrap();
-            for outcome in [storage.ensure_format().await, storage.replace_lost_marker().await] {
-                assert!(outcome.unwrap_err().to_string().contains(reason));
-            }
-            assert_eq!(fs::read_to_string(dir.path().join(MARKER)).unwrap(), content);
+        let (marker, newer) = (dir.path().join("hearth-format"), (FORMAT + 1).to_string());
+        for (content, reason) in [("1", "format 1,"), (&newer, "has format"), ("", "damaged")] {
+            fs::write(&marker, content).unwrap();
+            let error = storage.ensure_format(Scope::Files).await.unwrap_err();
+            assert!(error.to_string().contains(reason), "{error}");
+            assert_eq!(fs::read_to_string(&marker).unwrap(), content);
         }
     }
 
-    #[tokio::test]
-    async fn a_rejected_bucket_is_checked_again_on_each_use() {
-        let (_dir, storage) = directory(&["m/demo/1/full"]).await;
-        let bucket = Bucket::new("s3://files".into(), storage);
+    #[tokio::test(start_paused = true)]
+    async fn a_bucket_in_use_is_marked_again_if_emptied_and_rejected_if_replaced() {
+        let storage = Storage::in_memory();
+        let bucket = Bucket::new("s3://files".into(), storage.clone(), Scope::Files);
+        bucket.checked().await.unwrap();
+        storage.delete(&"hearth-format".into()).await.unwrap();
+        tokio::time::advance(BUCKET_CHECK_TTL).await;
+        bucket.checked().await.unwrap().mark(&"due/demo/1".into()).await.unwrap();
+        assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Present);
+
+        storage.delete(&"hearth-format".into()).await.unwrap();
+        tokio::time::advance(BUCKET_CHECK_TTL).await;
         assert!(bucket.checked().await.is_err());
         assert!(bucket.checked().await.is_err());
-        bucket.unchecked().replace_lost_marker().await.unwrap();
-        assert!(bucket.checked().await.is_ok());
     }
 }

@@ -9,7 +9,7 @@ use store_cql::Scylla;
 use topology::World;
 use wire::RegionId;
 
-use crate::backup_zone::{self, BackupRequest, Folders};
+use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
 use crate::node_process::config::CoreConfig;
 use crate::node_process::{read_world, store};
 use crate::services::Services;
@@ -36,7 +36,7 @@ impl Deployment {
     }
 
     pub(super) async fn back_up(&self, request: BackupRequest) -> anyhow::Result<Summary> {
-        let (zone, warnings) = Box::pin(self.zone(&request.zone, false)).await?;
+        let (zone, warnings) = Box::pin(self.zone(&request.zone, Purpose::Backup)).await?;
         request.execute(&zone, warnings, &Settings::new()).await
     }
 
@@ -46,14 +46,21 @@ impl Deployment {
         }
         let mut zones = Vec::new();
         for backup in backups {
-            zones.push((Box::pin(self.zone(&backup.manifest().zone, true)).await?.0, backup));
+            zones.push((
+                Box::pin(self.zone(&backup.manifest().zone, Purpose::Restore)).await?.0,
+                backup,
+            ));
         }
         let has_written = Box::pin(backup::restore(&zones, era)).await?;
         ensure!(has_written, "the target is not empty: this backup was already restored to it");
         Ok(())
     }
 
-    async fn zone(&self, name: &str, creates: bool) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
+    async fn zone(
+        &self,
+        name: &str,
+        purpose: Purpose,
+    ) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
         let Self { config, world, region, cluster } = self;
         let zone = world.zones_of(*region).find(|zone| zone.name == name).with_context(|| {
             let region = world.region_name(*region);
@@ -74,13 +81,14 @@ impl Deployment {
             ledgers: Vec::new(),
         };
         let services = Services::read(config.services.file.as_deref())?;
+        let creates = purpose == Purpose::Restore;
         let folders = |of: RegionId| {
             let dir = services.data_dir();
             let is_here = of == *region && (creates || dir.exists());
             is_here.then(|| Folders { services: dir.clone(), ledger_parent: dir, creates })
         };
         let mut warnings =
-            Box::pin(backup_zone::add_files(&mut access, &services, folders)).await?;
+            Box::pin(backup_zone::add_files(&mut access, &services, purpose, folders)).await?;
         let enabled =
             [("media", services.media.is_some()), ("compliance", services.compliance.is_some())];
         for (service, _) in enabled.iter().filter(|(_, is_enabled)| !is_enabled) {

@@ -4,17 +4,16 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use objects::{FormatError, Storage};
+use objects::{FormatError, Scope, Storage};
 use service::Egress;
 use topology::World;
 use wire::{NodeId, RegionId};
 
-use super::{Check, Checks};
-use crate::service_storage::BUCKET_HINT;
+use super::{Check, Checks, FORMAT_HINT};
 use crate::services::Services;
+use crate::services::storage::{BUCKET_HINT, check_scopes, has_local_files, scopes};
 
 const DISK_HINT: &str = "free or add disk space, and check the directory's owner and mount options";
-const FORMAT_HINT: &str = "see \"Incompatible formats\" in docs/guides/upgrade.md";
 
 /// Checks the services of a node.
 pub(crate) fn check_services<'a>(
@@ -32,7 +31,8 @@ pub(crate) fn check_services<'a>(
         let subject = format!("{service} bucket {}", config.url);
         checks.add_many("bucket", subject.clone(), BUCKET_HINT, async move {
             let bucket = objects::open_bucket(config, egress, zone).map_err(anyhow::Error::msg)?;
-            if let Some(failed) = check_format("bucket", &subject, &bucket).await? {
+            if let Some(failed) = check_format("bucket", &subject, &bucket, scopes(service)).await?
+            {
                 return Ok(vec![failed]);
             }
             bucket.probe_read().await.map_err(anyhow::Error::msg)?;
@@ -43,39 +43,33 @@ pub(crate) fn check_services<'a>(
             Ok(vec![Check::passed("bucket", format!("{subject}: {state}"))])
         });
     }
-    let mut uses_disk = services.has_local_files(world, region);
-    if uses_disk {
-        let (dir, subject) = (services.data_dir(), services.data_dir().display().to_string());
-        checks.add_many("disk", subject.clone(), DISK_HINT, async move {
-            if !dir.try_exists()? {
-                return Ok(Vec::new());
-            }
-            let storage = Storage::local(dir, 0).await?;
-            Ok(check_format("disk", &subject, &storage).await?.into_iter().collect())
-        });
+    if has_local_files(services, world, region) {
+        check_directory(checks, services.data_dir(), &[Scope::Files]);
     }
+    if let Some(compliance) = &services.compliance {
+        let dir = compliance.ledger_parent.clone().unwrap_or_else(|| services.data_dir());
+        check_directory(checks, dir, &[Scope::Ledger]);
+    }
+    let mut uses_disk = false;
     for zone in world.zones_of(region) {
+        let buckets = services.buckets(world, region).into_iter().filter(|it| it.1 == zone.id);
+        let needed =
+            usize::from(services.media.is_some()) + usize::from(services.compliance.is_some());
+        uses_disk |= buckets.count() < needed;
         let Some(config) = &services.search else { continue };
         let Some(cluster) = config.opensearch.get(&zone.name) else {
             uses_disk = true;
-            let test = write_test(services.data_dir().join("search"));
-            checks.add("search", "embedded index".into(), DISK_HINT, async {
-                test.await.map(|_| "its directory can be written or created")
+            let writable = write_test(services.data_dir().join("search"));
+            let format = search::embedded::check_format(services.data_dir(), node, zone.id);
+            let hint = "follow the error, or check the directory's owner, space and mount options";
+            checks.add("search", "embedded index".into(), hint, async {
+                format.await?;
+                writable.await.map(|_| "its directory can be written or created")
             });
-            let test = search::embedded::check_format(services.data_dir(), node, zone.id);
-            checks.add(
-                "search",
-                format!("embedded index of zone {}", zone.name),
-                FORMAT_HINT,
-                async {
-                    test.await?;
-                    Ok("no other format was found")
-                },
-            );
             continue;
         };
-        let hint = "check url and credentials_file in [search.opensearch], [egress.zones], and the \
-                    cluster's health";
+        let hint = "check url and credentials_file in [search.opensearch], [egress.zones], the \
+                    cluster's health, and the format of its indexes";
         let test = search::probe(egress, &services.config_dir, zone.id, cluster);
         checks.add("search", format!("OpenSearch of zone {}", zone.name), hint, async {
             Box::pin(test).await?;
@@ -88,14 +82,26 @@ pub(crate) fn check_services<'a>(
     }
 }
 
+fn check_directory(checks: &mut Checks<'_>, dir: PathBuf, scopes: &'static [Scope]) {
+    let subject = dir.display().to_string();
+    checks.add_many("disk", subject.clone(), DISK_HINT, async move {
+        if !dir.try_exists()? {
+            return Ok(Vec::new());
+        }
+        let storage = Storage::local(dir, 0).await?;
+        Ok(check_format("disk", &subject, &storage, scopes).await?.into_iter().collect())
+    });
+}
+
 /// Returns a failed check if the storage has another format, and an error if it is inaccessible.
 async fn check_format(
     name: &str,
     subject: &str,
     storage: &Storage,
+    scopes: &[Scope],
 ) -> anyhow::Result<Option<Check>> {
-    match storage.check_format().await {
-        Ok(_) => Ok(None),
+    match check_scopes(storage, scopes).await {
+        Ok(()) => Ok(None),
         Err(FormatError::Inaccessible(reason)) => bail!(reason),
         Err(error) => Ok(Some(Check::failed(name, format!("{subject}: {error}"), FORMAT_HINT))),
     }

@@ -16,7 +16,7 @@ use topology::World;
 use super::data::{Data, RESTORE_MARKER, create_private_dir};
 use super::replica;
 use super::resources::{Resources, store_options};
-use crate::backup_zone::{self, BackupRequest, Folders};
+use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
 use crate::services::Services;
 
 const WORLD: &str = "world.toml";
@@ -80,7 +80,11 @@ impl LocalData {
         Ok(Self { dir, world: Arc::new(world), store, services, _lock: Some(data) })
     }
 
-    async fn zone(&self, name: &str) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
+    async fn zone(
+        &self,
+        name: &str,
+        purpose: Purpose,
+    ) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
         let Self { dir, world, store, services, .. } = self;
         let zone = world.zone_by_name(name).with_context(|| format!("no zone {name:?}"))?;
         let region = zone.regions.iter().copied().find(|it| replica::is_open(store, *it));
@@ -102,7 +106,8 @@ impl LocalData {
             let (is_present, services) = (home.join("format").exists(), home.join("services"));
             is_present.then_some(Folders { services, ledger_parent: home, creates: true })
         };
-        let warnings = Box::pin(backup_zone::add_files(&mut access, services, folders)).await?;
+        let warnings =
+            Box::pin(backup_zone::add_files(&mut access, services, purpose, folders)).await?;
         Ok((access, warnings))
     }
 
@@ -115,7 +120,7 @@ impl LocalData {
                 "{folder} is inside a region's data: choose another destination"
             );
         }
-        let (zone, mut warnings) = self.zone(&request.zone).await?;
+        let (zone, mut warnings) = self.zone(&request.zone, Purpose::Backup).await?;
         let mut settings = Settings::new();
         for name in setting_names(&request.zone) {
             match fs::read(self.dir.join(&name)) {
@@ -176,7 +181,7 @@ pub(crate) async fn restore(
     let target = LocalData::open(data, world, services)?;
     let mut zones = Vec::new();
     for backup in backups {
-        zones.push((target.zone(&backup.manifest().zone).await?.0, backup));
+        zones.push((target.zone(&backup.manifest().zone, Purpose::Restore).await?.0, backup));
     }
     Box::pin(backup::restore(&zones, era)).await?;
     target.store.close();

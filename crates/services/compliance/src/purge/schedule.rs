@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use objects::Scope;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tasks::Backoff;
@@ -101,9 +102,12 @@ async fn first_responder(shared: &Shared, zone: &Zone) -> Option<Status> {
 }
 
 async fn save(shared: &Shared, zone: &Zone, last_ms: u64) -> u64 {
-    let created = tokio::fs::create_dir_all(&shared.context.dir).await;
-    let written = tokio::fs::write(file(shared, zone), format!("{last_ms}\n")).await;
-    if let Err(error) = created.and(written) {
+    let write = async {
+        let opened = objects::open_directory(shared.context.dir.clone(), Scope::Files, 0).await;
+        opened.map_err(std::io::Error::other)?;
+        tokio::fs::write(file(shared, zone), format!("{last_ms}\n")).await
+    };
+    if let Err(error) = write.await {
         tracing::warn!(%error, zone = zone.name, "failed to record the time of the last purge");
     }
     last_ms

@@ -1,0 +1,104 @@
+//! Checks the directories and buckets of the services when a node starts. The services check them
+//! again when they use them.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use objects::{FormatError, Scope, Storage};
+use service::ServiceContext;
+use topology::World;
+use wire::RegionId;
+
+use super::Services;
+
+pub(crate) const BUCKET_HINT: &str = "check the bucket's name, endpoint, access key and secret in \
+    services.toml or the environment, its policy, and [egress.zones]";
+
+/// How long a starting node waits for each compliance bucket.
+const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns the parts of a bucket or services directory that a service uses.
+pub(crate) fn scopes(service: &str) -> &'static [Scope] {
+    if service == "compliance" { &[Scope::Files, Scope::Ledger] } else { &[Scope::Files] }
+}
+
+/// Returns whether the media or compliance service writes to the services directory in a region.
+/// The compliance service keeps its signing key there, even if it has buckets.
+pub(crate) fn has_local_files(services: &Services, world: &World, region: RegionId) -> bool {
+    let buckets = services.buckets(world, region);
+    let has_bucket = |zone| buckets.iter().any(|(_, id, _)| *id == zone);
+    let lacks_bucket = world.zones_of(region).any(|zone| !has_bucket(zone.id));
+    services.compliance.is_some() || (services.media.is_some() && lacks_bucket)
+}
+
+/// Fails if the services directory cannot be used, or if the storage of the compliance service has
+/// another format. Tenants cannot be served without its ledger, whereas a media bucket affects only
+/// files.
+pub(super) async fn check_at_startup(
+    services: &Services,
+    context: &ServiceContext,
+) -> anyhow::Result<()> {
+    let (world, region) = (&context.world, context.node.region);
+    if let Some(compliance) = &services.compliance {
+        let dir = compliance.ledger_parent.as_ref().unwrap_or(&context.dir);
+        if dir.exists() {
+            let checked = Storage::local(dir.clone(), 0).await?.check_format(Scope::Ledger).await;
+            unless_inaccessible(checked)
+                .with_context(|| format!("cannot use {}", dir.display()))?;
+        }
+    }
+    let buckets = services.buckets(world, region).into_iter();
+    for (service, zone, config) in buckets.filter(|(service, ..)| *service == "compliance") {
+        // The service reports an invalid configuration.
+        let Ok(bucket) = objects::open_bucket(config, &context.egress, zone) else { continue };
+        let check = check_scopes(&bucket, scopes(service));
+        if let Ok(checked) = tokio::time::timeout(BUCKET_TIMEOUT, check).await {
+            unless_inaccessible(checked).with_context(|| format!("cannot use {}", config.url))?;
+        }
+    }
+    if has_local_files(services, world, region) {
+        mark_directory(&context.dir).await.with_context(|| {
+            format!("cannot use {} (`dir` in services.toml)", context.dir.display())
+        })?;
+    }
+    Ok(())
+}
+
+async fn mark_directory(dir: &Path) -> anyhow::Result<()> {
+    tokio::fs::create_dir_all(dir).await?;
+    Ok(Storage::local(dir.to_owned(), 0).await?.ensure_format(Scope::Files).await?)
+}
+
+/// Checks the format of several scopes without writing anything.
+pub(crate) async fn check_scopes(storage: &Storage, scopes: &[Scope]) -> Result<(), FormatError> {
+    for &scope in scopes {
+        storage.check_format(scope).await?;
+    }
+    Ok(())
+}
+
+fn unless_inaccessible<T>(checked: Result<T, FormatError>) -> Result<(), FormatError> {
+    match checked {
+        Ok(_) | Err(FormatError::Inaccessible(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Tries the region's buckets in the background, and logs those that fail.
+pub(super) fn report_unusable_buckets(services: &Services, context: &ServiceContext) {
+    for (service, zone, config) in services.buckets(&context.world, context.node.region) {
+        let Ok(storage) = objects::open_bucket(config, &context.egress, zone) else { continue };
+        let bucket = config.url.clone();
+        context.tasks.spawn_until_stop("bucket probe", async move {
+            match check_scopes(&storage, scopes(service)).await {
+                Ok(()) => {}
+                Err(FormatError::Inaccessible(error)) => {
+                    let hint = BUCKET_HINT;
+                    tracing::error!(service, bucket, error, hint, "cannot access a bucket");
+                }
+                Err(error) => tracing::error!(service, bucket, %error, "cannot use a bucket"),
+            }
+        });
+    }
+}
