@@ -14,7 +14,7 @@ use hearth_stories::{eventually, http};
 use serde_json::json;
 use wire::version::FORMAT;
 
-const MARKER: &str = "hearth-format";
+const MARKER: &str = "hearth.format";
 const UNMARKED: &str = "without the format marker";
 const REGION: &str = "eu-west";
 

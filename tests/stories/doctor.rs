@@ -76,7 +76,7 @@ async fn the_doctor_tells_right_from_wrong_settings_on_real_servers() {
     eventually("the index to be created", || async { failed(&mesh).is_empty().then_some(()) })
         .await;
     let objects = fs::read_dir(s3.bucket_dir("files")).unwrap().map(|it| it.unwrap().file_name());
-    assert_eq!(objects.filter(|it| it != "hearth-format").count(), 0, "an object was left");
+    assert_eq!(objects.filter(|it| it != "hearth.format").count(), 0, "an object was left");
 
     let older = json!({"checkpoint": r#"{"format": 1}"#}).to_string();
     let index = "/hearth-z2-older";

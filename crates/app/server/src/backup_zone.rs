@@ -102,7 +102,9 @@ pub(crate) async fn add_files(
                 let root = open_folder(folders.services.clone()).await?;
                 let ledger = open_folder(folders.ledger_parent).await?;
                 let checked = check_formats(service, &root, &ledger, purpose).await;
-                checked.with_context(|| format!("cannot use the folders of {region_name}"))?;
+                checked.with_context(|| {
+                    format!("cannot use {} or its ledger", folders.services.display())
+                })?;
                 (open_folder(dir).await?, ledger)
             } else {
                 warnings.push(format!(

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use objects::{Bucket, ObjectLock, Path, Scope, Storage, Writer};
+use objects::{Access, Bucket, ObjectLock, Path, Scope, Storage, Writer};
 use service::{Body, ServiceContext, StartError};
 use wire::command::Refusal;
 use wire::service::locator;
@@ -47,7 +47,7 @@ impl Archives {
         config: &Config,
         scope: Scope,
     ) -> Result<Self, StartError> {
-        let mut all = objects::open_buckets(context, &config.buckets, scope).map_err(StartError)?;
+        let mut all = objects::open_buckets(context, &config.buckets).map_err(StartError)?;
         let (region, mut buckets) = (context.node.region, HashMap::new());
         if config.object_lock && config.buckets.is_empty() {
             return Err(StartError("object_lock requires a [[compliance.bucket]]".into()));
@@ -73,20 +73,41 @@ impl Archives {
 
     /// Returns archives that keep all zones in the given storage.
     pub(crate) fn with_storage(context: &ServiceContext, storage: &Storage, scope: Scope) -> Self {
-        let bucket = || Bucket::new(String::new(), storage.clone(), scope);
+        let bucket = || Bucket::new(String::new(), storage.clone());
         let zones = context.world.zones_of(context.node.region);
         let buckets = zones.map(|zone| (zone.id, bucket())).collect();
         let dir = context.dir.clone();
         Self { context: context.clone(), config: Config::default(), scope, dir, buckets }
     }
 
+    /// Checks the format of the local directory before a caller writes its own file there.
+    pub(crate) async fn check_directory(&self) -> std::io::Result<()> {
+        let opened = objects::open_directory(self.dir.clone(), self.scope, Access::Write, 0).await;
+        opened.map(drop).map_err(std::io::Error::other)
+    }
+
     /// Opens a zone's archive. Fails if its storage has another format.
     pub(crate) async fn open(&self, zone: ZoneId) -> Result<Archive, Refusal> {
+        self.open_for(zone, Access::Write).await
+    }
+
+    /// Opens the archive of a tenant's zone.
+    pub(crate) async fn of(&self, tenant: &TenantId) -> Result<Archive, Refusal> {
+        self.open(self.zone_of(tenant)?).await
+    }
+
+    /// Like [`Archives::of`], for a caller that does not write.
+    pub(crate) async fn for_reading(&self, tenant: &TenantId) -> Result<Archive, Refusal> {
+        self.open_for(self.zone_of(tenant)?, Access::Read).await
+    }
+
+    async fn open_for(&self, zone: ZoneId, access: Access) -> Result<Archive, Refusal> {
         let Self { context, config, scope, dir, buckets } = self;
         let storage = if let Some(bucket) = buckets.get(&zone) {
-            bucket.checked().await?.clone()
+            bucket.checked(*scope, access).await?.clone()
         } else {
-            let folder = objects::open_directory(dir.clone(), *scope, config.reserve_bytes).await?;
+            let folder =
+                objects::open_directory(dir.clone(), *scope, access, config.reserve_bytes).await?;
             folder.with_keys(context.store.zone_keys(zone))
         };
         let lock = storage.lock.clone().filter(|_| config.object_lock);
@@ -94,10 +115,9 @@ impl Archives {
         Ok(Archive { storage: Arc::new(storage), lock, retention })
     }
 
-    /// Opens the archive of a tenant's zone.
-    pub(crate) async fn of(&self, tenant: &TenantId) -> Result<Archive, Refusal> {
+    fn zone_of(&self, tenant: &TenantId) -> Result<ZoneId, Refusal> {
         let zone = self.context.world.zone_of(tenant).map(|zone| zone.id);
-        self.open(zone.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))?).await
+        zone.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))
     }
 }
 

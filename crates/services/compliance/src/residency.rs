@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use objects::{BucketConfig, Scope};
+use objects::BucketConfig;
 use serde::Deserialize;
 use serde_json::json;
 use service::audit::{self, Entry};
@@ -96,7 +96,7 @@ pub async fn find_in_bucket(
     config: &BucketConfig,
     tenants: &[TenantId],
 ) -> Result<Vec<(TenantId, String)>, Refusal> {
-    let opened = objects::open_buckets(context, std::slice::from_ref(config), Scope::Files);
+    let opened = objects::open_buckets(context, std::slice::from_ref(config));
     let opened = opened.map_err(|error| Refusal::new(ErrorCode::Internal, error))?;
     let Some(bucket) = opened.into_values().next() else { return Ok(Vec::new()) };
     let (objects, mut found) = (&bucket.unchecked().objects, Vec::new());

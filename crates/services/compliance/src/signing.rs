@@ -103,6 +103,7 @@ pub(crate) async fn key<'a>(
 ) -> Result<&'a SigningKey, Refusal> {
     let context = &shared.context;
     let load = || async {
+        shared.archives.check_directory().await?;
         let dir = context.dir.clone();
         let seed = tokio::task::spawn_blocking(move || load_or_create(&dir)).await??;
         let region = context.world.region_name(context.node.region);
@@ -120,7 +121,6 @@ pub(crate) async fn key<'a>(
 fn load_or_create(dir: &Path) -> io::Result<[u8; 32]> {
     let path = dir.join(KEY_FILE);
     if !path.try_exists()? {
-        std::fs::create_dir_all(dir)?;
         let staged = path.with_extension(rand::random::<u64>().to_string());
         let mut options = std::fs::File::options();
         let mut file = options.write(true).create_new(true).mode(0o600).open(&staged)?;

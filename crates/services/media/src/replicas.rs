@@ -137,7 +137,12 @@ async fn download_from(
     if file.can_access(region) {
         let key = file.keys.object(&content.attempt, variant);
         let size = (variant == Variant::Full).then_some(content.bytes);
-        return read(file.storage_in(region).await?, &key, size, range).await;
+        // The record names the object, so a download does not need the request for the format.
+        let storage = match file.bucket(region) {
+            Some(bucket) => bucket.unchecked(),
+            None => file.storage_in(region).await?,
+        };
+        return read(storage, &key, size, range).await;
     }
     let mut head = file.call_head(GET, region, &[content.attempt.as_str(), variant.name()]);
     head.headers.extend(range.map(|range| ("range".to_owned(), range.to_owned())));

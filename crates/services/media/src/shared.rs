@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use objects::{Bucket, Scope, Storage, open_buckets, open_directory};
+use objects::{Access, Bucket, Scope, Storage, open_buckets, open_directory};
 use parking_lot::Mutex;
 use service::pools::{Capacity, FairSemaphore, Pacer, Pool, queue};
 use service::{ServiceContext, Table};
@@ -68,7 +68,7 @@ impl Default for TenantLimiters {
 impl Shared {
     pub(crate) fn new(context: ServiceContext, config: Config) -> Result<Self, String> {
         config.check(&context.world)?;
-        let buckets = open_buckets(&context, &config.buckets, Scope::Files)?;
+        let buckets = open_buckets(&context, &config.buckets)?;
         let zones = context.world.zones_of(context.node.region);
         let local = zones.map(|zone| (zone.id, OnceCell::new())).collect();
         Ok(Self {
@@ -104,7 +104,7 @@ impl Shared {
     /// Returns this region's storage for a zone, or `None` if nothing has ever been uploaded.
     pub(crate) async fn existing_storage(&self, zone: ZoneId) -> Result<Option<&Storage>, Refusal> {
         match self.buckets.get(&(zone, self.context.node.region)) {
-            Some(bucket) => bucket.checked().await.map(Some),
+            Some(bucket) => bucket.checked(Scope::Files, Access::Write).await.map(Some),
             None if self.context.dir.join("media").exists() => {
                 self.local_storage(zone).await.map(Some)
             }
@@ -113,7 +113,7 @@ impl Shared {
     }
 
     async fn local_storage(&self, zone: ZoneId) -> Result<&Storage, Refusal> {
-        open_directory(self.context.dir.clone(), Scope::Files, 0).await?;
+        open_directory(self.context.dir.clone(), Scope::Files, Access::Write, 0).await?;
         let open = || async {
             let folder = Storage::local(self.context.dir.join("media"), self.config.reserve_bytes);
             folder.await.map(|folder| folder.with_keys(self.context.store.zone_keys(zone)))
@@ -183,7 +183,7 @@ impl File {
 
     pub(crate) async fn storage_in(&self, region: RegionId) -> Result<&Storage, Refusal> {
         match self.bucket(region) {
-            Some(bucket) => bucket.checked().await,
+            Some(bucket) => bucket.checked(Scope::Files, Access::Write).await,
             None if self.can_access(region) => self.shared.local_storage(self.zone).await,
             None => Err(not_found()),
         }

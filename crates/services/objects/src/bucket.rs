@@ -27,7 +27,7 @@ use service::{Egress, EgressError, ServiceContext, UrlSource};
 use url::Url;
 use wire::{RegionId, ZoneId};
 
-use super::{Backend, Bucket, BucketConfig, Scope, Storage, UrlSigner};
+use super::{Backend, Bucket, BucketConfig, Storage, UrlSigner};
 use lock::S3Lock;
 
 /// Timeout for receiving the response headers.
@@ -38,7 +38,6 @@ type OpenError = Box<dyn std::error::Error>;
 pub(super) fn open_all(
     context: &ServiceContext,
     configs: &[BucketConfig],
-    scope: Scope,
 ) -> Result<HashMap<(ZoneId, RegionId), Bucket>, String> {
     let mut buckets = HashMap::new();
     for config in configs {
@@ -59,7 +58,7 @@ pub(super) fn open_all(
         let connector = Connector { egress: context.egress.clone(), zone: zone.id };
         let storage = open(config, connector).map_err(|error| format!("{config:?}: {error}"))?;
         let storage = storage.with_keys(context.store.zone_keys(zone.id));
-        let bucket = Bucket::new(config.url.clone(), storage, scope);
+        let bucket = Bucket::new(config.url.clone(), storage);
         if buckets.insert((zone.id, region.id), bucket).is_some() {
             return Err(format!("{config:?} is configured twice"));
         }

@@ -1,25 +1,19 @@
-//! Format markers in a bucket or a services directory: objects named `hearth-format`, which hold the
+//! Format markers in a bucket or a services directory: objects named `hearth.format`, which hold the
 //! [`FORMAT`] and are written before anything else.
 //!
 //! The services delete files that the store has no record of, overwrite audit pages and repeat the
 //! erasures of a ledger. Storage that another format has written must be rejected before they use it.
+//! They check it on each use, because it may be emptied or replaced while a node runs.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
-use parking_lot::Mutex;
-use tokio::time::Instant;
 use wire::command::Refusal;
 use wire::version::FORMAT;
 
 use crate::probe::describe;
 use crate::{Disk, Path, Storage, unavailable};
-
-/// How long the check of a bucket is valid. It is repeated because a bucket may be emptied or
-/// replaced while a node runs. A directory is checked on every use.
-const BUCKET_CHECK_TTL: Duration = Duration::from_secs(5);
 
 /// The compliance service writes a file with this prefix to its directory when it starts.
 const LAST_PURGE_PREFIX: &str = "last-purge-";
@@ -37,10 +31,11 @@ pub enum Scope {
 }
 
 impl Scope {
+    /// The name of a tenant's directory never contains a dot, so none collides with a marker.
     fn marker(self) -> &'static str {
         match self {
-            Self::Files => "hearth-format",
-            Self::Ledger => "ledger/hearth-format",
+            Self::Files => "hearth.format",
+            Self::Ledger => "ledger/hearth.format",
         }
     }
 
@@ -54,6 +49,13 @@ impl Scope {
             Self::Ledger => &["ledger"],
         }
     }
+}
+
+/// The use of storage. Only [`Access::Write`] marks it, so reading works on a full disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    Read,
+    Write,
 }
 
 /// The reason why storage cannot be used. None of its objects was changed.
@@ -101,14 +103,28 @@ impl Storage {
         }
     }
 
-    /// Like [`Storage::check_format`], and marks an unused scope.
+    /// Like [`Storage::check_format`], and marks an unused scope, unless the other scope shows that
+    /// the storage belongs to another format.
     pub async fn ensure_format(&self, scope: Scope) -> Result<(), FormatError> {
-        if self.check_format(scope).await? == FormatMarker::Absent {
-            let written =
-                self.objects.put(&scope.marker().into(), format!("{FORMAT}\n").into()).await;
-            written.map_err(inaccessible("write"))?;
+        if self.check_format(scope).await? == FormatMarker::Present {
+            return Ok(());
         }
-        Ok(())
+        let other = match scope {
+            Scope::Files => Scope::Ledger,
+            Scope::Ledger => Scope::Files,
+        };
+        self.check_format(other).await?;
+        let written = self.objects.put(&scope.marker().into(), format!("{FORMAT}\n").into()).await;
+        written.map(drop).map_err(inaccessible("write"))
+    }
+
+    /// Checks the format for a request, and logs the reason of a failure with the storage's name.
+    async fn admit(&self, name: &str, scope: Scope, access: Access) -> Result<(), Refusal> {
+        let checked = match access {
+            Access::Read => Box::pin(self.check_format(scope)).await.map(drop),
+            Access::Write => Box::pin(self.ensure_format(scope)).await,
+        };
+        checked.map_err(|error| unavailable(&format!("{name}: {error}")))
     }
 
     async fn read_marker(&self, marker: &'static str) -> Result<FormatMarker, FormatError> {
@@ -161,21 +177,17 @@ impl From<std::io::Error> for FormatError {
     }
 }
 
-/// Opens a services directory, creating and marking it if necessary. Returns `home_unavailable` if
-/// it has another format or cannot be checked.
+/// Opens a services directory, and creates it if necessary. Returns `home_unavailable` if it has
+/// another format or cannot be checked.
 pub async fn open_directory(
     dir: PathBuf,
     scope: Scope,
+    access: Access,
     reserve_bytes: u64,
 ) -> Result<Storage, Refusal> {
     let name = dir.display().to_string();
     let storage = Storage::local(dir, reserve_bytes).await?;
-    ensure_or_refuse(&storage, scope, &name).await.map(|()| storage)
-}
-
-async fn ensure_or_refuse(storage: &Storage, scope: Scope, name: &str) -> Result<(), Refusal> {
-    let checked = Box::pin(storage.ensure_format(scope)).await;
-    checked.map_err(|error| unavailable(&format!("{name}: {error}")))
+    storage.admit(&name, scope, access).await.map(|()| storage)
 }
 
 /// A bucket whose format is checked when it is used, because a node must start while it is
@@ -183,26 +195,18 @@ async fn ensure_or_refuse(storage: &Storage, scope: Scope, name: &str) -> Result
 pub struct Bucket {
     url: String,
     storage: Storage,
-    scope: Scope,
-    /// Not held during a check, which would make requests wait for each other's timeouts.
-    checked_at: Mutex<Option<Instant>>,
 }
 
 impl Bucket {
     #[must_use]
-    pub fn new(url: String, storage: Storage, scope: Scope) -> Self {
-        Self { url, storage, scope, checked_at: Mutex::default() }
+    pub fn new(url: String, storage: Storage) -> Self {
+        Self { url, storage }
     }
 
-    /// Returns the storage, and marks it if necessary. Returns `home_unavailable` if it has another
-    /// format or cannot be checked.
-    pub async fn checked(&self) -> Result<&Storage, Refusal> {
-        let is_checked = self.checked_at.lock().is_some_and(|at| at.elapsed() < BUCKET_CHECK_TTL);
-        if !is_checked {
-            ensure_or_refuse(&self.storage, self.scope, &self.url).await?;
-            *self.checked_at.lock() = Some(Instant::now());
-        }
-        Ok(&self.storage)
+    /// Returns the storage, or `home_unavailable` if it has another format or cannot be checked.
+    /// This costs one request to a marked bucket.
+    pub async fn checked(&self, scope: Scope, access: Access) -> Result<&Storage, Refusal> {
+        self.storage.admit(&self.url, scope, access).await.map(|()| &self.storage)
     }
 
     /// Returns the storage in whatever format it has. The caller must not write to it.
@@ -231,12 +235,12 @@ mod tests {
 
     #[tokio::test]
     async fn storage_without_objects_of_a_service_gets_the_marker() {
-        let files = ["ledger/demo/1.json", "in/backups/1/manifest", "media/lost+found/1", "mail/1"];
+        let files = ["in/backups/1/manifest", "media/lost+found/1", "mail/1"];
         let (dir, storage) = directory(&files).await;
         fs::create_dir_all(dir.path().join("audit/demo")).unwrap();
         std::os::unix::fs::symlink(".", dir.path().join("loop")).unwrap();
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Absent);
-        assert!(!dir.path().join("hearth-format").exists());
+        assert!(!dir.path().join("hearth.format").exists());
         storage.ensure_format(Scope::Files).await.unwrap();
         storage.mark(&"audit/demo/1.json".into()).await.unwrap();
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Present);
@@ -255,14 +259,17 @@ mod tests {
             let (dir, storage) = directory(&[file]).await;
             let error = storage.ensure_format(scope).await.unwrap_err();
             assert!(matches!(&error, FormatError::Unmarked { key, .. } if key.as_ref() == file));
-            assert!(!dir.path().join(scope.marker()).exists());
+            for scope in [Scope::Files, Scope::Ledger] {
+                assert!(storage.ensure_format(scope).await.is_err());
+                assert!(!dir.path().join(scope.marker()).exists());
+            }
         }
     }
 
     #[tokio::test]
     async fn another_or_a_damaged_marker_is_never_replaced() {
         let (dir, storage) = directory(&[]).await;
-        let (marker, newer) = (dir.path().join("hearth-format"), (FORMAT + 1).to_string());
+        let (marker, newer) = (dir.path().join("hearth.format"), (FORMAT + 1).to_string());
         for (content, reason) in [("1", "format 1,"), (&newer, "has format"), ("", "damaged")] {
             fs::write(&marker, content).unwrap();
             let error = storage.ensure_format(Scope::Files).await.unwrap_err();
@@ -271,19 +278,20 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn a_bucket_in_use_is_marked_again_if_emptied_and_rejected_if_replaced() {
         let storage = Storage::in_memory();
-        let bucket = Bucket::new("s3://files".into(), storage.clone(), Scope::Files);
-        bucket.checked().await.unwrap();
-        storage.delete(&"hearth-format".into()).await.unwrap();
-        tokio::time::advance(BUCKET_CHECK_TTL).await;
-        bucket.checked().await.unwrap().mark(&"due/demo/1".into()).await.unwrap();
+        let bucket = Bucket::new("s3://files".into(), storage.clone());
+        let checked = |access| bucket.checked(Scope::Files, access);
+        checked(Access::Write).await.unwrap();
+        storage.delete(&"hearth.format".into()).await.unwrap();
+        checked(Access::Read).await.unwrap();
+        assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Absent);
+        checked(Access::Write).await.unwrap().mark(&"due/demo/1".into()).await.unwrap();
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Present);
 
-        storage.delete(&"hearth-format".into()).await.unwrap();
-        tokio::time::advance(BUCKET_CHECK_TTL).await;
-        assert!(bucket.checked().await.is_err());
-        assert!(bucket.checked().await.is_err());
+        storage.delete(&"hearth.format".into()).await.unwrap();
+        assert!(checked(Access::Read).await.is_err());
+        assert!(checked(Access::Write).await.is_err());
     }
 }

@@ -36,7 +36,7 @@ use wire::{ErrorCode, RegionId, ZoneId};
 pub use bucket::Connector;
 pub use bucket_config::BucketConfig;
 pub use download::requested_span;
-pub use format::{Bucket, FormatError, FormatMarker, Scope, open_directory};
+pub use format::{Access, Bucket, FormatError, FormatMarker, Scope, open_directory};
 pub use object_store::path::Path;
 pub use space::Disk;
 pub use writer::Writer;
@@ -94,10 +94,9 @@ pub trait ObjectLock: Send + Sync {
 pub fn open_buckets(
     context: &ServiceContext,
     configs: &[BucketConfig],
-    scope: Scope,
 ) -> Result<HashMap<(ZoneId, RegionId), Bucket>, String> {
     #[cfg(feature = "cloud-storage")]
-    return bucket::open_all(context, configs, scope);
+    return bucket::open_all(context, configs);
     #[cfg(not(feature = "cloud-storage"))]
     match configs {
         [] => Ok(HashMap::new()),

@@ -15,7 +15,7 @@ use super::Services;
 pub(crate) const BUCKET_HINT: &str = "check the bucket's name, endpoint, access key and secret in \
     services.toml or the environment, its policy, and [egress.zones]";
 
-/// How long a starting node waits for each compliance bucket.
+/// Timeout for checking a compliance bucket at startup.
 const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the parts of a bucket or services directory that a service uses.

@@ -94,7 +94,7 @@ pub(super) async fn write_local(
 
 /// Lists a tenant's erasures in this region's ledger.
 pub(super) async fn list(shared: &Shared, tenant: &TenantId) -> Result<Listing, Refusal> {
-    let keys = shared.erasures.ledgers.of(tenant).await?.list(&entries(tenant)).await?;
+    let keys = shared.erasures.ledgers.for_reading(tenant).await?.list(&entries(tenant)).await?;
     Ok(parse_keys(&keys))
 }
 
@@ -105,7 +105,8 @@ pub(super) async fn read(
     milestone: Milestone,
 ) -> Result<Request, Refusal> {
     let key = key(tenant, id, milestone);
-    let bytes = shared.erasures.ledgers.of(tenant).await?.get(&key).await?.unwrap_or_default();
+    let bytes =
+        shared.erasures.ledgers.for_reading(tenant).await?.get(&key).await?.unwrap_or_default();
     serde_json::from_slice(&bytes)
         .map_err(|error| Refusal::new(ErrorCode::Internal, format!("{key} is damaged: {error}")))
 }

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use objects::Scope;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tasks::Backoff;
@@ -103,8 +102,7 @@ async fn first_responder(shared: &Shared, zone: &Zone) -> Option<Status> {
 
 async fn save(shared: &Shared, zone: &Zone, last_ms: u64) -> u64 {
     let write = async {
-        let opened = objects::open_directory(shared.context.dir.clone(), Scope::Files, 0).await;
-        opened.map_err(std::io::Error::other)?;
+        shared.archives.check_directory().await?;
         tokio::fs::write(file(shared, zone), format!("{last_ms}\n")).await
     };
     if let Err(error) = write.await {
