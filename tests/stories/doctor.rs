@@ -89,7 +89,10 @@ async fn the_doctor_tells_right_from_wrong_settings_on_real_servers() {
     mesh.run_ok(&["region", "kill", "ap-south"]);
     assert_eq!(failed(&mesh), "node reachability store");
     mesh.run_ok(&["region", "restore", "ap-south"]);
-    assert_eq!(failed(&mesh), "");
+    eventually("the region to claim its shards", || async {
+        failed(&mesh).is_empty().then_some(())
+    })
+    .await;
 
     mesh.kill_9();
     let wrong = right.replace("story-secret", "wrong").replace("\nteam_id = '", "\nteam_id = 'X");
