@@ -134,10 +134,10 @@ async fn a_dead_redis_and_a_stuck_consumer_open_tickets() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: alerts"]
 async fn slow_store_replication_burns_the_delivery_budget() {
-    // A commit in eu-west takes two round trips to the nearest region, which is now 100 ms away.
-    let world = small_world().replace("delay_ms = 34", "delay_ms = 100");
+    // A commit in eu-west takes a round trip to the nearest region, which is now 175 ms away.
+    let world = small_world().replace("delay_ms = 34", "delay_ms = 175");
     let mesh =
-        mesh_with(&world.replace("delay_ms = 62", "delay_ms = 100"), &["--wan", "--no-services"]);
+        mesh_with(&world.replace("delay_ms = 62", "delay_ms = 175"), &["--wan", "--no-services"]);
     let Some(monitor) = monitor(&mesh, FAST).await else { return };
     let _load = load(&mesh).await;
     monitor.until_firing(&["HearthDeliveryLatencyBudgetBurn 1h page"]).await;
