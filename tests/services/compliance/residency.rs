@@ -48,6 +48,7 @@ async fn refusals_are_audited_and_planted_data_is_found() {
     let ledger = mesh.dir().join("ap-south/ledger/demo-eu");
     fs::create_dir_all(&ledger).unwrap();
     fs::write(ledger.join("entry"), "").unwrap();
+    fs::write(ledger.with_file_name("hearth.format"), wire::version::FORMAT.to_string()).unwrap();
     mesh.start();
     let (is_ok, line) = inspect(&mesh);
     let foreign = line["foreign"].as_array().unwrap();
