@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, Output, Stdio};
 
-use hearth_stories::mesh::{Mesh, hearth};
+use hearth_stories::mesh::{Mesh, hearth, load_world};
 use hearth_stories::terminal::Terminal;
 use hearth_stories::{eventually, http};
 use nix::sys::signal::{Signal, kill};
@@ -142,9 +142,12 @@ async fn piped_input_of_any_length_arrives_once_and_in_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn piped_input_that_is_too_fast_is_throttled_with_one_warning() {
-    let direct = DirectChat::open(Mesh::up_with(&["--world", "one-region"])).await;
-    // The tenant allows a burst of 60 messages, then 20 per second.
-    let lines: Vec<String> = (0..90).map(|n| n.to_string()).collect();
+    // The limit is low enough for a sender on a busy machine to reach it.
+    let world = load_world("one-region")
+        .replace("sends_burst = 65535", "sends_burst = 3")
+        .replace("sends_per_second = 65535", "sends_per_second = 2");
+    let direct = DirectChat::open(Mesh::in_world(&world)).await;
+    let lines: Vec<String> = (0..9).map(|n| n.to_string()).collect();
     let sent = direct.pipe(lines.join("\n").into_bytes()).await;
     assert!(sent.status.success(), "{}", stderr(&sent));
     assert_eq!(stderr(&sent).matches("more slowly").count(), 1, "{}", stderr(&sent));
