@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use client::Trust;
 use hearth_stories::deployment::Servers;
 use hearth_stories::load::{Load, Pace};
 use hearth_stories::mesh::hearth;
@@ -32,7 +33,9 @@ async fn scaling_renewing_and_upgrading_the_helm_releases_loses_nothing_and_fail
     let edges = SERVICES.map(|url| vec![url.to_owned()]).to_vec();
     // A higher rate saturates two cores, which the pods share with Cassandra and Kubernetes.
     let pace = Pace { pause: Duration::from_secs(3), ..Pace::default() };
-    let load = Load::start_at(&dir.join("keys"), edges, pace).await;
+    let authority = std::fs::read_to_string(dir.join("public-ca.pem")).unwrap();
+    let trust = Trust::authorities(&authority).unwrap();
+    let load = Load::start_at(&dir.join("keys"), edges, trust, pace).await;
     let started = Instant::now();
     let has_operated = guide(&["operate"]).await;
     for home in 1..=SERVICES.len() {

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use auth::DevIssuer;
 use checker::Report;
-use client::{Http, TokenError, Tokens};
+use client::{Http, TokenError, Tokens, Trust};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use wire::client::http::CreateGroup;
@@ -110,7 +110,7 @@ impl Load {
     /// Panics if the deployment rejects the setup.
     pub async fn start(deployment: &Deployment, pace: Pace) -> Self {
         let edges = (1..=REGIONS.len()).map(|region| deployment.edges_from(region)).collect();
-        Self::start_at(&deployment.dir().join("keys"), edges, pace).await
+        Self::start_at(&deployment.dir().join("keys"), edges, Trust::system(), pace).await
     }
 
     /// Starts the load on any mesh that accepts the development key in the directory `keys`. For
@@ -118,9 +118,9 @@ impl Load {
     ///
     /// # Panics
     /// Panics if the mesh rejects the setup.
-    pub async fn start_at(keys: &Path, edges: Vec<Vec<String>>, pace: Pace) -> Self {
+    pub async fn start_at(keys: &Path, edges: Vec<Vec<String>>, trust: Trust, pace: Pace) -> Self {
         let issuer = DevIssuer::load(keys).expect("the development key exists");
-        let clients = ClientFactory { issuer, edges };
+        let clients = ClientFactory { issuer, edges, trust };
         let groups = create_groups(&clients, pace).await;
         let ledger = Arc::new(Ledger::new(groups.iter().map(|group| group.conversation).collect()));
         if pace.durability == Durability::Region {
@@ -306,6 +306,7 @@ struct ClientFactory {
     issuer: DevIssuer,
     /// For each region, the edge URLs in order of preference.
     edges: Vec<Vec<String>>,
+    trust: Trust,
 }
 
 impl ClientFactory {
@@ -315,7 +316,8 @@ impl ClientFactory {
 
     fn options(&self, user: &str, region: usize) -> client::Options {
         let endpoints = client::fixed(self.edges(region).to_vec());
-        client::Options::new(Arc::new(net::OsNet), endpoints, self.tokens(user))
+        let options = client::Options::new(Arc::new(net::OsNet), endpoints, self.tokens(user));
+        client::Options { trust: self.trust.clone(), ..options }
     }
 
     fn tokens(&self, user: &str) -> Arc<dyn Tokens> {

@@ -23,7 +23,7 @@ async fn monitor(mesh: &Mesh, speedup: u64) -> Option<Monitor> {
 
 async fn load(mesh: &Mesh) -> Load {
     let edges = mesh.regions().iter().map(|region| vec![mesh.edge(region)]).collect();
-    Load::start_at(&mesh.dir().join("keys"), edges, Pace::default()).await
+    Load::start_at(&mesh.dir().join("keys"), edges, client::Trust::system(), Pace::default()).await
 }
 
 fn mesh_with(world: &str, args: &[&str]) -> Mesh {
