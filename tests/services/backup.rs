@@ -230,8 +230,14 @@ async fn a_busy_deployment_is_restored_from_a_bucket_into_new_keyspaces_and_buck
     let file = deployment.dir().join("services.toml");
     fs::write(&file, services(&s3, "new").replacen("s3://new", "s3://missing", 3)).unwrap();
     assert_fails(backup("restore", "--from", "global"), "cannot use s3://missing").await;
-    // The server cannot store files below a key that is an object, which interrupts the restore.
     fs::write(&file, services(&s3, "new")).unwrap();
+    // If one bucket has another format, the restore does not write to the others either.
+    let markers = REGIONS.map(|it| s3.bucket_dir(&format!("new-{it}")).join("hearth.format"));
+    fs::write(&markers[2], "2\n").unwrap();
+    assert_fails(backup("restore", "--from", "global"), "has format 2").await;
+    fs::remove_file(&markers[2]).unwrap();
+    assert!(!markers.iter().any(|marker| marker.exists()));
+    // The server cannot store files below a key that is an object, which interrupts the restore.
     let obstacles = REGIONS.map(|region| s3.bucket_dir(&format!("new-{region}")).join("m"));
     obstacles.iter().for_each(|path| fs::write(path, "").unwrap());
     assert_fails(backup("restore", "--from", "global"), "partly restored").await;

@@ -1,14 +1,15 @@
-//! Services directories, erasure ledgers and buckets that another build has written.
+//! Data and services directories, erasure ledgers and buckets that another build has written.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use hearth_stories::doctor::failed_checks;
 use hearth_stories::erasure::{group, send};
 use hearth_stories::media::announcement;
 use hearth_stories::media::servers::Server;
-use hearth_stories::mesh::{Mesh, assert_fails, small_world};
+use hearth_stories::mesh::{Mesh, assert_fails, hearth, small_world};
 use hearth_stories::user::{Retry, User};
 use hearth_stories::{eventually, http};
 use serde_json::json;
@@ -27,18 +28,42 @@ async fn declare_upload(mesh: &Mesh) -> String {
     ann(mesh).retrying(Retry::Never).code("POST", "/v1/media", announcement(5)).await
 }
 
-/// Returns the content of every file under `dir`.
-fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+/// Returns everything under `dir`, with the content of each file.
+fn files(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             found.extend(files(&path));
-        } else {
-            found.insert(path.clone(), fs::read(&path).unwrap());
         }
+        let content = fs::read(&path).ok();
+        found.insert(path, content);
     }
     found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_directory_of_an_older_format_is_rejected_and_left_untouched() {
+    let root = tempfile::tempdir().unwrap();
+    let data = root.path().join("data");
+    fs::create_dir_all(data.join("eu-west")).unwrap();
+    fs::write(data.join("eu-west/format"), "2\n").unwrap();
+    fs::write(data.join("world.toml"), "removed_key = true\n").unwrap();
+    let before = files(root.path());
+    let backups = format!("file://{}/backups", root.path().display());
+    let command = |args: &[&str]| {
+        let mut command = Command::new(hearth());
+        command.args(args).arg("--data").arg(&data);
+        command
+    };
+    for args in [&["up"][..], &["backup", "create", "--to", &backups]] {
+        for reason in ["has format 2", "--data DIR"] {
+            assert_fails(command(args), reason).await;
+        }
+        assert_eq!(files(root.path()), before, "{args:?}");
+    }
+    let doctor = command(&["doctor"]).output().unwrap();
+    assert!(String::from_utf8(doctor.stdout).unwrap().contains("has format 2"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,6 +90,17 @@ async fn a_services_directory_or_ledger_of_another_format_is_rejected_and_left_u
         // The error recommends this if only the marker was lost.
         fs::write(dir.join(MARKER), FORMAT.to_string()).unwrap();
     }
+
+    // An operator carries the ledger over to the target of a restore.
+    let target = tempfile::tempdir().unwrap();
+    let ledger = target.path().join(REGION).join("ledger");
+    fs::create_dir_all(&ledger).unwrap();
+    fs::write(ledger.join(MARKER), "2\n").unwrap();
+    let (before, data) = (files(target.path()), target.path().to_str().unwrap());
+    let restore = mesh.command(&["backup", "restore", "--from", &to, "--data", data]);
+    assert_fails(restore, "has format 2").await;
+    assert_eq!(files(target.path()), before);
+
     mesh.start();
     assert_eq!(ann(&mesh).download(&id).await.body(), &b"an old file"[..]);
 }
@@ -133,6 +169,7 @@ async fn a_bucket_of_an_older_format_is_rejected_and_left_untouched() {
         assert_fails(command, UNMARKED).await;
     }
     assert_eq!(files(&bucket), before);
+    assert!(!Path::new(&path("restored")).exists());
 
     mesh.start();
     fs::write(bucket.join(MARKER), FORMAT.to_string()).unwrap();

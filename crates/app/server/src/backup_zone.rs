@@ -5,11 +5,15 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, anyhow};
 use backup::{CreateOptions, Location, Place, Settings, Summary, ZoneAccess};
-use objects::{BucketConfig, FormatError, Path, Scope, Storage};
+use objects::{Access, BucketConfig, FormatError, Path, Scope, Storage};
 use serde::{Deserialize, Serialize};
+use service::Egress;
+use topology::World;
+use topology::world::Zone;
 use wire::RegionId;
 
 use crate::services::Services;
+use crate::services::storage::{check_scopes, scopes};
 
 /// The body of `POST /v1/backup`. The response is a [`Summary`].
 #[derive(Serialize, Deserialize)]
@@ -71,6 +75,76 @@ pub(crate) struct Folders {
     pub(crate) creates: bool,
 }
 
+/// A service that stores files.
+struct FileService<'a> {
+    name: &'static str,
+    buckets: &'a [BucketConfig],
+    areas: &'static [&'static str],
+    /// The part of the services directory that it uses without a bucket.
+    subdirectory: &'static str,
+}
+
+impl<'a> FileService<'a> {
+    fn enabled(services: &'a Services) -> impl Iterator<Item = Self> {
+        let media = services.media.iter().map(|it| Self {
+            name: "media",
+            buckets: &it.buckets,
+            areas: media::AREAS,
+            subdirectory: "media",
+        });
+        media.chain(services.compliance.iter().map(|it| Self {
+            name: "compliance",
+            buckets: &it.buckets,
+            areas: compliance::AREAS,
+            subdirectory: "",
+        }))
+    }
+
+    /// Opens its bucket for a zone in a region, if it has one. Also returns the URL.
+    fn bucket(
+        &self,
+        zone: &Zone,
+        region: &str,
+        egress: &Egress,
+    ) -> anyhow::Result<Option<(Storage, &'a str)>> {
+        let config = self.buckets.iter().find(|it| it.zone == zone.name && it.region == region);
+        let Some(config) = config else { return Ok(None) };
+        let bucket = objects::open_bucket(config, egress, zone.id);
+        Ok(Some((bucket.map_err(|error| anyhow!("{config:?}: {error}"))?, &config.url)))
+    }
+}
+
+/// Checks the format of the buckets and folders that [`add_files`] would use. Writes nothing, so a
+/// restore leaves a target that it rejects as it was.
+pub(crate) async fn check_target(
+    world: &World,
+    zone: &Zone,
+    services: &Services,
+    folders: impl Fn(RegionId) -> Option<Folders>,
+) -> anyhow::Result<()> {
+    let egress = services.egress_client(world)?;
+    for service in FileService::enabled(services) {
+        let scopes = scopes(service.name);
+        for &region in &zone.regions {
+            if let Some((bucket, url)) =
+                service.bucket(zone, &world.region_name(region), &egress)?
+            {
+                check_scopes(&bucket, scopes).await.with_context(|| format!("cannot use {url}"))?;
+            } else if let Some(folders) = folders(region) {
+                for &scope in scopes {
+                    let dir = match scope {
+                        Scope::Files => &folders.services,
+                        Scope::Ledger => &folders.ledger_parent,
+                    };
+                    let checked = objects::check_directory(dir, scope, Access::Read).await;
+                    checked.with_context(|| format!("cannot use {}", dir.display()))?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Adds the buckets and folders of the enabled services to a zone. Returns a warning for each one
 /// that this machine cannot access, and fails if one has another format.
 pub(crate) async fn add_files(
@@ -79,23 +153,18 @@ pub(crate) async fn add_files(
     purpose: Purpose,
     folders: impl Fn(RegionId) -> Option<Folders>,
 ) -> anyhow::Result<Vec<String>> {
-    let media = services.media.iter().map(|it| ("media", &it.buckets, media::AREAS, "media"));
-    let archives = services.compliance.iter();
-    let archives = archives.map(|it| ("compliance", &it.buckets, compliance::AREAS, ""));
     let mut warnings = Vec::new();
-    for (service, buckets, areas, subdirectory) in media.chain(archives) {
+    for files in FileService::enabled(services) {
+        let service = files.name;
         for region in zone.zone.regions.clone() {
             let region_name = zone.world.region_name(region);
-            let is_here =
-                |it: &&BucketConfig| it.zone == zone.zone.name && it.region == region_name;
-            let (storage, ledger) = if let Some(config) = buckets.iter().find(is_here) {
-                let bucket = objects::open_bucket(config, &zone.kms.egress, zone.zone.id);
-                let bucket = bucket.map_err(|error| anyhow!("{config:?}: {error}"))?;
+            let bucket = files.bucket(&zone.zone, &region_name, &zone.kms.egress)?;
+            let (storage, ledger) = if let Some((bucket, url)) = bucket {
                 let checked = check_formats(service, &bucket, &bucket, purpose).await;
-                checked.with_context(|| format!("cannot use {}", config.url))?;
+                checked.with_context(|| format!("cannot use {url}"))?;
                 (bucket.clone(), bucket)
             } else if let Some(folders) = folders(region) {
-                let dir = folders.services.join(subdirectory);
+                let dir = folders.services.join(files.subdirectory);
                 if !folders.creates && !dir.try_exists()? {
                     continue;
                 }
@@ -113,7 +182,8 @@ pub(crate) async fn add_files(
                 ));
                 continue;
             };
-            let (name, prefixes) = (format!("{region_name}/{service}"), prefixes(zone, areas)?);
+            let (name, prefixes) =
+                (format!("{region_name}/{service}"), prefixes(zone, files.areas)?);
             zone.places.push(Place { name, storage, prefixes });
             zone.ledgers.extend((service == "compliance").then_some(ledger));
         }

@@ -64,9 +64,9 @@ impl Archives {
             }
             buckets.insert(zone.id, bucket);
         }
-        let dir = match (scope, &config.ledger_parent) {
-            (Scope::Ledger, Some(parent)) => parent.clone(),
-            (Scope::Ledger, None) | (Scope::Files, _) => context.dir.clone(),
+        let dir = match scope {
+            Scope::Ledger => config.ledger_parent(&context.dir).to_owned(),
+            Scope::Files => context.dir.clone(),
         };
         Ok(Self { context: context.clone(), config: config.clone(), scope, dir, buckets })
     }
@@ -82,8 +82,8 @@ impl Archives {
 
     /// Checks the format of the local directory before a caller writes its own file there.
     pub(crate) async fn check_directory(&self) -> std::io::Result<()> {
-        let opened = objects::open_directory(self.dir.clone(), self.scope, Access::Write, 0).await;
-        opened.map(drop).map_err(std::io::Error::other)
+        let checked = objects::check_directory(&self.dir, self.scope, Access::Write).await;
+        checked.map_err(std::io::Error::other)
     }
 
     /// Opens a zone's archive. Fails if its storage has another format.

@@ -24,7 +24,7 @@ mod takeout;
 mod verify;
 mod zone_scan;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use objects::Scope;
@@ -54,6 +54,14 @@ config::section! {
     internal {
         /// The directory that contains `ledger` if there is no bucket. Defaults to the services'.
         ledger_parent: Option<PathBuf> = None,
+    }
+}
+
+impl Config {
+    /// Returns the directory that contains `ledger` if there is no bucket.
+    #[must_use]
+    pub fn ledger_parent<'a>(&'a self, services_dir: &'a Path) -> &'a Path {
+        self.ledger_parent.as_deref().unwrap_or(services_dir)
     }
 }
 

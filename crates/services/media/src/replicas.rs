@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use objects::{Path, Storage};
+use objects::{Access, Path, Storage};
 use service::{Call, Reply};
 use tokio::time::timeout;
 use wire::command::Refusal;
@@ -36,7 +36,7 @@ pub(crate) async fn replicate(
     if durability == Durability::Region && !is_leaving {
         return Ok(None);
     }
-    let storage = file.storage_in(source).await?;
+    let storage = file.storage_in(source, Access::Read).await?;
     let zone = context.world.zone(file.zone).ok_or_else(not_found)?;
     let mut regions = context.world.nearest_first(source, &zone.regions);
     regions.retain(|region| *region != source && !context.world.is_leaving(*region));
@@ -88,7 +88,8 @@ pub(crate) async fn put(file: File, mut call: Call) -> Result<Reply, Refusal> {
 /// Handles [`GET`]. The path parameters are the media id, attempt and variant.
 pub(crate) async fn get(file: File, call: Call) -> Result<Reply, Refusal> {
     let key = object_key(&file, &call)?;
-    let reply = read(file.own_storage().await?, &key, None, call.header("range")).await?;
+    let storage = file.storage_in(file.shared.context.node.region, Access::Read).await?;
+    let reply = read(storage, &key, None, call.header("range")).await?;
     Ok(reply.unwrap_or_else(Reply::empty))
 }
 
@@ -137,12 +138,7 @@ async fn download_from(
     if file.can_access(region) {
         let key = file.keys.object(&content.attempt, variant);
         let size = (variant == Variant::Full).then_some(content.bytes);
-        // The record names the object, so a download does not need the request for the format.
-        let storage = match file.bucket(region) {
-            Some(bucket) => bucket.unchecked(),
-            None => file.storage_in(region).await?,
-        };
-        return read(storage, &key, size, range).await;
+        return read(file.storage_in(region, Access::Read).await?, &key, size, range).await;
     }
     let mut head = file.call_head(GET, region, &[content.attempt.as_str(), variant.name()]);
     head.headers.extend(range.map(|range| ("range".to_owned(), range.to_owned())));

@@ -106,14 +106,14 @@ impl Shared {
         match self.buckets.get(&(zone, self.context.node.region)) {
             Some(bucket) => bucket.checked(Scope::Files, Access::Write).await.map(Some),
             None if self.context.dir.join("media").exists() => {
-                self.local_storage(zone).await.map(Some)
+                self.local_storage(zone, Access::Write).await.map(Some)
             }
             None => Ok(None),
         }
     }
 
-    async fn local_storage(&self, zone: ZoneId) -> Result<&Storage, Refusal> {
-        open_directory(self.context.dir.clone(), Scope::Files, Access::Write, 0).await?;
+    async fn local_storage(&self, zone: ZoneId, access: Access) -> Result<&Storage, Refusal> {
+        open_directory(self.context.dir.clone(), Scope::Files, access, 0).await?;
         let open = || async {
             let folder = Storage::local(self.context.dir.join("media"), self.config.reserve_bytes);
             folder.await.map(|folder| folder.with_keys(self.context.store.zone_keys(zone)))
@@ -181,22 +181,31 @@ impl File {
         region == self.shared.context.node.region || self.bucket(region).is_some()
     }
 
-    pub(crate) async fn storage_in(&self, region: RegionId) -> Result<&Storage, Refusal> {
-        match self.bucket(region) {
-            Some(bucket) => bucket.checked(Scope::Files, Access::Write).await,
-            None if self.can_access(region) => self.shared.local_storage(self.zone).await,
-            None => Err(not_found()),
+    /// Returns a region's storage. A bucket is not checked for [`Access::Read`]: the file's record
+    /// names the object, and the check would double the requests of a download.
+    pub(crate) async fn storage_in(
+        &self,
+        region: RegionId,
+        access: Access,
+    ) -> Result<&Storage, Refusal> {
+        match (self.bucket(region), access) {
+            (Some(bucket), Access::Read) => Ok(bucket.unchecked()),
+            (Some(bucket), Access::Write) => bucket.checked(Scope::Files, access).await,
+            (None, _) if self.can_access(region) => {
+                self.shared.local_storage(self.zone, access).await
+            }
+            (None, _) => Err(not_found()),
         }
     }
 
     /// Returns the storage of the region that accepted the upload.
     pub(crate) async fn storage(&self) -> Result<&Storage, Refusal> {
-        self.storage_in(self.id.region()).await
+        self.storage_in(self.id.region(), Access::Write).await
     }
 
     /// Returns the storage of this node's region.
     pub(crate) async fn own_storage(&self) -> Result<&Storage, Refusal> {
-        self.storage_in(self.shared.context.node.region).await
+        self.storage_in(self.shared.context.node.region, Access::Write).await
     }
 }
 

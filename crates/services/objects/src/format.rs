@@ -31,7 +31,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// The name of a tenant's directory never contains a dot, so none collides with a marker.
+    /// No tenant's directory has this name, because a tenant name with a dot is encoded.
     fn marker(self) -> &'static str {
         match self {
             Self::Files => "hearth.format",
@@ -39,8 +39,8 @@ impl Scope {
         }
     }
 
-    /// The directories that show that the storage is in use. Every upload has an object in `due` or
-    /// `m`. A search index records its own format.
+    /// The directories whose objects show that the storage is in use. Every upload has an object in
+    /// `due` or `m`. A search index records its own format.
     fn directories(self) -> &'static [&'static str] {
         match self {
             Self::Files => {
@@ -48,6 +48,27 @@ impl Scope {
             }
             Self::Ledger => &["ledger"],
         }
+    }
+
+    fn other(self) -> Self {
+        match self {
+            Self::Files => Self::Ledger,
+            Self::Ledger => Self::Files,
+        }
+    }
+}
+
+/// Returns whether a key has the form `DIRECTORY/TENANT/NAME...` that a service gives it. Another
+/// directory may have the same name, such as the backups of a zone that is called `audit`.
+fn is_service_key(directory: &str, key: &Path) -> bool {
+    let mut parts = key.as_ref().split('/').skip(directory.split('/').count());
+    let (Some(tenant), Some(name)) = (parts.next(), parts.next()) else { return false };
+    match directory {
+        "audit" => name.starts_with('0') && name.contains('-') && name.ends_with(".json"),
+        "legal-holds" => name.starts_with("lgh_"),
+        "takeouts" => name.starts_with("tko_"),
+        "ledger" => name.starts_with("ers_") || tenant.starts_with("mirrors.z"),
+        _ => name.starts_with("med_"),
     }
 }
 
@@ -89,8 +110,17 @@ pub enum FormatMarker {
 }
 
 impl Storage {
-    /// Checks that a scope has the current format or is unused. Writes nothing.
+    /// Checks that a scope has the current format, or that it is unused and the other scope does
+    /// not belong to another format. Writes nothing.
     pub async fn check_format(&self, scope: Scope) -> Result<FormatMarker, FormatError> {
+        let marker = self.check_scope(scope).await?;
+        if marker == FormatMarker::Absent {
+            self.check_scope(scope.other()).await?;
+        }
+        Ok(marker)
+    }
+
+    async fn check_scope(&self, scope: Scope) -> Result<FormatMarker, FormatError> {
         let marker = scope.marker();
         if self.read_marker(marker).await? == FormatMarker::Present {
             return Ok(FormatMarker::Present);
@@ -103,28 +133,25 @@ impl Storage {
         }
     }
 
-    /// Like [`Storage::check_format`], and marks an unused scope, unless the other scope shows that
-    /// the storage belongs to another format.
+    /// Like [`Storage::check_format`], and marks an unused scope.
     pub async fn ensure_format(&self, scope: Scope) -> Result<(), FormatError> {
         if self.check_format(scope).await? == FormatMarker::Present {
             return Ok(());
         }
-        let other = match scope {
-            Scope::Files => Scope::Ledger,
-            Scope::Ledger => Scope::Files,
-        };
-        self.check_format(other).await?;
         let written = self.objects.put(&scope.marker().into(), format!("{FORMAT}\n").into()).await;
         written.map(drop).map_err(inaccessible("write"))
     }
 
-    /// Checks the format for a request, and logs the reason of a failure with the storage's name.
-    async fn admit(&self, name: &str, scope: Scope, access: Access) -> Result<(), Refusal> {
-        let checked = match access {
+    async fn check(&self, scope: Scope, access: Access) -> Result<(), FormatError> {
+        match access {
             Access::Read => Box::pin(self.check_format(scope)).await.map(drop),
             Access::Write => Box::pin(self.ensure_format(scope)).await,
-        };
-        checked.map_err(|error| unavailable(&format!("{name}: {error}")))
+        }
+    }
+
+    /// Checks the format for a request, and logs the reason of a failure with the storage's name.
+    async fn admit(&self, name: &str, scope: Scope, access: Access) -> Result<(), Refusal> {
+        self.check(scope, access).await.map_err(|error| unavailable(&format!("{name}: {error}")))
     }
 
     async fn read_marker(&self, marker: &'static str) -> Result<FormatMarker, FormatError> {
@@ -143,9 +170,11 @@ impl Storage {
     /// Returns any object of a scope. Other objects, such as backups, may share the storage.
     async fn find_any(&self, scope: Scope) -> Result<Option<Path>, FormatError> {
         for &directory in scope.directories() {
-            let first = self.objects.list(Some(&directory.into())).try_next().await;
-            if let Some(object) = first.map_err(inaccessible("list"))? {
-                return Ok(Some(object.location));
+            let mut objects = self.objects.list(Some(&directory.into()));
+            while let Some(object) = objects.try_next().await.map_err(inaccessible("list"))? {
+                if is_service_key(directory, &object.location) {
+                    return Ok(Some(object.location));
+                }
             }
         }
         match (scope, self.disk()) {
@@ -175,6 +204,25 @@ impl From<std::io::Error> for FormatError {
     fn from(error: std::io::Error) -> Self {
         Self::Inaccessible(error.to_string())
     }
+}
+
+/// Checks the format of a directory, and marks it for [`Access::Write`]. Otherwise nothing is
+/// created, and a missing directory passes.
+pub async fn check_directory(
+    dir: &std::path::Path,
+    scope: Scope,
+    access: Access,
+) -> Result<(), FormatError> {
+    match access {
+        Access::Read if !dir.try_exists()? => return Ok(()),
+        Access::Read => {}
+        Access::Write => tokio::fs::create_dir_all(dir).await?,
+    }
+    let storage = Storage::local(dir.to_owned(), 0).await;
+    storage
+        .map_err(|error| FormatError::Inaccessible(error.to_string()))?
+        .check(scope, access)
+        .await
 }
 
 /// Opens a services directory, and creates it if necessary. Returns `home_unavailable` if it has
@@ -235,31 +283,42 @@ mod tests {
 
     #[tokio::test]
     async fn storage_without_objects_of_a_service_gets_the_marker() {
-        let files = ["in/backups/1/manifest", "media/lost+found/1", "mail/1"];
+        let files = [
+            "media/lost+found/1",
+            "mail/1",
+            "audit/backups/20261231T050000Z-0000abcd/manifest",
+            "audit/2025/report.json",
+            "ledger/ledger/demo/ers_1.json",
+            "m/latest",
+            "takeouts/eras/1",
+        ];
         let (dir, storage) = directory(&files).await;
         fs::create_dir_all(dir.path().join("audit/demo")).unwrap();
         std::os::unix::fs::symlink(".", dir.path().join("loop")).unwrap();
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Absent);
         assert!(!dir.path().join("hearth.format").exists());
         storage.ensure_format(Scope::Files).await.unwrap();
-        storage.mark(&"audit/demo/1.json".into()).await.unwrap();
+        storage.mark(&"audit/demo/01-02.json".into()).await.unwrap();
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Present);
     }
 
     #[tokio::test]
     async fn objects_without_a_marker_are_rejected() {
         for (scope, file) in [
-            (Scope::Files, "audit/demo/1.json"),
-            (Scope::Files, "m/demo/1/full"),
-            (Scope::Files, "media/due/demo/1"),
+            (Scope::Files, "audit/demo/01-02.json"),
+            (Scope::Files, "legal-holds/demo/lgh_1/index"),
+            (Scope::Files, "takeouts/demo/tko_1/0"),
+            (Scope::Files, "m/demo/med_1/a/full"),
+            (Scope::Files, "media/due/demo/med_1"),
             (Scope::Files, "last-purge-1"),
-            (Scope::Ledger, "ledger/demo/1.json"),
+            (Scope::Ledger, "ledger/demo/ers_1.json"),
             (Scope::Ledger, "ledger/mirrors.z1/1"),
         ] {
             let (dir, storage) = directory(&[file]).await;
             let error = storage.ensure_format(scope).await.unwrap_err();
             assert!(matches!(&error, FormatError::Unmarked { key, .. } if key.as_ref() == file));
             for scope in [Scope::Files, Scope::Ledger] {
+                assert!(storage.check_format(scope).await.is_err());
                 assert!(storage.ensure_format(scope).await.is_err());
                 assert!(!dir.path().join(scope.marker()).exists());
             }
@@ -287,7 +346,7 @@ mod tests {
         storage.delete(&"hearth.format".into()).await.unwrap();
         checked(Access::Read).await.unwrap();
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Absent);
-        checked(Access::Write).await.unwrap().mark(&"due/demo/1".into()).await.unwrap();
+        checked(Access::Write).await.unwrap().mark(&"due/demo/med_1".into()).await.unwrap();
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Present);
 
         storage.delete(&"hearth.format".into()).await.unwrap();

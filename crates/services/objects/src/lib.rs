@@ -36,7 +36,9 @@ use wire::{ErrorCode, RegionId, ZoneId};
 pub use bucket::Connector;
 pub use bucket_config::BucketConfig;
 pub use download::requested_span;
-pub use format::{Access, Bucket, FormatError, FormatMarker, Scope, open_directory};
+pub use format::{
+    Access, Bucket, FormatError, FormatMarker, Scope, check_directory, open_directory,
+};
 pub use object_store::path::Path;
 pub use space::Disk;
 pub use writer::Writer;

@@ -7,6 +7,7 @@ use anyhow::{Context as _, ensure};
 use backup::{Backup, Settings, Summary, ZoneAccess};
 use store_cql::Scylla;
 use topology::World;
+use topology::world::Zone;
 use wire::RegionId;
 
 use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
@@ -41,6 +42,12 @@ impl Deployment {
     }
 
     pub(super) async fn restore(&self, backups: &[Backup], era: Option<u8>) -> anyhow::Result<()> {
+        let services = Services::read(self.config.services.file.as_deref())?;
+        for backup in backups {
+            let folders = |region| self.folders(&services, region, Purpose::Restore);
+            let zone = self.own_zone(&backup.manifest().zone)?;
+            Box::pin(backup_zone::check_target(&self.world, zone, &services, folders)).await?;
+        }
         if self.cluster.store().await.is_err() {
             Box::pin(self.cluster.schema().apply()).await?;
         }
@@ -56,12 +63,9 @@ impl Deployment {
         Ok(())
     }
 
-    async fn zone(
-        &self,
-        name: &str,
-        purpose: Purpose,
-    ) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
-        let Self { config, world, region, cluster } = self;
+    /// Returns a zone of which this region has all rows.
+    fn own_zone(&self, name: &str) -> anyhow::Result<&Zone> {
+        let Self { world, region, .. } = self;
         let zone = world.zones_of(*region).find(|zone| zone.name == name).with_context(|| {
             let region = world.region_name(*region);
             format!("region {region} is not in zone {name}: select its own zones with --zone")
@@ -70,6 +74,23 @@ impl Deployment {
             zone.standby != Some(*region),
             "this region is joining or leaving, so it may lack rows: use the --config of another"
         );
+        Ok(zone)
+    }
+
+    /// Returns a region's directories if they are on this machine.
+    fn folders(&self, services: &Services, region: RegionId, purpose: Purpose) -> Option<Folders> {
+        let (dir, creates) = (services.data_dir(), purpose == Purpose::Restore);
+        let is_here = region == self.region && (creates || dir.exists());
+        is_here.then(|| Folders { services: dir.clone(), ledger_parent: dir, creates })
+    }
+
+    async fn zone(
+        &self,
+        name: &str,
+        purpose: Purpose,
+    ) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
+        let Self { config, world, region, cluster } = self;
+        let zone = self.own_zone(name)?;
         let mut access = ZoneAccess {
             world: world.clone(),
             zone: zone.clone(),
@@ -81,12 +102,7 @@ impl Deployment {
             ledgers: Vec::new(),
         };
         let services = Services::read(config.services.file.as_deref())?;
-        let creates = purpose == Purpose::Restore;
-        let folders = |of: RegionId| {
-            let dir = services.data_dir();
-            let is_here = of == *region && (creates || dir.exists());
-            is_here.then(|| Folders { services: dir.clone(), ledger_parent: dir, creates })
-        };
+        let folders = |region| self.folders(&services, region, purpose);
         let mut warnings =
             Box::pin(backup_zone::add_files(&mut access, &services, purpose, folders)).await?;
         let enabled =

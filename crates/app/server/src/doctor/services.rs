@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use objects::{FormatError, Scope, Storage};
+use objects::{Access, FormatError, Scope};
 use service::Egress;
 use topology::World;
 use wire::{NodeId, RegionId};
@@ -31,8 +31,8 @@ pub(crate) fn check_services<'a>(
         let subject = format!("{service} bucket {}", config.url);
         checks.add_many("bucket", subject.clone(), BUCKET_HINT, async move {
             let bucket = objects::open_bucket(config, egress, zone).map_err(anyhow::Error::msg)?;
-            if let Some(failed) = check_format("bucket", &subject, &bucket, scopes(service)).await?
-            {
+            let checked = check_scopes(&bucket, scopes(service)).await;
+            if let Some(failed) = format_failure("bucket", &subject, checked)? {
                 return Ok(vec![failed]);
             }
             bucket.probe_read().await.map_err(anyhow::Error::msg)?;
@@ -44,11 +44,11 @@ pub(crate) fn check_services<'a>(
         });
     }
     if has_local_files(services, world, region) {
-        check_directory(checks, services.data_dir(), &[Scope::Files]);
+        check_directory(checks, services.data_dir(), Scope::Files);
     }
     if let Some(compliance) = &services.compliance {
-        let dir = compliance.ledger_parent.clone().unwrap_or_else(|| services.data_dir());
-        check_directory(checks, dir, &[Scope::Ledger]);
+        let dir = compliance.ledger_parent(&services.data_dir()).to_owned();
+        check_directory(checks, dir, Scope::Ledger);
     }
     let mut uses_disk = false;
     for zone in world.zones_of(region) {
@@ -82,25 +82,21 @@ pub(crate) fn check_services<'a>(
     }
 }
 
-fn check_directory(checks: &mut Checks<'_>, dir: PathBuf, scopes: &'static [Scope]) {
+fn check_directory(checks: &mut Checks<'_>, dir: PathBuf, scope: Scope) {
     let subject = dir.display().to_string();
     checks.add_many("disk", subject.clone(), DISK_HINT, async move {
-        if !dir.try_exists()? {
-            return Ok(Vec::new());
-        }
-        let storage = Storage::local(dir, 0).await?;
-        Ok(check_format("disk", &subject, &storage, scopes).await?.into_iter().collect())
+        let checked = objects::check_directory(&dir, scope, Access::Read).await;
+        Ok(format_failure("disk", &subject, checked)?.into_iter().collect())
     });
 }
 
 /// Returns a failed check if the storage has another format, and an error if it is inaccessible.
-async fn check_format(
+fn format_failure(
     name: &str,
     subject: &str,
-    storage: &Storage,
-    scopes: &[Scope],
+    checked: Result<(), FormatError>,
 ) -> anyhow::Result<Option<Check>> {
-    match check_scopes(storage, scopes).await {
+    match checked {
         Ok(()) => Ok(None),
         Err(FormatError::Inaccessible(reason)) => bail!(reason),
         Err(error) => Ok(Some(Check::failed(name, format!("{subject}: {error}"), FORMAT_HINT))),

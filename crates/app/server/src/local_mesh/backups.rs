@@ -12,6 +12,7 @@ use kms::Kms;
 use store::embedded::Embedded;
 use tokio_util::sync::CancellationToken;
 use topology::World;
+use topology::world::Zone;
 
 use super::data::{Data, RESTORE_MARKER, create_private_dir};
 use super::replica;
@@ -69,15 +70,14 @@ impl LocalData {
     /// Opens a data directory. Returns `None` if a mesh is running there.
     pub(crate) fn open_stopped(dir: &Path, services: Services) -> anyhow::Result<Option<Self>> {
         let Some(data) = Data::try_open(dir)? else { return Ok(None) };
-        let world = data.world(None)?;
-        Self::open(data, world, services).map(Some)
+        let world = Arc::new(data.world(None)?);
+        Self::open(data, world, of_local_mesh(services)).map(Some)
     }
 
-    fn open(data: Data, world: World, mut services: Services) -> anyhow::Result<Self> {
+    fn open(data: Data, world: Arc<World>, services: Services) -> anyhow::Result<Self> {
         let (store, _) = Embedded::open(store_options(&data, &world))?;
-        services.egress.is_local_mesh = true;
-        let (dir, services) = (std::path::absolute(data.dir())?, services.with_defaults());
-        Ok(Self { dir, world: Arc::new(world), store, services, _lock: Some(data) })
+        let dir = std::path::absolute(data.dir())?;
+        Ok(Self { dir, world, store, services, _lock: Some(data) })
     }
 
     async fn zone(
@@ -86,7 +86,7 @@ impl LocalData {
         purpose: Purpose,
     ) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
         let Self { dir, world, store, services, .. } = self;
-        let zone = world.zone_by_name(name).with_context(|| format!("no zone {name:?}"))?;
+        let zone = zone_by_name(world, name)?;
         let region = zone.regions.iter().copied().find(|it| replica::is_open(store, *it));
         let region = region.context("no region of the zone is up")?;
         let (egress, generated_keys) = (services.egress_client(world)?, Some(LocalMesh::keys(dir)));
@@ -103,8 +103,7 @@ impl LocalData {
         let folders = |region| {
             let home = dir.join(world.region_name(region));
             // Without the replica's files, the region's disk is lost or not mounted.
-            let (is_present, services) = (home.join("format").exists(), home.join("services"));
-            is_present.then_some(Folders { services, ledger_parent: home, creates: true })
+            home.join("format").exists().then(|| folders_in(home))
         };
         let warnings =
             Box::pin(backup_zone::add_files(&mut access, services, purpose, folders)).await?;
@@ -137,6 +136,19 @@ impl LocalData {
     }
 }
 
+fn zone_by_name<'a>(world: &'a World, name: &str) -> anyhow::Result<&'a Zone> {
+    world.zone_by_name(name).with_context(|| format!("no zone {name:?}"))
+}
+
+fn of_local_mesh(mut services: Services) -> Services {
+    services.egress.is_local_mesh = true;
+    services.with_defaults()
+}
+
+fn folders_in(region_dir: PathBuf) -> Folders {
+    Folders { services: region_dir.join("services"), ledger_parent: region_dir, creates: true }
+}
+
 fn generated_key(zone: &str) -> String {
     format!("keys/zone-{zone}.key")
 }
@@ -164,13 +176,19 @@ pub(crate) async fn restore(
     }
     let world = settings.get(WORLD).context("the backup is of a deployment: use --config")?;
     let world = World::parse(&String::from_utf8_lossy(world));
-    let world = world.map_err(|errors| anyhow::anyhow!("the backup's world: {errors}"))?;
+    let world = Arc::new(world.map_err(|errors| anyhow::anyhow!("the backup's world: {errors}"))?);
     for (name, content) in settings.iter().filter(|(name, _)| name.starts_with("keys/")) {
         let is_other = fs::read(dir.join(name)).is_ok_and(|found| found[..] != content[..]);
         ensure!(!is_other, "{} is not empty: its {name} differs from the backup's", dir.display());
     }
     // The first check leaves a rejected target untouched, and the second one holds the lock.
     check_empty(dir, &marker)?;
+    let services = of_local_mesh(services);
+    for backup in &backups {
+        let folders = |region| Some(folders_in(dir.join(world.region_name(region))));
+        let zone = zone_by_name(&world, &backup.manifest().zone)?;
+        Box::pin(backup_zone::check_target(&world, zone, &services, folders)).await?;
+    }
     let data = Data::open(dir)?;
     check_empty(dir, &marker)?;
     auth::private::replace(&dir.join(RESTORE_MARKER), marker.as_bytes())?;

@@ -1,11 +1,10 @@
 //! Checks the directories and buckets of the services when a node starts. The services check them
 //! again when they use them.
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use objects::{FormatError, Scope, Storage};
+use objects::{Access, FormatError, Scope, Storage, check_directory};
 use service::ServiceContext;
 use topology::World;
 use wire::RegionId;
@@ -41,12 +40,9 @@ pub(super) async fn check_at_startup(
 ) -> anyhow::Result<()> {
     let (world, region) = (&context.world, context.node.region);
     if let Some(compliance) = &services.compliance {
-        let dir = compliance.ledger_parent.as_ref().unwrap_or(&context.dir);
-        if dir.exists() {
-            let checked = Storage::local(dir.clone(), 0).await?.check_format(Scope::Ledger).await;
-            unless_inaccessible(checked)
-                .with_context(|| format!("cannot use {}", dir.display()))?;
-        }
+        let dir = compliance.ledger_parent(&context.dir);
+        unless_inaccessible(check_directory(dir, Scope::Ledger, Access::Read).await)
+            .with_context(|| format!("cannot use {}", dir.display()))?;
     }
     let buckets = services.buckets(world, region).into_iter();
     for (service, zone, config) in buckets.filter(|(service, ..)| *service == "compliance") {
@@ -58,16 +54,11 @@ pub(super) async fn check_at_startup(
         }
     }
     if has_local_files(services, world, region) {
-        mark_directory(&context.dir).await.with_context(|| {
+        check_directory(&context.dir, Scope::Files, Access::Write).await.with_context(|| {
             format!("cannot use {} (`dir` in services.toml)", context.dir.display())
         })?;
     }
     Ok(())
-}
-
-async fn mark_directory(dir: &Path) -> anyhow::Result<()> {
-    tokio::fs::create_dir_all(dir).await?;
-    Ok(Storage::local(dir.to_owned(), 0).await?.ensure_format(Scope::Files).await?)
 }
 
 /// Checks the format of several scopes without writing anything.
@@ -78,9 +69,9 @@ pub(crate) async fn check_scopes(storage: &Storage, scopes: &[Scope]) -> Result<
     Ok(())
 }
 
-fn unless_inaccessible<T>(checked: Result<T, FormatError>) -> Result<(), FormatError> {
+fn unless_inaccessible(checked: Result<(), FormatError>) -> Result<(), FormatError> {
     match checked {
-        Ok(_) | Err(FormatError::Inaccessible(_)) => Ok(()),
+        Ok(()) | Err(FormatError::Inaccessible(_)) => Ok(()),
         Err(error) => Err(error),
     }
 }

@@ -14,6 +14,7 @@ use wire::{ErrorCode, RegionId, TenantId};
 
 use super::zone_of;
 use crate::Shared;
+use crate::archive::Archive;
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Request};
 use crate::ledger_mirror::{self, entries};
@@ -99,14 +100,13 @@ pub(super) async fn list(shared: &Shared, tenant: &TenantId) -> Result<Listing, 
 }
 
 pub(super) async fn read(
-    shared: &Shared,
+    ledger: &Archive,
     tenant: &TenantId,
     id: &ErasureId,
     milestone: Milestone,
 ) -> Result<Request, Refusal> {
     let key = key(tenant, id, milestone);
-    let bytes =
-        shared.erasures.ledgers.for_reading(tenant).await?.get(&key).await?.unwrap_or_default();
+    let bytes = ledger.get(&key).await?.unwrap_or_default();
     serde_json::from_slice(&bytes)
         .map_err(|error| Refusal::new(ErrorCode::Internal, format!("{key} is damaged: {error}")))
 }

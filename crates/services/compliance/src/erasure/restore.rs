@@ -101,9 +101,8 @@ async fn repeat(shared: &Shared, tenant: &TenantId, listing: &Listing) -> Result
         let erasures = restored.len();
         tracing::warn!(%tenant, erasures, "the store is older than the erasure ledger, erasing again");
     }
-    for (id, _) in &unfinished {
-        requeue(shared, tenant, id, listing[id]).await?;
-    }
+    requeue(shared, tenant, unfinished.iter().map(|(id, _)| (id.clone(), listing[id])).collect())
+        .await?;
     for id in restored {
         while !matches!(records.get(id).await, Ok(Some(Record { hidden_ms: Some(_), .. }))) {
             sleep(POLL_INTERVAL).await;
@@ -150,11 +149,9 @@ async fn unfinished_locally(
 pub(super) async fn after_failover(shared: &Shared, tenant: &TenantId) -> Result<(), Blocked> {
     fail::fail_point!("erasure-ledger-ignored", |_| Ok(()));
     if has_fork(shared, tenant, LateJoin::TABLE).await? {
-        for (id, milestone) in ledger::list(shared, tenant).await? {
-            if milestone == Milestone::Requested {
-                requeue(shared, tenant, &id, milestone).await?;
-            }
-        }
+        let mut listing = ledger::list(shared, tenant).await?;
+        listing.retain(|_, milestone| *milestone == Milestone::Requested);
+        requeue(shared, tenant, listing).await?;
     }
     Ok(())
 }
@@ -165,13 +162,14 @@ async fn has_fork(shared: &Shared, tenant: &TenantId, table: &str) -> Result<boo
         && !shared.context.store.lease(shard).await?.forks.is_empty())
 }
 
-async fn requeue(
-    shared: &Shared,
-    tenant: &TenantId,
-    id: &ErasureId,
-    milestone: Milestone,
-) -> Result<(), Blocked> {
-    let request = ledger::read(shared, tenant, id, milestone).await?;
-    Queue::new(shared, tenant).add(Job::new(request)).await?;
+async fn requeue(shared: &Shared, tenant: &TenantId, entries: Listing) -> Result<(), Blocked> {
+    if entries.is_empty() {
+        return Ok(());
+    }
+    let archive = shared.erasures.ledgers.for_reading(tenant).await?;
+    for (id, milestone) in entries {
+        let request = ledger::read(&archive, tenant, &id, milestone).await?;
+        Queue::new(shared, tenant).add(Job::new(request)).await?;
+    }
     Ok(())
 }
