@@ -90,19 +90,32 @@ async fn a_services_directory_or_ledger_of_another_format_is_rejected_and_left_u
         // The error recommends this if only the marker was lost.
         fs::write(dir.join(MARKER), FORMAT.to_string()).unwrap();
     }
-
-    // An operator carries the ledger over to the target of a restore.
-    let target = tempfile::tempdir().unwrap();
-    let ledger = target.path().join(REGION).join("ledger");
-    fs::create_dir_all(&ledger).unwrap();
-    fs::write(ledger.join(MARKER), "2\n").unwrap();
-    let (before, data) = (files(target.path()), target.path().to_str().unwrap());
-    let restore = mesh.command(&["backup", "restore", "--from", &to, "--data", data]);
-    assert_fails(restore, "has format 2").await;
-    assert_eq!(files(target.path()), before);
-
     mesh.start();
     assert_eq!(ann(&mesh).download(&id).await.body(), &b"an old file"[..]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_rejects_an_older_or_misplaced_ledger_before_it_writes_to_its_target() {
+    let mesh = Mesh::in_world(&small_world());
+    let [backups, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (url, target) = (format!("file://{}", backups.path().display()), target.path());
+    mesh.run_ok(&["backup", "create", "--to", &url]);
+    let restore = ["backup", "restore", "--from", &url, "--data", target.to_str().unwrap()];
+    for (ledger, format, reason) in [
+        ("eu-west/ledger", 2, "has format 2"),
+        ("eu_west/ledger", FORMAT, "it contains eu_west/ledger"),
+        ("eu-west/ledger/ledger", FORMAT, "up one level"),
+    ] {
+        fs::create_dir_all(target.join(ledger)).unwrap();
+        fs::write(target.join(ledger).join(MARKER), format.to_string()).unwrap();
+        let before = files(target);
+        assert_fails(mesh.command(&restore), reason).await;
+        assert_eq!(files(target), before);
+        fs::remove_dir_all(target.join(ledger)).unwrap();
+    }
+    // A restore that is killed at its first write leaves such a file.
+    fs::write(target.join(".new-0123"), "").unwrap();
+    mesh.run_ok(&restore);
 }
 
 #[tokio::test(flavor = "multi_thread")]

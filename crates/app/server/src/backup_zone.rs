@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use backup::{CreateOptions, Location, Place, Settings, Summary, ZoneAccess};
 use objects::{Access, BucketConfig, FormatError, Path, Scope, Storage};
 use serde::{Deserialize, Serialize};
@@ -139,9 +139,22 @@ pub(crate) async fn check_target(
                     let checked = objects::check_directory(dir, scope, Access::Read).await;
                     checked.with_context(|| format!("cannot use {}", dir.display()))?;
                 }
+                check_not_nested(world, &folders.ledger_parent.join("ledger"))?;
             }
         }
     }
+    Ok(())
+}
+
+/// Fails if a ledger was copied into the directory `ledger` instead of over it. Its erasures would
+/// not be repeated.
+fn check_not_nested(world: &World, ledger: &std::path::Path) -> anyhow::Result<()> {
+    let is_tenant = world.current_tenants().iter().any(|it| it.id.as_str() == "ledger");
+    ensure!(
+        is_tenant || !ledger.join("ledger").exists(),
+        "{} contains another directory `ledger`: move its contents up one level",
+        ledger.display()
+    );
     Ok(())
 }
 

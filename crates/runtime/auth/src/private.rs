@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use data_encoding::HEXLOWER;
 
 /// File name prefix of temporary files.
-const TEMP_PREFIX: &str = ".new-";
+pub const TEMP_PREFIX: &str = ".new-";
 
 /// Atomically creates a file unless it exists, and creates its directory if needed. Exactly one of
 /// several concurrent callers writes the file, and readers never see partial content. Returns

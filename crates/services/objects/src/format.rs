@@ -19,7 +19,8 @@ use crate::{Disk, Path, Storage, unavailable};
 const LAST_PURGE_PREFIX: &str = "last-purge-";
 
 const OTHER_FORMAT_FIX: &str = "Use the version of Hearth that wrote it, or start without it: move \
-    a directory's contents away, or configure new buckets";
+    a directory's contents away, or configure new buckets. Without its ledger, a restore may bring \
+    erased data back";
 
 /// The part of a bucket or services directory that one marker covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,12 +64,21 @@ impl Scope {
 fn is_service_key(directory: &str, key: &Path) -> bool {
     let mut parts = key.as_ref().split('/').skip(directory.split('/').count());
     let (Some(tenant), Some(name)) = (parts.next(), parts.next()) else { return false };
+    let is_hex =
+        |text: &str, len| text.len() == len && text.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_id = |prefix| name.strip_prefix(prefix).is_some_and(|id| is_hex(id, 32));
     match directory {
-        "audit" => name.starts_with('0') && name.contains('-') && name.ends_with(".json"),
-        "legal-holds" => name.starts_with("lgh_"),
-        "takeouts" => name.starts_with("tko_"),
-        "ledger" => name.starts_with("ers_") || tenant.starts_with("mirrors.z"),
-        _ => name.starts_with("med_"),
+        "audit" => {
+            let range = name.strip_suffix(".json").and_then(|range| range.split_once('-'));
+            range.is_some_and(|(first, last)| is_hex(first, 12) && is_hex(last, 12))
+        }
+        "legal-holds" => is_id("lgh_"),
+        "takeouts" => is_id("tko_"),
+        "ledger" => {
+            let is_entry = matches!(name.rsplit_once('.'), Some((_, "json" | "hidden")));
+            (name.starts_with("ers_") && is_entry) || tenant.starts_with("mirrors.z")
+        }
+        _ => is_id("med_"),
     }
 }
 
@@ -287,8 +297,9 @@ mod tests {
             "media/lost+found/1",
             "mail/1",
             "audit/backups/20261231T050000Z-0000abcd/manifest",
-            "audit/2025/report.json",
-            "ledger/ledger/demo/ers_1.json",
+            "audit/2025/01-report.json",
+            "ledger/ledger/ers_x/ers_1.json",
+            "m/ledger/med_clinic/ers_1.json",
             "m/latest",
             "takeouts/eras/1",
         ];
@@ -298,18 +309,18 @@ mod tests {
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Absent);
         assert!(!dir.path().join("hearth.format").exists());
         storage.ensure_format(Scope::Files).await.unwrap();
-        storage.mark(&"audit/demo/01-02.json".into()).await.unwrap();
+        storage.mark(&"audit/demo/000000000001-000000000002.json".into()).await.unwrap();
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Present);
     }
 
     #[tokio::test]
     async fn objects_without_a_marker_are_rejected() {
         for (scope, file) in [
-            (Scope::Files, "audit/demo/01-02.json"),
-            (Scope::Files, "legal-holds/demo/lgh_1/index"),
-            (Scope::Files, "takeouts/demo/tko_1/0"),
-            (Scope::Files, "m/demo/med_1/a/full"),
-            (Scope::Files, "media/due/demo/med_1"),
+            (Scope::Files, "audit/demo/000000000001-000000000002.json"),
+            (Scope::Files, "legal-holds/demo/lgh_0123456789abcdef0123456789abcdef/index"),
+            (Scope::Files, "takeouts/demo/tko_0123456789abcdef0123456789abcdef/0"),
+            (Scope::Files, "m/demo/med_0123456789abcdef0123456789abcdef/a/full"),
+            (Scope::Files, "media/due/demo/med_0123456789abcdef0123456789abcdef"),
             (Scope::Files, "last-purge-1"),
             (Scope::Ledger, "ledger/demo/ers_1.json"),
             (Scope::Ledger, "ledger/mirrors.z1/1"),
@@ -346,7 +357,8 @@ mod tests {
         storage.delete(&"hearth.format".into()).await.unwrap();
         checked(Access::Read).await.unwrap();
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Absent);
-        checked(Access::Write).await.unwrap().mark(&"due/demo/med_1".into()).await.unwrap();
+        let upload = "due/demo/med_0123456789abcdef0123456789abcdef".into();
+        checked(Access::Write).await.unwrap().mark(&upload).await.unwrap();
         assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Present);
 
         storage.delete(&"hearth.format".into()).await.unwrap();

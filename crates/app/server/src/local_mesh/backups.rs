@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
+use auth::private::TEMP_PREFIX;
 use backup::{Backup, Settings, Summary, ZoneAccess};
 use control_api::discovery::LocalMesh;
 use kms::Kms;
@@ -182,7 +183,7 @@ pub(crate) async fn restore(
         ensure!(!is_other, "{} is not empty: its {name} differs from the backup's", dir.display());
     }
     // The first check leaves a rejected target untouched, and the second one holds the lock.
-    check_empty(dir, &marker)?;
+    check_empty(dir, &world, &marker)?;
     let services = of_local_mesh(services);
     for backup in &backups {
         let folders = |region| Some(folders_in(dir.join(world.region_name(region))));
@@ -190,7 +191,7 @@ pub(crate) async fn restore(
         Box::pin(backup_zone::check_target(&world, zone, &services, folders)).await?;
     }
     let data = Data::open(dir)?;
-    check_empty(dir, &marker)?;
+    check_empty(dir, &world, &marker)?;
     auth::private::replace(&dir.join(RESTORE_MARKER), marker.as_bytes())?;
     create_private_dir(&LocalMesh::keys(dir))?;
     for (name, content) in &settings {
@@ -207,7 +208,7 @@ pub(crate) async fn restore(
     Ok(fs::File::open(dir)?.sync_all()?)
 }
 
-fn check_empty(dir: &Path, marker: &str) -> anyhow::Result<()> {
+fn check_empty(dir: &Path, world: &World, marker: &str) -> anyhow::Result<()> {
     if let Ok(found) = fs::read_to_string(dir.join(RESTORE_MARKER)) {
         let dir = dir.display();
         ensure!(found == marker, "{dir} is not empty: it has a partial restore of another backup");
@@ -221,11 +222,24 @@ fn check_empty(dir: &Path, marker: &str) -> anyhow::Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries.with_context(|| dir.display().to_string())?,
     };
-    for name in entries.iter().filter(|name| !ALLOWED_IN_TARGET.contains(&name.as_str())) {
-        let inner = names(&dir.join(name));
-        if !inner.is_ok_and(|inner| inner.iter().all(|it| it == "ledger" || it == "lost+found")) {
-            let dir = dir.display();
-            bail!("{dir} is not empty: it contains {name}, and a restore never overwrites data");
+    for name in entries {
+        // A restore that was killed while it wrote its marker leaves a temporary file.
+        if ALLOWED_IN_TARGET.contains(&name.as_str()) || name.starts_with(TEMP_PREFIX) {
+            continue;
+        }
+        // The ledger of a misspelled region would be ignored, and its erasures undone.
+        let is_region = world.regions.iter().any(|region| region.name == name);
+        let is_allowed = |entry: &str| entry == "lost+found" || (is_region && entry == "ledger");
+        let found = match names(&dir.join(&name)) {
+            Ok(inner) => inner.iter().find(|it| !is_allowed(it)).map(|it| format!("{name}/{it}")),
+            Err(_) => Some(name),
+        };
+        if let Some(found) = found {
+            bail!(
+                "{} is not empty: it contains {found}. A restore never overwrites data, and reads \
+                 only the directory `ledger` of a region in the backup's world",
+                dir.display()
+            );
         }
     }
     Ok(())
