@@ -203,7 +203,7 @@ impl Core {
             );
             return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
         }
-        if !zone.accepts(to, shard.durability) {
+        if !zone.accepts(to) {
             let message = format!("region {} is not active", self.running.world.region_name(to));
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }

@@ -150,6 +150,14 @@ mod tests {
     }
 
     #[test]
+    fn one_region_can_grow_to_three_only_with_a_repair_after_each() {
+        let [second, third] = [1, 2].map(Step::SetReplicas);
+        assert!(is_safe(1, 0, &[second, Step::Repair(1), third, Step::Repair(2)]));
+        assert!(!is_safe(1, 0, &[second, third, Step::Repair(2)]));
+        assert!(!is_safe(1, 0, &[third, Step::Repair(2)]));
+    }
+
+    #[test]
     fn the_repair_after_each_change_is_necessary() {
         for (direction, initial, repairs) in [(Add, 0, 1..=3), (Remove, 3, 0..=2)] {
             for skipped in repairs {

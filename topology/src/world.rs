@@ -2,6 +2,7 @@
 
 mod claim;
 mod conversation_ids;
+mod durability;
 mod geography;
 mod lifecycle;
 mod limits;
@@ -105,13 +106,6 @@ pub struct Zone {
 }
 
 impl Zone {
-    /// Returns whether the zone supports this durability class. Multi-region durability needs three
-    /// regions, so that a quorum remains after losing one.
-    #[must_use]
-    pub fn offers(&self, durability: Durability) -> bool {
-        durability == Durability::Region || self.regions.len() >= 3
-    }
-
     /// Returns the number of active regions that form a majority of this zone.
     #[must_use]
     pub fn majority(&self) -> usize {
@@ -159,7 +153,7 @@ pub struct Tenant {
     pub id: TenantId,
     /// The zone that stores the tenant's data.
     pub zone: ZoneId,
-    /// Default durability class of the tenant's conversations.
+    /// Default durability class of the tenant's new groups.
     pub durability: Durability,
     /// Home region of new groups. If `None`, a group's home is its creator's region.
     pub home: Option<RegionId>,
@@ -273,7 +267,7 @@ impl World {
         self.regions.iter().flat_map(Region::nodes).collect()
     }
 
-    /// Returns all shards, for every zone, home region and durability class that the zone offers.
+    /// Returns all shards, for every zone, home region and class of shards that the zone has.
     #[must_use]
     pub fn all_shards(&self) -> Vec<ShardId> {
         self.zones
@@ -294,7 +288,7 @@ impl World {
     pub fn has_shard(&self, shard: &ShardId) -> bool {
         self.zone(shard.zone).is_some_and(|zone| {
             zone.homes().any(|home| home == shard.home)
-                && zone.offers(shard.durability)
+                && zone.has_shards(shard.durability)
                 && shard.n < zone.max_shards()
         })
     }
@@ -342,7 +336,7 @@ impl Zone {
         let (zone, shards) = (self.id, self.max_shards());
         [Durability::Region, Durability::MultiRegion]
             .into_iter()
-            .filter(|durability| self.offers(*durability))
+            .filter(|durability| self.has_shards(*durability))
             .collect::<Vec<_>>()
             .into_iter()
             .flat_map(move |durability| {

@@ -447,7 +447,7 @@ mod tests {
     }
 
     fn shard(zone: u16) -> ShardId {
-        ShardId { zone: ZoneId(zone), home: RegionId(1), durability: Durability::Region, n: 0 }
+        ShardId { zone: ZoneId(zone), home: RegionId(1), durability: Durability::MultiRegion, n: 0 }
     }
 
     fn node(id: &str) -> NodeId {

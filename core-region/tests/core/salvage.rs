@@ -27,7 +27,7 @@ struct Outage {
     shard: ShardId,
     edge: Edge,
     group: ConversationId,
-    /// The group's owner, whose stream is in the same shard.
+    /// The group's owner, whose stream has the same home.
     ann: Actor,
     stream: ConversationId,
 }
@@ -45,7 +45,7 @@ impl Outage {
         let edge = harness.edge(&node("r2/edge/1"));
         let stream_of = |who: &Actor| edge.world.user_stream_id(&who.tenant, &who.user).unwrap();
         let mut users = (0..100).map(|n| actor("local", &format!("ann-{n}")));
-        let ann = users.find(|who| stream_of(who).shard == shard).unwrap();
+        let ann = users.find(|who| stream_of(who).shard.home == HOME).unwrap();
         let (stream, group) = (stream_of(&ann), edge.group_in(shard));
         edge.create(&ann, group, &["bob"]).await;
         edge.send(&ann, group, "first", "x").await;

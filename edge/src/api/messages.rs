@@ -137,7 +137,11 @@ pub(crate) async fn send(
     let status = if ack.duplicate { StatusCode::OK } else { StatusCode::CREATED };
     Ok((
         status,
-        JsonResponse(AckPayload::new(&ack, Some(message_id.to_string()), id.shard.durability)),
+        JsonResponse(AckPayload::new(
+            &ack,
+            Some(message_id.to_string()),
+            shared.env.world.durability_of(&id.shard),
+        )),
     ))
 }
 
@@ -271,5 +275,5 @@ async fn change_message(
     if is_revision {
         shared.dispatcher.own_writes.record(&user.actor, id, Write::Revised { ver: ack.ver });
     }
-    Ok(JsonResponse(AckPayload::new(&ack, None, id.shard.durability)))
+    Ok(JsonResponse(AckPayload::new(&ack, None, shared.env.world.durability_of(&id.shard))))
 }

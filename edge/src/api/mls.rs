@@ -196,7 +196,9 @@ pub(crate) async fn join(
     }
     let command = UserCommand::Mls(MlsCommand::Join { client_msg_id, device, key_package });
     match shared.route.command(id, user.actor, command).await? {
-        Answer::Ack(ack) => Ok(JsonResponse(AckPayload::new(&ack, None, id.shard.durability))),
+        Answer::Ack(ack) => {
+            Ok(JsonResponse(AckPayload::new(&ack, None, shared.env.world.durability_of(&id.shard))))
+        }
         _ => Err(internal().into()),
     }
 }

@@ -74,7 +74,7 @@ fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload {
             .map_or_else(|| format!("z{}", shard.zone.0), |zone| zone.name.clone()),
         home_region: world.region_name(world.serving_home(&shard)),
         acting_region: world.region_name(view.acting_region),
-        durability: shard.durability,
+        durability: world.durability_of(&shard),
         epoch: view.epoch.0,
         head_seq: view.head_seq,
         first_seq: view.first_seq.max(1),

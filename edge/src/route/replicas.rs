@@ -13,8 +13,8 @@ use super::feed::Feed;
 
 impl<F: Feed> Route<F> {
     /// Returns a core in the nearest region that stores the conversation.
-    /// Returns `None` if the owner of a single-region shard is in that region, because the owner
-    /// reads only there anyway.
+    /// Returns `None` if the owner of a single-region shard or zone is in that region, because the
+    /// owner reads only there anyway.
     pub(crate) fn replica_of(self: &Arc<Self>, conversation: &ConversationId) -> Option<NodeId> {
         let shard = self.homes.shard_of(conversation);
         // The rows of a moved single-region conversation span shards, and one replica cannot
@@ -28,7 +28,7 @@ impl<F: Feed> Route<F> {
         let nearest = self.env.world.nearest_first(self.env.mesh.node().region, regions);
         let replica =
             nearest.into_iter().find_map(|region| placement::follower(&shard, region, &live))?;
-        let is_owner_local = shard.durability == Durability::Region
+        let is_owner_local = (shard.durability == Durability::Region || regions.len() == 1)
             && self.is_served_in(conversation, replica.region);
         (!is_owner_local).then_some(replica)
     }

@@ -16,7 +16,7 @@ use wire::client::{Request, RequestError};
 use wire::command::{Answer, Query, Refusal, UserCommand};
 use wire::signal::Signal;
 use wire::trace::TraceParent;
-use wire::{ConversationId, ErrorCode, MessageId, UserId};
+use wire::{ConversationId, Durability, ErrorCode, MessageId, UserId};
 
 use super::Sessions;
 use super::resume;
@@ -357,8 +357,9 @@ fn submit_command(sessions: &Arc<Sessions>, session: &Arc<Session>, submission: 
     sessions.auth.erased.anonymize(&session.actor.tenant, &mut command);
     session.begin_request();
     let parent = span.context();
+    let durability = sessions.env.world.durability_of(&conversation.shard);
     let pending =
-        PendingAck { session: session.clone(), echo, conversation, message_id, span, measurement };
+        PendingAck { session: session.clone(), echo, durability, message_id, span, measurement };
     let reply = Box::new(move |result| pending.reply(result));
     let drain = || {
         let draining = drain_sends(sessions.clone(), session.clone(), conversation);
@@ -422,7 +423,7 @@ fn charge_send(sessions: &Sessions, session: &Session) -> Result<(), Refusal> {
 struct PendingAck {
     session: Arc<Session>,
     echo: Echo,
-    conversation: ConversationId,
+    durability: Durability,
     /// Set for new messages.
     message_id: Option<MessageId>,
     span: Span,
@@ -431,13 +432,13 @@ struct PendingAck {
 
 impl PendingAck {
     fn reply(self, result: Result<Answer, Refusal>) {
-        let Self { session, echo, conversation, message_id, mut span, measurement } = self;
+        let Self { session, echo, durability, message_id, mut span, measurement } = self;
         measurement.finish(result.as_ref());
         span.set_error(result.as_ref().err().map(|refusal| refusal.code.as_str()));
         let frame = match result {
             Ok(Answer::Ack(ack)) => {
                 let message_id = message_id.map(|id| id.to_string());
-                let payload = AckPayload::new(&ack, message_id, conversation.shard.durability);
+                let payload = AckPayload::new(&ack, message_id, durability);
                 frame::response("message.ack", echo, payload)
             }
             Ok(_) => frame::error(echo, internal()),

@@ -32,7 +32,8 @@ const STORE_IP: std::net::Ipv4Addr = std::net::Ipv4Addr::new(10, 0, 0, 1);
 pub struct Cluster {
     /// The world, keys and certificates that the nodes share.
     pub resources: Arc<NodeResources>,
-    /// The world of nodes that start from now on. At first it lacks a joining region.
+    /// The world of nodes that start from now on. At first it lacks a joining region and those
+    /// that are listed after it.
     pub world: Arc<World>,
     pub fabric: Fabric,
     pub store: Arc<Simulated>,
@@ -91,7 +92,9 @@ impl Cluster {
         }
         configure_links(world, &mut fabric);
         let store = Arc::new(datacenters::replicas(world, rng.random()));
-        let initial = Arc::new(without_joining(world));
+        let initial_regions =
+            world.regions.iter().take_while(|it| it.state != RegionState::Joining).count();
+        let initial = Arc::new(with_first_regions(world, initial_regions));
         initial.zones.iter().for_each(|zone| store.set_zone(zone.id, &zone.regions));
         world.retired.iter().for_each(|region| store.retire(region.id));
         let resources = Arc::new(NodeResources::generate(Arc::clone(world))?);
@@ -278,14 +281,17 @@ impl Cluster {
     }
 }
 
-/// Returns the world as it was before its joining region was entered.
-fn without_joining(world: &World) -> World {
+/// Returns the world when only its first `count` regions have been added.
+pub(crate) fn with_first_regions(world: &World, count: usize) -> World {
     let mut world = world.clone();
-    for joining in world.regions.extract_if(.., |region| region.state == RegionState::Joining) {
-        for zone in &mut world.zones {
-            zone.regions.retain(|region| *region != joining.id);
-            zone.standby = None;
-        }
+    let absent = world.regions.split_off(count);
+    for region in world.regions.iter_mut().filter(|it| it.state == RegionState::Joining) {
+        region.state = RegionState::Active;
+    }
+    let leaving = world.regions.iter().find(|it| it.state == RegionState::Leaving);
+    for zone in &mut world.zones {
+        zone.regions.retain(|region| absent.iter().all(|it| it.id != *region));
+        zone.standby = zone.standby.and(leaving.map(|it| it.id));
     }
     world
 }

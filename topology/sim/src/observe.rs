@@ -235,7 +235,7 @@ fn is_detected(cluster: &Cluster, outage: &RegionOutage) -> bool {
 
 fn is_served_elsewhere(cluster: &Cluster, region: RegionId) -> bool {
     let mut shards = cluster.resources.world.shards_homed_in(region);
-    shards.retain(|shard| shard.durability == Durability::MultiRegion);
+    shards.retain(|shard| cluster.world.durability_of(shard) == Durability::MultiRegion);
     without_owner(cluster, shards, |other| other != region).is_empty()
 }
 
@@ -275,7 +275,7 @@ fn messages_at(cluster: &Cluster, region: RegionId) -> Vec<(String, DurabilitySc
             if let Event::Message(message) = &change.event {
                 let id = message_id(&change.conversation, message).to_string();
                 let shard = change.conversation.shard;
-                messages.push((id, (shard.durability, shard.zone), frame.ts_ms));
+                messages.push((id, (cluster.world.durability_of(&shard), shard.zone), frame.ts_ms));
             }
         }
     }

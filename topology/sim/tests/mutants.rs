@@ -90,7 +90,13 @@ fn detect(mutant: Mutant) -> Option<String> {
             | Mutant::CommitLostAtTakeover
             | Mutant::SalvageReplaysCommit
             | Mutant::KeyPackageClaimedTwice => in_small_world(include_str!("commit-races.toml")),
-            Mutant::RepairSkipped | Mutant::ReplicaDroppedEarly => {
+            Mutant::RepairSkipped => {
+                let world = |_: &str| {
+                    Ok(World::parse(include_str!("../worlds/one-to-three.toml")).unwrap())
+                };
+                Scenario::parse(include_str!("growth.toml"), &world).unwrap()
+            }
+            Mutant::ReplicaDroppedEarly => {
                 let world =
                     |_: &str| Ok(World::parse(include_str!("../worlds/growing.toml")).unwrap());
                 Scenario::parse(include_str!("region-change.toml"), &world).unwrap()

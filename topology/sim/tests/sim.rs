@@ -284,3 +284,16 @@ fn a_region_is_added_and_another_removed_without_losing_a_change() {
         assert_passed(&run_seed(&scenario, seed));
     }
 }
+
+#[test]
+#[ignore = "soak: regions"]
+fn a_zone_that_has_grown_from_one_region_to_three_survives_the_loss_of_the_first() {
+    let world = topology::World::parse(include_str!("../worlds/one-to-three.toml")).unwrap();
+    for (seed, fence) in [(1, Fence::Votes), (2, Fence::Read)] {
+        let world = |_: &str| Ok(with_fence(&world, fence));
+        let scenario = Scenario::parse(include_str!("growth.toml"), &world).unwrap();
+        let outcome = run_seed(&scenario, seed);
+        assert_passed(&outcome);
+        assert!(outcome.incidents[0].takeover_ms > Some(0), "no other region took over");
+    }
+}

@@ -107,7 +107,8 @@ section! {
         name: Option<Text> = required(r#""demo""#),
         /// Zone that stores the tenant's data.
         zone: Option<Text> = required(r#""global""#),
-        /// Default durability class of its conversations: "region" or "multi-region".
+        /// Default durability class of new groups: "region" or "multi-region". Existing groups keep
+        /// theirs. Direct conversations, inboxes and settings have the zone's strongest class.
         durability: Option<Located<Durability>> = required(r#""multi-region""#),
         /// Home region of new groups. Defaults to the region of the user who creates the group.
         home: Option<Text> = optional(r#""eu-west""#),

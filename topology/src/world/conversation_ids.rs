@@ -8,6 +8,10 @@ use wire::{
 
 use super::{World, Zone};
 
+/// The class of conversations whose ID is derived from names. Their home is arbitrary, so they must
+/// stay available without it.
+const DERIVED_CLASS: Durability = Durability::MultiRegion;
+
 impl World {
     /// Returns the default home region of a new group: the tenant's configured home, or else the
     /// region of the tenant's zone that is nearest to `origin`, the region that received the
@@ -21,7 +25,8 @@ impl World {
     }
 
     /// Returns the ID of a new group. `random` must be 16 unpredictable bytes. Returns `None` if
-    /// the tenant is unknown, or if its zone does not [accept](Zone::accepts) the group.
+    /// the tenant is unknown, or if its zone does not [accept](Zone::accepts) the home or
+    /// [offer](Zone::offers) the durability.
     #[must_use]
     pub fn new_group_id(
         &self,
@@ -30,10 +35,8 @@ impl World {
         durability: Durability,
         random: [u8; 16],
     ) -> Option<ConversationId> {
-        let zone = self.zone_of(tenant)?;
-        if !zone.accepts(home, durability) {
-            return None;
-        }
+        let zone = self.zone_of(tenant).filter(|zone| zone.accepts(home))?;
+        let durability = zone.class_for(durability)?;
         let shard =
             ShardId { zone: zone.id, home, durability, n: remainder(&random[8..], zone.shards) };
         Some(ConversationId { kind: ConversationKind::Group, shard, unique: random })
@@ -67,13 +70,12 @@ impl World {
     }
 
     /// Returns the ID of the zone-wide table that belongs to no tenant, or `None` if the zone is
-    /// unknown. The table is multi-region if the zone offers that.
+    /// unknown.
     #[must_use]
     pub fn zone_table_id(&self, zone: ZoneId) -> Option<ConversationId> {
         let zone = self.zone(zone)?;
-        let classes = [Durability::MultiRegion, Durability::Region];
-        let durability = classes.into_iter().find(|class| zone.offers(*class))?;
-        let shard = ShardId { zone: zone.id, home: zone.homes().min()?, durability, n: 0 };
+        let home = *zone.founding_regions.first()?;
+        let shard = ShardId { zone: zone.id, home, durability: DERIVED_CLASS, n: 0 };
         Some(ConversationId { kind: ConversationKind::Registry, shard, unique: [0; 16] })
     }
 
@@ -83,12 +85,11 @@ impl World {
         tenant: &TenantId,
         unique: [u8; 16],
     ) -> Option<ConversationId> {
-        let durability = self.tenancy(tenant)?.durability;
         let zone = self.zone_of(tenant)?;
-        let shard =
-            ShardId { zone: zone.id, home: initial_region(zone, &unique), durability, n: 0 };
+        let home = initial_region(zone, &unique);
         let n = remainder(&unique[8..], zone.founding_shards);
-        Some(ConversationId { kind, shard: ShardId { n, ..shard }, unique })
+        let shard = ShardId { zone: zone.id, home, durability: DERIVED_CLASS, n };
+        Some(ConversationId { kind, shard, unique })
     }
 }
 

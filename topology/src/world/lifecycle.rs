@@ -6,10 +6,8 @@
 use serde::Deserialize;
 use wire::{Durability, RegionId, ShardId};
 
+use super::durability::MULTI_REGION_MIN;
 use super::{Region, World, Zone};
-
-/// The minimum number of regions for multi-region durability.
-const MULTI_REGION_MIN: usize = 3;
 
 /// The life cycle of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -60,10 +58,8 @@ impl Zone {
     /// Returns whether a conversation may be created in or moved to `home`. The shards that a
     /// joining region adds stay unused, because some nodes may not know them yet.
     #[must_use]
-    pub fn accepts(&self, home: RegionId, durability: Durability) -> bool {
+    pub fn accepts(&self, home: RegionId) -> bool {
         self.active_regions().any(|region| region == home)
-            && (durability == Durability::Region
-                || self.active_regions().count() >= MULTI_REGION_MIN)
     }
 }
 
@@ -158,11 +154,6 @@ impl World {
                 "would spread its existing users over it",
                 "set the zone's founding_regions to the regions that it was created with",
             ))
-        } else if zone.homes().min() == Some(region.id) {
-            Some((
-                "keeps its own table in the region with the lowest id",
-                "give the new region a higher id",
-            ))
         } else if self.has_multi_region_tenant(zone)
             && zone.active_regions().count() < MULTI_REGION_MIN
         {
@@ -180,7 +171,7 @@ impl World {
         let remaining = zone.active_regions().count();
         let had_multi_region = self.has_multi_region_tenant(zone)
             || zone.founding_regions.len() >= MULTI_REGION_MIN
-            || (region.state == RegionState::Leaving && zone.offers(Durability::MultiRegion));
+            || (region.state == RegionState::Leaving && zone.regions.len() >= MULTI_REGION_MIN);
         let mut successors = region.successors.iter().copied();
         let successor = successors.find(|id| zone.regions.contains(id) && !self.is_leaving(*id));
         if remaining == 0 {
@@ -272,7 +263,7 @@ mod tests {
         assert_eq!(world.user_stream_id(&tenant, &ann), Some(stream));
         assert_eq!(world.zone_table_id(ZoneId(1)), before.zone_table_id(ZoneId(1)));
         assert_eq!(world.serving_home(&stream.shard), FOURTH, "us-east is outside the zone");
-        let shard = ShardId { zone: ZoneId(1), ..stream.shard };
+        let shard = ShardId { zone: ZoneId(1), durability: Durability::Region, ..stream.shard };
         let order = |failed_over: FailedOver| {
             let live = LiveNodes::default().with_failed_over(failed_over);
             placement::region_order(&world, &shard, &live)

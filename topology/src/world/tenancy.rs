@@ -16,7 +16,7 @@ use super::{PublicClient, Tenant, World};
 pub struct Tenancy {
     /// The zone that stores the tenant's data.
     pub zone: ZoneId,
-    /// Default durability class of the tenant's conversations.
+    /// Default durability class of the tenant's new groups.
     pub durability: Durability,
     /// Home region of new groups. If `None`, a group's home is its creator's region.
     pub home: Option<RegionId>,

@@ -193,7 +193,7 @@ impl Incoming {
                 .header("content-type", "text/plain")
                 .header(MESSAGES_HEADER, messages)
         } else {
-            let durability = conversation.shard.durability;
+            let durability = self.context.world.durability_of(&conversation.shard);
             Reply::json(200, &AckPayload::new(&ack, Some(message_id), durability))
         })
     }

@@ -93,8 +93,8 @@ impl Feed {
     /// Returns the reason why this region's store rejects writes, if it does. An index on the same
     /// disk must not use up the store's reserved space.
     pub(crate) fn disk_fault(&self) -> Option<String> {
-        let local = self.shards.iter().find(|shard| shard.durability == Durability::Region)?;
-        self.context.store.rejects_writes(*local)
+        let local = ShardId { durability: Durability::Region, ..*self.shards.first()? };
+        self.context.store.rejects_writes(local)
     }
 
     async fn step(&self, shard: ShardId, frame: &LogFrame, cursor: Position) -> Step {

@@ -62,7 +62,7 @@ pub(crate) async fn commit(
         Err(refusal) => return Err(refusal.into()),
     };
     let status = if ack.duplicate { StatusCode::OK } else { StatusCode::CREATED };
-    let ack = AckPayload::new(&ack, None, id.shard.durability);
+    let ack = AckPayload::new(&ack, None, shared.env.world.durability_of(&id.shard));
     Ok((status, JsonResponse(CommitAck { ack, mls_epoch: header.epoch.saturating_add(1) })))
 }
 

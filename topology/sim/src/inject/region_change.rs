@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use core_region::region_change::{catch_up_pending, handover_pending};
-use topology::RegionState;
 use topology::region_change::{Direction, Step};
+use topology::{RegionState, World};
 use wire::RegionId;
 
 use super::{Injector, Rolling, spawn, stop};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, with_first_regions};
 use crate::mutant::Mutant;
 use crate::nodes::NodeService;
 
@@ -97,13 +97,13 @@ impl Injector {
         match step {
             Step::SetReplicas(0) => cluster.store.retire(region),
             Step::SetReplicas(_) => {
-                for zone in cluster.resources.world.zones_of(region) {
+                for zone in world_with(cluster, region).zones_of(region) {
                     cluster.store.set_zone(zone.id, &zone.regions);
                 }
             }
             Step::RollOut(state) => {
                 let is_new = state == RegionState::Joining;
-                let world = if is_new { &cluster.resources.world } else { &cluster.world };
+                let world = if is_new { &world_with(cluster, region) } else { &*cluster.world };
                 cluster.world = Arc::new(world.with_state(region, state)?);
                 let remaining = cluster.alive().cloned().collect();
                 self.rolling = Some(Rolling { remaining, current: None });
@@ -137,6 +137,12 @@ impl Injector {
         }
         Ok(())
     }
+}
+
+/// Returns the scenario's world without the regions that are added after this one.
+fn world_with(cluster: &Cluster, region: RegionId) -> World {
+    let world = &cluster.resources.world;
+    with_first_regions(world, world.regions.iter().take_while(|it| it.id != region).count() + 1)
 }
 
 /// Repeats the command's own check of a step in each zone, and sets a flag when it passes.

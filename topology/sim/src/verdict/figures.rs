@@ -100,7 +100,7 @@ fn incident(evidence: &Evidence<'_>, outage: &RegionOutage, sends: &[SendRecord]
     let since = |at: u64| at.saturating_sub(outage.from_ms);
     let homed = world.shards_homed_in(outage.region);
     let mut scopes: Vec<DurabilityScope> =
-        homed.iter().map(|shard| (shard.durability, shard.zone)).collect();
+        homed.iter().map(|shard| (world.durability_of(shard), shard.zone)).collect();
     scopes.sort_by_key(|(class, zone)| (*class == Durability::Region, *zone));
     scopes.dedup();
     Incident {
@@ -127,7 +127,7 @@ fn class_incident(
 ) -> ClassIncident {
     let is_in_scope = |sent: &&SendRecord| {
         let shard = sent.conversation.shard;
-        shard.home == outage.region && (shard.durability, shard.zone) == scope
+        shard.home == outage.region && (world.durability_of(&shard), shard.zone) == scope
     };
     let matching: Vec<&SendRecord> = sends.iter().filter(is_in_scope).collect();
     let from = outage.from_ms;

@@ -286,7 +286,9 @@ pub(crate) fn probe_shards(world: &World, region: RegionId) -> BTreeMap<String, 
     let mut kinds = BTreeMap::new();
     for shard in world.shards_homed_in(region) {
         let zone = world.zone(shard.zone).map(|zone| zone.name.as_str()).unwrap_or_default();
-        kinds.entry(format!("zone {zone}, {}", shard.durability)).or_insert(shard);
+        // If both classes have the same durability, the later one needs the larger quorum.
+        let kind = format!("zone {zone}, {}", world.durability_of(&shard));
+        kinds.insert(kind, ShardId { n: 0, ..shard });
     }
     kinds
 }

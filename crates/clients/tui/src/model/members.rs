@@ -71,7 +71,8 @@ impl Model {
             member_count: 0,
             acting_region: String::new(),
             epoch: 0,
-            durability: id.shard.durability,
+            // Only the server knows whether the zone offers more.
+            durability: wire::Durability::Region,
             messages: BTreeMap::new(),
             pending: Vec::new(),
             status_lines: VecDeque::new(),

@@ -91,7 +91,7 @@ impl Model<'_> {
             } else if zone.offers(Durability::MultiRegion) {
                 ("has lost its quorum", "All multi-region writes stop, and no shard can move")
             } else {
-                ("has lost its quorum", "No shard can move or fail over")
+                ("has lost its quorum", "Its writes stop, and no shard can move or fail over")
             };
             return (QuorumState::Lost, summary, format!("{cause}. {effect}."));
         }
@@ -161,7 +161,7 @@ impl Model<'_> {
     ) -> (&'static str, Vec<String>) {
         let shards = self.world.all_shards().into_iter();
         let (writable, stopped): (Vec<_>, Vec<_>) = shards
-            .filter(|shard| shard.zone == zone.id && shard.durability == durability)
+            .filter(|shard| shard.zone == zone.id && self.world.durability_of(shard) == durability)
             .partition(|shard| self.is_writable(shard));
         let class = match durability {
             Durability::MultiRegion => "multi-region",

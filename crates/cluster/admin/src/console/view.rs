@@ -232,7 +232,7 @@ impl<'a> View<'a> {
             "shard": shard.to_string(),
             "zone": self.world.zone(shard.zone).map(|zone| &zone.name),
             "home": self.world.region_name(self.world.serving_home(&shard)),
-            "class": shard.durability,
+            "class": self.world.durability_of(&shard),
             "owner": owner.map(|owner| self.world.name_of(owner)),
             "stage": stage,
             "writable": is_writable,

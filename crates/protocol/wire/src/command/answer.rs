@@ -9,7 +9,7 @@ use crate::change::{
     Setting, Stored, StreamPosition,
 };
 use crate::codec::{self, Unknown, kinds, numbered};
-use crate::ids::{ConversationId, DeviceId, Durability, Epoch, RegionId, UserId};
+use crate::ids::{ConversationId, DeviceId, Epoch, RegionId, UserId};
 use crate::receipt::MemberReceipts;
 use crate::trace::TraceContext;
 
@@ -64,14 +64,6 @@ pub struct View {
     /// The messages before this `seq` have expired.
     #[serde(default)]
     pub first_seq: u64,
-}
-
-impl View {
-    /// Returns the durability class reported in acknowledgements.
-    #[must_use]
-    pub fn durability(&self) -> Durability {
-        self.conversation.shard.durability
-    }
 }
 
 /// A member of a conversation.
