@@ -55,7 +55,6 @@ pub(crate) fn options(cluster: &Cluster, region: RegionId, prefix: &str) -> Scyl
         replication_factor: 1,
         access: access(cluster),
         prefix: prefix.into(),
-        founding_params: vec![(ZoneId(1), FOUNDING.to_owned())],
         ..ScyllaOptions::new(contact_points, region, datacenters, conformance::zones())
     }
 }
@@ -78,9 +77,6 @@ pub(crate) fn access(cluster: &Cluster) -> Access {
     let tls = Tls { authorities: access.read("ca.pem"), server_name: None, client_cert: identity };
     Access { login: Some(login), tls: Some(tls) }
 }
-
-/// The founding parameters of the first zone.
-const FOUNDING: &str = "regions 1 2 3, shards 4";
 
 /// Store handles for the three regions.
 struct World {
@@ -411,21 +407,26 @@ fn applying_the_schema_is_idempotent_and_wrong_settings_are_reported_with_a_fix(
         world.session.query_unpaged(hint("shard_log").as_str(), ()).await.unwrap();
         assert_eq!(schema.check().await.unwrap(), vec![], "the fixes resolve the issues");
         let other = ScyllaOptions {
-            founding_params: vec![(ZoneId(1), "regions 1 2 3, shards 8".to_owned())],
             log_retention: vec![(ZoneId(1), Duration::from_secs(7 * 24 * 60 * 60))],
             ..options(&world.cluster, RegionId(1), &world.prefix)
         };
         let other = Scylla::connect(other).await.unwrap();
         let issues = other.schema().check().await.unwrap();
-        assert_eq!(issues.len(), 2, "{issues:?}");
+        assert_eq!(issues.len(), 1, "{issues:?}");
         assert!(
             issues[0].problem.ends_with("default_time_to_live = 1209600, not 604800"),
             "{issues:?}"
         );
-        assert!(
-            issues[1].problem.contains(FOUNDING) && issues[1].problem.contains("shards 8"),
-            "{issues:?}"
-        );
+        assert_eq!(schema.founding_zones().await.unwrap()[..2], [ZoneId(1), ZoneId(2)]);
+        for (observed, record, is_applied) in
+            [(None, "a", true), (None, "b", false), (Some("b"), "c", false), (Some("a"), "d", true)]
+        {
+            assert_eq!(
+                schema.swap_founding(ZoneId(1), observed, record).await.unwrap(),
+                is_applied
+            );
+        }
+        assert_eq!(other.schema().founding(ZoneId(1)).await.unwrap().as_deref(), Some("d"));
         world.cleanup().await;
     });
 }

@@ -1,7 +1,7 @@
 //! Deletion, erasure, retention, legal holds, takeouts, audit, residency and encryption at rest.
 
 mod audit;
-mod deployed;
+pub(crate) mod deployed;
 mod edges;
 mod encryption;
 mod erasure;

@@ -77,7 +77,12 @@ async fn a_services_directory_or_ledger_of_another_format_is_rejected_and_left_u
     mesh.run_ok(&["backup", "create", "--to", &to]);
 
     for dir in ["services", "ledger"].map(|name| mesh.dir().join(REGION).join(name)) {
-        for (marker, reason) in [(Some("2\n"), "has format 2"), (None, UNMARKED)] {
+        let foreign = format!("{FORMAT} 1\n");
+        for (marker, reason) in [
+            (Some("2\n"), "has format 2"),
+            (Some(&foreign), "belongs to another mesh"),
+            (None, UNMARKED),
+        ] {
             match marker {
                 Some(content) => fs::write(dir.join(MARKER), content).unwrap(),
                 None => fs::remove_file(dir.join(MARKER)).unwrap(),

@@ -18,3 +18,4 @@ mod media;
 mod moderation;
 mod push;
 mod search;
+mod world_changes;

@@ -96,7 +96,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
             "wire",
         ],
     ),
-    ("objects", &["config", "encryption", "service", "tasks", "wire"]),
+    ("objects", &["config", "encryption", "service", "tasks", "topology", "wire"]),
     ("push", SERVICE_DEPS),
     ("search", SERVICE_DEPS),
     ("media", SERVICE_DEPS),

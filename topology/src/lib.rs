@@ -11,6 +11,7 @@
 //! | [`addresses`] | the network address of each node (`nodes.toml`) |
 //! | [`world`] | regions, zones, tenants and links, with lookups, delays and residency checks |
 //! | [`World::new_group_id`] and related | the ID and shard of a new conversation |
+//! | [`founding`] | the settings that cannot change once a mesh stores data |
 //! | [`placement`] | the core that serves each shard, given the live cores |
 //! | [`region_change`] | the steps that add or remove a region |
 //!
@@ -21,11 +22,13 @@
 
 pub mod addresses;
 pub mod file;
+pub mod founding;
 pub mod placement;
 pub mod region_change;
 pub mod world;
 
 pub use addresses::{Address, Addresses, HostPort};
+pub use founding::{Founding, FoundingMismatch, MeshId};
 pub use placement::LiveNodes;
 pub use world::{
     Fence, IdentityProvider, Jwks, Link, Region, RegionState, ServeDecision, Tenant, Transit,

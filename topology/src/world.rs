@@ -17,12 +17,13 @@ use serde::Deserialize;
 use wire::ids::NodeName;
 use wire::{Durability, NodeId, NodeRole, RegionId, ShardId, TenantId, ZoneId};
 
+pub(crate) use claim::digest;
 pub use lifecycle::{ChangeRefused, RegionState};
 pub use limits::TenantLimits;
 pub use naming::NodeNameError;
 pub use provider::{ClaimValues, IdentityProvider, Jwks, PublicClient};
 pub(crate) use tenancy::ReloadedTenants;
-pub use tenancy::{Tenancy, TenantMoved};
+pub use tenancy::Tenancy;
 
 /// A validated topology, in which every reference resolves.
 #[derive(Clone, Debug, PartialEq)]
@@ -328,7 +329,7 @@ impl Region {
 impl Zone {
     /// Returns the number of shards that IDs may refer to, which is the larger of the current and
     /// the founding count.
-    fn max_shards(&self) -> u16 {
+    pub(crate) fn max_shards(&self) -> u16 {
         self.shards.max(self.founding_shards)
     }
 

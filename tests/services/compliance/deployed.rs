@@ -74,7 +74,7 @@ fn services(s3: &Server, opensearch: &OpenSearch) -> String {
     )
 }
 
-fn sign_in(deployment: &Deployment, user: &str, device: &str, roles: &[String]) -> User {
+pub(crate) fn sign_in(deployment: &Deployment, user: &str, device: &str, roles: &[String]) -> User {
     let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
     let (tenant, user, device) =
         ("demo".parse().unwrap(), user.parse().unwrap(), device.parse().unwrap());

@@ -164,10 +164,10 @@ async fn the_start_fails_without_the_right_key_and_setting(mesh: &Mesh) {
     let plain = tempfile::NamedTempFile::new().unwrap();
     fs::write(&plain, small_world()).unwrap();
     let off = mesh.command(&["up", "--world", plain.path().to_str().unwrap()]);
-    assert_fails(off, "zone global must keep encryption = \"on\"").await;
-    // Editing the saved world bypasses that comparison.
+    let reason = r#"zone global: `encryption` was "on" and is now "off""#;
+    assert_fails(off, reason).await;
     let (path, world) = (mesh.dir().join("world.toml"), small_world());
     fs::write(&path, &world).unwrap();
-    assert_fails(mesh.command(&["up"]), "its data is encrypted").await;
+    assert_fails(mesh.command(&["up"]), reason).await;
     fs::write(&path, with_encryption(&world)).unwrap();
 }

@@ -256,7 +256,9 @@ fn start_compliance(
 ) -> anyhow::Result<Consumers> {
     let (net, dir, config_dir) = (Arc::new(SimNet), PathBuf::new(), PathBuf::new());
     let egress = Egress::new(service::egress::Config::default(), &dir, &world, net.clone())?;
-    let options = ServiceContextOptions { world, mesh, store, net, egress, dir, config_dir };
+    let mesh_id = topology::MeshId::default();
+    let options =
+        ServiceContextOptions { world, mesh_id, mesh, store, net, egress, dir, config_dir };
     let context = ServiceContext::new(options);
     let service = compliance::start_erasure_only(context.clone(), objects);
     let handlers = service.handler.into_iter().map(|handler| (COMPLIANCE, handler));

@@ -30,9 +30,9 @@ impl World {
 }
 
 impl Zone {
-    /// Formats the zone's immutable settings as one line, which the store persists.
-    #[must_use]
-    pub fn founding_line(&self) -> String {
+    /// Formats the zone's immutable settings as one line. Edges have no access to the founding
+    /// record, so linked nodes compare this line too.
+    fn founding_line(&self) -> String {
         let regions: Vec<String> =
             self.founding_regions.iter().map(|region| region.0.to_string()).collect();
         let encryption = if self.is_encrypted { ", encryption on" } else { "" };
@@ -99,7 +99,7 @@ fn encode(value: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
-fn digest(value: &impl Serialize) -> u64 {
+pub(crate) fn digest(value: &impl Serialize) -> u64 {
     let digest = Sha256::digest(encode(value));
     u64::from_be_bytes(digest[..8].try_into().expect("a digest has 32 bytes"))
 }

@@ -18,6 +18,13 @@ impl Zone {
         durability == Durability::Region || self.active_regions().count() >= MULTI_REGION_MIN
     }
 
+    /// Returns whether files need a copy in a second region. Any file may be posted in a
+    /// multi-region conversation, so the copies must exist before a third region becomes active.
+    #[must_use]
+    pub fn replicates_files(&self) -> bool {
+        self.regions.len() >= MULTI_REGION_MIN
+    }
+
     /// Returns whether the zone has shards of this class. The shards that a joining region adds
     /// stay unused until it is active, because some nodes may not know them yet.
     pub(super) fn has_shards(&self, class: Durability) -> bool {

@@ -119,7 +119,8 @@ impl World {
         let Some(region) = region else { return Ok(()) };
         let refuse = |reason: String, hint| {
             let (name, state) = (&region.name, region.state.name());
-            let problem = format!("region \"{name}\" cannot be {state}, because {reason}");
+            let problem =
+                format!("the `state` of region \"{name}\" cannot be {state}, because {reason}");
             Err(ChangeRefused { problem, hint })
         };
         let other = self.regions.iter().find(|it| it.id != id && it.state != RegionState::Active);

@@ -1,7 +1,6 @@
 //! The tenant settings that cores and edges act on, and reloading of tenants at runtime.
 //!
-//! Tenants are the only part of a world that can change while nodes run. The zone and durability of
-//! an existing tenant cannot change, because the IDs derived from user names depend on them.
+//! Tenants are the only part of a world that can change while nodes run.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -52,15 +51,6 @@ impl Tenancy {
         }
     }
 }
-
-/// The error for a reload that would change an existing tenant's zone or durability. No change was
-/// applied.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the zone and durability of tenant {0} cannot change, because its conversation IDs \
-     depend on them; restore the previous values"
-)]
-pub struct TenantMoved(pub TenantId);
 
 /// The tenants from the latest reload of the world file, or `None` if it has not been reloaded.
 #[derive(Debug, Default)]
@@ -130,23 +120,11 @@ impl World {
     }
 
     /// Replaces the tenants with those of the reloaded world `updated`, for everything that shares
-    /// this world. Lookups of a removed tenant then return `None`.
-    ///
-    /// # Errors
-    /// Fails if an existing tenant's zone or durability would change.
-    pub fn reload_tenants(&self, updated: &Self) -> Result<(), TenantMoved> {
-        let moved = updated.tenants.iter().find(|tenant| {
-            self.tenancy(&tenant.id).is_some_and(|known| {
-                (known.zone, known.durability) != (tenant.zone, tenant.durability)
-            })
-        });
-        if let Some(moved) = moved {
-            return Err(TenantMoved(moved.id.clone()));
-        }
+    /// this world. The caller must have [checked](crate::Founding::check) it.
+    pub fn reload_tenants(&self, updated: &Self) {
         let tenants = updated.tenants.iter();
         let reloaded = tenants.map(|tenant| (tenant.id.clone(), tenant.clone())).collect();
         *self.reloaded.0.write() = Some(Arc::new(reloaded));
-        Ok(())
     }
 }
 
@@ -167,7 +145,7 @@ mod tests {
         let issuer = "issuer = 'https://id.example'\njwks_file = 'keys.json'";
         let world = with(issuer).unwrap();
         assert!(world.sign_ins().is_empty());
-        world.reload_tenants(&with(&format!("{issuer}\nclient_id = 'web'")).unwrap()).unwrap();
+        world.reload_tenants(&with(&format!("{issuer}\nclient_id = 'web'")).unwrap());
         let client = PublicClient {
             name: "demo".into(),
             client_id: "web".into(),
@@ -182,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn tenants_can_be_added_and_removed_at_runtime_but_not_moved() {
+    fn a_reload_replaces_the_tenants() {
         let world = World::default_world();
         let [demo, new] = ["demo", "new"].map(|name| TenantId::new(name).unwrap());
         assert_eq!(world.tenancy(&demo).unwrap().zone, ZoneId(1));
@@ -191,17 +169,14 @@ mod tests {
         updated.tenants[0].home = Some(RegionId(2));
         updated.tenants[0].known_members_only = true;
         updated.tenants[0].edit_window_s = Some(60);
-        world.reload_tenants(&updated).unwrap();
+        world.reload_tenants(&updated);
         assert_eq!(world.tenancy(&demo).unwrap().edit_window_s, Some(60));
         assert_eq!(world.tenancy(&new).unwrap().zone, world.tenants[1].zone);
         assert_eq!(world.default_home(&demo, RegionId(1)), Some(RegionId(2)));
         assert!(world.tenancy(&demo).unwrap().known_members_only);
         assert_eq!(world.zone_of(&new).unwrap().id, world.tenants[1].zone);
-        let mut moved = updated.clone();
-        moved.tenants[0].zone = ZoneId(2);
-        assert_eq!(world.reload_tenants(&moved), Err(TenantMoved(demo.clone())));
         updated.tenants.remove(0);
-        world.reload_tenants(&updated).unwrap();
+        world.reload_tenants(&updated);
         assert_eq!(world.tenancy(&demo), None);
         assert_eq!(
             world.direct_id(

@@ -8,8 +8,8 @@ use backup::{CreateOptions, Location, Place, Settings, Summary, ZoneAccess};
 use objects::{Access, BucketConfig, FormatError, Path, Scope, Storage};
 use serde::{Deserialize, Serialize};
 use service::Egress;
-use topology::World;
 use topology::world::Zone;
+use topology::{MeshId, World};
 use wire::RegionId;
 
 use crate::services::Services;
@@ -118,6 +118,7 @@ impl<'a> FileService<'a> {
 /// restore leaves a target that it rejects as it was.
 pub(crate) async fn check_target(
     world: &World,
+    mesh_id: MeshId,
     zone: &Zone,
     services: &Services,
     folders: impl Fn(RegionId) -> Option<Folders>,
@@ -129,14 +130,16 @@ pub(crate) async fn check_target(
             if let Some((bucket, url)) =
                 service.bucket(zone, &world.region_name(region), &egress)?
             {
-                check_scopes(&bucket, scopes).await.with_context(|| format!("cannot use {url}"))?;
+                check_scopes(&bucket, mesh_id, scopes)
+                    .await
+                    .with_context(|| format!("cannot use {url}"))?;
             } else if let Some(folders) = folders(region) {
                 for &scope in scopes {
                     let dir = match scope {
                         Scope::Files => &folders.services,
                         Scope::Ledger => &folders.ledger_parent,
                     };
-                    let checked = objects::check_directory(dir, scope, Access::Read).await;
+                    let checked = objects::check_directory(dir, mesh_id, scope, Access::Read).await;
                     checked.with_context(|| format!("cannot use {}", dir.display()))?;
                 }
                 check_not_nested(world, &folders.ledger_parent.join("ledger"))?;
@@ -173,7 +176,8 @@ pub(crate) async fn add_files(
             let region_name = zone.world.region_name(region);
             let bucket = files.bucket(&zone.zone, &region_name, &zone.kms.egress)?;
             let (storage, ledger) = if let Some((bucket, url)) = bucket {
-                let checked = check_formats(service, &bucket, &bucket, purpose).await;
+                let checked =
+                    check_formats(zone.founding.mesh_id, service, &bucket, &bucket, purpose).await;
                 checked.with_context(|| format!("cannot use {url}"))?;
                 (bucket.clone(), bucket)
             } else if let Some(folders) = folders(region) {
@@ -183,7 +187,8 @@ pub(crate) async fn add_files(
                 }
                 let root = open_folder(folders.services.clone()).await?;
                 let ledger = open_folder(folders.ledger_parent).await?;
-                let checked = check_formats(service, &root, &ledger, purpose).await;
+                let checked =
+                    check_formats(zone.founding.mesh_id, service, &root, &ledger, purpose).await;
                 checked.with_context(|| {
                     format!("cannot use {} or its ledger", folders.services.display())
                 })?;
@@ -207,17 +212,18 @@ pub(crate) async fn add_files(
 /// Checks the format of a service's storage, and marks the parts that will be written. A backup only
 /// reads the files, but it registers its destination in the ledger.
 async fn check_formats(
+    mesh_id: MeshId,
     service: &str,
     files: &Storage,
     ledger: &Storage,
     purpose: Purpose,
 ) -> Result<(), FormatError> {
-    files.check_format(Scope::Files).await?;
+    files.check_format(mesh_id, Scope::Files).await?;
     if service == "compliance" {
-        ledger.ensure_format(Scope::Ledger).await?;
+        ledger.ensure_format(mesh_id, Scope::Ledger).await?;
     }
     if purpose == Purpose::Restore {
-        files.ensure_format(Scope::Files).await?;
+        files.ensure_format(mesh_id, Scope::Files).await?;
     }
     Ok(())
 }

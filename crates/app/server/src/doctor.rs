@@ -27,6 +27,9 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) const FORMAT_HINT: &str = "see \"Incompatible formats\" in docs/guides/upgrade.md";
 
+pub(crate) const FOUNDING_HINT: &str =
+    "correct this before the next start; see docs/guides/world-changes.md";
+
 /// The checks, in the order of the output.
 const NAMES: [&str; 12] = [
     "config",
@@ -194,6 +197,23 @@ pub(crate) fn check_issuers<'a>(checks: &mut Checks<'a>, world: &'a World) {
             Ok("publishes signing keys")
         });
     }
+}
+
+/// Returns a failed check if the given world file or the saved one contradicts the founding record
+/// of a local mesh. A missing file is skipped.
+pub(crate) fn check_world_file(
+    dir: &std::path::Path,
+    given: Option<&std::path::Path>,
+) -> Option<Check> {
+    let saved = dir.join("world.toml");
+    given.into_iter().chain([saved.as_path()]).filter(|file| file.is_file()).find_map(|file| {
+        let checked = control_api::discovery::world_text(file).and_then(|text| {
+            let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{errors}"))?;
+            crate::founding::directory::check(dir, &world)
+        });
+        let error = checked.err()?.context(file.display().to_string());
+        Some(Check::failed("config", error, FOUNDING_HINT))
+    })
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use control_api::discovery::DataDir;
 use control_api::out;
 use http_body_util::BodyExt as _;
 
-use crate::doctor::{Check, FORMAT_HINT, TIMEOUT};
+use crate::doctor::{Check, FORMAT_HINT, TIMEOUT, check_world_file};
 use crate::{control_request, node_process};
 
 /// Check clocks, certificates, reachability, the store, Redis, buckets, search, push providers,
@@ -51,7 +51,10 @@ async fn execute(Options { data, config, node, advertise, json }: Options) -> an
         vec![Check::failed("store", error, FORMAT_HINT)]
     } else {
         let hint = "start the mesh with `hearth up`, or check a deployed node with --config FILE";
-        ask_local_mesh(&data).await.unwrap_or_else(|error| vec![Check::failed("node", error, hint)])
+        ask_local_mesh(&data).await.unwrap_or_else(|error| {
+            let world = data.path().ok().and_then(|dir| check_world_file(&dir, None));
+            world.into_iter().chain([Check::failed("node", error, hint)]).collect()
+        })
     };
     for check in &checks {
         if json {

@@ -135,7 +135,7 @@ impl KeyRequest {
         let region = world.parse_node_name(&config.common.who.node)?.region;
         let (zone, kms) = (self.zone(&world)?, store::kms(&config, &world)?);
         let options = store::options(&config, &world, region)?;
-        let cluster = store::connect_once(&options, &config).await?;
+        let (cluster, _) = store::connect_checked(&options, &config, &world).await?;
         Ok(self.execute(cluster.store().await?, zone, &kms).await?)
     }
 }

@@ -166,9 +166,10 @@ async fn open_deployment(file: &Path, zone: &str, hosts: &[String]) -> anyhow::R
             zone.name
         );
     }
-    let cluster = store::connect_once(&store::options(&config, &world, region)?, &config).await?;
+    let options = store::options(&config, &world, region)?;
+    let (cluster, _) = store::connect_checked(&options, &config, &world).await?;
     let kms = store::kms(&config, &world)?;
-    let store = store::unlock(cluster.store().await?, &world, region, &kms).await?;
+    let store = kms::unlock(cluster.store().await?, &world, region, &kms).await?;
     Ok(ZoneLog { zone: zone.id, store, world, tasks: Tasks::new("export") })
 }
 

@@ -5,6 +5,7 @@
 //! | [`local_mesh`] | `hearth up`: every node of a world in one process |
 //! | [`node_process`] | `hearth core`, `edge` and `worker`: one node of a deployment |
 //! | `assembly` | builds a node, in the same way for both |
+//! | `founding` | stores the founding record, and compares the world with it |
 //! | `residency` | searches for data outside its tenant's zone |
 //! | `services` | reads `services.toml` and starts the enabled services |
 //! | `status`, `gauges`, `observation` | report a node's state to `/status`, `/metrics` and the console |
@@ -27,6 +28,7 @@ mod doctor;
 pub mod doctor_command;
 pub mod encryption_command;
 pub mod export_command;
+mod founding;
 mod gauges;
 mod limits;
 pub mod local_mesh;

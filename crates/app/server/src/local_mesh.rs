@@ -14,6 +14,7 @@ mod control;
 mod data;
 mod doctor;
 pub(crate) mod export;
+mod growth;
 mod node;
 mod region;
 mod replica;
@@ -136,7 +137,7 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     );
     admin::telemetry::metrics();
     let mut data = Data::open(&options.data.path()?)?;
-    let world = data.world(options.world.as_deref())?;
+    let (world, founding) = data.world(options.world.as_deref())?;
     admin::telemetry::name_regions(&world);
     crate::authority::warn_without_system_roots();
     crate::gauges::declare(&world, &world.nodes());
@@ -152,13 +153,14 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
         limits,
         services,
         world_dir: &world_dir,
+        world_file: options.world.as_deref(),
         wan: *wan,
         tls: *tls,
         dev_login: !options.no_dev_login,
         accept_loss,
         redis,
     };
-    let (mut resources, report) = Resources::open(&data, world, ports, &settings)?;
+    let (mut resources, report) = Resources::open(&data, world, founding, ports, &settings)?;
     print_recovery_findings(&report);
     control.block_on(resources.unlock())?;
     let (otlp, trace_ratio) = (options.otlp.clone(), options.trace_ratio);
@@ -245,6 +247,10 @@ async fn serve(
     }
     tokio::select! {
         served = mesh.wait_until_served() => served?,
+        _ = signals.next() => return Ok(()),
+    }
+    tokio::select! {
+        () = mesh.finish_growth() => {}
         _ = signals.next() => return Ok(()),
     }
     let local = LocalMesh {

@@ -370,7 +370,8 @@ impl Process {
     async fn core_plan(&self, config: &CoreConfig) -> anyhow::Result<CorePlan> {
         let (shared, context) = (&self.shared, &self.shared.context);
         let services = Services::read(config.services.file.as_deref())?;
-        let (connection, store) = store::open(config, context, &shared.health).await?;
+        let store::Opened { connection, store, mesh_id } =
+            store::open(config, context, &shared.health).await?;
         let watch = store::watch(
             store.clone(),
             store::probe_shards(&context.world, context.node.region),
@@ -392,7 +393,7 @@ impl Process {
         if shared.store.set(connection).is_err() || shared.services.set(services.clone()).is_err() {
             bail!("the node was started twice");
         }
-        Ok(CorePlan { store, limits: config.limits.clone(), services })
+        Ok(CorePlan { mesh_id, store, limits: config.limits.clone(), services })
     }
 
     fn edge_plan(&self, config: &EdgeConfig) -> anyhow::Result<EdgePlan> {

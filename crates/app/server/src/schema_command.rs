@@ -73,7 +73,7 @@ async fn execute(options: Options) -> anyhow::Result<()> {
         .with_context(|| format!("{}: node", common.config.display()))?
         .region;
     let store_options = store::options(&config, &world, region)?;
-    let connection = store::connect_once(&store_options, &config).await?;
+    let (connection, _) = store::connect_checked(&store_options, &config, &world).await?;
     let schema = connection.schema();
     match &options.verb {
         Verb::Plan(_) => print_steps(&world, &schema.plan().await?, common.json),

@@ -106,6 +106,7 @@ impl Services {
     pub(crate) async fn start(
         self,
         world: Arc<World>,
+        mesh_id: topology::MeshId,
         mesh: Mesh,
         store: Arc<dyn Store>,
         net: Arc<dyn Net>,
@@ -116,6 +117,7 @@ impl Services {
         let dir = self.data_dir();
         let context = ServiceContext::new(ServiceContextOptions {
             world,
+            mesh_id,
             mesh,
             store,
             net,

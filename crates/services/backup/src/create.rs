@@ -109,7 +109,7 @@ impl Attempt<'_> {
             zone: zone.zone.name.clone(),
             zones: options.zones.clone(),
             store: zone.bulk.format().to_owned(),
-            founding: zone.zone.founding_line(),
+            founding: zone.founding.clone(),
             parent: parent.map(|parent| parent.manifest().id.clone()),
             base_ms: parent.map_or_else(clock::unix_ms, |parent| parent.manifest().base_ms),
             warnings: options.warnings.clone(),

@@ -30,8 +30,8 @@ pub struct Manifest {
     pub zones: Vec<String>,
     /// The [format](store::Bulk::format) of the rows.
     pub store: String,
-    /// The zone's immutable parameters.
-    pub(crate) founding: String,
+    /// The founding record of the mesh.
+    pub founding: topology::Founding,
     /// The backup that this one extends, or `None` for a full backup.
     pub(crate) parent: Option<String>,
     /// The time of the cut. Every change that was acknowledged before it is included.

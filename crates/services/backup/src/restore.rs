@@ -59,12 +59,7 @@ fn check_match(zone: &ZoneAccess, backup: &Backup, state: &State) -> anyhow::Res
         "a backup of the {} store cannot be restored into the {format} store",
         manifest.store
     );
-    let (founding, shards) = (zone.zone.founding_line(), zone.shards());
-    ensure!(
-        manifest.founding == founding,
-        "it was founded with `{}`, but the world file specifies `{founding}`",
-        manifest.founding
-    );
+    let shards = zone.shards();
     if let Some(missing) = state.shards.iter().find(|state| !shards.contains(&state.shard)) {
         bail!("the backup has the shard {}, which the world file does not define", missing.shard);
     }

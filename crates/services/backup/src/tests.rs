@@ -56,6 +56,7 @@ impl Site {
         let storage = Storage::local(dir.path().join("media"), 0).await.unwrap();
         let zone = ZoneAccess {
             zone: world.zones[0].clone(),
+            founding: topology::Founding::new(topology::MeshId(1), &world),
             world: Arc::new(world),
             region: SHARD.home,
             raw: stores.store(SHARD.home),

@@ -17,6 +17,8 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(100);
 /// The data of one zone, as seen from one of its regions.
 pub struct ZoneAccess {
     pub world: Arc<World>,
+    /// The founding record, with which the caller has compared the world.
+    pub founding: topology::Founding,
     pub zone: Zone,
     pub region: RegionId,
     /// The store without the encryption layer.

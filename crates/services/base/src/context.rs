@@ -13,7 +13,7 @@ use net::Net;
 use shard_client::calls::{self, Body, Response};
 use store::Store;
 use tasks::{Backoff, Tasks};
-use topology::World;
+use topology::{MeshId, World};
 use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Command, Query, Refusal};
 use wire::service::CallHead;
@@ -35,6 +35,7 @@ const TENANTS_MAX: usize = 65_536;
 /// Arguments of [`ServiceContext::new`]. The fields are described on [`ServiceContext`].
 pub struct ServiceContextOptions {
     pub world: Arc<World>,
+    pub mesh_id: MeshId,
     pub mesh: Mesh,
     pub store: Arc<dyn Store>,
     pub net: Arc<dyn Net>,
@@ -47,6 +48,8 @@ pub struct ServiceContextOptions {
 #[derive(Clone)]
 pub struct ServiceContext {
     pub world: Arc<World>,
+    /// Storage outside the store is marked with this ID, so that no other mesh uses it.
+    pub mesh_id: MeshId,
     pub node: NodeId,
     pub store: Arc<dyn Store>,
     pub net: Arc<dyn Net>,
@@ -71,12 +74,14 @@ impl ServiceContext {
     /// Creates the context. Must be called inside the node's runtime.
     #[must_use]
     pub fn new(options: ServiceContextOptions) -> Self {
-        let ServiceContextOptions { world, mesh, store, net, egress, dir, config_dir } = options;
+        let ServiceContextOptions { world, mesh_id, mesh, store, net, egress, dir, config_dir } =
+            options;
         let (node, tasks) = (mesh.node().clone(), Tasks::new("services"));
         let owners = Arc::new(Owners::new(world.clone(), mesh.clone(), tasks.clone()));
         let tenants = Arc::new(Cache::new(TENANTS_MAX, Duration::MAX));
         Self {
             world,
+            mesh_id,
             node,
             store,
             net,

@@ -73,7 +73,7 @@ impl Archives {
 
     /// Returns archives that keep all zones in the given storage.
     pub(crate) fn with_storage(context: &ServiceContext, storage: &Storage, scope: Scope) -> Self {
-        let bucket = || Bucket::new(String::new(), storage.clone());
+        let bucket = || Bucket::new(String::new(), context.mesh_id, storage.clone());
         let zones = context.world.zones_of(context.node.region);
         let buckets = zones.map(|zone| (zone.id, bucket())).collect();
         let dir = context.dir.clone();
@@ -82,7 +82,9 @@ impl Archives {
 
     /// Checks the format of the local directory before a caller writes its own file there.
     pub(crate) async fn check_directory(&self) -> std::io::Result<()> {
-        let checked = objects::check_directory(&self.dir, self.scope, Access::Write).await;
+        let checked =
+            objects::check_directory(&self.dir, self.context.mesh_id, self.scope, Access::Write)
+                .await;
         checked.map_err(std::io::Error::other)
     }
 
@@ -106,8 +108,14 @@ impl Archives {
         let storage = if let Some(bucket) = buckets.get(&zone) {
             bucket.checked(*scope, access).await?.clone()
         } else {
-            let folder =
-                objects::open_directory(dir.clone(), *scope, access, config.reserve_bytes).await?;
+            let folder = objects::open_directory(
+                dir.clone(),
+                context.mesh_id,
+                *scope,
+                access,
+                config.reserve_bytes,
+            )
+            .await?;
             folder.with_keys(context.store.zone_keys(zone))
         };
         let lock = storage.lock.clone().filter(|_| config.object_lock);

@@ -23,7 +23,7 @@ use topology::World;
 use wire::{RegionId, ZoneId};
 
 pub use provider::{Config, Kms};
-pub use record::{KeyError, KeyRecord, KeyStore, WrappedKey, ensure_unencrypted};
+pub use record::{KeyError, KeyRecord, KeyStore, WrappedKey};
 
 /// Polling interval for new key versions. Reading data of an unknown version also triggers a poll.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);

@@ -46,20 +46,6 @@ pub enum KeyError {
     Rejected { zone: String, reason: String },
 }
 
-/// Checks that a zone with `encryption = "off"` has no data keys. An unreadable store passes,
-/// because a node must be able to start during an outage. The zone's founding parameters are
-/// checked separately.
-///
-/// # Errors
-/// Fails if the zone holds encrypted data.
-pub async fn ensure_unencrypted(store: &dyn Store, zone: &Zone) -> Result<(), KeyError> {
-    if !zone.is_encrypted && matches!(store.local().key_record(zone.id).await, Ok(Some(_))) {
-        let reason = "its data is encrypted: restore encryption = \"on\" in the world file";
-        return Err(KeyError::Rejected { zone: zone.name.clone(), reason: reason.into() });
-    }
-    Ok(())
-}
-
 /// Access to the key record of one zone. Every method can fail with a [`KeyError`].
 pub struct KeyStore {
     store: Arc<dyn Store>,

@@ -116,17 +116,11 @@ async fn a_new_kms_key_takes_effect_only_when_the_keys_are_rewrapped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn encryption_cannot_be_switched_for_a_zone_with_data() {
+async fn encryption_cannot_be_switched_on_for_a_zone_with_data() {
     let used = Fixture::new();
     let owner = "r1/core/1".parse().unwrap();
     used.raw().claim(SHARD, Epoch(0), &owner, Nonce(1), FenceMode::Read).await.unwrap();
     assert!(used.start_error().await.contains("Only a new zone"));
-    let off = World::default_world();
-    assert!(ensure_unencrypted(&*used.raw(), &off.zones[0]).await.is_ok());
-
-    let encrypted = Fixture::new();
-    encrypted.node(1).await.unwrap();
-    assert!(ensure_unencrypted(&*encrypted.raw(), &off.zones[0]).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]

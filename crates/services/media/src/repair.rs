@@ -12,7 +12,7 @@ use service::{Call, Reply};
 use topology::world::Tenant;
 use wire::command::Refusal;
 use wire::service::CallHead;
-use wire::{Durability, RegionId, TenantId, ZoneId};
+use wire::{RegionId, TenantId, ZoneId};
 
 use crate::id::{DAY_MS, MediaId};
 use crate::record::{Record, State};
@@ -75,7 +75,8 @@ fn peers(Shared { context, .. }: &Shared, zone: ZoneId) -> Vec<RegionId> {
 /// Tries every file, and returns the last error.
 pub(crate) async fn repair_tenant(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
     let is_leaving = shared.context.world.is_leaving(shared.context.node.region);
-    if tenant.durability == Durability::Region && !is_leaving {
+    let zone = shared.context.world.zone(tenant.zone).ok_or_else(not_found)?;
+    if !zone.replicates_files() && !is_leaving {
         return Ok(());
     }
     let mut ids = stored_ids(shared, tenant.zone, &tenant.id).await?;

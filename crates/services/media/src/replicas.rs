@@ -10,7 +10,7 @@ use objects::{Access, Path, Storage};
 use service::{Call, Reply};
 use tokio::time::timeout;
 use wire::command::Refusal;
-use wire::{Durability, ErrorCode, RegionId};
+use wire::{ErrorCode, RegionId};
 
 use crate::inspect::disposition;
 use crate::record::Content;
@@ -23,7 +23,7 @@ pub(crate) const GET: &str = "get_replica.admin";
 pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Copies a file from `source` to the nearest other region that accepts it, and returns that region.
-/// Returns `None` if the tenant needs no replica, or if the service is disabled in all other regions.
+/// Returns `None` if the zone needs no replica, or if the service is disabled in all other regions.
 pub(crate) async fn replicate(
     file: &File,
     source: RegionId,
@@ -31,13 +31,12 @@ pub(crate) async fn replicate(
     content: &Content,
 ) -> Result<Option<RegionId>, Refusal> {
     let context = &file.shared.context;
-    let durability = context.world.tenancy(&file.tenant).ok_or_else(not_found)?.durability;
+    let zone = context.world.zone(file.zone).ok_or_else(not_found)?;
     let is_leaving = context.world.is_leaving(source);
-    if durability == Durability::Region && !is_leaving {
+    if !zone.replicates_files() && !is_leaving {
         return Ok(None);
     }
     let storage = file.storage_in(source, Access::Read).await?;
-    let zone = context.world.zone(file.zone).ok_or_else(not_found)?;
     let mut regions = context.world.nearest_first(source, &zone.regions);
     regions.retain(|region| *region != source && !context.world.is_leaving(*region));
     regions.sort_by_cached_key(|region| !context.can_call(SERVICE, *region));

@@ -113,7 +113,8 @@ impl Shared {
     }
 
     async fn local_storage(&self, zone: ZoneId, access: Access) -> Result<&Storage, Refusal> {
-        open_directory(self.context.dir.clone(), Scope::Files, access, 0).await?;
+        open_directory(self.context.dir.clone(), self.context.mesh_id, Scope::Files, access, 0)
+            .await?;
         let open = || async {
             let folder = Storage::local(self.context.dir.join("media"), self.config.reserve_bytes);
             folder.await.map(|folder| folder.with_keys(self.context.store.zone_keys(zone)))

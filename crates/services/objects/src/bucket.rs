@@ -58,7 +58,7 @@ pub(super) fn open_all(
         let connector = Connector { egress: context.egress.clone(), zone: zone.id };
         let storage = open(config, connector).map_err(|error| format!("{config:?}: {error}"))?;
         let storage = storage.with_keys(context.store.zone_keys(zone.id));
-        let bucket = Bucket::new(config.url.clone(), storage);
+        let bucket = Bucket::new(config.url.clone(), context.mesh_id, storage);
         if buckets.insert((zone.id, region.id), bucket).is_some() {
             return Err(format!("{config:?} is configured twice"));
         }

@@ -1,14 +1,15 @@
 //! Format markers in a bucket or a services directory: objects named `hearth.format`, which hold the
-//! [`FORMAT`] and are written before anything else.
+//! [`FORMAT`] and the mesh ID, and are written before anything else.
 //!
 //! The services delete files that the store has no record of, overwrite audit pages and repeat the
-//! erasures of a ledger. Storage that another format has written must be rejected before they use it.
+//! erasures of a ledger. Storage that another format or mesh has written must be rejected first.
 //! They check it on each use, because it may be emptied or replaced while a node runs.
 
 use std::path::PathBuf;
 
 use futures_util::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
+use topology::MeshId;
 use wire::command::Refusal;
 use wire::version::FORMAT;
 
@@ -97,13 +98,18 @@ pub enum FormatError {
     )]
     Other { marker: &'static str, found: u32 },
     #[error(
+        "it belongs to another mesh: {marker} has mesh ID {found}, but this mesh has {own}. Check \
+         --data or [store] prefix, or give this mesh its own directories and buckets"
+    )]
+    OtherMesh { marker: &'static str, found: MeshId, own: MeshId },
+    #[error(
         "{key} exists without the format marker {marker}, so an older version may have written it. \
-         {OTHER_FORMAT_FIX}. Only if this version wrote it, create the marker with the content \
+         {OTHER_FORMAT_FIX}. Only if this mesh wrote it, create the marker with the content \
          {FORMAT}"
     )]
     Unmarked { marker: &'static str, key: Path },
     #[error(
-        "the format marker {marker} is damaged. If this version wrote the data, replace its \
+        "the format marker {marker} is damaged. If this mesh wrote the data, replace its \
          content with {FORMAT}"
     )]
     Damaged { marker: &'static str },
@@ -115,6 +121,8 @@ pub enum FormatError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FormatMarker {
     Present,
+    /// An operator wrote the marker without a mesh ID. The first mesh that writes adds its own.
+    Unclaimed,
     /// No service has used the storage yet.
     Absent,
 }
@@ -122,58 +130,89 @@ pub enum FormatMarker {
 impl Storage {
     /// Checks that a scope has the current format, or that it is unused and the other scope does
     /// not belong to another format. Writes nothing.
-    pub async fn check_format(&self, scope: Scope) -> Result<FormatMarker, FormatError> {
-        let marker = self.check_scope(scope).await?;
+    pub async fn check_format(
+        &self,
+        mesh_id: MeshId,
+        scope: Scope,
+    ) -> Result<FormatMarker, FormatError> {
+        let marker = self.check_scope(mesh_id, scope).await?;
         if marker == FormatMarker::Absent {
-            self.check_scope(scope.other()).await?;
+            self.check_scope(mesh_id, scope.other()).await?;
         }
         Ok(marker)
     }
 
-    async fn check_scope(&self, scope: Scope) -> Result<FormatMarker, FormatError> {
+    async fn check_scope(
+        &self,
+        mesh_id: MeshId,
+        scope: Scope,
+    ) -> Result<FormatMarker, FormatError> {
         let marker = scope.marker();
-        if self.read_marker(marker).await? == FormatMarker::Present {
-            return Ok(FormatMarker::Present);
+        let state = self.read_marker(mesh_id, marker).await?;
+        if state != FormatMarker::Absent {
+            return Ok(state);
         }
         let Some(key) = self.find_any(scope).await? else { return Ok(FormatMarker::Absent) };
         // Another node may have written the marker and that object since the first read.
-        match self.read_marker(marker).await? {
-            FormatMarker::Present => Ok(FormatMarker::Present),
+        match self.read_marker(mesh_id, marker).await? {
+            state @ (FormatMarker::Present | FormatMarker::Unclaimed) => Ok(state),
             FormatMarker::Absent => Err(FormatError::Unmarked { marker, key }),
         }
     }
 
     /// Like [`Storage::check_format`], and marks an unused scope.
-    pub async fn ensure_format(&self, scope: Scope) -> Result<(), FormatError> {
-        if self.check_format(scope).await? == FormatMarker::Present {
+    pub async fn ensure_format(&self, mesh_id: MeshId, scope: Scope) -> Result<(), FormatError> {
+        if self.check_format(mesh_id, scope).await? == FormatMarker::Present {
             return Ok(());
         }
-        let written = self.objects.put(&scope.marker().into(), format!("{FORMAT}\n").into()).await;
+        let written =
+            self.objects.put(&scope.marker().into(), format!("{FORMAT} {mesh_id}\n").into()).await;
         written.map(drop).map_err(inaccessible("write"))
     }
 
-    async fn check(&self, scope: Scope, access: Access) -> Result<(), FormatError> {
+    async fn check(
+        &self,
+        mesh_id: MeshId,
+        scope: Scope,
+        access: Access,
+    ) -> Result<(), FormatError> {
         match access {
-            Access::Read => Box::pin(self.check_format(scope)).await.map(drop),
-            Access::Write => Box::pin(self.ensure_format(scope)).await,
+            Access::Read => Box::pin(self.check_format(mesh_id, scope)).await.map(drop),
+            Access::Write => Box::pin(self.ensure_format(mesh_id, scope)).await,
         }
     }
 
     /// Checks the format for a request, and logs the reason of a failure with the storage's name.
-    async fn admit(&self, name: &str, scope: Scope, access: Access) -> Result<(), Refusal> {
-        self.check(scope, access).await.map_err(|error| unavailable(&format!("{name}: {error}")))
+    async fn admit(
+        &self,
+        name: &str,
+        mesh_id: MeshId,
+        scope: Scope,
+        access: Access,
+    ) -> Result<(), Refusal> {
+        self.check(mesh_id, scope, access)
+            .await
+            .map_err(|error| unavailable(&format!("{name}: {error}")))
     }
 
-    async fn read_marker(&self, marker: &'static str) -> Result<FormatMarker, FormatError> {
+    async fn read_marker(
+        &self,
+        mesh_id: MeshId,
+        marker: &'static str,
+    ) -> Result<FormatMarker, FormatError> {
         let read = async { self.objects.get(&marker.into()).await?.bytes().await };
         let content = match read.await {
             Err(object_store::Error::NotFound { .. }) => return Ok(FormatMarker::Absent),
             content => content.map_err(inaccessible("read"))?,
         };
-        match String::from_utf8_lossy(&content).trim().parse() {
-            Ok(FORMAT) => Ok(FormatMarker::Present),
-            Ok(found) => Err(FormatError::Other { marker, found }),
-            Err(_) => Err(FormatError::Damaged { marker }),
+        let content = String::from_utf8_lossy(&content);
+        let mut words = content.split_whitespace();
+        match (words.next().unwrap_or_default().parse(), words.next().map(str::parse::<MeshId>)) {
+            (Ok(found), _) if found != FORMAT => Err(FormatError::Other { marker, found }),
+            (Ok(_), None) => Ok(FormatMarker::Unclaimed),
+            (Ok(_), Some(Ok(found))) if found == mesh_id => Ok(FormatMarker::Present),
+            (Ok(_), Some(Ok(found))) => Err(FormatError::OtherMesh { marker, found, own: mesh_id }),
+            (Err(_), _) | (_, Some(Err(_))) => Err(FormatError::Damaged { marker }),
         }
     }
 
@@ -220,6 +259,7 @@ impl From<std::io::Error> for FormatError {
 /// created, and a missing directory passes.
 pub async fn check_directory(
     dir: &std::path::Path,
+    mesh_id: MeshId,
     scope: Scope,
     access: Access,
 ) -> Result<(), FormatError> {
@@ -231,7 +271,7 @@ pub async fn check_directory(
     let storage = Storage::local(dir.to_owned(), 0).await;
     storage
         .map_err(|error| FormatError::Inaccessible(error.to_string()))?
-        .check(scope, access)
+        .check(mesh_id, scope, access)
         .await
 }
 
@@ -239,32 +279,34 @@ pub async fn check_directory(
 /// another format or cannot be checked.
 pub async fn open_directory(
     dir: PathBuf,
+    mesh_id: MeshId,
     scope: Scope,
     access: Access,
     reserve_bytes: u64,
 ) -> Result<Storage, Refusal> {
     let name = dir.display().to_string();
     let storage = Storage::local(dir, reserve_bytes).await?;
-    storage.admit(&name, scope, access).await.map(|()| storage)
+    storage.admit(&name, mesh_id, scope, access).await.map(|()| storage)
 }
 
 /// A bucket whose format is checked when it is used, because a node must start while it is
 /// unreachable.
 pub struct Bucket {
     url: String,
+    mesh_id: MeshId,
     storage: Storage,
 }
 
 impl Bucket {
     #[must_use]
-    pub fn new(url: String, storage: Storage) -> Self {
-        Self { url, storage }
+    pub fn new(url: String, mesh_id: MeshId, storage: Storage) -> Self {
+        Self { url, mesh_id, storage }
     }
 
     /// Returns the storage, or `home_unavailable` if it has another format or cannot be checked.
     /// This costs one request to a marked bucket.
     pub async fn checked(&self, scope: Scope, access: Access) -> Result<&Storage, Refusal> {
-        self.storage.admit(&self.url, scope, access).await.map(|()| &self.storage)
+        self.storage.admit(&self.url, self.mesh_id, scope, access).await.map(|()| &self.storage)
     }
 
     /// Returns the storage in whatever format it has. The caller must not write to it.
@@ -279,6 +321,8 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    const OWN: MeshId = MeshId(7);
 
     /// Returns a directory with these empty files.
     async fn directory(files: &[&str]) -> (tempfile::TempDir, Storage) {
@@ -306,11 +350,11 @@ mod tests {
         let (dir, storage) = directory(&files).await;
         fs::create_dir_all(dir.path().join("audit/demo")).unwrap();
         std::os::unix::fs::symlink(".", dir.path().join("loop")).unwrap();
-        assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Absent);
+        assert_eq!(storage.check_format(OWN, Scope::Files).await.unwrap(), FormatMarker::Absent);
         assert!(!dir.path().join("hearth.format").exists());
-        storage.ensure_format(Scope::Files).await.unwrap();
+        storage.ensure_format(OWN, Scope::Files).await.unwrap();
         storage.mark(&"audit/demo/000000000001-000000000002.json".into()).await.unwrap();
-        assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Present);
+        assert_eq!(storage.check_format(OWN, Scope::Files).await.unwrap(), FormatMarker::Present);
     }
 
     #[tokio::test]
@@ -326,11 +370,11 @@ mod tests {
             (Scope::Ledger, "ledger/mirrors.z1/1"),
         ] {
             let (dir, storage) = directory(&[file]).await;
-            let error = storage.ensure_format(scope).await.unwrap_err();
+            let error = storage.ensure_format(OWN, scope).await.unwrap_err();
             assert!(matches!(&error, FormatError::Unmarked { key, .. } if key.as_ref() == file));
             for scope in [Scope::Files, Scope::Ledger] {
-                assert!(storage.check_format(scope).await.is_err());
-                assert!(storage.ensure_format(scope).await.is_err());
+                assert!(storage.check_format(OWN, scope).await.is_err());
+                assert!(storage.ensure_format(OWN, scope).await.is_err());
                 assert!(!dir.path().join(scope.marker()).exists());
             }
         }
@@ -342,7 +386,7 @@ mod tests {
         let (marker, newer) = (dir.path().join("hearth.format"), (FORMAT + 1).to_string());
         for (content, reason) in [("1", "format 1,"), (&newer, "has format"), ("", "damaged")] {
             fs::write(&marker, content).unwrap();
-            let error = storage.ensure_format(Scope::Files).await.unwrap_err();
+            let error = storage.ensure_format(OWN, Scope::Files).await.unwrap_err();
             assert!(error.to_string().contains(reason), "{error}");
             assert_eq!(fs::read_to_string(&marker).unwrap(), content);
         }
@@ -351,15 +395,15 @@ mod tests {
     #[tokio::test]
     async fn a_bucket_in_use_is_marked_again_if_emptied_and_rejected_if_replaced() {
         let storage = Storage::in_memory();
-        let bucket = Bucket::new("s3://files".into(), storage.clone());
+        let bucket = Bucket::new("s3://files".into(), OWN, storage.clone());
         let checked = |access| bucket.checked(Scope::Files, access);
         checked(Access::Write).await.unwrap();
         storage.delete(&"hearth.format".into()).await.unwrap();
         checked(Access::Read).await.unwrap();
-        assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Absent);
+        assert_eq!(storage.check_format(OWN, Scope::Files).await.unwrap(), FormatMarker::Absent);
         let upload = "due/demo/med_0123456789abcdef0123456789abcdef".into();
         checked(Access::Write).await.unwrap().mark(&upload).await.unwrap();
-        assert_eq!(storage.check_format(Scope::Files).await.unwrap(), FormatMarker::Present);
+        assert_eq!(storage.check_format(OWN, Scope::Files).await.unwrap(), FormatMarker::Present);
 
         storage.delete(&"hearth.format".into()).await.unwrap();
         assert!(checked(Access::Read).await.is_err());

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use topology::MeshId;
 use wire::version::FORMAT;
 use wire::{Position, ShardId};
 
@@ -12,6 +13,8 @@ use crate::engine::{EngineError, unavailable};
 pub(crate) struct Checkpoint {
     /// The [`FORMAT`] of the build that created the index.
     format: u32,
+    /// The mesh whose logs the cursors refer to.
+    mesh_id: MeshId,
     /// Cursors by shard name.
     cursors: BTreeMap<String, Position>,
     /// The time at which this index was started, never less than its generation. The index
@@ -27,8 +30,14 @@ pub(crate) struct Checkpoint {
 }
 
 impl Checkpoint {
-    pub(crate) fn new(generation: u64, fingerprint: String, now_ms: u64) -> Self {
-        Self { format: FORMAT, begun_ms: now_ms.max(generation), fingerprint, ..Self::default() }
+    pub(crate) fn new(mesh_id: MeshId, generation: u64, fingerprint: String, now_ms: u64) -> Self {
+        Self {
+            format: FORMAT,
+            mesh_id,
+            begun_ms: now_ms.max(generation),
+            fingerprint,
+            ..Self::default()
+        }
     }
 
     /// Fails if a stored checkpoint has another format. Its index is then unavailable instead of
@@ -43,6 +52,20 @@ impl Checkpoint {
             )));
         }
         Ok(())
+    }
+
+    /// Like [`Checkpoint::check_format`], and fails if the index belongs to another mesh than the
+    /// given one.
+    pub(crate) fn check(text: &str, own: Option<MeshId>) -> Result<(), EngineError> {
+        Self::check_format(text)?;
+        let found = serde_json::from_str::<Self>(text).ok().map(|it| it.mesh_id);
+        let Some((found, own)) = found.zip(own).filter(|(found, own)| found != own) else {
+            return Ok(());
+        };
+        Err(unavailable(format!(
+            "it belongs to another mesh: it has mesh ID {found}, but this mesh has {own}. Give \
+             this mesh its own services directory or OpenSearch prefix"
+        )))
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self, EngineError> {
@@ -87,8 +110,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_index_of_another_mesh_is_rejected_but_not_reported_as_damaged() {
+        let text = serde_json::to_string(&Checkpoint::new(MeshId(1), 0, String::new(), 0)).unwrap();
+        assert!(Checkpoint::check(&text, Some(MeshId(1))).is_ok());
+        let checked = Checkpoint::check(&text, Some(MeshId(2)));
+        assert!(matches!(checked, Err(EngineError::Unavailable(_))), "{checked:?}");
+    }
+
+    #[test]
     fn an_index_of_another_format_is_rejected_but_not_reported_as_damaged() {
-        let current = serde_json::to_string(&Checkpoint::new(0, String::new(), 100)).unwrap();
+        let current =
+            serde_json::to_string(&Checkpoint::new(MeshId(1), 0, String::new(), 100)).unwrap();
         assert_eq!(Checkpoint::parse(&current).unwrap().begun_ms, 100);
         let format = format!(r#""format":{FORMAT},"#);
         for other in ["", r#""format":1,"#] {
@@ -102,7 +134,7 @@ mod tests {
     fn a_fork_triggers_a_rebuild_and_a_takeover_does_not() {
         let shard = topology::World::default_world().all_shards()[0];
         let at = |epoch, slot| Position { epoch: Epoch(epoch), slot: Slot(slot) };
-        let mut checkpoint = Checkpoint::new(0, String::new(), 100);
+        let mut checkpoint = Checkpoint::new(MeshId(1), 0, String::new(), 100);
         for cursor in [at(1, 5), at(1, 5), at(2, 6)] {
             checkpoint.advance(shard, cursor, 200);
         }
@@ -114,7 +146,7 @@ mod tests {
     #[test]
     fn an_index_ignores_the_request_that_created_it_and_rebuilds_for_a_new_config() {
         // This node's clock is behind the timestamp of the rebuild request.
-        let mut checkpoint = Checkpoint::new(500, "english".into(), 100);
+        let mut checkpoint = Checkpoint::new(MeshId(1), 500, "english".into(), 100);
         checkpoint.request_rebuild(500);
         assert!(checkpoint.check_fingerprint("english"));
         assert_eq!(checkpoint.successor, None);

@@ -40,16 +40,17 @@ pub(crate) fn zone_dir(services_dir: &Path, node: &NodeId, zone: ZoneId) -> Path
 /// Checks the format of a node's indexes of a zone, without writing anything.
 ///
 /// # Errors
-/// Fails if one has another format, or their directory cannot be read.
+/// Fails if one has another format or mesh ID, or their directory cannot be read.
 pub async fn check_format(
     services_dir: PathBuf,
     node: &NodeId,
     zone: ZoneId,
+    mesh_id: Option<topology::MeshId>,
 ) -> Result<(), EngineError> {
     let engine = Embedded::new(zone_dir(&services_dir, node, zone));
     for generation in engine.generations().await? {
         let path = engine.dir.join(generation.to_string());
-        blocking(move || IndexDir::check_format(&path)).await?;
+        blocking(move || IndexDir::check_format(&path, mesh_id)).await?;
     }
     Ok(())
 }

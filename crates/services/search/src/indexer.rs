@@ -51,8 +51,11 @@ pub(crate) async fn open(
     let pending_since = (checkpoint.is_none() && generation > 0).then(Instant::now);
     let fingerprint = feed.config.fingerprint();
     let mut checkpoint = match checkpoint {
-        Some(text) => Checkpoint::parse(&text)?,
-        None => Checkpoint::new(generation, fingerprint.clone(), unix_ms()),
+        Some(text) => {
+            Checkpoint::check(&text, Some(feed.context.mesh_id))?;
+            Checkpoint::parse(&text)?
+        }
+        None => Checkpoint::new(feed.context.mesh_id, generation, fingerprint.clone(), unix_ms()),
     };
     let has_outdated_terms = !checkpoint.check_fingerprint(&fingerprint);
     let followed = feed.shards.iter().filter_map(|&it| Some((it, checkpoint.cursor(it)?.slot)));

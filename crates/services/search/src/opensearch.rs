@@ -80,6 +80,7 @@ pub async fn probe(
     config_dir: &Path,
     zone: ZoneId,
     cluster: &Cluster,
+    mesh_id: Option<topology::MeshId>,
 ) -> Result<(), EngineError> {
     let client = Client::new(egress, config_dir, zone, cluster).map_err(unavailable)?;
     let prefix = index_prefix(cluster, zone);
@@ -94,7 +95,7 @@ pub async fn probe(
     }
     for name in index_names(&client, &prefix).await? {
         if let Some(checkpoint) = read_checkpoint(&client, &name).await? {
-            Checkpoint::check_format(&checkpoint)?;
+            Checkpoint::check(&checkpoint, mesh_id)?;
         }
     }
     Ok(())

@@ -113,9 +113,6 @@ pub struct ScyllaOptions {
     pub standby: Option<RegionId>,
     /// The regions that have been removed. They store nothing, but rows still refer to them.
     pub retired: Vec<RegionId>,
-    /// The immutable parameters of each zone, as one line of text. They are written with the schema
-    /// and compared at every startup.
-    pub founding_params: Vec<(ZoneId, String)>,
     /// Retention of each zone's shard logs. Defaults to 14 days for zones that are not listed.
     pub log_retention: Vec<(ZoneId, Duration)>,
     /// Replication factor in each datacenter. Use three, so that a region survives the loss of a
@@ -153,7 +150,6 @@ impl ScyllaOptions {
             zones,
             standby: None,
             retired: Vec::new(),
-            founding_params: Vec::new(),
             log_retention: Vec::new(),
             replication_factor: 3,
             prefix: SmolStr::default(),

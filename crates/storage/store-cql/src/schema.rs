@@ -117,8 +117,6 @@ fn steps(options: &ScyllaOptions, dialect: Dialect, zone: ZoneId) -> Vec<Step> {
     ];
     first.push(format!("CREATE TABLE IF NOT EXISTS {z}.schema_version (version int PRIMARY KEY)"));
     first.extend(TABLES.iter().map(|table| table.create(options, dialect, zone)));
-    // Last, so that an interrupted run does not leave founding parameters behind.
-    first.extend(founding::statements(options, zone, &z));
     let first = Step { zone, version: FIRST, statements: first };
     [first].into_iter().chain(migrations::steps(MIGRATIONS, options, dialect, zone)).collect()
 }
@@ -178,7 +176,7 @@ impl Schema<'_> {
     }
 
     /// Checks the keyspaces, tables and server settings, and returns the issues found. Changes
-    /// nothing.
+    /// nothing. A zone outside this region is skipped while it is unavailable.
     ///
     /// # Errors
     /// Fails if the schema or the settings cannot be read.
@@ -189,8 +187,17 @@ impl Schema<'_> {
             return Ok(vec![issues]);
         }
         // The fixes for other issues would modify the keyspaces of another format.
-        for (zone, _) in &self.options.zones {
-            if let Some(found) = unsupported_version(&self.versions(*zone).await?) {
+        let mut zones = Vec::new();
+        for (zone, regions) in &self.options.zones {
+            let versions = match self.versions(*zone).await {
+                // A node must be able to start while a zone that it does not serve is lost.
+                Err(SchemaError::Cluster { .. }) if !regions.contains(&self.options.region) => {
+                    continue;
+                }
+                versions => versions?,
+            };
+            zones.push(zone);
+            if let Some(found) = unsupported_version(&versions) {
                 let problem = format!("zone {} holds data of schema version {found}", zone.0);
                 return Ok(vec![SchemaIssue { problem, hint: OTHER_FORMAT_FIX.into() }]);
             }
@@ -202,13 +209,12 @@ impl Schema<'_> {
             self.options.replication_factor / 2 + 1,
         );
         let dialect = self.dialect().await?;
-        for (zone, _) in &self.options.zones {
+        for zone in zones {
             let (ctl, z) = keyspaces(self.options, *zone);
             for keyspace in [&ctl, &z] {
                 issues.extend(self.check_replication(dialect, *zone, keyspace).await?);
             }
             issues.extend(self.check_tables(dialect, *zone).await?);
-            issues.extend(self.check_founding(*zone).await?);
         }
         issues.extend(self.check_servers(dialect).await?);
         Ok(issues)
@@ -427,7 +433,7 @@ mod tests {
         for step in steps(&options(), Dialect::Cassandra, ZoneId(1)) {
             for statement in step.statements {
                 assert!(statement.contains(" IF NOT EXISTS "), "{statement}");
-                let is_exempt = ["KEYSPACE", "schema_version", ".founding"];
+                let is_exempt = ["KEYSPACE", "schema_version"];
                 let is_exempt = is_exempt.iter().any(|word| statement.contains(word));
                 assert_eq!(statement.contains("speculative_retry"), !is_exempt, "{statement}");
             }

@@ -44,7 +44,6 @@ impl Scratch {
             zones: conformance::zones(),
             standby: None,
             retired: Vec::new(),
-            founding_params: Vec::new(),
             log_retention: Vec::new(),
             prefix: format!("hearth_test_{:08x}_", rand::random::<u32>()).into(),
             ..deployment.clone()

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use anyhow::{Context as _, ensure};
 use backup::{Backup, Settings, Summary, ZoneAccess};
 use store_cql::Scylla;
-use topology::World;
 use topology::world::Zone;
+use topology::{Founding, World};
 use wire::RegionId;
 
 use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
+use crate::founding::{self, cluster::ClusterRecord};
 use crate::node_process::config::CoreConfig;
 use crate::node_process::{read_world, store};
 use crate::services::Services;
@@ -37,30 +38,47 @@ impl Deployment {
     }
 
     pub(super) async fn back_up(&self, request: BackupRequest) -> anyhow::Result<Summary> {
-        let (zone, warnings) = Box::pin(self.zone(&request.zone, Purpose::Backup)).await?;
+        let founding = self.record().check().await?;
+        let founding =
+            founding.context("no node has run on these keyspaces: check [store] prefix")?;
+        let (zone, warnings) =
+            Box::pin(self.zone(&request.zone, &founding, Purpose::Backup)).await?;
         request.execute(&zone, warnings, &Settings::new()).await
     }
 
     pub(super) async fn restore(&self, backups: &[Backup], era: Option<u8>) -> anyhow::Result<()> {
         let services = Services::read(self.config.services.file.as_deref())?;
+        let founding = founding::of_backups(backups, &self.world)?;
         for backup in backups {
             let folders = |region| self.folders(&services, region, Purpose::Restore);
             let zone = self.own_zone(&backup.manifest().zone)?;
-            Box::pin(backup_zone::check_target(&self.world, zone, &services, folders)).await?;
+            Box::pin(backup_zone::check_target(
+                &self.world,
+                founding.mesh_id,
+                zone,
+                &services,
+                folders,
+            ))
+            .await?;
         }
         if self.cluster.store().await.is_err() {
             Box::pin(self.cluster.schema().apply()).await?;
         }
+        let founding = self.record().save(Some(&founding)).await?;
         let mut zones = Vec::new();
         for backup in backups {
             zones.push((
-                Box::pin(self.zone(&backup.manifest().zone, Purpose::Restore)).await?.0,
+                Box::pin(self.zone(&backup.manifest().zone, &founding, Purpose::Restore)).await?.0,
                 backup,
             ));
         }
         let has_written = Box::pin(backup::restore(&zones, era)).await?;
         ensure!(has_written, "the target is not empty: this backup was already restored to it");
         Ok(())
+    }
+
+    fn record(&self) -> ClusterRecord<'_> {
+        ClusterRecord { cluster: &self.cluster, world: &self.world, region: self.region }
     }
 
     /// Returns a zone of which this region has all rows.
@@ -87,12 +105,14 @@ impl Deployment {
     async fn zone(
         &self,
         name: &str,
+        founding: &Founding,
         purpose: Purpose,
     ) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
         let Self { config, world, region, cluster } = self;
         let zone = self.own_zone(name)?;
         let mut access = ZoneAccess {
             world: world.clone(),
+            founding: founding.clone(),
             zone: zone.clone(),
             region: *region,
             raw: cluster.store().await?,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use objects::{Access, FormatError, Scope};
 use service::Egress;
-use topology::World;
+use topology::{MeshId, World};
 use wire::{NodeId, RegionId};
 
 use super::{Check, Checks, FORMAT_HINT};
@@ -15,10 +15,11 @@ use crate::services::storage::{BUCKET_HINT, check_scopes, has_local_files, scope
 
 const DISK_HINT: &str = "free or add disk space, and check the directory's owner and mount options";
 
-/// Checks the services of a node.
+/// Checks the services of a node. Without a mesh ID, the owner of their storage is not checked.
 pub(crate) fn check_services<'a>(
     checks: &mut Checks<'a>,
     world: &World,
+    mesh_id: Option<MeshId>,
     node: &'a NodeId,
     services: &'a Services,
     egress: &'a Egress,
@@ -31,8 +32,8 @@ pub(crate) fn check_services<'a>(
         let subject = format!("{service} bucket {}", config.url);
         checks.add_many("bucket", subject.clone(), BUCKET_HINT, async move {
             let bucket = objects::open_bucket(config, egress, zone).map_err(anyhow::Error::msg)?;
-            let checked = check_scopes(&bucket, scopes(service)).await;
-            if let Some(failed) = format_failure("bucket", &subject, checked)? {
+            let checked = check_scopes(&bucket, mesh_id.unwrap_or_default(), scopes(service)).await;
+            if let Some(failed) = format_failure("bucket", &subject, mesh_id, checked)? {
                 return Ok(vec![failed]);
             }
             bucket.probe_read().await.map_err(anyhow::Error::msg)?;
@@ -44,11 +45,11 @@ pub(crate) fn check_services<'a>(
         });
     }
     if has_local_files(services, world, region) {
-        check_directory(checks, services.data_dir(), Scope::Files);
+        check_directory(checks, mesh_id, services.data_dir(), Scope::Files);
     }
     if let Some(compliance) = &services.compliance {
         let dir = compliance.ledger_parent(&services.data_dir()).to_owned();
-        check_directory(checks, dir, Scope::Ledger);
+        check_directory(checks, mesh_id, dir, Scope::Ledger);
     }
     let mut uses_disk = false;
     for zone in world.zones_of(region) {
@@ -60,7 +61,8 @@ pub(crate) fn check_services<'a>(
         let Some(cluster) = config.opensearch.get(&zone.name) else {
             uses_disk = true;
             let writable = write_test(services.data_dir().join("search"));
-            let format = search::embedded::check_format(services.data_dir(), node, zone.id);
+            let format =
+                search::embedded::check_format(services.data_dir(), node, zone.id, mesh_id);
             let hint = "follow the error, or check the directory's owner, space and mount options";
             checks.add("search", "embedded index".into(), hint, async {
                 format.await?;
@@ -70,7 +72,7 @@ pub(crate) fn check_services<'a>(
         };
         let hint = "check url and credentials_file in [search.opensearch], [egress.zones], the \
                     cluster's health, and the format of its indexes";
-        let test = search::probe(egress, &services.config_dir, zone.id, cluster);
+        let test = search::probe(egress, &services.config_dir, zone.id, cluster, mesh_id);
         checks.add("search", format!("OpenSearch of zone {}", zone.name), hint, async {
             Box::pin(test).await?;
             Ok("all shards respond")
@@ -82,11 +84,12 @@ pub(crate) fn check_services<'a>(
     }
 }
 
-fn check_directory(checks: &mut Checks<'_>, dir: PathBuf, scope: Scope) {
+fn check_directory(checks: &mut Checks<'_>, mesh_id: Option<MeshId>, dir: PathBuf, scope: Scope) {
     let subject = dir.display().to_string();
     checks.add_many("disk", subject.clone(), DISK_HINT, async move {
-        let checked = objects::check_directory(&dir, scope, Access::Read).await;
-        Ok(format_failure("disk", &subject, checked)?.into_iter().collect())
+        let checked =
+            objects::check_directory(&dir, mesh_id.unwrap_or_default(), scope, Access::Read).await;
+        Ok(format_failure("disk", &subject, mesh_id, checked)?.into_iter().collect())
     });
 }
 
@@ -94,10 +97,12 @@ fn check_directory(checks: &mut Checks<'_>, dir: PathBuf, scope: Scope) {
 fn format_failure(
     name: &str,
     subject: &str,
+    mesh_id: Option<MeshId>,
     checked: Result<(), FormatError>,
 ) -> anyhow::Result<Option<Check>> {
     match checked {
         Ok(()) => Ok(None),
+        Err(FormatError::OtherMesh { .. }) if mesh_id.is_none() => Ok(None),
         Err(FormatError::Inaccessible(reason)) => bail!(reason),
         Err(error) => Ok(Some(Check::failed(name, format!("{subject}: {error}"), FORMAT_HINT))),
     }

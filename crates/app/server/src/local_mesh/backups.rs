@@ -12,13 +12,14 @@ use control_api::discovery::LocalMesh;
 use kms::Kms;
 use store::embedded::Embedded;
 use tokio_util::sync::CancellationToken;
-use topology::World;
 use topology::world::Zone;
+use topology::{Founding, World};
 
 use super::data::{Data, RESTORE_MARKER, create_private_dir};
 use super::replica;
 use super::resources::{Resources, store_options};
 use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
+use crate::founding;
 use crate::services::Services;
 
 const WORLD: &str = "world.toml";
@@ -41,6 +42,7 @@ const ALLOWED_IN_TARGET: &[&str] = &["hearth.lock", "keys", "kms.toml", "lost+fo
 pub(crate) struct LocalData {
     dir: PathBuf,
     world: Arc<World>,
+    founding: Founding,
     store: Arc<Embedded>,
     services: Services,
     /// The lock of the directory, unless a mesh in this process holds it.
@@ -56,6 +58,7 @@ pub(super) async fn serve(
     let data = LocalData {
         dir: resources.data_dir.clone(),
         world: resources.world.clone(),
+        founding: resources.founding.clone(),
         store: resources.store.clone(),
         services: resources.services.clone().with_defaults(),
         _lock: None,
@@ -71,14 +74,20 @@ impl LocalData {
     /// Opens a data directory. Returns `None` if a mesh is running there.
     pub(crate) fn open_stopped(dir: &Path, services: Services) -> anyhow::Result<Option<Self>> {
         let Some(data) = Data::try_open(dir)? else { return Ok(None) };
-        let world = Arc::new(data.world(None)?);
-        Self::open(data, world, of_local_mesh(services)).map(Some)
+        let (world, founding) = data.world(None)?;
+        Self::open(data, Arc::new(world), founding, of_local_mesh(services)).map(Some)
     }
 
-    fn open(data: Data, world: Arc<World>, services: Services) -> anyhow::Result<Self> {
+    fn open(
+        data: Data,
+        world: Arc<World>,
+        founding: Founding,
+        services: Services,
+    ) -> anyhow::Result<Self> {
         let (store, _) = Embedded::open(store_options(&data, &world))?;
         let dir = std::path::absolute(data.dir())?;
-        Ok(Self { dir, world, store, services, _lock: Some(data) })
+        founding::directory::save(&dir, &world, &founding)?;
+        Ok(Self { dir, world, founding, store, services, _lock: Some(data) })
     }
 
     async fn zone(
@@ -93,6 +102,7 @@ impl LocalData {
         let (egress, generated_keys) = (services.egress_client(world)?, Some(LocalMesh::keys(dir)));
         let mut access = ZoneAccess {
             world: world.clone(),
+            founding: self.founding.clone(),
             zone: zone.clone(),
             region,
             raw: store.store(region),
@@ -128,6 +138,11 @@ impl LocalData {
                 content => _ = settings.insert(name.clone(), content.context(name)?.into()),
             }
         }
+        // A restore uses this file, which may have been edited since the start.
+        let saved = settings.get(WORLD).context("world.toml is missing from the data directory")?;
+        let saved = World::parse(&String::from_utf8_lossy(saved));
+        let saved = saved.map_err(|errors| anyhow::anyhow!("{WORLD}: {errors}"))?;
+        self.founding.check(&saved).context(WORLD)?;
         if settings.contains_key(&generated_key(&request.zone)) {
             let warning = "the backup includes the generated KMS key, so anyone who can read it \
                            can decrypt it; use a key in kms.toml to prevent that";
@@ -178,6 +193,7 @@ pub(crate) async fn restore(
     let world = settings.get(WORLD).context("the backup is of a deployment: use --config")?;
     let world = World::parse(&String::from_utf8_lossy(world));
     let world = Arc::new(world.map_err(|errors| anyhow::anyhow!("the backup's world: {errors}"))?);
+    let founding = founding::of_backups(backups.iter().copied(), &world)?;
     for (name, content) in settings.iter().filter(|(name, _)| name.starts_with("keys/")) {
         let is_other = fs::read(dir.join(name)).is_ok_and(|found| found[..] != content[..]);
         ensure!(!is_other, "{} is not empty: its {name} differs from the backup's", dir.display());
@@ -188,7 +204,8 @@ pub(crate) async fn restore(
     for backup in &backups {
         let folders = |region| Some(folders_in(dir.join(world.region_name(region))));
         let zone = zone_by_name(&world, &backup.manifest().zone)?;
-        Box::pin(backup_zone::check_target(&world, zone, &services, folders)).await?;
+        Box::pin(backup_zone::check_target(&world, founding.mesh_id, zone, &services, folders))
+            .await?;
     }
     let data = Data::open(dir)?;
     check_empty(dir, &world, &marker)?;
@@ -197,7 +214,7 @@ pub(crate) async fn restore(
     for (name, content) in &settings {
         auth::private::create(&dir.join(name), content).with_context(|| name.clone())?;
     }
-    let target = LocalData::open(data, world, services)?;
+    let target = LocalData::open(data, world, founding, services)?;
     let mut zones = Vec::new();
     for backup in backups {
         zones.push((target.zone(&backup.manifest().zone, Purpose::Restore).await?.0, backup));

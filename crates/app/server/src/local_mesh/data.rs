@@ -7,6 +7,8 @@
 //! | `keys/` | the development keys, the mesh CA and the KMS keys of encrypted zones; no user data |
 //! | `kms.toml` | optional: other KMS keys for encrypted zones |
 //! | `world.toml` | the world that the mesh was last started with |
+//! | `founding` | the founding record, of which each region has a copy |
+//! | `files-copied` | exists once the files have been copied to added regions |
 //! | `ports.json` | the ports of all nodes, so that clients can reconnect after a restart |
 //! | `restore-unfinished` | exists while a backup is being restored, and keeps a mesh from starting |
 //! | `hearth.lock`, `hearth.json` | the lock of the running process, and its discovery file |
@@ -23,7 +25,7 @@ use anyhow::{Context as _, bail};
 use control_api::discovery::{LocalMesh, world_text};
 use net::{Net as _, OsNet};
 use serde::{Deserialize, Serialize};
-use topology::World;
+use topology::{Founding, World};
 use wire::{NodeId, NodeRole};
 
 pub(super) const RESTORE_MARKER: &str = "restore-unfinished";
@@ -84,12 +86,11 @@ impl Data {
     }
 
     /// Returns the world from the given file, or else the one saved in this directory, or else the
-    /// default, and saves it. A new world must preserve the ID and placement of every existing
-    /// region, zone and tenant.
+    /// default, and saves it. Also returns the founding record with the world's additions.
     ///
     /// # Errors
-    /// Fails if the file is not a valid world, or is incompatible with the saved one.
-    pub(super) fn world(&self, given: Option<&Path>) -> anyhow::Result<World> {
+    /// Fails if the file is not a valid world, or contradicts the founding record.
+    pub(super) fn world(&self, given: Option<&Path>) -> anyhow::Result<(World, Founding)> {
         if self.dir.join(RESTORE_MARKER).exists() {
             let dir = self.dir.display();
             bail!("the restore into {dir} has not finished: run `hearth backup restore` again");
@@ -116,19 +117,13 @@ impl Data {
                 region.name
             );
         }
-        if let Some(saved) = saved.as_deref().and_then(|text| World::parse(text).ok()) {
-            check_same_ids(&saved, &world).map_err(|reason| {
-                anyhow::anyhow!(
-                    "{name} is incompatible with the existing data in {}: {reason}",
-                    self.dir.display()
-                )
-            })?;
-        }
+        let founding = crate::founding::directory::open(&self.dir, &world)
+            .with_context(|| format!("cannot use {name} with {}", self.dir.display()))?;
         if saved.as_deref() != Some(text.as_str()) {
             auth::private::replace(&saved_path, text.as_bytes())
                 .with_context(|| format!("cannot write {}", saved_path.display()))?;
         }
-        Ok(world)
+        Ok((world, founding))
     }
 
     /// Assigns a port to every node and listener, reusing the ports of the previous run if they are
@@ -169,44 +164,6 @@ pub(super) fn create_private_dir(dir: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let is_empty = fs::read_dir(dir)?.next().is_none();
     if is_empty { fs::set_permissions(dir, fs::Permissions::from_mode(0o700)) } else { Ok(()) }
-}
-
-/// Checks that `new` preserves the IDs in `saved`. Stored data refers to regions and zones by ID,
-/// so reassigning an ID would relocate user data.
-fn check_same_ids(saved: &World, new: &World) -> Result<(), String> {
-    for old in &saved.regions {
-        match new.region(old.id) {
-            Some(current) if current.name == old.name => {}
-            _ => return Err(format!("region {} must keep its ID {}", old.name, old.id.0)),
-        }
-    }
-    for old in &saved.zones {
-        match new.zone(old.id) {
-            Some(current) if current.is_encrypted != old.is_encrypted => {
-                let setting = if old.is_encrypted { "on" } else { "off" };
-                return Err(format!(
-                    "zone {} must keep encryption = \"{setting}\"; it can be chosen only for a new \
-                     zone",
-                    old.name
-                ));
-            }
-            Some(current)
-                if current.name == old.name && current.regions.starts_with(&old.regions) => {}
-            _ => {
-                return Err(format!(
-                    "zone {} must keep its ID {} and its existing regions",
-                    old.name, old.id.0
-                ));
-            }
-        }
-    }
-    for old in &saved.tenants {
-        match new.tenant(&old.id) {
-            Some(current) if current.zone == old.zone => {}
-            _ => return Err(format!("tenant {} must stay in its original zone", old.id)),
-        }
-    }
-    Ok(())
 }
 
 /// Loopback ports, keyed by node ID (`r1/core/2`) or region name.
@@ -303,12 +260,12 @@ mod tests {
         assert!(Data::open(dir.path()).is_err());
         let mode = |dir: &Path| fs::metadata(dir).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(dir.path()), 0o700);
-        let world = data.world(None).unwrap();
+        let (world, founding) = data.world(None).unwrap();
         assert_eq!(world, World::default_world());
         let first = data.ports(&world).await.unwrap();
-        let other = data.world(Some(Path::new("one-region"))).unwrap_err().to_string();
-        assert!(other.contains("is incompatible with"), "{other}");
-        assert_eq!(data.world(None).unwrap(), world);
+        let other = data.world(Some(Path::new("one-region"))).unwrap_err();
+        assert!(other.is::<topology::FoundingMismatch>(), "{other}");
+        assert_eq!(data.world(None).unwrap(), (world.clone(), founding));
         drop(data);
         let again = Data::open(dir.path()).unwrap().ports(&world).await.unwrap();
         assert_eq!((first.control(), first.mesh), (again.control(), again.mesh));

@@ -40,12 +40,24 @@ pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
     let cores: Vec<_> = cores.map(|core| (resources.services(&core), core)).collect();
     let mut checks = Checks::default();
     checks.record(Check::passed("config", "accepted by the running mesh"));
+    if let Some(failed) =
+        doctor::check_world_file(&resources.data_dir, resources.world_file.as_deref())
+    {
+        checks.record(failed);
+    }
     for region in &mesh.regions {
         check_region(&mut checks, world, region);
         doctor::check_redis(&mut checks, region.id, resources.redis_servers(region.id));
     }
     for (services, core) in &cores {
-        doctor::check_services(&mut checks, world, core, services, &egress);
+        doctor::check_services(
+            &mut checks,
+            world,
+            Some(resources.founding.mesh_id),
+            core,
+            services,
+            &egress,
+        );
         if mesh.region_of(core)?.status().state != RegionState::Killed {
             check_peers(&mut checks, resources, core)?;
         }

@@ -165,6 +165,7 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
     mesh.peers = others.map(|other| (other.clone(), resources.ports.mesh(&other))).collect();
     let component = match id.role {
         NodeRole::Core => ComponentPlan::Core(CorePlan {
+            mesh_id: resources.founding.mesh_id,
             store: resources.region_store(id.region),
             limits: resources.limits.core.clone(),
             services: resources.services(id),

@@ -9,7 +9,6 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use auth::{DevIssuer, Keys, Verifier};
 use control_api::discovery::LocalMesh;
-use futures_util::future::try_join_all;
 use kms::Kms;
 use mesh::Identity;
 use net::{ConditionedNet, Conditions, Net};
@@ -17,7 +16,7 @@ use parking_lot::Mutex;
 use region_cache::{RedisOptions, RegionCache};
 use store::Store;
 use store::embedded::{Embedded, EmbeddedOptions, OpenReport};
-use topology::World;
+use topology::{Founding, World};
 use wire::{NodeId, NodeRole, RegionId, ZoneId};
 
 use super::certificates::{self, Certificates};
@@ -29,6 +28,9 @@ use crate::{assembly, authority};
 /// The state that outlives individual nodes.
 pub(super) struct Resources {
     pub(super) world: Arc<World>,
+    /// The argument of `--world`, which the next start probably has too.
+    pub(super) world_file: Option<PathBuf>,
+    pub(super) founding: Founding,
     pub(super) ports: Ports,
     pub(super) verifier: Arc<Verifier>,
     /// Signs development tokens for clients on this machine, unless that is disabled.
@@ -59,6 +61,7 @@ pub(super) struct Resources {
 pub(super) struct ResourceOptions<'a> {
     /// The directory against which key file paths in the world file are resolved.
     pub(super) world_dir: &'a Path,
+    pub(super) world_file: Option<&'a Path>,
     /// Whether to simulate inter-region latency and packet loss.
     pub(super) wan: bool,
     /// Whether edges serve clients over TLS.
@@ -81,6 +84,7 @@ impl Resources {
     pub(super) fn open(
         data: &Data,
         world: World,
+        founding: Founding,
         ports: Ports,
         settings: &ResourceOptions<'_>,
     ) -> anyhow::Result<(Self, OpenReport)> {
@@ -118,10 +122,13 @@ impl Resources {
         let redis = servers(&world, settings.redis)?;
         let (verifier, wan, limits) = (Arc::new(verifier), settings.wan, settings.limits.clone());
         let egress = settings.services.egress_client(&world)?;
+        crate::founding::directory::save(data.dir(), &world, &founding)?;
         let resources = Self {
             kms: Kms { file: data.dir().join("kms.toml"), generated_keys: Some(keys_dir), egress },
             unlocked: BTreeMap::new(),
             world,
+            world_file: settings.world_file.map(Path::to_owned),
+            founding,
             ports,
             verifier,
             dev_login: settings.dev_login.then_some(keys.dev),
@@ -143,13 +150,9 @@ impl Resources {
     /// Unwraps the keys of the encrypted zones. Must be called before any node starts.
     ///
     /// # Errors
-    /// Fails if a key is wrong or missing, or if a zone's `encryption` setting was changed.
+    /// Fails if a key is wrong or missing.
     pub(super) async fn unlock(&mut self) -> anyhow::Result<()> {
         let (world, store) = (&self.world, &self.store);
-        let checks = world.zones.iter().map(|zone| async move {
-            kms::ensure_unencrypted(&*store.store(zone.regions[0]), zone).await
-        });
-        try_join_all(checks).await?;
         for region in &world.regions {
             let unlocked = kms::unlock(store.store(region.id), world, region.id, &self.kms).await?;
             self.unlocked.insert(region.id, unlocked);

@@ -11,6 +11,7 @@ use http::Method;
 use mesh::Prober;
 use net::OsNet;
 use serde::Deserialize;
+use topology::{FoundingMismatch, MeshId};
 use wire::NodeRole;
 
 use super::config::{CoreConfig, EdgeConfig, Role};
@@ -19,6 +20,8 @@ use super::trust::TrustAnchors;
 use super::{peers, redis, store, tls};
 use crate::doctor::{self, Check, Checks};
 use crate::services::Services;
+
+const STORE_HINT: &str = "check that the cluster is running, and the settings in [store]";
 
 /// Runs all checks.
 ///
@@ -44,12 +47,12 @@ pub(crate) async fn run(
     check_mesh(&mut checks, &context)?;
     match &role {
         Role::Core(config) | Role::Worker(config) => {
-            let hint = "check that the cluster is running, and the settings in [store]";
             let test = Box::pin(check_store(config, &context));
-            checks.add_many("store", "the cluster".into(), hint, test);
+            checks.add_many("store", "the cluster".into(), STORE_HINT, test);
             services = Services::read(config.services.file.as_deref())?;
             egress = services.egress_client(world)?;
-            doctor::check_services(&mut checks, world, &context.node, &services, &egress);
+            let mesh_id = Box::pin(check_founding(&mut checks, config, &context)).await;
+            doctor::check_services(&mut checks, world, mesh_id, &context.node, &services, &egress);
         }
         Role::Edge(config) => {
             if let Some(tls) = tls::read(&config.edge, &context)? {
@@ -123,6 +126,29 @@ fn check_mesh(checks: &mut Checks<'_>, context: &NodeContext) -> anyhow::Result<
         doctor::check_peer(checks, &context.world, (node, &prober), peer.clone(), address);
     }
     Ok(())
+}
+
+/// Compares the world with the founding record, and returns the mesh ID if that succeeds.
+async fn check_founding(
+    checks: &mut Checks<'_>,
+    config: &CoreConfig,
+    context: &NodeContext,
+) -> Option<MeshId> {
+    let read = async {
+        let options = store::options(config, &context.world, context.node.region)?;
+        store::connect_checked(&options, config, &context.world).await
+    };
+    let read = tokio::time::timeout(doctor::TIMEOUT, read).await.map_err(anyhow::Error::from);
+    let error = match read.flatten() {
+        Ok((_, record)) => return record.map(|record| record.mesh_id),
+        Err(error) => error,
+    };
+    checks.record(if error.is::<FoundingMismatch>() {
+        Check::failed("config", error, doctor::FOUNDING_HINT)
+    } else {
+        Check::failed("store", error.context("cannot read the founding record"), STORE_HINT)
+    });
+    None
 }
 
 async fn check_store(config: &CoreConfig, context: &NodeContext) -> anyhow::Result<Vec<Check>> {

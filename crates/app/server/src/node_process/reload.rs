@@ -13,12 +13,13 @@ use admin::ReloadOutcome;
 use anyhow::{Context as _, bail};
 use mesh::Admission;
 use tokio::runtime::Handle;
-use topology::{Jwks, World};
+use topology::{Founding, Jwks, MeshId, World};
 
 use super::config::{Common, EdgeConfig, Role};
 use super::context::{admission_of, own_address, read_revoked, read_world};
 use super::{Process, store_credentials, tls};
 use crate::assembly::Component;
+use crate::founding::cluster::ClusterRecord;
 
 /// A group of files that are applied together.
 #[derive(Clone, Copy)]
@@ -158,6 +159,9 @@ impl Process {
         let context = &self.shared.context;
         let file = context.common.who.world.display();
         let world = context.read_world()?;
+        // An edge has no store. Its running world replaces the record.
+        let running = Founding::new(MeshId::default(), &context.world);
+        running.check(&world).with_context(|| file.to_string())?;
         if without_tenants(&world) != without_tenants(&context.world) {
             bail!(
                 "{file}: regions, zones and links cannot change while a node is running: \
@@ -168,8 +172,14 @@ impl Process {
             Some(trust) => Some(trust.verifier(&world, context)?),
             None => None,
         };
-        context.world.reload_tenants(&world).with_context(|| file.to_string())?;
         let node = self.node()?;
+        if let Some(cluster) = self.shared.store.get()
+            && running.extended(&world) != running
+        {
+            let record = ClusterRecord { cluster, world: &world, region: context.node.region };
+            Handle::current().block_on(record.save(None)).with_context(|| file.to_string())?;
+        }
+        context.world.reload_tenants(&world);
         node.mesh.set_world(world.digests());
         let mut applied = vec![format!("{file}: {} tenants", world.tenants.len())];
         if let (Component::Edge(edge), Some(verifier)) = (&node.component, verifier) {

@@ -12,12 +12,13 @@ use store_cql::schema::{SchemaError, SchemaIssue};
 use store_cql::{OpenError, Scylla, ScyllaOptions};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
-use topology::World;
+use topology::{Founding, MeshId, World};
 use wire::{Epoch, RegionId, ShardId};
 
 use super::config::CoreConfig;
 use super::context::NodeContext;
 use super::store_credentials;
+use crate::founding::cluster::ClusterRecord;
 use crate::services::Services;
 
 /// Delay between attempts to connect to an unavailable cluster.
@@ -108,7 +109,6 @@ pub(crate) fn options(
     Ok(ScyllaOptions {
         standby: world.zones.iter().find_map(|zone| zone.standby),
         retired: world.retired.iter().map(|region| region.id).collect(),
-        founding_params: world.zones.iter().map(|zone| (zone.id, zone.founding_line())).collect(),
         log_retention: world.zones.iter().map(|zone| (zone.id, zone.log_kept)).collect(),
         replication_factor: store.replication_factor.get(),
         prefix: store.prefix.as_str().into(),
@@ -117,6 +117,13 @@ pub(crate) fn options(
         queued_max: store.queued_max.get(),
         ..ScyllaOptions::new(store.contact_points.clone(), region, datacenters, zones)
     })
+}
+
+/// The store of a core or worker.
+pub(crate) struct Opened {
+    pub(crate) connection: Scylla,
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) mesh_id: MeshId,
 }
 
 /// Connects to the store, validates it and opens it. Retries for up to `startup_timeout_s` while
@@ -128,7 +135,7 @@ pub(crate) async fn open(
     config: &CoreConfig,
     context: &NodeContext,
     health: &Health,
-) -> anyhow::Result<(Scylla, Arc<dyn Store>)> {
+) -> anyhow::Result<Opened> {
     let options = options(config, &context.world, context.node.region)?;
     let kms = kms(config, &context.world)?;
     let deadline = Instant::now() + Duration::from_secs(config.store.startup_timeout_s);
@@ -177,14 +184,23 @@ impl From<SchemaError> for OpenFailure {
     }
 }
 
+impl OpenFailure {
+    fn of_founding(error: anyhow::Error) -> Self {
+        error.downcast::<SchemaError>().map_or_else(Self::Permanent, Self::from)
+    }
+}
+
 async fn try_to_open(
     options: &ScyllaOptions,
     config: &CoreConfig,
     world: &World,
     kms: &Kms,
-) -> Result<(Scylla, Arc<dyn Store>), OpenFailure> {
+) -> Result<Opened, OpenFailure> {
     let connection = connect(options, config).await?;
     let file = config.common.file.display();
+    // This comes first, because the schema check would ask to create the keyspaces of a wrong world.
+    let record = ClusterRecord { cluster: &connection, world, region: options.region };
+    record.check().await.map_err(OpenFailure::of_founding)?;
     if config.store.check {
         let issues = connection.schema().check().await?;
         if !issues.is_empty() {
@@ -205,30 +221,19 @@ async fn try_to_open(
         // A node that waits here starts as soon as the restore has finished.
         backup::status::ensure_restored(&*store, zone).await.map_err(OpenFailure::Unavailable)?;
     }
-    let store = unlock(store, world, options.region, kms).await.map_err(|error| match error {
-        KeyError::Store { .. } => OpenFailure::Unavailable(error.into()),
-        KeyError::Rejected { .. } => OpenFailure::Permanent(error.into()),
-    })?;
-    Ok((connection, store))
+    let mesh_id = record.save(None).await.map_err(OpenFailure::of_founding)?.mesh_id;
+    let store =
+        kms::unlock(store, world, options.region, kms).await.map_err(|error| match error {
+            KeyError::Store { .. } => OpenFailure::Unavailable(error.into()),
+            KeyError::Rejected { .. } => OpenFailure::Permanent(error.into()),
+        })?;
+    Ok(Opened { connection, store, mesh_id })
 }
 
 /// Returns the KMS settings of a core or worker.
 pub(crate) fn kms(config: &CoreConfig, world: &World) -> anyhow::Result<Kms> {
     let egress = Services::read(config.services.file.as_deref())?.egress_client(world)?;
     Ok(Kms { file: config.store.kms_file.clone(), generated_keys: None, egress })
-}
-
-/// Checks the `encryption` setting of each of the region's zones, and unwraps their keys.
-pub(crate) async fn unlock(
-    store: Arc<dyn Store>,
-    world: &World,
-    region: RegionId,
-    kms: &Kms,
-) -> Result<Arc<dyn Store>, KeyError> {
-    for zone in world.zones_of(region) {
-        kms::ensure_unencrypted(&*store, zone).await?;
-    }
-    kms::unlock(store, world, region, kms).await
 }
 
 async fn connect(options: &ScyllaOptions, config: &CoreConfig) -> Result<Scylla, OpenFailure> {
@@ -259,6 +264,19 @@ pub(crate) async fn connect_once(
             error.context(format!("[store] contact_points {points}"))
         }
     })
+}
+
+/// Like [`connect_once`], and compares the world with the founding record. Also returns the record,
+/// unless no node has started yet.
+pub(crate) async fn connect_checked(
+    options: &ScyllaOptions,
+    config: &CoreConfig,
+    world: &World,
+) -> anyhow::Result<(Scylla, Option<Founding>)> {
+    let cluster = Box::pin(connect_once(options, config)).await?;
+    let founding =
+        ClusterRecord { cluster: &cluster, world, region: options.region }.check().await?;
+    Ok((cluster, founding))
 }
 
 /// Formats all schema issues and their fixes as one line.

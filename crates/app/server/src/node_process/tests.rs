@@ -223,7 +223,7 @@ async fn the_client_facing_certificate_is_read_at_startup_and_on_reload() {
 }
 
 #[tokio::test]
-async fn a_reload_can_add_tenants_but_not_move_them() {
+async fn a_reload_can_add_tenants_but_not_remove_them() {
     let dir = ConfigDir::new();
     let process = dir.started().await;
     let (context, node) = (&process.shared.context, process.node().unwrap());
@@ -251,6 +251,10 @@ async fn a_reload_can_add_tenants_but_not_move_them() {
     );
     let refused = process.reload().refused;
     assert!(refused.len() == 1, "{refused:?}");
+    dir.write("world.toml", &world(""));
+    let refused = process.reload().refused;
+    assert!(refused.len() == 1 && refused[0].contains("tenant new: `name`"), "{refused:?}");
+    assert!(context.world.tenancy(&new).is_some());
     process.shutdown().await;
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use objects::{Access, FormatError, Scope, Storage, check_directory};
 use service::ServiceContext;
-use topology::World;
+use topology::{MeshId, World};
 use wire::RegionId;
 
 use super::Services;
@@ -41,30 +41,38 @@ pub(super) async fn check_at_startup(
     let (world, region) = (&context.world, context.node.region);
     if let Some(compliance) = &services.compliance {
         let dir = compliance.ledger_parent(&context.dir);
-        unless_inaccessible(check_directory(dir, Scope::Ledger, Access::Read).await)
-            .with_context(|| format!("cannot use {}", dir.display()))?;
+        unless_inaccessible(
+            check_directory(dir, context.mesh_id, Scope::Ledger, Access::Read).await,
+        )
+        .with_context(|| format!("cannot use {}", dir.display()))?;
     }
     let buckets = services.buckets(world, region).into_iter();
     for (service, zone, config) in buckets.filter(|(service, ..)| *service == "compliance") {
         // The service reports an invalid configuration.
         let Ok(bucket) = objects::open_bucket(config, &context.egress, zone) else { continue };
-        let check = check_scopes(&bucket, scopes(service));
+        let check = check_scopes(&bucket, context.mesh_id, scopes(service));
         if let Ok(checked) = tokio::time::timeout(BUCKET_TIMEOUT, check).await {
             unless_inaccessible(checked).with_context(|| format!("cannot use {}", config.url))?;
         }
     }
     if has_local_files(services, world, region) {
-        check_directory(&context.dir, Scope::Files, Access::Write).await.with_context(|| {
-            format!("cannot use {} (`dir` in services.toml)", context.dir.display())
-        })?;
+        check_directory(&context.dir, context.mesh_id, Scope::Files, Access::Write)
+            .await
+            .with_context(|| {
+                format!("cannot use {} (`dir` in services.toml)", context.dir.display())
+            })?;
     }
     Ok(())
 }
 
 /// Checks the format of several scopes without writing anything.
-pub(crate) async fn check_scopes(storage: &Storage, scopes: &[Scope]) -> Result<(), FormatError> {
+pub(crate) async fn check_scopes(
+    storage: &Storage,
+    mesh_id: MeshId,
+    scopes: &[Scope],
+) -> Result<(), FormatError> {
     for &scope in scopes {
-        storage.check_format(scope).await?;
+        storage.check_format(mesh_id, scope).await?;
     }
     Ok(())
 }
@@ -80,9 +88,9 @@ fn unless_inaccessible(checked: Result<(), FormatError>) -> Result<(), FormatErr
 pub(super) fn report_unusable_buckets(services: &Services, context: &ServiceContext) {
     for (service, zone, config) in services.buckets(&context.world, context.node.region) {
         let Ok(storage) = objects::open_bucket(config, &context.egress, zone) else { continue };
-        let bucket = config.url.clone();
+        let (bucket, mesh_id) = (config.url.clone(), context.mesh_id);
         context.tasks.spawn_until_stop("bucket probe", async move {
-            match check_scopes(&storage, scopes(service)).await {
+            match check_scopes(&storage, mesh_id, scopes(service)).await {
                 Ok(()) => {}
                 Err(FormatError::Inaccessible(error)) => {
                     let hint = BUCKET_HINT;

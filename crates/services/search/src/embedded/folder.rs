@@ -52,12 +52,15 @@ impl IndexDir {
         Ok((dir, Some(checkpoint)))
     }
 
-    /// Fails if the directory has an index of another format. A damaged one passes, because the
-    /// service rebuilds it.
-    pub(super) fn check_format(path: &Path) -> Result<(), EngineError> {
+    /// Fails if the directory has an index of another format or mesh. A damaged one passes, because
+    /// the service rebuilds it.
+    pub(super) fn check_format(
+        path: &Path,
+        mesh_id: Option<topology::MeshId>,
+    ) -> Result<(), EngineError> {
         let metadata = Index::open_in_dir(path).and_then(|index| index.load_metas());
         let checkpoint = metadata.ok().and_then(|metadata| metadata.payload);
-        checkpoint.map_or(Ok(()), |checkpoint| Checkpoint::check_format(&checkpoint))
+        checkpoint.map_or(Ok(()), |checkpoint| Checkpoint::check(&checkpoint, mesh_id))
     }
 
     /// Returns the index reader, or `None` before the first commit.

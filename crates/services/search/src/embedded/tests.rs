@@ -85,7 +85,7 @@ async fn nothing_is_created_before_a_commit_and_a_dropped_writer_releases_its_lo
 async fn an_index_with_the_schema_of_another_format_is_not_reported_as_damage() {
     let dir = tempfile::tempdir().unwrap();
     let (node, zone) = ("r1/core/1".parse().unwrap(), wire::ZoneId(1));
-    let check = || check_format(dir.path().to_owned(), &node, zone);
+    let check = || check_format(dir.path().to_owned(), &node, zone, None);
     let indexes = zone_dir(dir.path(), &node, zone);
     let path = indexes.join("0");
     fs::create_dir_all(&path).unwrap();

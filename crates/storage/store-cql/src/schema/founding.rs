@@ -1,68 +1,69 @@
-//! The immutable founding parameters of a zone, stored with its data. A node whose world file has
-//! different values would map the same users to different conversations.
+//! The copies of the mesh's founding record, one in each zone's conditional keyspace. The record is
+//! opaque here.
 
+use scylla::statement::{Consistency, Statement};
+use scylla::value::{CqlValue, Row};
 use wire::ZoneId;
 
-use super::{Schema, SchemaError, SchemaIssue, keyspaces};
-use crate::ScyllaOptions;
-
-/// Returns the statements that create the table and, if the options provide the parameters, insert
-/// its only row.
-pub(super) fn statements(options: &ScyllaOptions, zone: ZoneId, z: &str) -> Vec<String> {
-    let table =
-        format!("CREATE TABLE IF NOT EXISTS {z}.founding (zone int PRIMARY KEY, says text)");
-    let row = founding_record(options, zone).map(|founding_record| {
-        format!("INSERT INTO {z}.founding (zone, says) VALUES ({}, '{founding_record}')", zone.0)
-    });
-    [table].into_iter().chain(row).collect()
-}
-
-fn founding_record(options: &ScyllaOptions, zone: ZoneId) -> Option<&str> {
-    options
-        .founding_params
-        .iter()
-        .find(|(id, _)| *id == zone)
-        .map(|(_, founding_record)| founding_record.as_str())
-}
+use super::tables::FOUNDING;
+use super::{Schema, SchemaError, keyspaces};
 
 impl Schema<'_> {
-    /// Checks that the zone's stored founding parameters match this node's.
-    pub(super) async fn check_founding(
+    /// Returns, in order, the zones under this prefix that have a table for the record. They include
+    /// zones that are not in the options, so that a changed zone ID does not hide the record.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not respond.
+    pub async fn founding_zones(&self) -> Result<Vec<ZoneId>, SchemaError> {
+        let query = "SELECT keyspace_name FROM system_schema.keyspaces";
+        let mut zones = Vec::new();
+        for (keyspace,) in self.read::<(String,)>(query).await? {
+            let number = keyspace.rsplit('_').next().and_then(|number| number.parse().ok());
+            if let Some(zone) = number.map(ZoneId)
+                && keyspaces(self.options, zone).0 == keyspace
+                && self.table_names(&keyspace).await?.iter().any(|name| name == FOUNDING)
+            {
+                zones.push(zone);
+            }
+        }
+        zones.sort_unstable();
+        Ok(zones)
+    }
+
+    /// Reads a zone's copy. Without a quorum it reads one replica, whose copy may be outdated, so
+    /// that a node can start during an outage.
+    ///
+    /// # Errors
+    /// Fails if no replica responds.
+    pub async fn founding(&self, zone: ZoneId) -> Result<Option<String>, SchemaError> {
+        let (ctl, _) = keyspaces(self.options, zone);
+        let query = format!("SELECT record FROM {ctl}.{FOUNDING} WHERE zone = {}", zone.0);
+        let mut rows = self.read::<(String,)>(&query).await;
+        if let Err(SchemaError::Cluster { .. }) = rows {
+            let mut statement = Statement::new(query.as_str());
+            statement.set_consistency(Consistency::One);
+            rows = self.read_with(statement, &query).await;
+        }
+        Ok(rows?.pop().map(|(record,)| record))
+    }
+
+    /// Writes a zone's copy if it still equals `observed`, and returns whether it did.
+    ///
+    /// # Errors
+    /// Fails if the zone has no quorum, or if the outcome is unknown.
+    pub async fn swap_founding(
         &self,
         zone: ZoneId,
-    ) -> Result<Option<SchemaIssue>, SchemaError> {
-        let Some(configured) = founding_record(self.options, zone) else { return Ok(None) };
-        let (_, z) = keyspaces(self.options, zone);
-        let query = format!(
-            "SELECT table_name FROM system_schema.tables WHERE keyspace_name = '{z}' AND table_name = 'founding'"
-        );
-        if self.read::<(String,)>(&query).await?.is_empty() {
-            return Ok(Some(SchemaIssue {
-                problem: format!("table {z}.founding does not exist"),
-                hint: "apply the schema".to_owned(),
-            }));
-        }
-        let rows: Vec<(String,)> =
-            self.read(&format!("SELECT says FROM {z}.founding WHERE zone = {}", zone.0)).await?;
-        Ok(match rows.first() {
-            Some((stored,)) if stored == configured => None,
-            Some((stored,)) => Some(SchemaIssue {
-                problem: format!(
-                    "zone {} was founded with `{stored}`, but the world file specifies `{configured}`",
-                    zone.0
-                ),
-                hint: "restore the original founding_regions and founding_shards: changing them \
-                 would map users to different conversations. Encryption cannot be switched either"
-                    .to_owned(),
-            }),
-            None => Some(SchemaIssue {
-                problem: format!("{z}.founding has no founding parameters for zone {}", zone.0),
-                hint: format!(
-                    "if the world file is correct, run INSERT INTO {z}.founding (zone, \
-                     says) VALUES ({}, '{configured}')",
-                    zone.0
-                ),
-            }),
-        })
+        observed: Option<&str>,
+        record: &str,
+    ) -> Result<bool, SchemaError> {
+        let (ctl, _) = keyspaces(self.options, zone);
+        let write = format!("UPDATE {ctl}.{FOUNDING} SET record = ? WHERE zone = ? IF record = ?");
+        let values = (record, i32::from(zone.0), observed);
+        let response = self.session.query_unpaged(write.as_str(), values).await;
+        let response = response.map_err(|source| super::schema_error(&write, source))?;
+        let row = response.into_rows_result().ok().and_then(|rows| rows.first_row::<Row>().ok());
+        let row = row.ok_or(SchemaError::UnexpectedResult { statement: write })?;
+        Ok(row.columns.first() == Some(&Some(CqlValue::Boolean(true))))
     }
 }

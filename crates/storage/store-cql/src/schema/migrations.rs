@@ -48,8 +48,7 @@ impl Schema<'_> {
     /// A dropped future leaves the schema partly applied, and the next call completes it.
     ///
     /// # Errors
-    /// Fails if the cluster does not execute a statement, or if a zone has other founding
-    /// parameters.
+    /// Fails if the cluster does not execute a statement.
     pub async fn apply(&self) -> Result<Vec<Step>, SchemaError> {
         let (mut applied, mut attempt) = (Vec::new(), 1);
         while let Err(error) = Box::pin(self.apply_missing(&mut applied)).await {
@@ -68,15 +67,7 @@ impl Schema<'_> {
         let dialect = self.dialect().await?;
         for step in self.plan().await? {
             for statement in &step.statements {
-                if !statement.starts_with("INSERT") {
-                    self.change(dialect, statement).await?;
-                } else if !self.versions(step.zone).await?.contains(&step.version) {
-                    // Once a faster run has finished the step, nodes may depend on its rows.
-                    self.execute(statement).await?;
-                }
-            }
-            if let Some(issue) = self.check_founding(step.zone).await? {
-                return Err(SchemaError::Datacenters(issue));
+                self.change(dialect, statement).await?;
             }
             let ((_, z), version) = (keyspaces(self.options, step.zone), step.version);
             self.execute(&format!("INSERT INTO {z}.schema_version (version) VALUES ({version})"))

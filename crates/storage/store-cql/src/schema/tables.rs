@@ -111,8 +111,9 @@ impl Table {
         let ttl = actual.default_time_to_live.and_then(|ttl| u64::try_from(ttl).ok()).unwrap_or(0);
         let expected = self.ttl_secs(options, zone).unwrap_or(0);
         if ttl != expected {
+            let source = if self.name == LOG { "does not match `log_days`: it " } else { "" };
             report(
-                format!("has default_time_to_live = {ttl}, not {expected}"),
+                format!("{source}has default_time_to_live = {ttl}, not {expected}"),
                 format!("default_time_to_live = {expected}"),
             );
         }
@@ -193,6 +194,7 @@ pub(crate) fn row_table_graces(options: &ScyllaOptions, zone: ZoneId) -> Vec<(&'
 }
 
 const LOG: &str = "shard_log";
+pub(super) const FOUNDING: &str = "founding";
 const ROW_TABLES: &str = "row_by_";
 
 const fn table(name: &'static str, columns: &'static str) -> Table {
@@ -217,6 +219,8 @@ pub(super) const TABLES: &[Table] = &[
             "region int, incarnation uuid, node text, beat bigint, broken boolean, PRIMARY KEY (region, incarnation)",
         )
     },
+    // A copy of the mesh's founding record.
+    Table { conditional: true, ..table(FOUNDING, "zone int PRIMARY KEY, record text") },
     // The wrapped encryption keys.
     Table { conditional: true, ..table("key_record", "zone int PRIMARY KEY, record blob") },
     // A row means that the region is failed over.

@@ -1,0 +1,117 @@
+//! The founding record of a local mesh. It is a file in the data directory, with a copy in each
+//! region's directory that omits the tenants of other zones.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use topology::{Founding, World};
+
+use super::{StoredCopy, compare, encode, found};
+
+const FILE: &str = "founding";
+
+/// Compares a world with the record, and returns the record unless the directory is new. Writes
+/// nothing.
+pub(crate) fn check(dir: &Path, world: &World) -> anyhow::Result<Option<Founding>> {
+    // The world may have lost or renamed a region, so it cannot be used to find the replicas.
+    let entries = fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))?;
+    let mut replicas: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    replicas.retain(|path| path.join("format").is_file());
+    replicas.sort();
+    let mut copies = Vec::new();
+    for parent in std::iter::once(dir).chain(replicas.iter().map(PathBuf::as_path)) {
+        let path = parent.join(FILE);
+        let place = path.display().to_string();
+        let bytes = match fs::read(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            bytes => bytes.with_context(|| format!("cannot read {place}"))?,
+        };
+        copies.push(StoredCopy { place, text: String::from_utf8_lossy(&bytes).into_owned() });
+    }
+    ensure!(
+        !copies.is_empty() || replicas.is_empty(),
+        "{} and all its copies are missing: put one back, or restore a backup",
+        dir.join(FILE).display()
+    );
+    compare(&copies, world)
+}
+
+/// Like [`check`], and founds a mesh in a new directory. Returns the record for the world, which
+/// must be [saved](save) before any node starts.
+pub(crate) fn open(dir: &Path, world: &World) -> anyhow::Result<Founding> {
+    if let Some(stored) = check(dir, world)? {
+        return Ok(stored.extended(world));
+    }
+    let record = found(world)?;
+    write(dir, &record)?;
+    Ok(record)
+}
+
+/// Brings all copies up to date. The store must have created the regions' directories.
+pub(crate) fn save(dir: &Path, world: &World, record: &Founding) -> anyhow::Result<()> {
+    write(dir, record)?;
+    for region in &world.regions {
+        // The other regions can run while this one's disk is full or read-only.
+        if let Err(error) = write(&dir.join(&region.name), &record.for_region(world, region.id)) {
+            tracing::warn!(error = format!("{error:#}"), "cannot copy the founding record");
+        }
+    }
+    Ok(())
+}
+
+fn write(dir: &Path, record: &Founding) -> anyhow::Result<()> {
+    let (path, text) = (dir.join(FILE), encode(record));
+    if fs::read(&path).is_ok_and(|found| found == text.as_bytes()) {
+        return Ok(());
+    }
+    auth::private::remove_temp_files(dir)
+        .and_then(|()| auth::private::replace(&path, text.as_bytes()))
+        .with_context(|| format!("cannot write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn founded(world: &World) -> (tempfile::TempDir, Founding) {
+        let dir = tempfile::tempdir().unwrap();
+        let record = open(dir.path(), world).unwrap();
+        for region in &world.regions {
+            fs::create_dir(dir.path().join(&region.name)).unwrap();
+            fs::write(dir.path().join(&region.name).join("format"), "").unwrap();
+        }
+        save(dir.path(), world, &record).unwrap();
+        (dir, record)
+    }
+
+    #[test]
+    fn any_intact_copy_guards_the_data_and_none_is_an_error() {
+        let world = World::default_world();
+        let (dir, record) = founded(&world);
+        let file = |parent: &str| dir.path().join(parent).join(FILE);
+        let error = |world: &World| open(dir.path(), world).unwrap_err().to_string();
+        assert!(!fs::read_to_string(file("us-east")).unwrap().contains("demo-eu"));
+        let mut moved = world.clone();
+        moved.tenants[1].zone = world.zones[0].id;
+        fs::write(file(""), encode(&record).replace("demo-eu", "demo-ev")).unwrap();
+        assert_eq!(open(dir.path(), &world).unwrap().mesh_id, record.mesh_id);
+        assert!(error(&moved).contains(r#"`zone` was "eu" and is now "global""#));
+        for region in &world.regions {
+            fs::remove_file(file(&region.name)).unwrap();
+        }
+        assert!(error(&world).contains("is damaged"));
+        fs::remove_file(file("")).unwrap();
+        assert!(error(&world).contains("are missing"));
+    }
+
+    #[test]
+    fn a_region_of_another_mesh_is_rejected() {
+        let world = World::default_world();
+        let [(own, _), (other, _)] = [(); 2].map(|()| founded(&world));
+        let file = Path::new("us-east").join(FILE);
+        fs::copy(other.path().join(&file), own.path().join(&file)).unwrap();
+        assert!(check(own.path(), &world).unwrap_err().to_string().contains("another mesh"));
+    }
+}
