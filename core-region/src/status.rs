@@ -69,6 +69,8 @@ pub struct ShardStatus {
     pub shard: ShardId,
     /// The ownership stage on this core.
     pub stage: Stage,
+    /// The damage to its log that keeps this core from claiming the shard.
+    pub damage: Option<String>,
     /// The owner of the shard, as known to this core.
     pub owner: Option<NodeId>,
     /// The epoch of the last term in which this core served the shard, or 0 if it never did.
@@ -130,6 +132,7 @@ impl Progress {
         let status = ShardStatus {
             shard,
             stage: Stage::Starting,
+            damage: None,
             owner: None,
             epoch: 0,
             committed: 0,
@@ -158,6 +161,10 @@ impl Progress {
         status.forks = term.forks.len();
         status.shed = &[];
         status.consumers.clear();
+    }
+
+    pub(crate) fn set_damage(&self, damage: Option<String>) {
+        self.status.lock().damage = damage;
     }
 
     pub(crate) fn on_fork_salvaged(&self) {

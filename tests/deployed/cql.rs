@@ -407,16 +407,13 @@ fn applying_the_schema_is_idempotent_and_wrong_settings_are_reported_with_a_fix(
         world.session.query_unpaged(hint("shard_log").as_str(), ()).await.unwrap();
         assert_eq!(schema.check().await.unwrap(), vec![], "the fixes resolve the issues");
         let other = ScyllaOptions {
-            log_retention: vec![(ZoneId(1), Duration::from_secs(7 * 24 * 60 * 60))],
+            log_retention: vec![(ZoneId(1), Duration::from_secs(20 * 24 * 60 * 60))],
             ..options(&world.cluster, RegionId(1), &world.prefix)
         };
         let other = Scylla::connect(other).await.unwrap();
         let issues = other.schema().check().await.unwrap();
-        assert_eq!(issues.len(), 1, "{issues:?}");
-        assert!(
-            issues[0].problem.ends_with("default_time_to_live = 1209600, not 604800"),
-            "{issues:?}"
-        );
+        assert_eq!(issues.len(), 4, "{issues:?}");
+        assert!(issues.iter().all(|it| it.problem.ends_with("`log_days`")), "{issues:?}");
         assert_eq!(schema.founding_zones().await.unwrap()[..2], [ZoneId(1), ZoneId(2)]);
         for (observed, record, is_applied) in
             [(None, "a", true), (None, "b", false), (Some("b"), "c", false), (Some("a"), "d", true)]

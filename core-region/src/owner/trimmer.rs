@@ -1,6 +1,5 @@
 //! Trims the log of a shard in the background, off the commit path. It deletes rows that all
-//! readers have passed and that are older than the zone's `log_days` ([`conversation::trim`]). A
-//! store that expires rows by itself does not need this.
+//! readers have passed and that are older than the zone's `log_days` ([`conversation::trim`]).
 //!
 //! The order of the steps matters:
 //!
@@ -79,7 +78,7 @@ impl Trimmer {
     /// again.
     async fn step(&self) -> Result<bool, StoreError> {
         let CommittedLog { store, shard, .. } = &self.log;
-        let Some(trimmed) = store.trimmed(*shard).await? else { return Ok(false) };
+        let trimmed = store.trimmed(*shard).await?;
         let committed = *self.log.committed.borrow();
         self.frames.set(committed.0.saturating_sub(trimmed.0));
         let retention_ms = u64::try_from(self.retention.as_millis()).unwrap_or(u64::MAX);

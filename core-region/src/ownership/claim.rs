@@ -35,6 +35,13 @@ pub(crate) enum ClaimError {
     Tail(#[from] LogFrameError),
 }
 
+impl ClaimError {
+    /// Returns whether every claim will fail in the same way until the store is repaired.
+    pub(super) fn is_damage(&self) -> bool {
+        matches!(self, Self::Lost(TakeoverError::LogTruncated { .. }) | Self::Tail(_))
+    }
+}
+
 /// An attempt to claim a shard. It retries for as long as the store is unavailable.
 ///
 /// Dropping it before the claim is written leaves the shard unchanged. After that it should run to

@@ -32,6 +32,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before a draining core claims an unserved shard, because the core may be about to stop or
 /// to learn of a successor.
 const ORPHAN_DELAY: Duration = Duration::from_secs(1);
+/// Longest pause between claims of a shard with a damaged log. Each of them uses up an epoch.
+const DAMAGE_BACKOFF_MAX: Duration = Duration::from_secs(3_600);
 
 pub(super) struct RunnerOptions {
     pub(super) shard: ShardId,
@@ -89,6 +91,7 @@ impl Runner {
 
     async fn run_loop(mut self) {
         let stopping = self.shared.tasks.stopping();
+        let mut damage_backoff = Backoff::new(Duration::from_millis(100), DAMAGE_BACKOFF_MAX);
         loop {
             let wanted = stopping.run_until_cancelled(self.wait_until_desired()).await;
             if wanted.is_none() {
@@ -123,9 +126,21 @@ impl Runner {
                 },
                 Err(error) => Some(Err(error)),
             };
+            self.progress.set_damage(None);
             match claimed {
                 None => return self.set_not_owner(None),
-                Some(Ok((acquired, warmup))) => Box::pin(self.serve(acquired, warmup)).await,
+                Some(Ok((acquired, warmup))) => {
+                    damage_backoff.reset();
+                    Box::pin(self.serve(acquired, warmup)).await;
+                }
+                Some(Err(error)) if error.is_damage() => {
+                    self.progress.set_damage(Some(error.to_string()));
+                    self.set_not_owner(self.log_claim_error(&error));
+                    tokio::select! {
+                        _ = stopping.run_until_cancelled(damage_backoff.pause()) => {}
+                        () = wait_until_undesired(&mut self.desired_owner, None) => {}
+                    }
+                }
                 Some(Err(error)) => {
                     self.set_not_owner(self.log_claim_error(&error));
                     stopping.run_until_cancelled(self.backoff.pause()).await;
@@ -163,6 +178,7 @@ impl Runner {
                 DesiredOwner::Other(owner) => self.set_not_owner(Some(owner)),
                 DesiredOwner::Nobody | DesiredOwner::LastResort => self.set_not_owner(None),
             }
+            self.progress.set_damage(None);
             tokio::select! {
                 () = wait_until_orphaned(&self.shared, self.shard), if is_last_resort => return,
                 changed = self.desired_owner.changed() => if changed.is_err() { std::future::pending::<()>().await },

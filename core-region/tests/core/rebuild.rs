@@ -27,7 +27,7 @@ fn single_region_shard(harness: &Harness) -> ShardId {
 }
 
 /// Waits until everything that the owner has acknowledged is projected, then trims the log up to
-/// that point regardless of its readers, as a store cluster does when rows expire.
+/// that point regardless of its readers.
 pub(crate) async fn force_trim(harness: &Harness, shard: ShardId) -> Position {
     let committed = harness.status(&node("r1/core/1"), &shard).committed;
     let store = harness.store(HOME);
@@ -203,4 +203,22 @@ async fn a_region_that_was_down_beyond_the_log_retention_catches_up_completely()
     assert_eq!(replica.changes(id, 0, 1_000).await.unwrap().len(), 302);
     assert_eq!(replica.conversation(id).await, harness.store(HOME).conversation(id).await);
     assert_eq!(replica.inbox_lines(&bob.user, &[id]).await.unwrap()[0].read_seq, 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_whose_log_lacks_committed_frames_is_reported_and_stops_no_other() {
+    let mut harness = Harness::empty(THREE);
+    let (core, shard) = (node("r1/core/1"), single_region_shard(&harness));
+    harness.add(&core);
+    harness.owner(&shard).await;
+    harness.kill(&core);
+    let store = harness.store(HOME);
+    let beyond = Position { epoch: store.lease(shard).await.unwrap().epoch, slot: wire::Slot(9) };
+    store.write_mark(shard, &Mark::Committed, beyond).await.unwrap();
+    harness.add(&core);
+    let damage = eventually("a report", || harness.status(&core, &shard).damage).await;
+    assert!(damage.contains("committed up to slot 9"), "{damage}");
+    harness.owner(&ShardId { durability: Durability::MultiRegion, ..shard }).await;
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    assert!(store.lease(shard).await.unwrap().epoch.0 < 20, "the claims use up the epochs");
 }

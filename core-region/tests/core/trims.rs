@@ -29,7 +29,7 @@ fn shards(harness: &Harness) -> [(ShardId, &'static str); 2] {
 }
 
 async fn trimmed(store: &Arc<dyn Store>, shard: ShardId) -> Slot {
-    store.trimmed(shard).await.unwrap().unwrap()
+    store.trimmed(shard).await.unwrap()
 }
 
 async fn wait_for_trim(store: &Arc<dyn Store>, shard: ShardId, up_to: Slot) {

@@ -44,7 +44,7 @@ const EDITS: &[(Effect, &str, &[&str])] = &[
     ),
     (Refused, "tenant", &["name = 'renamed'", "zone = 'eu'"]),
     (Refused, "issuer", &["user_claim = 'email'", "user_prefix = 'x-'"]),
-    (NeedsSchemaChange, "zone", &["log_days = 7"]),
+    (NeedsSchemaChange, "zone", &["log_days = 18"]),
     (Harmless, "", &["name = 'other'"]),
     (
         Harmless,

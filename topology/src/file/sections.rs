@@ -77,8 +77,7 @@ section! {
         /// unset, only an operator can fail over a region.
         // Detecting a failure takes up to 4 s, and followers poll for replicated rows every 2 s.
         max_rpo_s: Option<u16> = optional("60") in 10..=u16::MAX,
-        /// Days to retain shard log entries that every consumer has read. A failed region must
-        /// return within this time for its unreplicated messages to be recovered.
+        /// Days to retain shard log entries that every consumer has read.
         // Deduplication rows, which recovery needs to detect resent messages, last 30 days.
         log_days: u16 = default("14") in 1..=30,
         /// Days within which deleted, replaced, expired and erased data is removed from every file.

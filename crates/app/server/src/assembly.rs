@@ -216,6 +216,16 @@ impl Node {
         others.peek().is_some() && others.all(|node| reporters.contains(node))
     }
 
+    /// Describes each shard that this core should serve, but whose log is damaged.
+    pub(crate) fn damaged_shards(&self) -> Vec<String> {
+        let Component::Core(core) = &self.component else { return Vec::new() };
+        let describe = |status: core_region::ShardStatus| {
+            let (shard, damage) = (status.shard, status.damage?);
+            Some(format!("shard {shard}: {damage}; see docs/runbooks/shards-unavailable.md"))
+        };
+        core.status().shards.into_iter().filter_map(describe).collect()
+    }
+
     /// Returns the reasons why the node is not ready, based on its own state.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut panicked = self.mesh.panicked();
@@ -231,6 +241,7 @@ impl Node {
                 }
                 let status = core.status();
                 panicked.extend(&status.panicked);
+                problems.extend(self.damaged_shards());
                 if !status.is_settled() {
                     problems.push("shards are being claimed".to_owned());
                 }

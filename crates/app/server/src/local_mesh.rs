@@ -386,7 +386,11 @@ impl LocalWorld {
             // Edges withhold a restored tenant anyway, so a long restore does not fail the start.
             let is_restoring = self.regions.iter().any(|region| region.is_restoring());
             let is_late = started.elapsed() > SERVING_WAIT;
-            if served >= total && (is_late || !is_restoring) {
+            // A damaged shard must not keep the others from serving.
+            let nodes = self.regions.iter().flat_map(|region| region.running_nodes());
+            let damaged: Vec<_> = nodes.flat_map(|node| node.damaged_shards()).collect();
+            if served + damaged.len() >= total && (is_late || !is_restoring) {
+                damaged.iter().for_each(|problem| out::note(format_args!("warning: {problem}")));
                 return Ok(());
             }
             if is_late {

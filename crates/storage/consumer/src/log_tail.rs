@@ -267,8 +267,8 @@ impl LogTail {
     async fn on_missing_row(&mut self, slot: Slot) {
         let projected = self.log.projected.slot();
         let since = *self.missing_since.get_or_insert_with(Instant::now);
-        let trimmed = self.log.store.trimmed(self.log.shard).await.ok().flatten();
-        let is_trimmed = trimmed.is_some_and(|before| slot < before);
+        let trimmed = self.log.store.trimmed(self.log.shard).await;
+        let is_trimmed = trimmed.is_ok_and(|before| slot < before);
         if (is_trimmed || since.elapsed() >= REBUILD_AFTER) && slot < projected {
             let gap = Gap {
                 shard: self.log.shard,

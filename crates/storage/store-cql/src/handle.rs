@@ -260,7 +260,6 @@ impl Log for Handle {
         Ok(out)
     }
 
-    /// Only a purge needs this, because the servers expire old rows ([`schema`](super::schema)).
     async fn trim_log(&self, shard: ShardId, before: Slot) -> Result<(), StoreError> {
         self.delete_log_before(shard, before).await
     }
@@ -269,21 +268,28 @@ impl Log for Handle {
         self.prepare_compaction(request).await
     }
 
-    async fn trimmed(&self, _shard: ShardId) -> Result<Option<Slot>, StoreError> {
-        Ok(None)
+    async fn trimmed(&self, shard: ShardId) -> Result<Slot, StoreError> {
+        Ok(self.select_mark(shard, TRIMMED).await?.unwrap_or_default().slot)
     }
 }
 
-#[boxed_async]
-impl Marks for Handle {
-    async fn write_mark(
+/// The `kind` and `id` of a row in `shard_mark`.
+type MarkKey = (i8, String);
+
+/// The slot before which the log may have been deleted.
+pub(super) const TRIMMED: MarkKey = (9, String::new());
+/// The slot before which every row has been deleted.
+pub(super) const DELETED: MarkKey = (10, String::new());
+
+impl Handle {
+    pub(super) async fn update_mark(
         &self,
         shard: ShardId,
-        mark: &Mark,
+        key: MarkKey,
         position: Position,
     ) -> Result<(), StoreError> {
         let (routing, statements) = self.routing(shard)?;
-        let (kind, id) = mark_key(mark);
+        let (kind, id) = key;
         let (epoch, slot) = (self.signed(position.epoch.0)?, self.signed(position.slot.0)?);
         let mut row = [self.write_time(position)?, epoch, slot].map(CqlValue::BigInt).to_vec();
         let bytes = id.len() + size_of::<Position>();
@@ -293,10 +299,14 @@ impl Marks for Handle {
         self.scylla.write_combined(&routing, Combine::Marks, shard, write).await
     }
 
-    async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError> {
+    pub(super) async fn select_mark(
+        &self,
+        shard: ShardId,
+        key: MarkKey,
+    ) -> Result<Option<Position>, StoreError> {
         let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
-        let (kind, id) = mark_key(mark);
+        let (kind, id) = key;
         let found = self
             .scylla
             .row(&routing, self.bind(&statements.mark, &(home, class, n, kind, id))?)
@@ -306,6 +316,22 @@ impl Marks for Handle {
             slot: Slot(unsigned(slot)),
         };
         Ok(found.map(position))
+    }
+}
+
+#[boxed_async]
+impl Marks for Handle {
+    async fn write_mark(
+        &self,
+        shard: ShardId,
+        mark: &Mark,
+        at: Position,
+    ) -> Result<(), StoreError> {
+        self.update_mark(shard, mark_key(mark), at).await
+    }
+
+    async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError> {
+        self.select_mark(shard, mark_key(mark)).await
     }
 
     async fn cursors(&self, shard: ShardId) -> Result<Vec<(SmolStr, Position)>, StoreError> {
@@ -348,7 +374,7 @@ impl Marks for Handle {
     }
 }
 
-fn mark_key(mark: &Mark) -> (i8, String) {
+fn mark_key(mark: &Mark) -> MarkKey {
     match mark {
         Mark::Checkpoint => (0, String::new()),
         Mark::Committed => (1, String::new()),

@@ -5,16 +5,16 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use store::contract::{Purge, PurgeOutcome, SettledLog, Store as _, StoreError};
 use wire::limits::SLOTS_PER_CHUNK;
-use wire::{RegionId, ShardId, Slot};
+use wire::{Epoch, Position, RegionId, ShardId, Slot};
 
 use super::ScyllaOptions;
-use super::handle::{Handle, shard_key};
+use super::handle::{DELETED, Handle, TRIMMED, shard_key};
 use super::schema::{keyspaces, row_table_graces};
 
 const ROWS_PER_READ: usize = 256;
 /// Added to the timestamp of a trim's tombstone, so that it also covers a late write by a
-/// stalled voter. Cassandra keeps the tombstone for about this long.
-const TOMBSTONE_LEAD: Duration = Duration::from_secs(3 * 60 * 60);
+/// stalled voter. The servers keep the tombstone for at most this long.
+const TOMBSTONE_LEAD: Duration = Duration::from_secs(31 * 24 * 60 * 60);
 
 impl Handle {
     /// Writes one range tombstone for each chunk that still has rows before the slot.
@@ -26,19 +26,30 @@ impl Handle {
         let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
         let last = before.0 / SLOTS_PER_CHUNK;
-        let mut first = last;
-        while first > 0 && !self.read_chunk(shard, first - 1, Slot(0), 1).await?.is_empty() {
-            first -= 1;
-        }
+        let trim_point = Position { epoch: Epoch(0), slot: before };
+        self.update_mark(shard, TRIMMED, trim_point).await?;
+        let first = self.first_undeleted_chunk(shard, last).await?;
         let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default() + TOMBSTONE_LEAD;
         let timestamp_us = self.signed(timestamp.as_secs() * 1_000_000)?;
-        // Oldest first, so that the search above finds what an interrupted call has left.
+        // Oldest first, so that the next search finds what an interrupted call has left.
         for chunk in first..=last {
             let values =
                 (timestamp_us, home, class, n, self.signed(chunk)?, self.signed(before.0)?);
             self.scylla.write(&routing, self.bind(&statements.deletes.before, &values)?).await?;
         }
-        Ok(())
+        self.update_mark(shard, DELETED, trim_point).await
+    }
+
+    async fn first_undeleted_chunk(&self, shard: ShardId, last: u64) -> Result<u64, StoreError> {
+        if let Some(deleted) = self.select_mark(shard, DELETED).await? {
+            return Ok(deleted.slot.0 / SLOTS_PER_CHUNK);
+        }
+        // A restored log begins at a high slot.
+        let mut first = last;
+        while first > 0 && !self.read_chunk(shard, first - 1, Slot(0), 1).await?.is_empty() {
+            first -= 1;
+        }
+        Ok(first)
     }
 
     pub(super) async fn prepare_compaction(

@@ -377,25 +377,6 @@ mod tests {
     }
 
     #[test]
-    fn the_log_ttl_follows_the_configured_retention() {
-        let mut options = options();
-        let ttl = |options: &ScyllaOptions| {
-            let statements = steps(options, Dialect::Cassandra, ZoneId(1)).remove(0).statements;
-            let log = statements.into_iter().find(|it| it.contains(".shard_log")).unwrap();
-            log.split("default_time_to_live = ")
-                .nth(1)
-                .unwrap()
-                .split(' ')
-                .next()
-                .unwrap()
-                .to_owned()
-        };
-        assert_eq!(ttl(&options), (14 * 86_400).to_string());
-        options.log_retention = vec![(ZoneId(1), std::time::Duration::from_secs(2 * 86_400))];
-        assert_eq!(ttl(&options), (2 * 86_400).to_string());
-    }
-
-    #[test]
     fn a_newer_schema_is_accepted_unless_it_has_dropped_this_version() {
         assert_eq!(unsupported_version(&BTreeSet::new()), None, "no schema yet");
         assert_eq!(unsupported_version(&BTreeSet::from([NEWEST, NEWEST + 1])), None);

@@ -164,7 +164,7 @@ layer! {
         fn append(shard: ShardId, at: Position, frame: Bytes) -> ();
         fn read_log(shard: ShardId, from: Slot, limit: usize) -> Vec<LogRow>;
         fn trim_log(shard: ShardId, before: Slot) -> ();
-        fn trimmed(shard: ShardId) -> Option<Slot>;
+        fn trimmed(shard: ShardId) -> Slot;
         fn purge(request: ref & Purge) -> PurgeOutcome;
     }
     Marks to below {

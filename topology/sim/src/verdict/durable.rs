@@ -28,7 +28,7 @@ pub(super) async fn read(
 ) -> Result<Vec<LogFrame>, StoreError> {
     let store = replicas.store(home);
     let starts = store.lease(shard).await?.starts;
-    let mut from = store.trimmed(shard).await?.unwrap_or_default();
+    let mut from = store.trimmed(shard).await?;
     let trimmed = replicas.full_log(shard).into_iter().filter(|row| row.at.slot < from);
     let mut frames: Vec<LogFrame> = trimmed
         .filter(|row| starts.owns(row.at))

@@ -26,8 +26,6 @@ const HOLDS_CURSORS: &str = "push";
 #[derive(Clone, Copy)]
 pub(super) enum Keep {
     All,
-    /// All frames if the store expires them by itself, and otherwise none.
-    Expiring,
     Nothing,
 }
 
@@ -104,12 +102,7 @@ impl Logs {
         if !store::votes::may_trim(&*self.store, shard, &lease, log.end).await.map_err(failed)? {
             return Err(blocked_by(region)("a takeover is in progress"));
         }
-        let keeps_frames = match keep {
-            Keep::All => true,
-            Keep::Expiring => serving.trimmed(shard).await.map_err(failed)?.is_none(),
-            Keep::Nothing => false,
-        };
-        if !keeps_frames && log.end.slot > Slot(0) {
+        if matches!(keep, Keep::Nothing) && log.end.slot > Slot(0) {
             sleep_until(earliest).await;
             serving.trim_log(shard, log.end.slot).await.map_err(failed)?;
         }

@@ -104,7 +104,7 @@ impl<'a> Run<'a> {
     /// Purges everything that can be purged without the operator.
     pub(super) async fn scheduled(mut self) -> Report {
         self.contact_regions().await;
-        Box::pin(self.purge(Keep::Expiring)).await;
+        Box::pin(self.purge(Keep::Nothing)).await;
         self.report()
     }
 

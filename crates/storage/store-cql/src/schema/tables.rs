@@ -12,9 +12,7 @@ use crate::ScyllaOptions;
 /// with the latency of a dead replica.
 const SPECULATIVE_RETRY: &str = "15ms";
 
-/// Cassandra discards hints that are older than `gc_grace_seconds`, so this equals its default
-/// hint window instead of zero.
-const GC_GRACE_SECS: i32 = 3 * 60 * 60;
+const DAY_SECS: u64 = 24 * 60 * 60;
 
 /// Makes ScyllaDB follow `gc_grace_seconds`, whether or not the table has been repaired.
 const GC_AFTER_GRACE: &str = "tombstone_gc = {'mode': 'timeout'}";
@@ -25,16 +23,11 @@ pub(super) struct Table {
     pub(super) columns: &'static str,
     /// Default TTL of the rows, in days.
     ttl_days: Option<u32>,
-    with: &'static str,
 }
 
 impl Table {
-    /// Returns the table's TTL in seconds. The world file sets the TTL of the log
-    /// ([`ScyllaOptions::log_retention`]).
-    fn ttl_secs(&self, options: &ScyllaOptions, zone: ZoneId) -> Option<u64> {
-        let log = options.log_retention.iter().find(|(id, _)| self.name == LOG && *id == zone);
-        log.map(|(_, retention)| retention.as_secs())
-            .or(self.ttl_days.map(|days| u64::from(days) * 24 * 60 * 60))
+    fn ttl_secs(&self) -> Option<u64> {
+        self.ttl_days.map(|days| u64::from(days) * DAY_SECS)
     }
 
     pub(super) fn qualified_name(&self, options: &ScyllaOptions, zone: ZoneId) -> String {
@@ -56,25 +49,15 @@ impl Table {
         zone: ZoneId,
     ) -> String {
         let mut with = vec![format!("speculative_retry = '{SPECULATIVE_RETRY}'")];
-        with.extend(
-            self.ttl_secs(options, zone).map(|ttl| format!("default_time_to_live = {ttl}")),
-        );
-        with.extend(self.only_expires().then(|| expiry_option(dialect)));
+        with.extend(self.ttl_secs().map(|ttl| format!("default_time_to_live = {ttl}")));
         with.extend(self.keeps_removals().then(|| removal_option(options, zone)));
         with.extend(self.needs_gc_mode(dialect).then(|| GC_AFTER_GRACE.to_owned()));
-        with.extend((!self.with.is_empty()).then(|| self.with.to_owned()));
         with.join(" AND ")
-    }
-
-    /// Returns whether tombstones may be dropped early, because every replica expires its own copy
-    /// of a row.
-    fn only_expires(&self) -> bool {
-        self.ttl_days.is_some() && !self.conditional && !self.keeps_removals()
     }
 
     /// Returns whether only a tombstone keeps a replay or a repair from restoring a removed row.
     fn keeps_removals(&self) -> bool {
-        self.name.starts_with(ROW_TABLES)
+        self.name == LOG || self.name.starts_with(ROW_TABLES)
     }
 
     /// Returns whether the table needs [`GC_AFTER_GRACE`]. In ScyllaDB's default mode, a repair
@@ -109,18 +92,14 @@ impl Table {
             );
         }
         let ttl = actual.default_time_to_live.and_then(|ttl| u64::try_from(ttl).ok()).unwrap_or(0);
-        let expected = self.ttl_secs(options, zone).unwrap_or(0);
+        let expected = self.ttl_secs().unwrap_or(0);
         if ttl != expected {
-            let source = if self.name == LOG { "does not match `log_days`: it " } else { "" };
             report(
-                format!("{source}has default_time_to_live = {ttl}, not {expected}"),
+                format!("has default_time_to_live = {ttl}, not {expected}"),
                 format!("default_time_to_live = {expected}"),
             );
         }
-        if self.only_expires() && !actual.drops_expired_rows(dialect) {
-            report("keeps expired rows on disk".to_owned(), expiry_option(dialect));
-        }
-        if self.needs_gc_mode(dialect) && actual.drops_expired_rows(dialect) {
+        if self.needs_gc_mode(dialect) && actual.has_gc_mode("immediate") {
             report("drops removals immediately".to_owned(), GC_AFTER_GRACE.to_owned());
         }
         if self.needs_gc_mode(dialect) && self.keeps_removals() && actual.has_gc_mode("repair") {
@@ -129,7 +108,7 @@ impl Table {
         let grace = actual.gc_grace_seconds.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
         if self.keeps_removals() && grace <= log_secs(options, zone) {
             report(
-                format!("has gc_grace_seconds = {grace}, which does not exceed log_days"),
+                format!("has gc_grace_seconds = {grace}, which does not exceed `log_days`"),
                 removal_option(options, zone),
             );
         }
@@ -148,13 +127,6 @@ pub(super) struct ExistingTable {
 }
 
 impl ExistingTable {
-    fn drops_expired_rows(&self, dialect: Dialect) -> bool {
-        match dialect {
-            Dialect::Cassandra => self.gc_grace_seconds.is_some_and(|it| it <= GC_GRACE_SECS),
-            Dialect::Scylla { .. } => self.has_gc_mode("immediate"),
-        }
-    }
-
     fn has_gc_mode(&self, mode: &str) -> bool {
         // The extension is a serialized map of strings, in which only the mode is a word.
         let extension = self.extensions.as_ref().and_then(|it| it.get("tombstone_gc"));
@@ -162,25 +134,15 @@ impl ExistingTable {
     }
 }
 
-/// Returns the table option that lets compaction drop expired rows promptly. By default, Cassandra
-/// keeps them for 10 more days, and ScyllaDB until the next repair.
-fn expiry_option(dialect: Dialect) -> String {
-    match dialect {
-        Dialect::Cassandra => format!("gc_grace_seconds = {GC_GRACE_SECS}"),
-        Dialect::Scylla { .. } => "tombstone_gc = {'mode': 'immediate'}".to_owned(),
-    }
-}
-
 fn log_secs(options: &ScyllaOptions, zone: ZoneId) -> u64 {
-    let log = TABLES.iter().find(|table| table.name == LOG);
-    log.and_then(|log| log.ttl_secs(options, zone)).expect("the log has a TTL")
+    let configured = options.log_retention.iter().find(|(id, _)| *id == zone);
+    configured.map_or(14 * DAY_SECS, |(_, retention)| retention.as_secs())
 }
 
 /// Returns how long a removal is kept. It outlives every frame that could write its row again, and
 /// leaves at least the servers' default of 10 days for a repair.
 fn removal_secs(options: &ScyllaOptions, zone: ZoneId) -> u64 {
-    const DAY: u64 = 24 * 60 * 60;
-    (log_secs(options, zone) + DAY).max(10 * DAY)
+    (log_secs(options, zone) + DAY_SECS).max(10 * DAY_SECS)
 }
 
 fn removal_option(options: &ScyllaOptions, zone: ZoneId) -> String {
@@ -189,7 +151,7 @@ fn removal_option(options: &ScyllaOptions, zone: ZoneId) -> String {
 
 /// Returns the tables of projection rows, each with its normal `gc_grace_seconds`.
 pub(crate) fn row_table_graces(options: &ScyllaOptions, zone: ZoneId) -> Vec<(&'static str, u64)> {
-    let tables = TABLES.iter().filter(|table| table.keeps_removals());
+    let tables = TABLES.iter().filter(|table| table.name.starts_with(ROW_TABLES));
     tables.map(|table| (table.name, removal_secs(options, zone))).collect()
 }
 
@@ -198,7 +160,7 @@ pub(super) const FOUNDING: &str = "founding";
 const ROW_TABLES: &str = "row_by_";
 
 const fn table(name: &'static str, columns: &'static str) -> Table {
-    Table { conditional: false, name, columns, ttl_days: None, with: "" }
+    Table { conditional: false, name, columns, ttl_days: None }
 }
 
 pub(super) const TABLES: &[Table] = &[
@@ -233,18 +195,13 @@ pub(super) const TABLES: &[Table] = &[
         "shard_fence",
         "home int, class tinyint, grp int, n int, epoch bigint, PRIMARY KEY ((home, class, grp), n)",
     ),
-    // The write timestamp is the wall-clock time. A row is only ever written with the same content,
-    // and compaction drops whole days at once.
-    Table {
-        ttl_days: Some(14),
-        with: "compaction = {'class': 'TimeWindowCompactionStrategy', 'compaction_window_unit': 'DAYS', \
-               'compaction_window_size': 1}",
-        ..table(
-            LOG,
-            "home int, class tinyint, n int, chunk bigint, slot bigint, epoch bigint, frame blob, \
-             PRIMARY KEY ((home, class, n, chunk), slot, epoch)",
-        )
-    },
+    // The write timestamp is the wall-clock time. A row is only ever written with the same content.
+    // The rows must have no TTL: until they are projected, they are the only copy of their changes.
+    table(
+        LOG,
+        "home int, class tinyint, n int, chunk bigint, slot bigint, epoch bigint, frame blob, \
+         PRIMARY KEY ((home, class, n, chunk), slot, epoch)",
+    ),
     // The write timestamp is the row's `as_of_ms`.
     table(
         "fresh_as_of",
@@ -285,21 +242,6 @@ mod tests {
 
     use super::*;
 
-    fn hints(dialect: Dialect, gc_grace_seconds: i32, mode: Option<&str>) -> Vec<String> {
-        let extension = |mode| format!("\x02\0\0\0\x04\0\0\0mode\x06\0\0\0{mode}").into_bytes();
-        let actual = ExistingTable {
-            speculative_retry: Some("15.00ms".into()),
-            default_time_to_live: Some(14 * 86_400),
-            gc_grace_seconds: Some(gc_grace_seconds),
-            extensions: mode.map(|mode| [("tombstone_gc".to_owned(), extension(mode))].into()),
-            ..ExistingTable::default()
-        };
-        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
-        let log = TABLES.iter().find(|table| table.name == LOG).unwrap();
-        let issues = log.check("log", &actual, &options, dialect, ZoneId(1));
-        issues.into_iter().map(|issue| issue.hint).collect()
-    }
-
     #[test]
     fn a_table_that_drops_removals_before_the_log_expires_is_reported() {
         let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
@@ -323,7 +265,7 @@ mod tests {
         let actual = ExistingTable {
             speculative_retry: Some("15ms".into()),
             default_time_to_live: Some(30 * 86_400),
-            gc_grace_seconds: Some(GC_GRACE_SECS),
+            gc_grace_seconds: Some(10_800),
             extensions: Some([("tombstone_gc".to_owned(), b"immediate".to_vec())].into()),
             ..ExistingTable::default()
         };
@@ -357,15 +299,12 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_keeps_expired_rows_is_reported() {
-        let scylla = Dialect::Scylla { tablets_enforced: false };
-        assert!(hints(scylla, 864_000, Some("immediate")).is_empty());
-        for mode in [Some("repair"), Some("timeout"), None] {
-            let expected = "ALTER TABLE log WITH tombstone_gc = {'mode': 'immediate'}";
-            assert_eq!(hints(scylla, 864_000, mode), [expected]);
-        }
-        assert!(hints(Dialect::Cassandra, GC_GRACE_SECS, None).is_empty());
-        let expected = "ALTER TABLE log WITH gc_grace_seconds = 10800";
-        assert_eq!(hints(Dialect::Cassandra, 864_000, None), [expected]);
+    fn a_log_whose_rows_expire_is_reported() {
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let log = TABLES.iter().find(|table| table.name == LOG).unwrap();
+        assert!(!log.create(&options, Dialect::Cassandra, ZoneId(1)).contains("time_to_live"));
+        let actual = ExistingTable { default_time_to_live: Some(60), ..ExistingTable::default() };
+        let issues = log.check("log", &actual, &options, Dialect::Cassandra, ZoneId(1));
+        assert!(issues.iter().any(|it| it.hint == "ALTER TABLE log WITH default_time_to_live = 0"));
     }
 }

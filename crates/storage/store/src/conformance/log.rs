@@ -131,11 +131,9 @@ async fn a_trim_is_permanent_and_reaches_every_region(fixture: &Fixture<'_>) {
         for slot in 0..20 {
             store.append(shard, at(1, slot), frame("old")).await.expect("appended");
         }
-        let records_trims = store.trimmed(shard).await.expect("read").is_some();
         for (before, expected) in [(10, 10), (4, 10), (12, 12)] {
             store.trim_log(shard, Slot(before)).await.expect("trimmed");
-            let expected = records_trims.then_some(Slot(expected));
-            assert_eq!(fixture.store(2).trimmed(shard).await, Ok(expected));
+            assert_eq!(fixture.store(2).trimmed(shard).await, Ok(Slot(expected)));
         }
         // Simulates a late write, or a row from a replica that was offline.
         store.append(shard, at(1, 5), frame("old")).await.expect("accepted and discarded");

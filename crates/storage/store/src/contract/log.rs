@@ -42,9 +42,8 @@ pub trait Log: Send + Sync {
     /// because a takeover cannot distinguish a trimmed row from a gap.
     async fn trim_log(&self, shard: ShardId, before: Slot) -> Result<(), StoreError>;
 
-    /// Returns the slot before which the log is trimmed, or `None` if this store expires rows
-    /// automatically and needs no trimming.
-    async fn trimmed(&self, shard: ShardId) -> Result<Option<Slot>, StoreError>;
+    /// Returns the slot before which the log is trimmed. No row disappears in any other way.
+    async fn trimmed(&self, shard: ShardId) -> Result<Slot, StoreError>;
 
     /// Deletes from the files of all replicas of a zone what no read returns: trimmed and void log
     /// rows, overwritten and removed projection rows, and expired dedupe rows. The store keeps

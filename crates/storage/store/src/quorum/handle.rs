@@ -269,10 +269,10 @@ impl<R: Replicas> Log for Coordinator<R> {
         self.put(shard, vec![cell], Sync::Disk(shard.durability)).await
     }
 
-    async fn trimmed(&self, shard: ShardId) -> Result<Option<Slot>, StoreError> {
+    async fn trimmed(&self, shard: ShardId) -> Result<Slot, StoreError> {
         let quorum = self.quorum(shard)?;
         let found = self.read_cell(&quorum, Table::Mark, &trimmed_key(shard)).await?;
-        Ok(Some(found.map_or(Slot(0), |stored| stored.stamp.slot)))
+        Ok(found.map_or(Slot(0), |stored| stored.stamp.slot))
     }
 
     async fn purge(&self, request: &Purge) -> Result<PurgeOutcome, StoreError> {

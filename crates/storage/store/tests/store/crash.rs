@@ -200,7 +200,7 @@ async fn check(
         }
         let stored: BTreeSet<u64> = rows.iter().map(|row| row.at.slot.0).collect();
         let trimmed = store.trimmed(shard(regions, n)).await.map_err(|error| error.to_string())?;
-        let trimmed = trimmed.unwrap_or_default().0;
+        let trimmed = trimmed.0;
         let head = acknowledged.range((n, 0)..=(n, u64::MAX)).last().map_or(0, |&(_, slot)| slot);
         if trimmed > 0 && trimmed + RETAINED_ROWS > head {
             return Err(format!("shard {n} is trimmed up to {trimmed}, but its head is {head}"));

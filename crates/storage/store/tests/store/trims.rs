@@ -95,7 +95,7 @@ async fn a_replica_that_lost_an_unsynced_trim_in_a_power_failure_trims_again() {
         simulated.restart(region);
         simulated.repair(region);
     }
-    assert_eq!(store.trimmed(MULTI_REGION).await, Ok(Some(Slot(40))));
+    assert_eq!(store.trimmed(MULTI_REGION).await, Ok(Slot(40)));
     assert_eq!(slots(&store).await, (40..50).collect::<Vec<_>>());
     assert_eq!(
         simulated.full_log(MULTI_REGION).len(),
