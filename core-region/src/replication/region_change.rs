@@ -71,10 +71,11 @@ pub async fn handover_pending(
     zone: &Zone,
     region: RegionId,
 ) -> Result<Option<String>, StoreError> {
-    if !store.failed_over(zone.id).await?.contains(&region) {
+    let shards = single_region_shards(world, zone);
+    if !shards.is_empty() && !store.failed_over(zone.id).await?.contains(&region) {
         return Ok(Some(format!("the region is not failed over in zone {}", zone.name)));
     }
-    for shard in single_region_shards(world, zone) {
+    for shard in shards {
         let lease = store.lease(shard).await?;
         if lease.acting.is_some_and(|acting| acting.region == region)
             || lease.owner.is_some_and(|owner| owner.region == region)

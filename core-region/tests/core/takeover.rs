@@ -93,13 +93,14 @@ async fn a_new_owner_stops_dedupe_lookups_for_new_sends_and_still_detects_retrie
 
 #[tokio::test(start_paused = true)]
 async fn a_shard_is_handed_over_and_back_without_errors() {
-    let mut harness = Harness::empty(ONE);
+    // Of these shards, only the third is placed on the second core.
+    let mut harness = Harness::empty(&ONE.replace("shards = 2", "shards = 3"));
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
     harness.add(&first);
     harness.wait_for_owners().await;
     let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
-    let shards = [harness.shard(1, 0), harness.shard(1, 1)];
+    let shards = [harness.shard(1, 0), harness.shard(1, 2)];
     let ids = shards.map(|shard| edge.group_in(shard));
     for id in ids {
         edge.create(&ann, id, &[]).await;
@@ -122,7 +123,7 @@ async fn a_shard_is_handed_over_and_back_without_errors() {
     let draining = harness.cores[&first].core.clone();
     draining.drain().await;
     harness.wait_for_owners().await;
-    assert_eq!((shares(&harness, &first), shares(&harness, &second)), (0, 2));
+    assert_eq!((shares(&harness, &first), shares(&harness, &second)), (0, 3));
     draining.undrain();
     eventually("the first core to get its share back", || {
         (shares(&harness, &first) == expected_share(&harness, &first)).then_some(())
