@@ -13,7 +13,7 @@ use tasks::Backoff;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tracing::Instrument;
-use wire::{NodeId, NodeRole, ShardId};
+use wire::{Durability, NodeId, NodeRole, ShardId};
 
 use super::claim::{Claim, ClaimError};
 use super::fast_claim::Acquired;
@@ -229,17 +229,31 @@ impl Runner {
         metrics::histogram!("hearth_takeover_step_seconds", "step" => "wait")
             .record(started_at.elapsed());
         let claimant = fence_mode::claimant(shared, shard).await;
-        let (store, node) = (shared.store.clone(), shared.node.clone());
-        Claim::new(store, shard, node, claimant, restore.era, lease)?.prepare().await
+        loop {
+            let (store, node) = (shared.store.clone(), shared.node.clone());
+            let claim = Claim::new(store, shard, node, claimant, restore.era, lease.take())?;
+            tokio::select! {
+                biased;
+                prepared = claim.prepare() => return prepared,
+                // The shard was released, so the wait for a timed lease is no longer needed.
+                Some(_) = handoff.recv() => {}
+            }
+        }
     }
 
     /// Breaks a deadlock in which a live process keeps renewing its timed lease but no longer
     /// serves the shard. This happens if its release was not confirmed or it was restarted during a
     /// claim, and on all cores of a failed-over region. While this core waits for that lease, it
-    /// requests that the holder reclaim the shard and hand it over.
+    /// requests that the holder reclaim the shard and hand it over. A dead owner will not release
+    /// the shard, so its neighbour is asked without that wait.
     async fn request_release(shared: &OwnershipOptions, shard: ShardId) -> Infallible {
+        let mut may_request_early = shard.durability == Durability::Region;
         loop {
-            tokio::time::sleep(2 * shared.limits.lease.claim_wait()).await;
+            tokio::select! {
+                () = tokio::time::sleep(2 * shared.limits.lease.claim_wait()) => {}
+                () = wait_until_owner_is_dead(shared, shard), if may_request_early => {}
+            }
+            may_request_early = false;
             let Ok(lease) = shared.store.lease(shard).await else { continue };
             let is_alive = |node: &NodeId| {
                 *node != shared.node && shared.mesh.membership().borrow().is_alive(node)
@@ -331,6 +345,17 @@ async fn wait_until_orphaned(shared: &OwnershipOptions, shard: ShardId) {
         }
         tokio::time::sleep(ORPHAN_DELAY).await;
     }
+}
+
+/// Resolves when the owner in the lease row is dead. An ordinary claim ends before the row is read.
+async fn wait_until_owner_is_dead(shared: &OwnershipOptions, shard: ShardId) {
+    tokio::time::sleep(ORPHAN_DELAY).await;
+    let owner = shared.store.lease(shard).await.ok().and_then(|lease| lease.owner);
+    let Some(owner) = owner.filter(|owner| *owner != shared.node) else {
+        return std::future::pending().await;
+    };
+    // The channel closes only when the core stops.
+    let _ = shared.mesh.membership().wait_for(|membership| !membership.is_alive(&owner)).await;
 }
 
 /// Reads the lease row, unless this core has voted for an owner that is now dead.

@@ -16,7 +16,7 @@ use wire::{
 };
 
 use super::edge::{Edge, ack, actor, newest, send, user, vers};
-use super::harness::{DEADLINE, Harness, THREE, eventually, node};
+use super::harness::{DEADLINE, Harness, THREE, TWO_AT_HOME, eventually, node};
 use super::moves::{recv_redirect, redirect_for};
 use super::store_shim::StoreShim;
 
@@ -674,4 +674,22 @@ async fn a_failback_rejects_a_drained_region_and_waits_for_a_restarting_one() {
     add(&mut harness, &home);
     core.fail_back(HOME).await.unwrap();
     assert_eq!(harness.owner(&shard).await, home);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_planned_failover_just_after_the_death_of_an_owner_waits_for_no_lease() {
+    let mut harness = Harness::empty(TWO_AT_HOME);
+    // The failover times out long before such a lease expires.
+    let clocks = ClockError { rate_ppm_max: 1_000, granularity: Duration::from_millis(1) };
+    let lease = Timing::new(Duration::from_secs(600), Duration::from_secs(1), clocks).unwrap();
+    for core in ["r1/core/1", "r1/core/2", "r2/core/1", "r3/core/1"].map(node) {
+        harness.add_with(&core, harness.store(core.region), Limits { lease, ..limits() });
+    }
+    let shard = ShardId { durability: wire::Durability::Region, ..harness.shard(1, 0) };
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let owner = harness.owner(&shard).await;
+    harness.kill(&owner);
+    let report = harness.cores[&node("r2/core/1")].core.fail_over(HOME, false).await.unwrap();
+    assert!(report.planned, "{report:?}");
+    assert_eq!(harness.owner(&shard).await.region, AWAY);
 }
