@@ -23,7 +23,7 @@ async fn dev_login(edge: &str, headers: &str) -> u16 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_development_login_refuses_proxied_requests_and_unknown_roles() {
-    let mesh = Mesh::up_with(&["--world", "one-region"]);
+    let mut mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     for host in ["localhost", "LOCALHOST:80", "127.0.0.1:1", "[::1]:1"] {
         assert_eq!(dev_login(&edge, &format!("host: {host}")).await, 200, "{host}");
@@ -52,10 +52,14 @@ async fn the_development_login_refuses_proxied_requests_and_unknown_roles() {
     let typo = json!({"user": "ann", "roles": ["admin"]});
     assert_eq!(http::post(&edge, "/v1/dev/token", "", typo).await.code(), "bad_request");
     assert_eq!(mesh.run(&["token", "--user", "ann", "--role", "admin"]).status.code(), Some(2));
+
+    mesh.kill_9();
+    mesh.start_adding(&["--no-dev-login"]);
+    assert_eq!(dev_login(&mesh.edge(&mesh.regions()[0]), "host: localhost").await, 404);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_configured_issuer_grants_roles_and_the_development_login_can_be_disabled() {
+async fn only_a_configured_issuer_grants_roles_and_it_disables_the_development_login() {
     let seed = [7; 32];
     let key = ring::signature::Ed25519KeyPair::from_seed_unchecked(&seed).unwrap();
     let encode = |bytes: &[u8]| data_encoding::BASE64URL_NOPAD.encode(bytes);
@@ -72,7 +76,7 @@ async fn only_a_configured_issuer_grants_roles_and_the_development_login_can_be_
     let world = tempfile::NamedTempFile::new().unwrap();
     let text = [load_world("one-region"), issuer("guest", ""), issuer("staff", staff)].concat();
     std::fs::write(world.path(), text).unwrap();
-    let mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap(), "--no-dev-login"]);
+    let mut mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
     let edge = mesh.edge(&mesh.regions()[0]);
 
     let token = |name: &str| {
@@ -99,4 +103,8 @@ async fn only_a_configured_issuer_grants_roles_and_the_development_login_can_be_
     assert_eq!(config["dev_login"], false);
     assert!(config.get("dev_tenants").is_none());
     assert_eq!(dev_login(&edge, "host: localhost").await, 404);
+
+    mesh.kill_9();
+    mesh.start_adding(&["--dev-login"]);
+    assert_eq!(dev_login(&mesh.edge(&mesh.regions()[0]), "host: localhost").await, 200);
 }

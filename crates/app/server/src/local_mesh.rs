@@ -90,8 +90,11 @@ pub struct Options {
     /// Disable push, search, media, hooks, moderation and compliance (erasure, retention and purges)
     #[arg(long, conflicts_with = "services")]
     no_services: bool,
-    /// Disable the development login, which gives local clients a token for any user. `hearth
-    /// token` still works
+    /// Enable the development login although the world has an issuer. It gives every client that
+    /// connects over loopback, even through a proxy, a token for any user and role
+    #[arg(long, conflicts_with = "no_dev_login")]
+    dev_login: bool,
+    /// Disable the development login although the world has no issuer. `hearth token` still works
     #[arg(long)]
     no_dev_login: bool,
     /// Export traces to this OTLP/HTTP collector, such as `http://127.0.0.1:4318`
@@ -149,6 +152,8 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     let mut services = Services::read(options.services.as_deref())?;
     services.egress.is_local_mesh = true;
     let services = if options.no_services { services } else { services.with_defaults() };
+    // A world with an issuer has real users, and a local proxy makes each of them a loopback peer.
+    let has_issuer = world.tenants.iter().any(|tenant| !tenant.providers.is_empty());
     let settings = ResourceOptions {
         limits,
         services,
@@ -156,7 +161,7 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
         world_file: options.world.as_deref(),
         wan: *wan,
         tls: *tls,
-        dev_login: !options.no_dev_login,
+        dev_login: options.dev_login || !(has_issuer || options.no_dev_login),
         accept_loss,
         redis,
     };

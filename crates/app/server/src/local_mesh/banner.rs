@@ -14,7 +14,11 @@ use super::LocalWorld;
 /// # Errors
 /// Fails if stdout cannot be written.
 pub(super) fn print(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::Result<()> {
-    pages(local)?;
+    if mesh.resources.dev_login.is_some() {
+        pages(local)?;
+    } else {
+        out::line("\n  Hearth is up. The development login is off; --dev-login enables it.")?;
+    }
     overview(mesh, local, dir, wan)?;
     commands(local)
 }
