@@ -135,10 +135,11 @@ impl Scenario {
     }
 }
 
-/// Requests an erasure.
+/// Requests an erasure, and returns the fields that [`show`] also returns.
 pub async fn request(admin: &User, target: Value) -> Value {
-    let response = admin.request("POST", "/v1/erasures", target).await;
+    let mut response = admin.request("POST", "/v1/erasures", target).await;
     assert_eq!(response.status, 202, "{}", response.body);
+    response.body.as_object_mut().unwrap().remove("unknown_user_ids");
     response.body
 }
 

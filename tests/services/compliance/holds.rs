@@ -4,6 +4,7 @@ mod erasures;
 mod object_lock;
 mod outages;
 mod takeouts;
+mod unknown_users;
 
 use std::collections::BTreeMap;
 use std::fs;

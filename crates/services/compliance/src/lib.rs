@@ -21,6 +21,7 @@ mod scrubber;
 mod signing;
 mod steps;
 mod takeout;
+mod unknown_users;
 mod verify;
 mod zone_scan;
 

@@ -13,8 +13,8 @@ use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 use super::ledger::{self, Milestone};
 use super::records::{Listed, Record, Records};
 use super::{READS_MAX, gate, job, no_tenant, zone_of};
-use crate::Shared;
 use crate::erasure_queue::{Counts, ErasureId, Job, Queue, Request, not_found};
+use crate::{Shared, unknown_users};
 
 const READERS: &[&str] = &["tenant_admin", "compliance"];
 /// Set by an edge on the calls of an erased user.
@@ -76,6 +76,11 @@ struct Erasure {
     /// Data retained by design: `audit`, `reports` or `legal_hold`.
     kept: Vec<&'static str>,
     attestations: Vec<Attestation>,
+    /// The named ids of which the tenant has no trace. Only in the response to `POST`, and absent
+    /// if an outage prevented the check.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Vec<String>>"))]
+    unknown_user_ids: Option<Vec<UserId>>,
 }
 
 /// `hidden` means that the API no longer returns the data, and `purged` that no region stores it.
@@ -127,7 +132,7 @@ impl Api<'_> {
             let message = "this tenant does not allow users to erase their own accounts";
             return Err(Refusal::new(ErrorCode::Forbidden, message));
         }
-        self.accept(self.user_job(user.clone())?, user).await
+        Ok(Reply::json(202, &self.accept(self.user_job(user.clone())?, user).await?))
     }
 
     async fn create(&self, mut call: Call) -> Result<Reply, Refusal> {
@@ -143,7 +148,9 @@ impl Api<'_> {
                 return Err(bad_request("exactly one of user_id and conversation_id is required"));
             }
         };
-        self.accept(job, by).await
+        let named = job.user.iter().cloned().collect();
+        let unknown_user_ids = unknown_users::find(self.shared, self.tenant, named).await;
+        Ok(Reply::json(202, &Erasure { unknown_user_ids, ..self.accept(job, by).await? }))
     }
 
     fn user_job(&self, user: UserId) -> Result<Job, Refusal> {
@@ -174,10 +181,10 @@ impl Api<'_> {
     }
 
     /// Queues the job before any other write, so that it completes an interrupted request.
-    async fn accept(&self, job: Job, by: UserId) -> Result<Reply, Refusal> {
+    async fn accept(&self, job: Job, by: UserId) -> Result<Erasure, Refusal> {
         let (shared, tenant, id) = (self.shared, self.tenant, job.request.erasure_id.clone());
         if let Some(record) = self.records().get(&id).await?.filter(|it| it.hidden_ms.is_some()) {
-            return Ok(Reply::json(202, &self.view(&id, record).await?));
+            return self.view(&id, record).await;
         }
         let job = Queue::new(shared, tenant).add(Job { by: Some(by), ..job }).await?;
         let record = job::announce(shared, tenant, &job).await?;
@@ -187,7 +194,7 @@ impl Api<'_> {
         {
             return Err(failed.into());
         }
-        Ok(Reply::json(202, &self.view(&id, record).await?))
+        self.view(&id, record).await
     }
 
     async fn show(&self, call: Call) -> Result<Reply, Refusal> {
@@ -260,6 +267,7 @@ impl Api<'_> {
             counts: record.counts,
             kept,
             attestations: attestations.collect(),
+            unknown_user_ids: None,
         })
     }
 

@@ -12,7 +12,7 @@ use wire::ids::is_unprintable;
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
 use super::{Action, Hold, Phase, Scope, find, key, live, not_found, table, vault};
-use crate::Shared;
+use crate::{Shared, unknown_users};
 
 const IDS_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 255;
@@ -51,6 +51,11 @@ pub(crate) struct LegalHold {
     subjects: Vec<String>,
     /// The named conversations.
     conversation_ids: Vec<String>,
+    /// The named ids of which the tenant has no trace. Only in the response to `POST`, and absent
+    /// if an outage prevented the check.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Vec<String>>"))]
+    unknown_user_ids: Option<Vec<UserId>>,
 }
 
 /// A hold is `placing` until it has copied the existing content.
@@ -114,7 +119,9 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
         unaudited: vec![Action { name: "legal_hold.place".into(), by: actor.user, ts_ms }],
     };
     table(shared, tenant).put(&key(&hold.id), &hold).await?;
-    Ok(Reply::json(202, &LegalHold::new(hold, &scope)))
+    let named = request.user_ids.iter().filter_map(|id| UserId::new(id).ok()).collect();
+    let unknown_user_ids = unknown_users::find(shared, tenant, named).await;
+    Ok(Reply::json(202, &LegalHold { unknown_user_ids, ..LegalHold::new(hold, &scope) }))
 }
 
 async fn release(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
@@ -144,6 +151,7 @@ impl LegalHold {
             placed_ms: hold.placed_ms,
             subjects: scope.users.keys().map(ToString::to_string).collect(),
             conversation_ids: scope.conversations.iter().map(ToString::to_string).collect(),
+            unknown_user_ids: None,
         }
     }
 }

@@ -17,7 +17,7 @@ use wire::{ErrorCode, Subject, TenantId, UserId};
 use super::{
     DAY_MS, ID_PREFIX, Input, Origin, Phase, Takeout, find, latest_key, prefix, random_hex, table,
 };
-use crate::Shared;
+use crate::{Shared, unknown_users};
 
 const URL_TTL_MS: u64 = 5 * 60 * 1000;
 const DOWNLOAD_BYTES_PER_SECOND: u64 = 16 << 20;
@@ -50,6 +50,11 @@ pub(crate) struct TakeoutPayload {
     /// When the archive is deleted, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     kept_until_ms: Option<u64>,
+    /// The named ids of which the tenant has no trace. Only in the response to `POST`, and absent
+    /// if an outage prevented the check.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Vec<String>>"))]
+    unknown_user_ids: Option<Vec<UserId>>,
 }
 
 /// A takeout is `running` until its archive can be downloaded.
@@ -84,6 +89,7 @@ async fn create(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
     let requester = Subject::of(tenant, &actor.user);
     let devices = call.header(DEVICES_HEADER).and_then(|json| serde_json::from_str(json).ok());
     let devices: Value = devices.unwrap_or_else(|| json!([]));
+    let named = request.user_id.iter().filter_map(|id| UserId::new(id).ok()).collect();
     let input = match (request.user_id, request.legal_hold_id) {
         (None, None) => {
             claim_day(shared, tenant, &requester, &id).await?;
@@ -110,7 +116,9 @@ async fn create(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
         return Err(Refusal::new(ErrorCode::NotFound, "no such user or legal hold"));
     }
     table(shared, tenant).put(&id, &takeout).await?;
-    Ok(Reply::json(202, &TakeoutPayload { takeout_id: id, ..TakeoutPayload::default() }))
+    let unknown_user_ids = unknown_users::find(shared, tenant, named).await;
+    let running = TakeoutPayload { takeout_id: id, unknown_user_ids, ..TakeoutPayload::default() };
+    Ok(Reply::json(202, &running))
 }
 
 /// Uses the user's one takeout of the day. A request that failed afterwards does not count.
