@@ -18,6 +18,7 @@ pub(crate) mod restored;
 mod runner;
 mod shared_pages;
 mod sync;
+pub(crate) mod withdrawals;
 
 use std::sync::Arc;
 

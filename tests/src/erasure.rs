@@ -123,6 +123,7 @@ impl Scenario {
         for path in paths {
             let body = self.admin.request_ok("GET", &path, Value::Null).await.to_string();
             assert!(!MARKERS.iter().any(|marker| body.contains(marker)), "{path}: {body}");
+            assert!(!body.contains('🔥'), "{path} has a reaction: {body}");
         }
         let profile = self.admin.request("GET", &format!("/v1/users/{USER}"), Value::Null).await;
         let unknown = self.admin.request("GET", "/v1/users/nobody", Value::Null).await;

@@ -22,6 +22,7 @@ use super::Backfills;
 use super::job::{Job, PAGE_SIZE, Step};
 use super::page;
 use super::sync::Sync;
+use super::withdrawals;
 use crate::admission::page_memory::Reservation;
 use crate::client::backfill_queue::BackfillRequest;
 use crate::client::{Session, TOO_SLOW};
@@ -298,7 +299,12 @@ impl Runner {
             {
                 return self.begin_reset(conversation);
             }
-            (Step::Changes, Ok(Answer::Changes { changes, .. })) => (changes, None),
+            (Step::Changes, Ok(Answer::Changes { mut changes, .. })) => {
+                if !job.progress.is_behind_client() {
+                    withdrawals::hide_needless(&mut changes, job.position().ver);
+                }
+                (changes, None)
+            }
             _ => return self.on_refusal(conversation, &internal()),
         };
         let (deliveries, next): (Vec<Delivery>, Option<u64>) = deliveries;

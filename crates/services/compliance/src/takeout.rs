@@ -23,7 +23,7 @@ use service::Table;
 use service::pools::{FairSemaphore, Pacer, queue};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
-use wire::{ConversationId, RegionId, Subject, TenantId, UserId};
+use wire::{ConversationId, ConversationKind, RegionId, Subject, TenantId, UserId};
 
 use crate::archive::{self, found};
 use crate::jobs::{Job, Outcome};
@@ -138,15 +138,20 @@ impl Takeout {
     }
 }
 
-/// Removes the takeouts of an erased user.
+/// Removes the takeouts of an erased user, and those that name them as a counterpart.
 pub(crate) async fn forget(
     shared: &Shared,
     tenant: &TenantId,
     user: &UserId,
 ) -> Result<(), Refusal> {
     let erased = Subject::of(tenant, user);
+    let Some(own) = shared.context.world.user_stream_id(tenant, user) else { return Ok(()) };
+    let mut directs = history::conversations_of(shared, own).await?;
+    directs.retain(|id| id.kind == ConversationKind::Direct);
     for (id, takeout) in all(shared, tenant).await? {
-        if matches!(&takeout.of, Origin::User { subject, .. } if *subject == erased) {
+        if let Origin::User { subject, stream } = &takeout.of
+            && (*subject == erased || is_in_any(shared, *stream, &directs).await?)
+        {
             remove(shared, tenant, &id).await?;
         }
         if takeout.requester == erased {
@@ -170,12 +175,22 @@ pub(crate) async fn forget_conversation(
     for (id, takeout) in all(shared, tenant).await? {
         if let Origin::User { stream, .. } = takeout.of
             && takeout.requested_ms <= until_ms
-            && history::conversations_of(shared, stream).await?.contains(&conversation)
+            && is_in_any(shared, stream, &[conversation]).await?
         {
             remove(shared, tenant, &id).await?;
         }
     }
     Ok(())
+}
+
+/// Returns whether the user of a stream is or was in one of the conversations.
+async fn is_in_any(
+    shared: &Shared,
+    stream: ConversationId,
+    conversations: &[ConversationId],
+) -> Result<bool, Refusal> {
+    let joined = history::conversations_of(shared, stream).await?;
+    Ok(joined.iter().any(|id| conversations.contains(id)))
 }
 
 async fn forget_released(shared: Arc<Shared>, tenant: TenantId) -> Outcome {

@@ -109,3 +109,42 @@ async fn assert_content(takeout: &Takeout) {
     let forged = json!(format!("{}A", takeout.url.as_str().unwrap()));
     assert_eq!(fetch("GET", &forged, &[], b"").await.status(), 403);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_counterparts_name_and_reactions_are_shown_until_their_erasure() {
+    let mesh = Mesh::for_load("one-region");
+    let [ann, bob, admin, _] = people(&mesh);
+    bob.request_ok("PATCH", "/v1/users/me", json!({"display_name": "Robert"})).await;
+    let direct = ann.direct("bob").await;
+    let message = ann.post(&direct, "hello", &[]).await;
+    let mut ver = Value::Null;
+    for (user, emoji) in [(&bob, "%F0%9F%94%A5"), (&bob, "%F0%9F%91%8D"), (&ann, "%F0%9F%91%8D")] {
+        let path = format!("{message}/reactions/{emoji}");
+        ver = user.request_ok("PUT", &path, Value::Null).await["ver"].take();
+    }
+    let earlier = ann.start_job("takeout", json!({})).await;
+    let entries = download(&ann, &earlier).await.entries;
+    assert!(entries["index.html"].contains("<h2>Conversation with Robert (bob)</h2>"));
+    assert!(entries["user.json"].contains(r#""counterpart": "bob""#));
+
+    let erasure = admin.start_job("erasure", json!({"user_id": "bob"})).await;
+    admin.until_job(&erasure, "hidden").await;
+    until_gone(&folder(&mesh, EU, &earlier)).await;
+    let later = admin.start_job("takeout", json!({"user_id": "ann"})).await;
+    let entries = download(&admin, &later).await.entries;
+    assert!(entries["index.html"].contains("<h2>Conversation with erased:</h2>"));
+
+    // Only the withdrawals that correct one of the reader's counts remain.
+    for (after_ver, expected) in [
+        (json!(0), json!([["ann", "👍", 2], ["erased:", "👍", 1]])),
+        (ver, json!([["erased:", "👍", 1], ["erased:", "🔥", 0]])),
+    ] {
+        let path = format!("/v1/conversations/{direct}/changes?after_ver={after_ver}");
+        let page = ann.get(&path).await;
+        let changes = page["changes"].as_array().unwrap().iter();
+        let reactions = changes.filter(|it| it["type"] == "reaction").map(|it| &it["payload"]);
+        let shown: Value =
+            reactions.map(|it| json!([it["sender"], it["emoji"], it["count"]])).collect();
+        assert_eq!(shown, expected);
+    }
+}

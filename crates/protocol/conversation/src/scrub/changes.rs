@@ -96,6 +96,10 @@ impl Plan<'_> {
             && reacted.reactor() == Some(user)
         {
             self.remove_reactor(reacted);
+            // A withdrawal stays, because it corrects the counts that included the reaction.
+            if reacted.active {
+                return blank();
+            }
         }
         event
     }

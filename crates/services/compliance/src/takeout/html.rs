@@ -45,6 +45,20 @@ struct Payload {
     active: bool,
     deleted: bool,
     attachments: Vec<Attachment>,
+    added: Vec<Member>,
+}
+
+impl Payload {
+    /// Returns the name of a conversation that this record creates, or else its members.
+    fn title(&self) -> Option<String> {
+        let members: Vec<_> = self.added.iter().map(|member| member.user_id.as_str()).collect();
+        self.name.clone().or_else(|| (!members.is_empty()).then(|| members.join(" and ")))
+    }
+}
+
+#[derive(Deserialize)]
+struct Member {
+    user_id: String,
 }
 
 #[derive(Deserialize)]
@@ -81,7 +95,8 @@ impl Page {
     fn record(&mut self, Record { conversation_id, ts_ms, kind, payload }: Record) -> String {
         let mut html = String::new();
         if conversation_id != self.conversation {
-            let name = payload.name.as_ref().or(self.names.get(&conversation_id));
+            let title = payload.title();
+            let name = title.as_ref().or(self.names.get(&conversation_id));
             html += &format!("<h2>{}</h2>\n", escape(name.unwrap_or(&conversation_id)));
             self.conversation = conversation_id;
         }

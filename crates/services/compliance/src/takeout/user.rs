@@ -10,12 +10,13 @@ use wire::client::person::{ConversationSettingsPayload, MePayload, UserPayload};
 use wire::command::{Actor, Answer, InboxItem, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
 use wire::service::{CallHead, Caller};
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, Subject, UserId};
 
 use super::build::Build;
 use super::html::{Page, USER_INTRO};
 use super::zip::{Zip, failed};
 use crate::archive::{collect, found};
+use crate::erasure_queue::is_erased;
 use crate::history::{self, Erasing, History};
 
 const CONCURRENCY: usize = 4;
@@ -41,11 +42,17 @@ pub(super) async fn write(
     let inbox = inbox(context, &actor, stream).await?;
     let mut about = person(context, &actor, stream).await?;
     about["devices"] = devices.clone();
-    about["conversations"] = ids.iter().map(|id| membership(*id, inbox.get(id))).collect();
+    let (mut memberships, mut titles) = (Vec::new(), BTreeMap::new());
+    for id in ids {
+        let item = inbox.get(&id);
+        let counterpart = Box::pin(counterpart(build, &actor, item)).await?;
+        titles.insert(id.to_string(), title(id, item, counterpart.as_ref()));
+        memberships.push(membership(id, item, counterpart.as_ref()));
+    }
+    about["conversations"] = memberships.into();
     zip.add("user.json", service::body(format!("{about:#}\n"))).await?;
 
-    let name = |(id, item): (ConversationId, InboxItem)| Some((id.to_string(), item.name?.into()));
-    let page = Page::new(inbox.into_iter().filter_map(name).collect());
+    let page = Page::new(titles);
     let attachments = build.add_records(zip, keys, USER_INTRO, page).await?;
     // A profile can name any media id, so the avatar is read with the user's own permissions.
     let avatar = about["profile"]["avatar_media_id"].as_str();
@@ -162,13 +169,54 @@ async fn inbox(
     }
 }
 
+/// The other user in a direct conversation.
+struct Counterpart {
+    id: UserId,
+    display_name: Option<String>,
+}
+
+async fn counterpart(
+    build: &Build<'_>,
+    actor: &Actor,
+    item: Option<&InboxItem>,
+) -> Result<Option<Counterpart>, Refusal> {
+    let Some(id) = item.and_then(|item| item.preview.counterpart.clone()) else { return Ok(None) };
+    let (context, tenant) = (&build.shared.context, build.tenant);
+    // An erasure removes the existing takeouts before it replaces the id in the conversation.
+    if id.is_erased() || is_erased(build.shared, tenant, &Subject::of(tenant, &id)).await? {
+        return Ok(Some(Counterpart { id: UserId::erased(), display_name: None }));
+    }
+    let stream = context.world.user_stream_id(tenant, &id).ok_or_else(|| failed("no tenant"))?;
+    let query = Query::Person { user: id.clone() };
+    let Answer::Person(person) = context.query(stream, Some(actor.clone()), query).await? else {
+        return Err(failed("unexpected response"));
+    };
+    let name = &person.profile.display_name;
+    Ok(Some(Counterpart { id, display_name: (!name.is_empty()).then(|| name.to_string()) }))
+}
+
+fn title(id: ConversationId, item: Option<&InboxItem>, other: Option<&Counterpart>) -> String {
+    match (item, other) {
+        (_, Some(Counterpart { id, display_name: Some(name) })) => {
+            format!("Conversation with {name} ({id})")
+        }
+        (_, Some(Counterpart { id, display_name: None })) => format!("Conversation with {id}"),
+        (Some(item), None) => {
+            item.name.as_ref().map_or_else(|| id.to_string(), ToString::to_string)
+        }
+        (None, None) => format!("A conversation that you have left ({id})"),
+    }
+}
+
 /// A former member must not learn a conversation's present name.
-fn membership(id: ConversationId, item: Option<&InboxItem>) -> Value {
+fn membership(id: ConversationId, item: Option<&InboxItem>, other: Option<&Counterpart>) -> Value {
     json!({
         "conversation_id": id,
         "kind": id.kind,
         "left": item.is_none(),
         "name": item.and_then(|item| item.name.as_deref()),
+        "counterpart": other.map(|other| &other.id),
+        "counterpart_name": other.and_then(|other| other.display_name.as_ref()),
         "read_seq": item.map(|item| item.read_seq),
         "settings": item.map(|item| ConversationSettingsPayload::from(item.settings)),
     })
