@@ -1,9 +1,9 @@
 //! Tests the second copy of a `multi-region` tenant's files.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use hearth_stories::media::{fetch, filler};
-use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::mesh::{Mesh, small_world, with_encryption};
 
 use super::*;
 
@@ -49,6 +49,73 @@ async fn a_ready_file_can_be_read_posted_and_deleted_while_its_region_is_dead() 
     delete(&in_us, &send_file(&in_us, &album, &large).await).await;
     until_copies(&mesh, &large, 1).await;
     assert_eq!(fetch("GET", &earlier_url, &[], b"").await.status(), 404);
+}
+
+/// Returns the paths of the copies of an object, starting with the one in [`EU`].
+fn objects(mesh: &Mesh, id: &str, variant: &str) -> [PathBuf; 2] {
+    let regions: [&str; 2] = regions_with(mesh, id).try_into().unwrap();
+    regions.map(|region| {
+        let mut attempts = fs::read_dir(copies_dir(mesh, region).join("demo").join(id)).unwrap();
+        attempts.next().unwrap().unwrap().path().join(variant)
+    })
+}
+
+fn flip_bit(path: &Path, offset: usize) {
+    let mut bytes = fs::read(path).unwrap();
+    bytes[offset] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+/// Damages an object, and downloads it until it has been replaced.
+async fn assert_healed(url: &Value, path: &Path, damage: fn(&Path)) {
+    let content = fetch("GET", url, &[], b"").await.into_body();
+    damage(path);
+    let damaged = fs::read(path).ok();
+    eventually("the repair of the copy", || async {
+        assert!(*fetch("GET", url, &[], b"").await.body() == content, "damaged bytes were served");
+        (fs::read(path).ok() != damaged).then_some(())
+    })
+    .await;
+}
+
+async fn assert_damage_is_never_served(world: &str) {
+    let mesh = Mesh::in_world(world);
+    let (ann, content) = (User::new(&mesh, EU, "demo", "ann"), filler(600_000));
+    let picture = ann.upload(&photo()).await;
+    let [thumbnail, _] = objects(&mesh, &picture, "thumbnail");
+    let url = ann.metadata(&picture).await.body["thumbnail_url"].take();
+    assert_healed(&url, &thumbnail, |path| flip_bit(path, 200)).await;
+
+    let id = ann.upload(&content).await;
+    let [near, far] = objects(&mesh, &id, "full");
+    let url = ann.metadata(&id).await.body["url"].take();
+    assert_healed(&url, &near, |path| fs::write(path, "").unwrap()).await;
+    assert_healed(&url, &near, |path| fs::remove_file(path).unwrap()).await;
+    assert_healed(&url, &near, |path| flip_bit(path, 300_000)).await;
+    // Neither copy is intact, but each block is in one of them.
+    flip_bit(&far, 100_000);
+    assert_healed(&url, &near, |path| flip_bit(path, 590_000)).await;
+    let part = fetch("GET", &url, &[("range", "bytes=262000-530000")], b"").await;
+    assert!(part.body()[..] == content[262_000..=530_000]);
+
+    let lost = ann.upload(&content).await;
+    objects(&mesh, &lost, "full").iter().for_each(|path| flip_bit(path, 300_000));
+    let url = ann.metadata(&lost).await.body["url"].take();
+    let path = url.as_str().unwrap().strip_prefix(&ann.edge).unwrap();
+    let download = || hearth_stories::http::request("GET", &ann.edge, path, None, "");
+    let response = eventually("a complete response", || async { download().await.ok() }).await;
+    assert_eq!((response.status, response.code()), (500, "internal"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_copy_is_served_and_repaired_from_another_region() {
+    assert_damage_is_never_served(&small_world()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_damaged_copy_is_repaired_in_an_encrypted_zone() {
+    assert_damage_is_never_served(&with_encryption(&small_world())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 use boxed_async::boxed_async;
 use service::{Body, Call, Forget, Forgotten, Handler, Reply};
+use wire::ZoneId;
 use wire::command::Refusal;
 use wire::service::Caller;
-use wire::{ErrorCode, ZoneId};
 
 use crate::record::Record;
 use crate::shared::{File, Shared, not_found};
 use crate::ticket::Variant;
-use crate::{access, removal, repair, replicas};
+use crate::{access, healing, removal, repair, replicas, verified};
 use links::Links;
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
@@ -47,7 +47,8 @@ impl Handler for Api {
             "repost.admin" => evidence::repost(shared, call).await,
             "release.admin" => evidence::release(shared, call).await,
             replicas::PUT => replicas::put(file(&call)?, call).await,
-            replicas::GET => replicas::get(file(&call)?, call).await,
+            verified::GET => verified::get(file(&call)?, call).await,
+            verified::HEAL => Box::pin(healing::heal(&file(&call)?)).await.map(|()| Reply::empty()),
             repair::LIST => repair::list(shared, call).await,
             removal::MARK => removal::mark(&file(&call)?).await.map(|()| Reply::empty()),
             removal::REVIEW => {
@@ -103,11 +104,11 @@ async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
 }
 
 /// Streams a file to another service, with the caller's permissions if the call has one. A missing
-/// file yields 204, because `not_found` also means that no known node runs this service.
+/// or damaged file yields 204, because `not_found` also means that no node runs this service.
 async fn read(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let Ok(file) = shared.file(&call.head.tenant, call.path(0)?) else { return Ok(Reply::empty()) };
     match Box::pin(open(&file, call.head.caller)).await {
-        Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(Reply::empty()),
+        Err(refusal) if verified::is_lost(&refusal) => Ok(Reply::empty()),
         body => Ok(Reply::stream(200, body?)),
     }
 }
@@ -118,5 +119,5 @@ async fn open(file: &File, caller: Option<Caller>) -> Result<Body, Refusal> {
         None => file.record().await?.ok_or_else(not_found)?,
     };
     let content = record.content().ok_or_else(not_found)?;
-    Ok(replicas::download(file, content, Variant::Full, None).await?.body)
+    Ok(verified::download(file, content, Variant::Full, None).await?.body)
 }

@@ -11,9 +11,11 @@
 mod access;
 mod allowance;
 mod api;
+mod checksums;
 mod config;
 mod consumer;
 mod forget;
+mod healing;
 mod id;
 mod inspect;
 mod pipeline;
@@ -27,6 +29,7 @@ mod shared;
 mod storage;
 mod sweeper;
 mod ticket;
+mod verified;
 
 use std::sync::Arc;
 

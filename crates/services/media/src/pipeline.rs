@@ -22,6 +22,7 @@ use wire::client::media::CreateMedia;
 use wire::command::Refusal;
 use wire::{ErrorCode, UserId};
 
+use crate::checksums::{self, Checksums};
 use crate::inspect::container::{Container, Plan};
 use crate::inspect::image::{Bounds, Prepared, TooLarge};
 use crate::inspect::{self, HEAD_BYTES, OPAQUE};
@@ -104,7 +105,7 @@ impl Attempt<'_> {
             storage.delete_under(&prefix).await?;
         }
         let (verdict, outcome) = match result {
-            Ok(content) => (State::Ready(content), "ready"),
+            Ok(content) => (State::Ready(Box::new(content)), "ready"),
             Err(CheckError::Rejected(reason)) => (State::Rejected(reason), reason.code()),
             Err(CheckError::Failed(refusal)) => return Err(refusal),
         };
@@ -189,18 +190,21 @@ impl Attempt<'_> {
 
     /// Writes or replaces the full object.
     async fn write(&self, body: Body, content_type: &str) -> Result<Content, Refusal> {
-        let (mut hash, mut bytes) = (Context::new(&SHA256), 0);
+        let mut hash = Context::new(&SHA256);
+        let mut checksums = checksums::Builder::new(self.record.declared.bytes);
         let mut measured = body
             .inspect_ok(|chunk| {
                 hash.update(chunk);
-                bytes += chunk.len() as u64;
+                checksums.update(chunk);
             })
             .boxed();
         self.writer(Variant::Full, content_type).put_stream(&mut measured).await?;
         drop(measured);
         let sha256 = HEXLOWER.encode(hash.finish().as_ref());
         let (attempt, content_type) = (self.name.clone(), content_type.to_owned());
-        Ok(Content { attempt, content_type, bytes, sha256, ..Content::default() })
+        let checksums = checksums.finish();
+        let bytes = checksums.bytes;
+        Ok(Content { attempt, content_type, bytes, sha256, checksums, ..Content::default() })
     }
 
     async fn rewrite_container(
@@ -242,8 +246,9 @@ impl Attempt<'_> {
         self.check_type(content_type)?;
         let mut content = self.write(ranges::in_chunks(full.into()), content_type).await?;
         if let Some((thumbnail, thumbnail_type)) = size.and(thumbnail) {
+            let checksums = Checksums::of(&thumbnail);
             self.writer(Variant::Thumbnail, thumbnail_type).put(thumbnail.into()).await?;
-            content.image = Some(ImageInfo { thumbnail_type: thumbnail_type.into() });
+            content.image = Some(ImageInfo { thumbnail_type: thumbnail_type.into(), checksums });
         }
         Ok(Content { size, ..content })
     }

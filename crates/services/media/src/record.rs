@@ -11,6 +11,7 @@ use wire::ids::is_unprintable;
 use wire::limits::MEDIA_NAME_BYTES;
 use wire::{ConversationId, ErrorCode, RegionId, UserId};
 
+use crate::checksums::Checksums;
 use crate::ticket::Variant;
 
 /// A file larger than this is always split into parts.
@@ -57,7 +58,7 @@ pub(crate) struct Record {
 pub(crate) enum State {
     Uploading,
     Scanning,
-    Ready(Content),
+    Ready(Box<Content>),
     Rejected(Reason),
 }
 
@@ -70,6 +71,10 @@ pub(crate) struct Content {
     pub(crate) content_type: String,
     pub(crate) bytes: u64,
     pub(crate) sha256: String,
+    pub(crate) checksums: Checksums,
+    /// The offset of a block that no region had intact. Downloads check it before they respond.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) damaged_at: Option<u64>,
     /// Present if the file has a thumbnail.
     pub(crate) image: Option<ImageInfo>,
     /// The displayed width and height.
@@ -83,6 +88,13 @@ pub(crate) struct Content {
 }
 
 impl Content {
+    pub(crate) fn checksums_of(&self, variant: Variant) -> Option<&Checksums> {
+        match variant {
+            Variant::Full => Some(&self.checksums),
+            Variant::Thumbnail => self.image.as_ref().map(|image| &image.checksums),
+        }
+    }
+
     /// Returns the media type of an object, or `None` if the file has no such object.
     pub(crate) fn type_of(&self, variant: Variant) -> Option<&str> {
         match variant {
@@ -95,6 +107,7 @@ impl Content {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ImageInfo {
     pub(crate) thumbnail_type: String,
+    pub(crate) checksums: Checksums,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Replicates the files that only this region has, daily and after each purge. This covers a region
 //! that has lost its storage. Before a region is removed, it also copies that region's files to
-//! the others.
+//! the others. The daily run also verifies a part of the files.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,24 +19,43 @@ use crate::record::{Record, State};
 use crate::shared::{File, SERVICE, Shared, not_found, unavailable};
 use crate::storage::{COPIES, id_in_key};
 use crate::ticket::Variant;
-use crate::{removal, replicas};
+use crate::{healing, removal, replicas};
 
 pub(crate) const LIST: &str = "list_replicas.admin";
+/// Each stored file is verified once in this many days.
+const VERIFICATION_DAYS: u64 = 32;
 
 pub(crate) async fn run(shared: Arc<Shared>) {
     let (world, region) = (&shared.context.world, shared.context.node.region);
     loop {
         // A fixed time of day keeps restarts from postponing the repair.
         let until_midnight = Duration::from_millis(DAY_MS - tasks::clock::unix_ms() % DAY_MS);
-        let _ = tokio::time::timeout(until_midnight, shared.repair_requested.notified()).await;
+        let day = tasks::clock::unix_ms() / DAY_MS;
+        let requested = shared.repair_requested.notified();
+        let is_daily = tokio::time::timeout(until_midnight, requested).await.is_err();
         for tenant in &world.current_tenants() {
-            if world.zones_of(region).any(|zone| zone.id == tenant.zone)
-                && let Err(error) = Box::pin(repair_tenant(&shared, tenant)).await
-            {
+            if !world.zones_of(region).any(|zone| zone.id == tenant.zone) {
+                continue;
+            }
+            if let Err(error) = Box::pin(repair_tenant(&shared, tenant)).await {
                 tracing::warn!(%error, tenant = %tenant.id, "media repair failed, retrying within a day");
+            }
+            if is_daily && let Err(error) = Box::pin(verify_tenant(&shared, tenant, day)).await {
+                tracing::warn!(%error, tenant = %tenant.id, "media verification failed, skipping the rest");
             }
         }
     }
+}
+
+/// Heals this day's share of the files. Downloads read only the nearest copy, or bypass the service.
+async fn verify_tenant(shared: &Arc<Shared>, tenant: &Tenant, day: u64) -> Result<(), Refusal> {
+    for id in stored_ids(shared, tenant.zone, &tenant.id).await? {
+        let [.., random] = id.to_bytes();
+        if u64::from(random) % VERIFICATION_DAYS == day % VERIFICATION_DAYS {
+            healing::heal(&shared.file(&tenant.id, &id.to_string())?).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Handles [`LIST`]. The reply is the concatenation of the ids.

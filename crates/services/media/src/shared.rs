@@ -1,6 +1,6 @@
 //! State shared by the API, the consumer and the sweeper, and the handle to one file.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,6 +53,8 @@ pub(crate) struct TenantLimiters {
     /// Files whose check is running or waiting. The channel closes when the check ends.
     pub(crate) queued: Mutex<HashMap<MediaId, watch::Sender<()>>>,
     pub(crate) allowances: Mutex<Allowances>,
+    /// The copies whose healing this node is waiting for.
+    pub(crate) healing: Mutex<HashSet<(MediaId, RegionId)>>,
 }
 
 impl Default for TenantLimiters {
@@ -61,6 +63,7 @@ impl Default for TenantLimiters {
             running: FairSemaphore::new(CHECKS_PER_TENANT),
             queued: Mutex::default(),
             allowances: Mutex::default(),
+            healing: Mutex::default(),
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use object_store::GetRange;
-use service::Reply;
+use service::{Body, Reply};
 use wire::command::Refusal;
 
 use crate::{Path, Storage};
@@ -17,23 +17,32 @@ impl Storage {
         range: Option<&str>,
     ) -> Result<Reply, Refusal> {
         let span = requested_span(size, range);
-        if span.is_empty() {
-            let reply = Reply::stream(416, service::body(""));
-            return Ok(reply.header("content-range", format!("bytes */{size}")));
-        }
-        let body = self.read_range(key, (span != (0..size)).then(|| span.clone())).await?;
-        let reply = match range.and_then(parse_range) {
-            Some(_) => Reply::stream(206, body)
-                .header("content-range", format!("bytes {}-{}/{size}", span.start, span.end - 1)),
-            None => Reply::stream(200, body),
+        let body = match span.is_empty() {
+            true => service::body(""),
+            false => self.read_range(key, (span != (0..size)).then_some(span)).await?,
         };
-        Ok(reply
-            .header("content-length", span.end - span.start)
-            .header("accept-ranges", "bytes")
-            // The edge has the same origin as the web chat, so the content must never execute.
-            .header("x-content-type-options", "nosniff")
-            .header("content-security-policy", "default-src 'none'; sandbox"))
+        Ok(download_reply(body, size, range))
     }
+}
+
+/// Builds the reply whose `body` is the [`requested_span`] of an object.
+#[must_use]
+pub fn download_reply(body: Body, size: u64, range: Option<&str>) -> Reply {
+    let span = requested_span(size, range);
+    if span.is_empty() {
+        return Reply::stream(416, body).header("content-range", format!("bytes */{size}"));
+    }
+    let reply = match range.and_then(parse_range) {
+        Some(_) => Reply::stream(206, body)
+            .header("content-range", format!("bytes {}-{}/{size}", span.start, span.end - 1)),
+        None => Reply::stream(200, body),
+    };
+    reply
+        .header("content-length", span.end - span.start)
+        .header("accept-ranges", "bytes")
+        // The edge has the same origin as the web chat, so the content must never execute.
+        .header("x-content-type-options", "nosniff")
+        .header("content-security-policy", "default-src 'none'; sandbox")
 }
 
 /// Returns the bytes that a download sends, which are none if its range cannot be satisfied.

@@ -14,7 +14,7 @@ use object_store::ObjectStore;
 use service::Body;
 use wire::command::Refusal;
 
-use super::{Chunks, Path, read_stored, unavailable};
+use super::{Chunks, Path, damaged, read_stored, unavailable};
 
 type ByteStream<'a> = BoxStream<'a, Result<Bytes, Refusal>>;
 
@@ -50,7 +50,7 @@ fn decrypt(reader: Reader<'static>, mut decryptor: Decryptor, wanted: Range<u64>
     let indexes = stream::iter(wanted.start / SEGMENT..wanted.end.div_ceil(SEGMENT));
     let segments = indexes.zip(reader.segments(STORED_SEGMENT_BYTES));
     let plain = segments.map(move |(index, segment)| -> Result<Bytes, Refusal> {
-        let plain = Bytes::from(decryptor.decrypt(&segment?).map_err(|it| unavailable(&it))?);
+        let plain = Bytes::from(decryptor.decrypt(&segment?).map_err(|_| damaged())?);
         let within = |offset: u64| offset.saturating_sub(index * SEGMENT).min(plain.len() as u64);
         Ok(plain.slice(within(wanted.start) as usize..within(wanted.end) as usize))
     });
@@ -58,19 +58,20 @@ fn decrypt(reader: Reader<'static>, mut decryptor: Decryptor, wanted: Range<u64>
 }
 
 /// Regroups a stream into pieces of given sizes.
-struct Reader<'a> {
+pub struct Reader<'a> {
     chunks: ByteStream<'a>,
     /// The unread part of the last chunk.
     rest: Bytes,
 }
 
 impl<'a> Reader<'a> {
-    fn new(chunks: ByteStream<'a>) -> Self {
+    #[must_use]
+    pub fn new(chunks: ByteStream<'a>) -> Self {
         Self { chunks, rest: Bytes::new() }
     }
 
     /// Returns `size` bytes, or fewer if the stream ends.
-    async fn read(&mut self, size: usize) -> Result<Bytes, Refusal> {
+    pub async fn read(&mut self, size: usize) -> Result<Bytes, Refusal> {
         let mut piece = BytesMut::new();
         while piece.len() < size {
             if self.rest.is_empty() {

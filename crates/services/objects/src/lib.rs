@@ -35,7 +35,8 @@ use wire::{ErrorCode, RegionId, ZoneId};
 #[cfg(feature = "cloud-storage")]
 pub use bucket::Connector;
 pub use bucket_config::BucketConfig;
-pub use download::requested_span;
+pub use download::{download_reply, requested_span};
+pub use encrypted::Reader;
 pub use format::{
     Access, Bucket, FormatError, FormatMarker, Scope, check_directory, open_directory,
 };
@@ -333,6 +334,12 @@ fn root_cause(error: &object_store::Error) -> &dyn std::error::Error {
         cause = source;
     }
     cause
+}
+
+/// Returns the error for an object whose content differs from what was written.
+#[must_use]
+pub fn damaged() -> Refusal {
+    Refusal::new(ErrorCode::Internal, "the stored file is damaged")
 }
 
 fn not_found() -> Refusal {

@@ -18,7 +18,7 @@ use crate::inspect::{OPAQUE, disposition};
 use crate::record::Record;
 use crate::shared::{File, Shared, not_found};
 use crate::ticket::{Action, Ticket};
-use crate::{access, replicas};
+use crate::{access, verified};
 
 pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let (file, record, ticket) = authorize(shared, &call.head).await?;
@@ -42,7 +42,7 @@ pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
     let Action::Read(variant) = ticket.action else { return Err(invalid()) };
     let content = record.content().ok_or_else(not_found)?;
     let content_type = content.type_of(variant).ok_or_else(not_found)?;
-    let mut reply = replicas::download(&file, content, variant, range).await?;
+    let mut reply = verified::download(&file, content, variant, range).await?;
     let length = reply.headers.iter().find(|(name, _)| name == "content-length");
     // A range that cannot be satisfied has no content.
     let Some(bytes) = length.and_then(|(_, it)| it.parse::<u64>().ok()) else { return Ok(reply) };

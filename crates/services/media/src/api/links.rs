@@ -16,9 +16,9 @@ use wire::service::locator;
 
 use crate::inspect::OPAQUE;
 use crate::record::{Record, State, WHOLE};
-use crate::replicas::FAILOVER_TIMEOUT;
 use crate::shared::{File, not_found};
 use crate::ticket::{Action, Ticket, Variant, holder};
+use crate::verified::FAILOVER_TIMEOUT;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -136,11 +136,12 @@ impl<'a> Links<'a> {
                 signer.sign_put(&keys.part(part), bytes, ttl).await.map_err(failed)
             }
             Action::Read(variant) => {
-                let key = keys.object(&record.content().ok_or_else(not_found)?.attempt, variant);
+                let content = record.content().ok_or_else(not_found)?;
+                let key = keys.object(&content.attempt, variant);
+                let expected = content.checksums_of(variant).ok_or_else(not_found)?.bytes;
                 // If this bucket has failed, the service reads another replica for the client.
                 let size = bucket.unchecked().size(&key);
-                if regions.len() > 1 && !matches!(timeout(FAILOVER_TIMEOUT, size).await, Ok(Ok(_)))
-                {
+                if regions.len() > 1 && timeout(FAILOVER_TIMEOUT, size).await != Ok(Ok(expected)) {
                     return Ok(None);
                 }
                 signer.sign_get(&key, ttl).await.map(Some).map_err(failed)
