@@ -9,13 +9,14 @@
 //!
 //! Each session has at most one backfill task, which exits when it has no work.
 
+pub(crate) mod abandoned;
 mod flights;
 mod gap;
 mod job;
 mod listing;
 mod page;
-pub(crate) mod restored;
 mod runner;
+pub(crate) mod search;
 mod shared_pages;
 mod sync;
 pub(crate) mod withdrawals;

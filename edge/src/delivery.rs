@@ -80,6 +80,8 @@ pub(crate) struct Entry {
     last_revision_ver: u64,
     /// The seq of the last message, as last reported by the owner.
     head_seq: u64,
+    /// The last change, as last reported by the owner. `None` after a fork.
+    head: Option<ChangeAt>,
 }
 
 impl Entry {
@@ -213,6 +215,7 @@ impl Interest {
                 let decisions = watched.on_response(rid, head, head_epoch, is_member);
                 apply_decisions(conversation, self.streams, decisions, effects);
                 (entry.pair, entry.head_seq) = (pair, head_seq);
+                entry.head = Some(head_at);
                 entry.revised_ver.get_or_insert(head_ver);
                 entry.add_direct_peer(effects);
                 self.queue_relay_watch(conversation);
@@ -261,6 +264,7 @@ impl Interest {
         if decisions.iter().any(|effect| matches!(effect, Effect::Forked { .. })) {
             (entry.shown_ver, entry.revised_ver, entry.head_seq) = (0, Some(ver), 0);
             entry.last_revision_ver = 0;
+            entry.head = None;
             self.recently_shown.forget(&conversation);
         }
         if !decisions.is_empty() {

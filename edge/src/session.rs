@@ -161,12 +161,13 @@ impl Sessions {
         session: &Arc<Session>,
         re: Option<String>,
         after: BTreeMap<ConversationId, SyncAfter>,
+        epochs: BTreeMap<ConversationId, u64>,
     ) {
         session.begin_requests(backfill::weight(after.len()));
         // The sync must be counted before the backfill task can see it.
         session.outbox.settle(Settling::on_sync);
         session.outbox.on_sync();
-        self.backfills.sync(session, re, after);
+        self.backfills.request(session, BackfillRequest::Sync { re, after, epochs });
     }
 
     /// Ends a session and releases everything it holds.

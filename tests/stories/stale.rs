@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hearth_stories::http::HttpResponse;
 use hearth_stories::mesh::Mesh;
+use hearth_stories::socket::Socket;
 use hearth_stories::user::{Retry, User};
 use hearth_stories::{HANG_TIMEOUT, eventually, eventually_within};
 use serde_json::{Value, json};
@@ -110,8 +111,9 @@ async fn a_replaced_owner_gives_no_final_answer_from_its_stale_state() {
 }
 
 /// Starts a mesh in which acknowledged changes to a group exist only in `ap-south`, because the other
-/// regions are down. Returns `None` if its lease expired before all of them were acknowledged.
-async fn strand_changes() -> Option<(Mesh, String)> {
+/// regions are down. Returns `None` if its lease expired before all of them were acknowledged. Also
+/// returns a resume ticket from before them.
+async fn strand_changes() -> Option<(Mesh, String, Value)> {
     let mesh = Mesh::up_with(&["--no-services"]);
     let members = ["bob", "cid", "dan"];
     let request =
@@ -121,6 +123,7 @@ async fn strand_changes() -> Option<(Mesh, String)> {
     let ann = Caller { group: text(&created["conversation_id"]), ..ann };
     ann.ok(ann.send("10", None)).await;
     ann.ok(ann.edit(1, "15")).await;
+    let (_, ticket) = connect(&ann.user).await;
 
     mesh.run_ok(&["region", "kill", "eu-west"]);
     mesh.run_ok(&["region", "kill", "us-east"]);
@@ -137,12 +140,53 @@ async fn strand_changes() -> Option<(Mesh, String)> {
         let response = ann.attempt(&request).await?;
         assert!(response.status < 300, "{request:?}: {}", response.body);
     }
-    Some((mesh, ann.group))
+    Some((mesh, ann.group, ticket))
+}
+
+/// Opens a session, and returns it with its resume ticket.
+async fn connect(user: &User) -> (Socket, Value) {
+    let mut socket = Socket::open(&user.edge, &user.token).await.expect("the upgrade succeeds");
+    let ticket = socket.next_of("hello").await["payload"]["resume"].take();
+    (socket, ticket)
+}
+
+/// Catches up in a new session. Returns the body of each message and the reason of each reset.
+async fn catch_up(user: &User, kind: &str, payload: Value) -> Vec<String> {
+    let (mut socket, _) = connect(user).await;
+    socket.send(json!({"type": kind, "payload": payload})).await.unwrap();
+    let mut received = Vec::new();
+    loop {
+        let frame = socket.next_where("sync.done", |_| true).await;
+        match text(&frame["type"]).as_str() {
+            "message.new" => received.push(text(&frame["payload"]["body"])),
+            "sync.reset" => received.push(text(&frame["payload"]["reason"])),
+            "error" => socket.send(json!({"type": "sync", "payload": payload})).await.unwrap(),
+            "sync.done" => return received,
+            _ => {}
+        }
+    }
+}
+
+/// Checks the clients whose position is the stranded message that "meanwhile" has replaced.
+async fn assert_no_message_is_skipped(ann: &Caller, ticket: &Value) {
+    let Caller { user, group } = ann;
+    let page = ann.ok(ann.at("GET", "messages")).await;
+    let [old, new] = [0, 1].map(|index| &page["messages"][index]);
+    for (field, unit) in [("after", "seq"), ("after_ver", "ver")] {
+        let resume = json!({"ticket": ticket, field: {group: new[unit]}});
+        assert_eq!(catch_up(user, "resume", resume).await, ["meanwhile"], "{field}");
+        for (position, epoch, expected) in
+            [(new, old, &["ahead"][..]), (old, old, &["meanwhile"]), (new, new, &[])]
+        {
+            let sync = json!({field: {group: position[unit]}, "epochs": {group: epoch["epoch"]}});
+            assert_eq!(catch_up(user, "sync", sync.clone()).await, expected, "{sync}");
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
-    let (mesh, group) =
+    let (mesh, group, ticket) =
         eventually_within(3 * HANG_TIMEOUT, "stranded changes", strand_changes).await;
     mesh.run_ok(&["region", "kill", "ap-south"]);
     mesh.run_ok(&["region", "restore", "eu-west"]);
@@ -162,6 +206,7 @@ async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
     ann.ok(ann.at("DELETE", "pins/1")).await;
     ann.ok(ann.members(json!({"add": ["cid"], "roles": {"bob": "member"}}))).await;
     ann.ok(ann.group("PATCH", json!({"name": "g"}))).await;
+    assert_no_message_is_skipped(&ann, &ticket).await;
 
     mesh.run_ok(&["region", "restore", "ap-south"]);
     let messages = eventually("the salvage", || async {

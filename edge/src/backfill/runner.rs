@@ -1,6 +1,7 @@
 //! The task that processes a session's backfill requests.
 
 mod answers;
+mod checks;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use wire::command::{Answer, Delivery, Refusal};
 use wire::{ConversationId, ErrorCode};
 
 use super::Backfills;
+use super::abandoned::Origin;
 use super::job::{Job, PAGE_SIZE, Step};
 use super::page;
 use super::sync::Sync;
@@ -45,6 +47,9 @@ struct Runner {
     jobs: HashMap<ConversationId, Job>,
     syncs: HashMap<u64, Sync>,
     in_flight: FuturesUnordered<BoxFuture<'static, Response>>,
+    /// The positions that may have been abandoned, and the checks of them that are running.
+    unchecked: HashMap<ConversationId, (SyncAfter, Origin)>,
+    checks: FuturesUnordered<BoxFuture<'static, checks::Checked>>,
     /// Jobs that are ready to send their next query.
     ready: Vec<ConversationId>,
     /// Jobs that are retried after [`RETRY_DELAY`].
@@ -64,6 +69,8 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
         jobs: HashMap::new(),
         syncs: HashMap::new(),
         in_flight: FuturesUnordered::new(),
+        unchecked: HashMap::new(),
+        checks: FuturesUnordered::new(),
         ready: Vec::new(),
         paused: Vec::new(),
         counter: 0,
@@ -95,6 +102,7 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
                 runner.on_response(conversation, generation, result).await;
                 drop(reservation);
             }
+            Some(checked) = runner.checks.next(), if !runner.checks.is_empty() => runner.on_checked(checked),
             request = std::future::poll_fn(|cx| session.backfill.poll_next(cx)) => runner.on_request(request),
             () = tokio::time::sleep(RETRY_DELAY), if !runner.paused.is_empty() => runner.retry_paused(),
             () = tokio::time::sleep_until(runner.release_at.unwrap_or_else(Instant::now)), if runner.release_at.is_some() => runner.release(),
@@ -127,13 +135,18 @@ impl Runner {
                     self.ready.push(conversation);
                 }
             }
-            BackfillRequest::Sync { re, after } => self.sync(re, after),
+            BackfillRequest::Sync { re, after, epochs } => self.sync(re, after, &epochs),
             // The main loop will notice that the outbox is closed.
             BackfillRequest::End => {}
         }
     }
 
-    fn sync(&mut self, re: Option<String>, after: BTreeMap<ConversationId, SyncAfter>) {
+    fn sync(
+        &mut self,
+        re: Option<String>,
+        after: BTreeMap<ConversationId, SyncAfter>,
+        epochs: &BTreeMap<ConversationId, u64>,
+    ) {
         self.counter += 1;
         let number = self.counter;
         let is_first = self.session.outbox.admit_named(after.keys().copied());
@@ -142,7 +155,9 @@ impl Runner {
         }
         let named = is_first.then(|| after.keys().copied().collect());
         self.syncs.insert(number, Sync::new(re, after.len(), named));
+        self.unchecked.retain(|conversation, _| self.jobs.contains_key(conversation));
         for (conversation, after) in after {
+            self.plan_check(conversation, after, epochs.get(&conversation).copied());
             if let Err(refusal) =
                 self.backfills.env.check_conversation(&self.session.actor.tenant, &conversation)
             {
@@ -224,8 +239,11 @@ impl Runner {
 
     /// Sends a query for each ready job.
     fn send_queries(&mut self) {
-        while self.in_flight.len() < IN_FLIGHT_MAX {
+        while self.in_flight.len() + self.checks.len() < IN_FLIGHT_MAX {
             let Some(conversation) = self.ready.pop() else { break };
+            if self.start_check(conversation) {
+                continue;
+            }
             let Some(job) = self.jobs.get(&conversation) else { continue };
             if self.session.outbox.holds(&conversation) {
                 self.paused.push(conversation);

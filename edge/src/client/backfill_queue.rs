@@ -23,6 +23,8 @@ pub(crate) enum BackfillRequest {
         re: Option<String>,
         /// The client's position in each conversation.
         after: BTreeMap<ConversationId, SyncAfter>,
+        /// The epoch at each position, where the client knows it.
+        epochs: BTreeMap<ConversationId, u64>,
     },
     /// The session has ended.
     End,

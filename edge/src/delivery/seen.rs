@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use conversation::delivery::ChangePosition;
+use conversation::delivery::cursor::ChangeAt;
+use wire::client::request::SyncAfter;
 use wire::command::{Actor, InboxItem};
 use wire::stream::AsOf;
 use wire::{ConversationId, Durability};
@@ -78,6 +80,19 @@ impl Interest {
     ) -> Option<u64> {
         let entry = self.conversations.get(conversation)?;
         Some(entry.watched.seq_for(session.id())?.max(entry.head_seq))
+    }
+
+    /// Returns the head that the owner last reported, if it is at or after a position.
+    pub(crate) fn reported_head_from(
+        &self,
+        conversation: &ConversationId,
+        position: SyncAfter,
+    ) -> Option<ChangeAt> {
+        let entry = self.conversations.get(conversation)?;
+        entry.head.filter(|head| match position {
+            SyncAfter::Seq(seq) => seq <= entry.head_seq,
+            SyncAfter::Ver(ver) => ver <= head.ver,
+        })
     }
 
     /// Returns the highest version that any client here has received in an event or response, or 0

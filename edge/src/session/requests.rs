@@ -127,7 +127,7 @@ fn operation(body: &RequestBody) -> &'static str {
 
 fn continues_a_session(body: &RequestBody) -> bool {
     matches!(body, RequestBody::Resume { .. })
-        || matches!(body, RequestBody::Sync { after } if !after.is_empty())
+        || matches!(body, RequestBody::Sync { after, .. } if !after.is_empty())
 }
 
 fn dispatch(
@@ -186,8 +186,8 @@ fn dispatch(
             }
         }
         RequestBody::UnwatchPresence(users) => sessions.presences.unwatch(session, &users),
-        RequestBody::Sync { after } => {
-            sessions.sync(session, id, after);
+        RequestBody::Sync { after, epochs } => {
+            sessions.sync(session, id, after, epochs);
             handled = Handled::Sync;
         }
         RequestBody::Resume { .. } if !is_first => {
@@ -197,8 +197,8 @@ fn dispatch(
             let refusal = Refusal::new(ErrorCode::ResumeInvalid, reason);
             session.outbox.respond(frame::error(echo, refusal));
         }
-        RequestBody::Resume { ticket, after } => {
-            start_resume(sessions, session, id, ticket, after);
+        RequestBody::Resume { ticket, after, epochs } => {
+            start_resume(sessions, session, id, ticket, after, epochs);
             handled = Handled::Sync;
         }
         RequestBody::RenewToken { token } => {
@@ -223,13 +223,14 @@ fn start_resume(
     id: Option<String>,
     ticket: String,
     after: BTreeMap<ConversationId, SyncAfter>,
+    epochs: BTreeMap<ConversationId, u64>,
 ) {
     session.begin_requests(backfill::weight(after.len()));
     session.outbox.settle(Settling::on_sync);
     session.outbox.on_resume();
-    resume::note_era(session, &ticket);
+    resume::note_issue(session, &ticket);
     sessions.presences.begin_resume(session);
-    let resuming = resume::resume(sessions.clone(), session.clone(), id, ticket, after);
+    let resuming = resume::resume(sessions.clone(), session.clone(), id, ticket, after, epochs);
     sessions.env.tasks.spawn_until_stop("resume", resuming);
 }
 

@@ -23,6 +23,7 @@ use super::Sessions;
 use super::peers;
 use crate::backfill;
 use crate::client::Session;
+use crate::client::backfill_queue::BackfillRequest;
 use crate::outbox::frame::{self, Echo};
 use crate::route::feed::Watches as _;
 
@@ -43,11 +44,9 @@ pub(super) fn issue_ticket(sessions: &Sessions, session: &Session, era: Era) -> 
     sessions.auth.verifier().issue_resume(&ticket, era)
 }
 
-/// Notes a ticket from before a restore. This also applies to the `sync` that follows its rejection.
-pub(super) fn note_era(session: &Session, ticket: &str) {
-    let mut eras = session.eras.lock();
-    let current = eras.greeted.unwrap_or_default();
-    eras.resumed = ResumeTicket::era_of(ticket).filter(|era| *era < current);
+/// Notes when a ticket was issued. This also applies to the `sync` that follows its rejection.
+pub(super) fn note_issue(session: &Session, ticket: &str) {
+    session.eras.lock().resumed = ResumeTicket::issue_of(ticket);
 }
 
 /// Redeems the ticket and responds to the `resume`. Live events are held back until then.
@@ -57,6 +56,7 @@ pub(super) async fn resume(
     re: Option<String>,
     ticket: String,
     after: BTreeMap<ConversationId, SyncAfter>,
+    epochs: BTreeMap<ConversationId, u64>,
 ) {
     match redeem(&sessions, &session, &ticket).await {
         Ok(device) => {
@@ -67,7 +67,7 @@ pub(super) async fn resume(
                     sessions.route.interest(conversation, |interest| interest.take(conversation));
                 }
             }
-            sessions.backfills.sync(&session, re, after);
+            sessions.backfills.request(&session, BackfillRequest::Sync { re, after, epochs });
         }
         Err(refusal) => {
             sessions.presences.end_resume(&session, DevicePresence::default());

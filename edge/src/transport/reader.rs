@@ -23,6 +23,7 @@ use wire::client::event::SyncDonePayload;
 use wire::{ConversationId, DeviceId, Epoch, Era, ErrorCode};
 
 use crate::auth::actor_of;
+use crate::backfill::search::changes;
 use crate::client::Session;
 use crate::delivery::recipient::AttachProgress;
 use crate::outbox::encoded::Encoded;
@@ -277,7 +278,7 @@ impl Reader {
             );
         }
         self.epochs.retain(|conversation, _| after.contains_key(conversation));
-        shared.sessions.sync(session, None, after);
+        shared.sessions.sync(session, None, after, BTreeMap::new());
         self.is_behind = true;
         Ok(())
     }
@@ -290,7 +291,7 @@ impl Reader {
         self.open.shared.env.tasks.spawn_until_stop("incomplete session", async move {
             tokio::time::sleep(INCOMPLETE_TIMEOUT).await;
             while waits_for_homes && !session.outbox.is_closed() {
-                let probes = probed.iter().map(|id| Box::pin(missing::changes(&shared, *id, 0, 1)));
+                let probes = probed.iter().map(|id| Box::pin(changes(&shared.route, *id, 0, 1)));
                 if !select_all(probes).await.0.is_err_and(|refusal| refusal.code.is_retryable()) {
                     break;
                 }

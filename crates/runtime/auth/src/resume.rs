@@ -47,12 +47,14 @@ struct Payload {
 }
 
 impl ResumeTicket {
-    /// Returns the era in which a ticket was issued, without verifying it, because a ticket from
-    /// before a restore may have expired or lost its key. A false era affects only its bearer.
+    /// Returns the era and the time of a ticket's issue, without verifying it, because a ticket from
+    /// before a restore may have expired or lost its key. A false claim affects only its bearer.
     #[must_use]
-    pub fn era_of(ticket: &str) -> Option<Era> {
+    pub fn issue_of(ticket: &str) -> Option<(Era, u64)> {
         let payload = BASE64URL_NOPAD.decode(ticket.split('.').nth(1)?.as_bytes()).ok()?;
-        serde_json::from_slice::<Payload>(&payload).ok().map(|payload| payload.era)
+        serde_json::from_slice::<Payload>(&payload)
+            .ok()
+            .map(|payload| (payload.era, payload.iat_ms))
     }
 }
 
@@ -139,7 +141,7 @@ mod tests {
     #[test]
     fn a_ticket_is_valid_at_any_edge_of_the_mesh_for_a_day() {
         let signed = edge(5).issue_resume(&ticket(), Era(3));
-        assert_eq!(ResumeTicket::era_of(&signed), Some(Era(3)));
+        assert_eq!(ResumeTicket::issue_of(&signed), Some((Era(3), NOW_MS)));
         assert_eq!(edge(5).verify_resume(&signed, NOW_MS), Ok(ticket()));
         let day = RESUME_TTL_S * 1_000;
         assert!(edge(5).verify_resume(&signed, NOW_MS + day - 1).is_ok());

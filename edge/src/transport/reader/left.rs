@@ -13,7 +13,7 @@ use wire::command::{Actor, Answer, Delivery, Query, Refusal};
 use wire::limits::{HISTORY_PAGE_MAX, SYNC_CHANGES};
 use wire::{ConversationId, UserId};
 
-use super::missing::{changes, search};
+use crate::backfill::search::{changes, search};
 use crate::outbox::encoded::Encoded;
 use crate::outbox::frame;
 use crate::problem::internal;
@@ -31,11 +31,11 @@ pub(super) async fn since(
     since_ms: u64,
 ) -> Result<Vec<(ConversationId, Leave)>, Refusal> {
     let received = ReceivedUpTo::Until { ts_ms: since_ms };
-    let mut ver = search(shared, stream, head_ver, received, SYNC_CHANGES).await?;
+    let mut ver = search(&shared.route, stream, head_ver, received, SYNC_CHANGES).await?;
     let mut leaves = BTreeMap::new();
     // The search has given up, for example among the checkpoints of a busy MQTT session.
     if head_ver - ver > SYNC_CHANGES
-        && let Some(first) = changes(shared, stream, ver, 1).await?.pop()
+        && let Some(first) = changes(&shared.route, stream, ver, 1).await?.pop()
     {
         let query = Query::Leaves { after_ms: since_ms, until_ms: first.change.ts_ms };
         let answer = shared.route.query(stream, Some(actor.clone()), query).await?;
@@ -43,7 +43,7 @@ pub(super) async fn since(
         leaves.extend(earlier.into_iter().map(|(id, ver, ts_ms)| (id, (ver, ts_ms))));
     }
     while ver < head_ver {
-        let page = changes(shared, stream, ver, HISTORY_PAGE_MAX).await?;
+        let page = changes(&shared.route, stream, ver, HISTORY_PAGE_MAX).await?;
         ver = page.last().map_or(head_ver, |last| last.change.ver);
         for Delivery { change, .. } in page.iter().filter(|it| it.change.ver <= head_ver) {
             if let Event::User(UserEvent::Left(left)) = &change.event {
@@ -55,7 +55,7 @@ pub(super) async fn since(
     }
     let user = &actor.user;
     let read = |(id, (ver, ts_ms)): (ConversationId, (u64, u64))| async move {
-        let query = changes(shared, id, ver.saturating_sub(1), 1);
+        let query = changes(&shared.route, id, ver.saturating_sub(1), 1);
         let Ok(Ok(mut page)) = tokio::time::timeout(shared.env.limits.hello_wait, query).await
         else {
             return Some((id, None));

@@ -1,25 +1,20 @@
 //! Translates a cursor into the version after which each conversation must be synced.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use conversation::delivery::cursor::{ChangeAt, Cursor, Missing, ReceivedUpTo};
+use conversation::delivery::cursor::{Cursor, Missing};
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use wire::client::request::SyncAfter;
-use wire::command::{Answer, Delivery, Query, Refusal};
 use wire::{ConversationId, Era};
 
 use super::{Membership, OpenSession, expired};
-use crate::backfill::restored::ABANDONED;
+use crate::backfill::abandoned::{ABANDONED, Origin};
+use crate::backfill::search::search;
 use crate::problem::Refused;
-use crate::problem::internal;
-use crate::shared::Shared;
 
 /// Maximum number of concurrent searches.
 const SEARCHES_MAX: usize = 8;
-/// The page size of a search.
-const PAGE: u16 = 32;
 
 /// Returns the sync position of each conversation in which the client is behind. Conversations
 /// whose home does not respond are added to `excluded`.
@@ -51,7 +46,7 @@ pub(super) async fn sync_positions(
             Missing::Nothing => return (id, None),
             Missing::After(ver) => Ok(ver),
             Missing::Search { up_to, received } => {
-                search(shared, id, up_to, received, session.sync_changes_max()).await
+                search(&shared.route, id, up_to, received, session.sync_changes_max()).await
             }
         };
         (id, ver.ok().map(|ver| SyncAfter::Ver(ver.max(joined_after))))
@@ -81,8 +76,9 @@ pub(super) async fn abandoned(
             Some((_, epoch)) if Era::of(epoch) >= open.era() => true,
             Some((ver, _)) => {
                 let backfills = &open.shared.sessions.backfills;
-                let is_shared = backfills.is_shared(&open.session, era, id, SyncAfter::Ver(ver));
-                is_shared.await.unwrap_or(false)
+                let after = SyncAfter::Ver(ver);
+                let origin = Origin { era: Some(era), ..Origin::default() };
+                backfills.correct(&open.session, id, after, origin).await == Ok(after)
             }
             None => false,
         };
@@ -92,52 +88,4 @@ pub(super) async fn abandoned(
     let checked: Vec<_> =
         stream::iter(ids).map(check).buffer_unordered(SEARCHES_MAX).collect().await;
     checked.into_iter().flatten().collect()
-}
-
-/// Finds the last change up to `up_to` that the client has. Searches backwards in growing steps, and
-/// then by bisection. Gives up once more than `depth` changes are known to be missing.
-pub(super) async fn search(
-    shared: &Arc<Shared>,
-    conversation: ConversationId,
-    up_to: u64,
-    received: ReceivedUpTo,
-    depth: u64,
-) -> Result<u64, Refusal> {
-    let (mut last_seen, mut first_missing) = (0, up_to + 1);
-    while last_seen + 1 < first_missing && up_to + 1 - first_missing <= depth {
-        let missing = up_to + 1 - first_missing;
-        let step = missing.min(depth - missing).min((first_missing - last_seen) / 2);
-        let after_ver = last_seen.max(first_missing.saturating_sub(1 + step.max(PAGE.into())));
-        let changes = changes(shared, conversation, after_ver, PAGE).await?;
-        let mut has_progressed = false;
-        for change in changes.iter().map(|delivery| &delivery.change) {
-            if change.ver >= first_missing {
-                break;
-            }
-            has_progressed = true;
-            let position = ChangeAt { ver: change.ver, epoch: change.epoch, ts_ms: change.ts_ms };
-            if received.includes(position) {
-                last_seen = change.ver;
-            } else {
-                first_missing = change.ver;
-                break;
-            }
-        }
-        if !has_progressed {
-            break;
-        }
-    }
-    Ok(first_missing - 1)
-}
-
-pub(super) async fn changes(
-    shared: &Shared,
-    id: ConversationId,
-    after_ver: u64,
-    limit: u16,
-) -> Result<Vec<Delivery>, Refusal> {
-    match shared.route.query(id, None, Query::Changes { after_ver, limit }).await? {
-        Answer::Changes { changes, .. } => Ok(changes),
-        _ => Err(internal()),
-    }
 }

@@ -36,7 +36,7 @@ fn check_limits(request: &Request, text: &str) {
             assert!(meta.len() <= limits::META_BYTES);
             assert!(text.contains(meta), "`meta` must be preserved verbatim");
         }
-        RequestBody::Sync { after } | RequestBody::Resume { after, .. } => {
+        RequestBody::Sync { after, .. } | RequestBody::Resume { after, .. } => {
             assert!(after.len() <= limits::SYNC_CONVERSATIONS)
         }
         RequestBody::WatchPresence(users) | RequestBody::UnwatchPresence(users) => {

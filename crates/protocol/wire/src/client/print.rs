@@ -75,13 +75,14 @@ impl Request {
             RequestBody::UnwatchPresence(users) => {
                 session_frame(id, "presence.unwatch", PresenceWatchPayload::from_users(users))
             }
-            RequestBody::Sync { after } => {
-                session_frame(id, "sync", SyncPayload::from_positions(after))
+            RequestBody::Sync { after, epochs } => {
+                session_frame(id, "sync", SyncPayload::from_positions(after, epochs))
             }
-            RequestBody::Resume { ticket, after } => {
-                let SyncPayload { after, after_ver } = SyncPayload::from_positions(after);
+            RequestBody::Resume { ticket, after, epochs } => {
+                let SyncPayload { after, after_ver, epochs } =
+                    SyncPayload::from_positions(after, epochs);
                 let ticket = ticket.clone();
-                session_frame(id, "resume", ResumePayload { ticket, after, after_ver })
+                session_frame(id, "resume", ResumePayload { ticket, after, after_ver, epochs })
             }
             RequestBody::RenewToken { token } => {
                 session_frame(id, "token.renew", RenewTokenPayload { token: token.clone() })

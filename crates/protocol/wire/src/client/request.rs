@@ -83,6 +83,8 @@ pub enum RequestBody {
     Sync {
         /// The client's position in each conversation.
         after: BTreeMap<ConversationId, SyncAfter>,
+        /// The epoch at each position, where the client knows it.
+        epochs: BTreeMap<ConversationId, u64>,
     },
     /// `resume`: replaces an earlier session and requests everything after the given positions.
     Resume {
@@ -90,6 +92,8 @@ pub enum RequestBody {
         ticket: String,
         /// The client's position in each conversation.
         after: BTreeMap<ConversationId, SyncAfter>,
+        /// The epoch at each position, where the client knows it.
+        epochs: BTreeMap<ConversationId, u64>,
     },
     /// `token.renew`: extends the session beyond the expiry of its original token.
     RenewToken {
@@ -166,6 +170,11 @@ pub struct SyncPayload {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub after_ver: BTreeMap<ConversationId, u64>,
+    /// The `epoch` of the message or change at each position. A position that a failover or a
+    /// restore has abandoned gets `sync.reset`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub epochs: BTreeMap<ConversationId, u64>,
 }
 
 /// Payload of `resume`.
@@ -183,6 +192,11 @@ pub struct ResumePayload {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub after_ver: BTreeMap<ConversationId, u64>,
+    /// The `epoch` of the message or change at each position. A position that a failover or a
+    /// restore has abandoned gets `sync.reset`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub epochs: BTreeMap<ConversationId, u64>,
 }
 
 /// Payload of `token.renew`.
@@ -212,8 +226,11 @@ pub struct ReceiptSendPayload {
 }
 
 impl SyncPayload {
-    pub(super) fn from_positions(after: &BTreeMap<ConversationId, SyncAfter>) -> Self {
-        let mut payload = Self::default();
+    pub(super) fn from_positions(
+        after: &BTreeMap<ConversationId, SyncAfter>,
+        epochs: &BTreeMap<ConversationId, u64>,
+    ) -> Self {
+        let mut payload = Self { epochs: epochs.clone(), ..Self::default() };
         for (id, after) in after {
             match after {
                 SyncAfter::Seq(seq) => payload.after.insert(*id, *seq),
@@ -223,10 +240,10 @@ impl SyncPayload {
         payload
     }
 
-    fn into_after(self) -> Result<BTreeMap<ConversationId, SyncAfter>, (ErrorCode, String)> {
+    fn positions(&self) -> Result<BTreeMap<ConversationId, SyncAfter>, (ErrorCode, String)> {
         let count = self.after.len() + self.after_ver.len();
-        let by_seq = self.after.into_iter().map(|(id, seq)| (id, SyncAfter::Seq(seq)));
-        let by_ver = self.after_ver.into_iter().map(|(id, ver)| (id, SyncAfter::Ver(ver)));
+        let by_seq = self.after.iter().map(|(&id, &seq)| (id, SyncAfter::Seq(seq)));
+        let by_ver = self.after_ver.iter().map(|(&id, &ver)| (id, SyncAfter::Ver(ver)));
         let after: BTreeMap<_, _> = by_seq.chain(by_ver).collect();
         if after.len() < count {
             let message = "a conversation appears in both after and after_ver";
@@ -392,11 +409,18 @@ impl RawEnvelope<'_> {
             }
             "presence.watch" => Ok(RequestBody::WatchPresence(self.user_ids()?)),
             "presence.unwatch" => Ok(RequestBody::UnwatchPresence(self.user_ids()?)),
-            "sync" => Ok(RequestBody::Sync { after: self.payload::<SyncPayload>()?.into_after()? }),
+            "sync" => {
+                let payload: SyncPayload = self.payload()?;
+                Ok(RequestBody::Sync { after: payload.positions()?, epochs: payload.epochs })
+            }
             "resume" => {
-                let ResumePayload { ticket, after, after_ver } = self.payload()?;
-                let after = SyncPayload { after, after_ver }.into_after()?;
-                Ok(RequestBody::Resume { ticket, after })
+                let ResumePayload { ticket, after, after_ver, epochs } = self.payload()?;
+                let payload = SyncPayload { after, after_ver, epochs };
+                Ok(RequestBody::Resume {
+                    ticket,
+                    after: payload.positions()?,
+                    epochs: payload.epochs,
+                })
             }
             "token.renew" => {
                 let RenewTokenPayload { token } = self.payload()?;

@@ -99,9 +99,9 @@ impl Service {
         let body = match state.ticket.take() {
             Some(ticket) => {
                 state.syncs.resume = Some(id);
-                RequestBody::Resume { ticket, after }
+                RequestBody::Resume { ticket, after, epochs: BTreeMap::new() }
             }
-            None => RequestBody::Sync { after },
+            None => RequestBody::Sync { after, epochs: BTreeMap::new() },
         };
         Some(Request { id: Some(format!("s{id}")), body })
     }
@@ -139,7 +139,10 @@ impl Service {
         }
         let id = self.allocate_id();
         state.syncs.outstanding.insert(id, after.clone());
-        Some(Request { id: Some(format!("s{id}")), body: RequestBody::Sync { after } })
+        Some(Request {
+            id: Some(format!("s{id}")),
+            body: RequestBody::Sync { after, epochs: BTreeMap::new() },
+        })
     }
 
     /// Handles `sync.done`, which confirms that all messages up to the given heads have been sent.

@@ -37,7 +37,7 @@ fn sync_accepts_one_position_per_conversation() {
         Request::parse(&format!(r#"{{"type":"sync","payload":{payload}}}"#))
     };
     let request = sync(&format!(r#""{CNV}":3"#), &format!(r#""{other}":4"#)).unwrap();
-    let RequestBody::Sync { after } = &request.body else { panic!("not a sync") };
+    let RequestBody::Sync { after, .. } = &request.body else { panic!("not a sync") };
     assert_eq!(after[&CNV.parse().unwrap()], SyncAfter::Seq(3));
     assert_eq!(after[&other.parse().unwrap()], SyncAfter::Ver(4));
     assert_eq!(Request::parse(&request.to_json()).unwrap(), request);
@@ -50,7 +50,7 @@ fn resume_carries_sync_positions_and_a_ticket() {
     let payload = format!(r#"{{"ticket":"t","after":{{}},"after_ver":{{"{CNV}":4}}}}"#);
     let text = format!(r#"{{"id":"r","type":"resume","payload":{payload}}}"#);
     let request = Request::parse(&text).unwrap();
-    let RequestBody::Resume { ticket, after } = &request.body else { panic!("not a resume") };
+    let RequestBody::Resume { ticket, after, .. } = &request.body else { panic!("not a resume") };
     assert_eq!((ticket.as_str(), after[&CNV.parse().unwrap()]), ("t", SyncAfter::Ver(4)));
     assert_eq!(Request::parse(&request.to_json()).unwrap(), request);
     assert_eq!(code(&text.replace("ticket", "tick")), ErrorCode::BadFrame);

@@ -1,0 +1,127 @@
+//! Checks whether a client's position is in a history that a failover or a restore has abandoned.
+//! Such a position may exist in the current history too, but name a different change.
+
+use conversation::delivery::cursor::{CLOCK_SKEW_MS, ReceivedUpTo};
+use wire::change::Change;
+use wire::client::request::SyncAfter;
+use wire::command::{Answer, Query, Refusal};
+use wire::limits::SYNC_CHANGES;
+use wire::{ConversationId, Durability, Epoch, Era};
+
+use super::Backfills;
+use super::search::{changes, search};
+use crate::client::Session;
+use crate::problem::internal;
+
+/// A position beyond every head, to which the backfill responds with `sync.reset`.
+pub(crate) const ABANDONED: SyncAfter = SyncAfter::Ver(u64::MAX);
+
+/// The known facts about the history in which a client reached a position.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Origin {
+    /// Its era, if there has been a restore since.
+    pub(crate) era: Option<Era>,
+    /// The epoch at the position.
+    pub(crate) epoch: Option<Epoch>,
+    /// A time at which it was current, if the epoch is unknown and a failover can lose changes.
+    pub(crate) current_ms: Option<u64>,
+}
+
+impl Backfills {
+    /// Returns the origin of a position with this `epoch`, or else the one that the session's ticket
+    /// implies. Returns `None` if there is nothing to check.
+    pub(super) fn origin(
+        &self,
+        session: &Session,
+        id: ConversationId,
+        epoch: Option<Epoch>,
+    ) -> Option<Origin> {
+        let eras = session.eras.lock();
+        let if_restored = |era: Era| (era < eras.greeted.unwrap_or_default()).then_some(era);
+        if let Some(known) = epoch {
+            return Some(Origin { era: if_restored(Era::of(known)), epoch, current_ms: None });
+        }
+        let (era, issued_ms) = eras.resumed.filter(|_| !eras.checked.contains(&id))?;
+        let may_fork = id.shard.durability == Durability::Region
+            && self.env.world.zone(id.shard.zone).is_some_and(|zone| zone.regions.len() > 1);
+        let current_ms = may_fork.then(|| issued_ms.saturating_sub(CLOCK_SKEW_MS));
+        let origin = Origin { era: if_restored(era), epoch, current_ms };
+        (origin != Origin::default()).then_some(origin)
+    }
+
+    /// Returns whether a position is valid according to the head that this edge already knows. This
+    /// spares most reconnecting clients a query per conversation.
+    pub(super) fn is_evidently_valid(
+        &self,
+        id: ConversationId,
+        after: SyncAfter,
+        origin: Origin,
+    ) -> bool {
+        let head = self.route.interest(&id, |interest| interest.reported_head_from(&id, after));
+        head.is_some_and(|head| {
+            origin.era.is_none()
+                && origin.epoch.is_none_or(|epoch| epoch == head.epoch)
+                && origin.current_ms.is_none_or(|ms| head.ts_ms <= ms || head.epoch == Epoch(1))
+        })
+    }
+
+    /// Returns the position to continue from: `after` if it is valid, an earlier one if that is in
+    /// doubt, or [`ABANDONED`].
+    pub(crate) async fn correct(
+        &self,
+        session: &Session,
+        id: ConversationId,
+        after: SyncAfter,
+        origin: Origin,
+    ) -> Result<SyncAfter, Refusal> {
+        let (SyncAfter::Seq(number) | SyncAfter::Ver(number)) = after;
+        let Some(previous) = number.checked_sub(1) else { return Ok(after) };
+        let query = match after {
+            SyncAfter::Seq(_) => Query::message_after(previous),
+            SyncAfter::Ver(_) => Query::Changes { after_ver: previous, limit: 1 },
+        };
+        let (change, head) = match self.route.query(id, Some(session.actor.clone()), query).await? {
+            Answer::History { mut messages, head_seq, .. } => {
+                messages.retain(|it| it.event.message().is_some_and(|it| it.seq == number));
+                (messages.pop(), head_seq)
+            }
+            Answer::Changes { mut changes, head_ver } => {
+                (changes.pop().map(|it| it.change), head_ver)
+            }
+            _ => return Err(internal()),
+        };
+        let Some(change) = change else {
+            // If the message has expired or is hidden, so are all that the position skips.
+            return Ok(if number > head || origin.era.is_some() { ABANDONED } else { after });
+        };
+        let restore = self.env.restore_of(&session.actor.tenant).unwrap_or_default();
+        if origin.era.is_some_and(|era| !restore.is_shared(era, change.epoch, change.ts_ms))
+            || origin.epoch.is_some_and(|epoch| epoch < change.epoch)
+        {
+            return Ok(ABANDONED);
+        }
+        let Some(ts_ms) = origin.current_ms.filter(|ms| *ms < change.ts_ms) else {
+            return Ok(after);
+        };
+        let doubtful = self.count_doubtful(&change, ts_ms).await?;
+        Ok(match after {
+            SyncAfter::Seq(_) | SyncAfter::Ver(_) if doubtful > SYNC_CHANGES => ABANDONED,
+            SyncAfter::Seq(seq) => SyncAfter::Seq(seq.saturating_sub(doubtful)),
+            SyncAfter::Ver(ver) => SyncAfter::Ver(ver.saturating_sub(doubtful)),
+        })
+    }
+
+    /// Counts the changes up to `last` whose epoch first appears after `ts_ms`. Any such epoch may
+    /// have begun with a fork.
+    async fn count_doubtful(&self, last: &Change, ts_ms: u64) -> Result<u64, Refusal> {
+        let (route, id) = (&self.route, last.conversation);
+        let ver = search(route, id, last.ver, ReceivedUpTo::Until { ts_ms }, u64::MAX).await?;
+        // For a conversation that is newer than `ts_ms`, this reads its creation.
+        let known = changes(route, id, ver.saturating_sub(1), 1).await?.pop();
+        let epoch = known.map(|known| known.change.epoch).unwrap_or_default();
+        if epoch == last.epoch {
+            return Ok(0);
+        }
+        Ok(last.ver - search(route, id, last.ver, ReceivedUpTo::Term(epoch), SYNC_CHANGES).await?)
+    }
+}
