@@ -18,7 +18,7 @@ mod page;
 mod runner;
 pub(crate) mod search;
 mod shared_pages;
-mod sync;
+pub(crate) mod sync;
 pub(crate) mod withdrawals;
 
 use std::sync::Arc;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use hearth_stories::erasure::{self, group};
 use hearth_stories::mesh::{Mesh, hearth, small_world};
+use hearth_stories::mqtt::{Connect, Mqtt};
 use hearth_stories::terminal::Terminal;
 use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
@@ -73,6 +74,12 @@ impl Drill {
         join_all(sends).await.iter().map(|ack| ack["epoch"].as_u64().unwrap()).collect()
     }
 
+    /// Connects to the user's persistent MQTT session.
+    async fn mqtt(&self, user: &User) -> Mqtt {
+        let connect = Connect::new(5, "sensor", &user.token).persistent();
+        Mqtt::session(&text(&self.mesh.ready["regions"][0]["mqtt"]), &connect).await.0
+    }
+
     fn move_to(&self, conversation: &str, region: &str) {
         self.mesh.run_ok(&["conversation", "move", conversation, "--to", region]);
     }
@@ -122,6 +129,9 @@ async fn after_a_restore_erased_users_stay_erased_and_every_client_converges() {
     let unchanged = group(&drill.ann, json!({"name": "quiet", "members": ["bob"]})).await;
     let mut connected = Application::start(&bob, &[&overtaken, &shorter, &unchanged]).await;
     drill.send(&[&overtaken, &shorter, &unchanged], "kept").await;
+    let mut sensor = drill.mqtt(&bob).await;
+    sensor.subscribe(&[(&format!("c/{overtaken}"), 1)]).await;
+    sensor.disconnect().await;
     drill.back_up();
 
     let (gone, direct) = (drill.group("multi-region").await, drill.direct().await);
@@ -146,6 +156,12 @@ async fn after_a_restore_erased_users_stay_erased_and_every_client_converges() {
     Application::restart(&bob, stored).until(&after).await;
     let positions = json!({&overtaken: 2, &shorter: 2, &unchanged: 1, &direct: 1});
     Box::pin(offline.assert_reset(&bob, &positions, &[&overtaken, &shorter, &direct])).await;
+
+    // The restored session cannot know whether its client has received the lost message.
+    let mut sensor = drill.mqtt(&bob).await;
+    let reset = sensor.next_event("sync.reset").await;
+    assert_eq!(serde_json::from_slice::<Value>(&reset.payload).unwrap()["payload"]["head_seq"], 1);
+    assert_eq!(sensor.receive().await, (2, "new".to_owned()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

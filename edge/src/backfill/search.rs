@@ -49,6 +49,28 @@ pub(crate) async fn search(
     Ok(first_missing - 1)
 }
 
+/// Returns the `seq` of the last message as of the change `ver`.
+pub(crate) async fn seq_at(
+    route: &Arc<Route<Dispatcher>>,
+    id: ConversationId,
+    mut ver: u64,
+) -> Result<u64, Refusal> {
+    let Answer::History { head_seq, .. } = route.query(id, None, Query::confirmed_heads()).await?
+    else {
+        return Err(internal());
+    };
+    loop {
+        let page = changes(route, id, ver, PAGE).await?;
+        let mut events = page.iter().map(|delivery| &delivery.change.event);
+        let next = events.find_map(|it| it.message().map(|it| it.seq).or(it.expired_seq()));
+        match (next, page.last()) {
+            (Some(seq), _) => return Ok(seq - 1),
+            (None, Some(last)) => ver = last.change.ver,
+            (None, None) => return Ok(head_seq),
+        }
+    }
+}
+
 pub(crate) async fn changes(
     route: &Arc<Route<Dispatcher>>,
     id: ConversationId,

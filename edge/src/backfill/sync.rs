@@ -56,7 +56,7 @@ impl Sync {
 
 /// Builds a `sync.reset` frame with the position to continue from. Without a `reason`, the
 /// client is too far behind, or behind the retention floor `first_seq`.
-pub(super) fn reset(
+pub(crate) fn reset(
     conversation: ConversationId,
     ChangePosition { ver, seq: head_seq }: ChangePosition,
     first_seq: u64,

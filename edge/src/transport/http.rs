@@ -46,6 +46,7 @@ impl Reader {
             list,
             is_sync_unlimited: false,
             waits_for_homes: false,
+            is_cursor_stored: false,
         };
         Self::start(open, attached, from, scope).await
     }

@@ -92,6 +92,8 @@ pub(super) struct Scope<'a> {
     /// Whether a session that is missing a conversation stays open until its home responds, for a
     /// client that treats a disconnect as an error.
     pub(super) waits_for_homes: bool,
+    /// Whether the mesh stores the cursor, so that a restore rewinds it behind the client.
+    pub(super) is_cursor_stored: bool,
 }
 
 impl OpenSession {
@@ -232,7 +234,7 @@ impl Reader {
         if scope.list {
             reader.list(&memberships);
         }
-        reader.catch_up(&memberships, from, scope.changed_max).await?;
+        reader.catch_up(&memberships, from, &scope).await?;
         if !reader.is_complete() {
             reader.close_soon();
         }
@@ -253,8 +255,9 @@ impl Reader {
         &mut self,
         memberships: &BTreeMap<ConversationId, Membership>,
         from: Option<Cursor>,
-        changed_max: usize,
+        scope: &Scope<'_>,
     ) -> Result<(), Refused> {
+        let changed_max = scope.changed_max;
         let OpenSession { shared, session, .. } = &self.open;
         let Some(from) = from else {
             self.epochs.clear();
@@ -276,6 +279,9 @@ impl Reader {
             after.extend(
                 Box::pin(missing::abandoned(&self.open, memberships, &from, self.era)).await,
             );
+            if scope.is_cursor_stored {
+                Box::pin(missing::announce_rewinds(&self.open, &from, &after)).await?;
+            }
         }
         self.epochs.retain(|conversation, _| after.contains_key(conversation));
         shared.sessions.sync(session, None, after, BTreeMap::new());

@@ -250,6 +250,7 @@ async fn start(
         list: false,
         is_sync_unlimited: true,
         waits_for_homes: true,
+        is_cursor_stored: true,
     };
     let source = Source::persistent(Reader::start(open, attached, from, scope).await?);
     let deliveries = Deliveries::new(source, subscriptions, window);

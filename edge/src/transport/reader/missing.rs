@@ -2,15 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conversation::delivery::ChangePosition;
 use conversation::delivery::cursor::{Cursor, Missing};
 use futures_util::StreamExt as _;
 use futures_util::stream;
+use wire::client::event::SyncResetPayload;
 use wire::client::request::SyncAfter;
 use wire::{ConversationId, Era};
 
 use super::{Membership, OpenSession, expired};
 use crate::backfill::abandoned::{ABANDONED, Origin};
-use crate::backfill::search::search;
+use crate::backfill::search::{search, seq_at};
+use crate::backfill::sync::reset;
 use crate::problem::Refused;
 
 /// Maximum number of concurrent searches.
@@ -88,4 +91,26 @@ pub(super) async fn abandoned(
     let checked: Vec<_> =
         stream::iter(ids).map(check).buffer_unordered(SEARCHES_MAX).collect().await;
     checked.into_iter().flatten().collect()
+}
+
+/// Sends a `sync.reset` to each position that a restored cursor continues from, because the client
+/// may have later changes of the lost history. Unlike a reset to the head, this skips nothing.
+pub(super) async fn announce_rewinds(
+    open: &OpenSession,
+    from: &Cursor,
+    positions: &BTreeMap<ConversationId, SyncAfter>,
+) -> Result<(), Refused> {
+    for (&id, &after) in positions {
+        let is_announced = from.last_in(&id).is_some_and(|(_, epoch)| Era::of(epoch) >= open.era());
+        if let SyncAfter::Ver(ver) = after
+            && after != ABANDONED
+            && !is_announced
+        {
+            let position = ChangePosition { ver, seq: seq_at(&open.shared.route, id, ver).await? };
+            open.session
+                .outbox
+                .respond(reset(id, position, 1, Some(SyncResetPayload::AHEAD)).frame);
+        }
+    }
+    Ok(())
 }
