@@ -159,6 +159,51 @@ fn a_store_killed_during_a_purge_reopens_with_all_acknowledged_data_and_one_data
     }
 }
 
+/// The workload of a child process that only opens the store.
+#[test]
+fn the_child_opens_the_store() {
+    let Ok(dir) = std::env::var(CHILD) else { return };
+    Embedded::open(options(Path::new(&dir))).unwrap();
+}
+
+#[test]
+#[ignore = "soak: power-loss"]
+fn a_store_killed_while_it_fills_added_or_lost_replicas_completes_them_at_the_next_start() {
+    if !can_trace() {
+        return;
+    }
+    let run = |is_growth, crash_at| {
+        let dir = tempfile::tempdir().unwrap();
+        let mut before = options(dir.path());
+        if is_growth {
+            before.regions.truncate(2);
+            before.zones[0].1.truncate(1);
+        }
+        let (embedded, _) = Embedded::open(before).unwrap();
+        runtime().block_on(append(&embedded.store(RegionId(1)), 0..5));
+        embedded.close();
+        if !is_growth {
+            std::fs::remove_dir_all(dir.path().join("one")).unwrap();
+        }
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.args(["--exact", "cut_short::the_child_opens_the_store"]);
+        let outcome = cut::run(child.env(CHILD, dir.path()), dir.path(), crash_at, never);
+        let (embedded, _) = Embedded::open(options(dir.path()))
+            .unwrap_or_else(|error| panic!("killed before change {crash_at}: {error}"));
+        for (region, n) in REGIONS.into_iter().flat_map(|(id, _)| [(id, 0), (id, 1)]) {
+            let store = embedded.store(region).local();
+            let rows = runtime().block_on(store.read_log(shard(n), Slot(0), 10)).unwrap();
+            assert_eq!(rows.len(), 5, "killed before change {crash_at}");
+        }
+        outcome.changes
+    };
+    for is_growth in [true, false] {
+        for crash_at in crash_points(run(is_growth, u64::MAX), 40) {
+            run(is_growth, crash_at);
+        }
+    }
+}
+
 fn acknowledged(outcome: &Outcome) -> BTreeSet<(u16, u64)> {
     let ack = |line: &String| {
         let (n, slot) = line.strip_prefix("ack ")?.split_once(' ')?;

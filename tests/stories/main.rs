@@ -40,6 +40,7 @@ mod proxy;
 mod raw;
 mod read_state;
 mod receipts;
+mod recovery;
 mod redis;
 mod relays;
 mod residency;

@@ -323,6 +323,25 @@ async fn a_mesh_that_starts_from_a_backup_erases_again_before_it_serves() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
+async fn an_older_copy_of_one_region_does_not_undo_a_purge() {
+    let (mut mesh, scenario) = planted().await;
+    let (region, older) = (mesh.dir().join("us-east"), tempfile::tempdir().unwrap());
+    mesh.stop();
+    copy(&region, older.path());
+    mesh.start();
+    let erasure = scenario.erase().await;
+    assert_purged(&mesh, &scenario, &erasure).await;
+    mesh.stop();
+    std::fs::remove_dir_all(&region).unwrap();
+    copy(&older.path().join("us-east"), mesh.dir());
+
+    mesh.start();
+    scenario.assert_hidden().await;
+    assert_purged(&mesh, &scenario, &erasure).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
 async fn an_unreadable_ledger_fails_closed_and_a_lost_one_is_refilled() {
     let mesh = Mesh::in_world(&small_world());
     let (user, admin) = users(&mesh);

@@ -3,10 +3,11 @@
 //!
 //! ```text
 //! DIR/<region>/store/     fjall database: tables log, lease, fence, mark, projection (keys: `cell`), and commit
-//! DIR/<region>/store-N/   replaces `store` after the Nth purge, as recorded in the file `generation`
+//! DIR/<region>/store-N/   replaces `store` after a purge or a rebuild, as recorded in the file `generation`
 //! DIR/<region>/format     format version (`format`)
 //! DIR/<region>/commits    high-water file with the last synced commit (`highwater`)
 //! DIR/<region>/damaged/   data that recovery truncated or moved aside, if any
+//! DIR/r<id>.witness       copy of `commits`, which reveals a deleted or replaced directory (`lineage`)
 //! ```
 //!
 //! A region's directory holds only data of zones that include the region, and is accessible only to
@@ -21,7 +22,8 @@
 //! verified (`tables`). Every row also has a checksum, which is verified on each read. A replica
 //! that has lost confirmed data is repaired from the other replicas if they are guaranteed to have
 //! that data. Otherwise opening fails with an error that explains the cause and the options
-//! ([`OpenError::Destroyed`], `recover`).
+//! ([`OpenError::Destroyed`], `rebuild`). If the operator accepts the loss, the zone continues
+//! with its readable data (`salvage`) in a new era (`settle`).
 //!
 //! **Limitations.** All replicas share one machine and usually one disk, so the store only survives
 //! the failure of parts of the process and damage to some of its files. Damage to data written in
@@ -35,42 +37,48 @@ mod assess;
 mod commit;
 mod committer;
 mod engine;
+mod files;
 mod format;
 mod generation;
 mod health;
 mod highwater;
 mod journal;
+mod lineage;
 mod linger;
 mod merge;
 mod migrations;
 mod queue;
+mod rebuild;
 mod recover;
 mod region_replica;
 mod removal;
 mod repair;
 mod report;
 mod residency;
+mod salvage;
+mod settle;
+mod startup;
 mod tables;
 mod target;
 mod trims;
 mod versions;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
-use wire::{RegionId, ZoneId};
+use wire::{Epoch, RegionId, ShardId, ZoneId};
 
-use self::assess::{Assessment, Files, Loss};
-use self::engine::{Engine, Sizes};
-use self::highwater::HighWaterMark;
-use self::recover::{OpenAttempt, Opened};
+use self::engine::Sizes;
+use self::files::Files;
 use self::region_replica::{RegionReplica, Shared};
+use self::settle::LossyZone;
+use self::startup::Startup;
 use crate::cell::Table;
-use crate::contract::{Bulk, Store};
+use crate::contract::{Bulk, Store, StoreError};
 use crate::quorum::{ConditionalWrites, Coordinator, ZoneCells};
 
 /// The state of a region's replica.
@@ -89,6 +97,7 @@ pub enum RegionState {
 pub use self::format::check_format;
 pub use self::health::{Health, Reserve};
 pub use self::report::{Finding, OpenError, OpenReport, RegionReport};
+pub use self::settle::{SettleError, Settlement};
 
 /// Interval of the replica health checks, and the longest delay before the repair of a lagging
 /// replica starts.
@@ -122,8 +131,8 @@ pub struct EmbeddedOptions {
     /// Whether to read and verify every file before opening the store. This takes about one second
     /// per gigabyte. Default: true.
     pub verify: bool,
-    /// Regions whose replicas may open even though they have lost acknowledged records. Default:
-    /// none.
+    /// Regions whose replicas may open even though they have lost acknowledged records. It applies
+    /// only to [`Embedded::open`]; see [`OpenReport::unsettled`]. Default: none.
     pub accept_loss: Vec<RegionId>,
     /// Free space to keep on each replica's disk. Below it, new writes are rejected
     /// ([`Store::rejects_writes`]).
@@ -183,6 +192,8 @@ pub struct Embedded {
     shared: Arc<Shared>,
     conditional: Arc<ConditionalWrites>,
     repairs: mpsc::SyncSender<RepairRequest>,
+    /// The zones of [`OpenReport::unsettled`], each with the highest epoch that it has used.
+    unsettled: BTreeMap<ZoneId, Epoch>,
 }
 
 /// A request to repair a region's replica, with an optional channel that receives the number of
@@ -203,39 +214,31 @@ impl Embedded {
     pub fn open(options: EmbeddedOptions) -> Result<(Arc<Self>, OpenReport), OpenError> {
         options.check()?;
         check_format(&options.dir)?;
-        let mut opened = open_all(&options)?;
-        let mut report = OpenReport::default();
-        let mut boot = 0;
-        for (region, name) in &options.regions {
-            let opened = &opened[region];
+        let recovery = |(region, name)| recovery_of(&options, region, name);
+        let regions = options.regions.iter().map(|(region, name)| (*region, name.as_str()));
+        let recoveries: Vec<_> = regions.map(recovery).collect();
+        let startup = Startup::run(&recoveries, &options.accept_loss)?;
+        let unsettled = startup.unsettled();
+        let mut report =
+            OpenReport { regions: Vec::new(), unsettled: unsettled.keys().copied().collect() };
+        let clean = startup.opened.iter().all(|(_, opened)| opened.clean);
+        let (repairs, requests) = mpsc::sync_channel(REPAIR_QUEUE_MAX);
+        let shared = Arc::new(Shared::new(options.clone()));
+        for (recovery, opened) in startup.opened {
+            let replica = shared.replica(recovery.region).expect("both come from the options");
             report.regions.push(RegionReport {
-                region: *region,
-                name: name.clone(),
+                region: replica.region,
+                name: replica.name.clone(),
                 checked_bytes: opened.checked_bytes,
                 findings: opened.findings.clone(),
             });
-            boot = boot
-                .max(opened.highwater.mark().boot)
-                .max(opened.engine.highest_boot().unwrap_or(0));
-        }
-        boot += 1;
-        let clean = opened.values().all(|opened| opened.clean);
-        let (repairs, requests) = mpsc::sync_channel(REPAIR_QUEUE_MAX);
-        let shared = Arc::new(Shared::new(options));
-        for replica in shared.replicas() {
-            let Some(mut opened) = opened.remove(&replica.region) else { continue };
-            let io =
-                |source| OpenError::Io { name: replica.name.clone(), detail: "starting", source };
-            let begin = |high_water: &mut HighWaterMark| {
-                high_water.boot = boot;
-                high_water.clean = false;
-            };
-            opened.highwater.rewrite(begin).map_err(io)?;
-            replica.start(opened, shared.linger, |_| true).map_err(io)?;
+            replica.behind.store(!clean, Ordering::Release);
+            replica.start(opened, shared.linger, |_| true).map_err(recovery.io("starting"))?;
         }
         shared.check_health();
         spawn_repairs(&shared, requests)?;
-        let this = Self { conditional: Arc::new(ConditionalWrites::new(boot)), shared, repairs };
+        let conditional = Arc::new(ConditionalWrites::new(startup.boot));
+        let this = Self { shared, conditional, repairs, unsettled };
         if !clean {
             // After a crash, unsynced projections and progress marks and writes that were still
             // being replicated may exist on only some replicas.
@@ -244,6 +247,33 @@ impl Embedded {
             }
         }
         Ok((Arc::new(this), report))
+    }
+
+    /// Makes a zone of [`OpenReport::unsettled`] usable, and returns what is left of it. `store` is
+    /// a handle of one of its regions, with its keys. `shards` must include all of its shards.
+    ///
+    /// # Errors
+    /// After an error or a crash, the next startup reports the zone as unsettled again.
+    pub async fn settle(
+        &self,
+        zone: ZoneId,
+        store: Arc<dyn Store>,
+        shards: &[ShardId],
+    ) -> Result<Settlement, SettleError> {
+        let regions = Arc::clone(self.shared.zones.get(&zone).ok_or(StoreError::Closed)?);
+        let lossy = LossyZone { zone, regions: &regions, store, bulk: self.bulk(regions[0], zone) };
+        let highest = self.unsettled.get(&zone).copied().unwrap_or_default();
+        let settlement = Box::pin(lossy.settle(shards, highest)).await?;
+        let shared = Arc::clone(&self.shared);
+        let recorded = tokio::task::spawn_blocking(move || {
+            let finish =
+                |it: &RegionReplica| it.edit_mark(move |it| _ = it.unsettled.remove(&zone));
+            shared.replicas().try_for_each(finish)
+        });
+        match recorded.await {
+            Ok(Ok(())) => Ok(settlement),
+            Ok(Err(_)) | Err(_) => Err(StoreError::Unknown.into()),
+        }
     }
 
     /// Returns the store handle of a region. The handle stays valid when the region is killed and
@@ -271,7 +301,7 @@ impl Embedded {
 
     /// Stops a region's replica immediately, even in the middle of a write, and discards its queued
     /// writes. Operations on the region's handles fail with
-    /// [`StoreError::Closed`](crate::StoreError::Closed), and other regions can no longer reach the
+    /// [`StoreError::Closed`], and other regions can no longer reach the
     /// replica.
     pub fn kill(&self, region: RegionId) {
         if let Some(replica) = self.shared.replica(region) {
@@ -332,9 +362,11 @@ impl Embedded {
 
     /// Writes all submitted data and closes all replicas. Blocks until done.
     pub fn close(&self) {
+        // A replica is not marked as behind while its repair is running.
+        let idle = self.shared.maintenance.try_lock();
         for replica in self.shared.replicas() {
             // With simulated latency, writes may still be in flight between regions.
-            replica.close(!self.shared.has_latency());
+            replica.close(idle.is_some() && !self.shared.has_latency());
         }
     }
 
@@ -358,65 +390,6 @@ impl Drop for Embedded {
     }
 }
 
-fn open_all(options: &EmbeddedOptions) -> Result<HashMap<RegionId, Opened>, OpenError> {
-    let replicas: Vec<recover::Recovery<'_>> =
-        options.regions.iter().map(|(region, name)| recovery_of(options, *region, name)).collect();
-    let mut assessments: Vec<Assessment> =
-        in_parallel(replicas.iter().collect(), recover::Recovery::assess)
-            .into_iter()
-            .collect::<Result<_, _>>()?;
-    let pairs: Vec<(RegionId, &Assessment)> =
-        replicas.iter().map(|s| s.region).zip(&assessments).collect();
-    let new_loss: Vec<Option<Loss>> = replicas
-        .iter()
-        .zip(&assessments)
-        .map(|(s, a)| if a.is_new { recover::loss_of_new_replica(s, &pairs) } else { None })
-        .collect();
-    for (assessment, new_loss) in assessments.iter_mut().zip(new_loss) {
-        if let Some(new_loss) = new_loss {
-            assessment.loss = Some(new_loss);
-        }
-    }
-    let mut intact = HashMap::new();
-    let mut lost = Vec::new();
-    let attempts =
-        in_parallel(replicas.iter().zip(assessments).collect(), |(replica, assessment)| {
-            (replica, replica.open_intact(assessment))
-        });
-    for (replica, attempt) in attempts {
-        match attempt? {
-            OpenAttempt::Intact(opened) => _ = intact.insert(replica.region, opened),
-            OpenAttempt::Lost(assessment, loss) => lost.push((replica, assessment, loss)),
-        }
-    }
-    let others: Vec<(RegionId, Arc<Engine>)> =
-        intact.iter().map(|(&region, opened)| (region, Arc::clone(&opened.engine))).collect();
-    let intact_ids: Vec<RegionId> = others.iter().map(|&(region, _)| region).collect();
-    for (replica, assessment, loss) in &lost {
-        if let Some(refusal) = replica.check_repairable(&assessment.high_water, loss, &intact_ids) {
-            return Err(refusal);
-        }
-    }
-    for (replica, assessment, loss) in &lost {
-        intact.insert(replica.region, replica.heal(assessment, loss, &others)?);
-    }
-    Ok(intact)
-}
-
-/// Runs `work` for all regions in parallel, because replaying a replica's journals on opening is
-/// CPU-bound.
-fn in_parallel<T: Send, R: Send>(regions: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
-    let work = &work;
-    std::thread::scope(|scope| {
-        let threads: Vec<_> =
-            regions.into_iter().map(|region| scope.spawn(move || work(region))).collect();
-        let join = |thread: std::thread::ScopedJoinHandle<'_, R>| {
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        };
-        threads.into_iter().map(join).collect()
-    })
-}
-
 fn recovery_of<'a>(
     options: &EmbeddedOptions,
     region: RegionId,
@@ -426,11 +399,10 @@ fn recovery_of<'a>(
     recover::Recovery {
         region,
         name,
-        files: Files { dir: options.dir.join(name) },
-        zones: zones.map(|(zone, regions)| (*zone, regions.as_slice().into())).collect(),
+        files: Files::new(&options.dir, region, name),
+        zones: zones.map(|(zone, _)| *zone).collect(),
         sizes: Sizes { cache_bytes: options.cache_bytes, memtable_bytes: options.memtable_bytes },
         verify: options.verify,
-        accept_loss: options.accept_loss.contains(&region),
     }
 }
 

@@ -84,7 +84,9 @@ impl LocalData {
         founding: Founding,
         services: Services,
     ) -> anyhow::Result<Self> {
-        let (store, _) = Embedded::open(store_options(&data, &world))?;
+        let (store, report) = Embedded::open(store_options(&data, &world))?;
+        super::print_recovery_findings(&report);
+        ensure!(report.unsettled.is_empty(), "the store has lost data: run `hearth up` first");
         let dir = std::path::absolute(data.dir())?;
         founding::directory::save(&dir, &world, &founding)?;
         Ok(Self { dir, world, founding, store, services, _lock: Some(data) })

@@ -7,36 +7,13 @@ use std::path::PathBuf;
 
 use wire::{Durability, ZoneId};
 
+use super::files::Files;
 use super::generation;
-use super::highwater::{HighWaterFile, HighWaterMark, HighWaterRead};
+use super::highwater::HighWaterMark;
 use super::journal::{self, Journal};
+use super::lineage::Lineage;
 use super::report::Finding;
 use super::tables::{self, TableCheck};
-
-const UNFINISHED_REPAIR: &str = "an earlier repair of this replica did not finish";
-
-/// The files of one region.
-#[derive(Clone, Debug)]
-pub(super) struct Files {
-    /// The region's directory.
-    pub(super) dir: PathBuf,
-}
-
-impl Files {
-    pub(super) fn store(&self) -> PathBuf {
-        // `assess` rejects an unreadable generation before the database is touched.
-        generation::path(&self.dir, generation::current(&self.dir).unwrap_or(0))
-    }
-
-    pub(super) fn highwater(&self) -> PathBuf {
-        self.dir.join("commits")
-    }
-
-    /// Returns the directory for data that recovery truncated or moved aside.
-    pub(super) fn damaged(&self) -> PathBuf {
-        self.dir.join("damaged")
-    }
-}
 
 /// The result of inspecting a replica's files before opening it.
 #[derive(Debug)]
@@ -44,6 +21,10 @@ pub(super) struct Assessment {
     /// True if no replica existed in this directory.
     pub(super) is_new: bool,
     pub(super) high_water: HighWaterMark,
+    /// True if the replica may have acknowledged data that `high_water` does not show.
+    pub(super) is_unrecorded: bool,
+    /// The run in which the directory was copied, if an older copy has replaced it.
+    pub(super) copied_in: Option<u64>,
     pub(super) journals: Vec<Journal>,
     /// Number of bytes verified in table files.
     pub(super) checked_bytes: u64,
@@ -69,8 +50,6 @@ pub(super) enum LossScope {
     ByNumber,
     /// Unknown, so all zones of the region.
     AllZones,
-    /// An explicit set.
-    Explicit(BTreeSet<(ZoneId, Durability)>),
 }
 
 impl Loss {
@@ -95,66 +74,60 @@ impl Loss {
                 let classes = [Durability::Region, Durability::MultiRegion];
                 zones.iter().flat_map(|&zone| classes.map(|class| (zone, class))).collect()
             }
-            LossScope::Explicit(set) => set.clone(),
         }
     }
 }
 
 /// Inspects a replica's files. If `tables` is set, the table files are verified too.
-pub(super) fn assess(files: &Files, tables: bool) -> io::Result<Assessment> {
+pub(super) fn assess(files: &Files, lineage: &Lineage, tables: bool) -> io::Result<Assessment> {
     let store = generation::path(&files.dir, generation::current(&files.dir)?);
     // The database directory only gets this name once it is complete
     // ([`super::engine::Engine::create`]).
     let is_new = !store.try_exists()?;
-    let (high_water, unreadable) = match HighWaterFile::read(&files.highwater())? {
-        HighWaterRead::Mark(high_water) => (high_water, false),
-        HighWaterRead::Missing => (HighWaterMark::default(), !is_new),
-        HighWaterRead::Unreadable => (HighWaterMark::default(), true),
+    let mark = lineage.mark();
+    let is_unmarked = mark.is_none() && !is_new;
+    let mut found = Assessment {
+        is_new,
+        high_water: mark.unwrap_or_default(),
+        is_unrecorded: is_unmarked || lineage.has_unrecorded_run(),
+        copied_in: None,
+        journals: Vec::new(),
+        checked_bytes: 0,
+        findings: Vec::new(),
+        loss: None,
     };
-    let mut findings = Vec::new();
-    if unreadable && !is_new {
-        findings.push(Finding::HighWaterUnreadable { file: files.highwater() });
-    }
     if is_new {
-        let detail = if high_water.synced > 0 {
-            Some("the database is missing")
-        } else if high_water.incomplete {
-            Some(UNFINISHED_REPAIR)
-        } else {
-            None
-        };
-        let loss = detail.map(|detail| Loss::total(store, detail));
-        return Ok(Assessment {
-            is_new,
-            high_water,
-            journals: Vec::new(),
-            checked_bytes: 0,
-            findings,
-            loss,
-        });
+        let had_data = found.high_water.synced > 0 || found.is_unrecorded;
+        found.loss = had_data.then(|| Loss::total(store, "the database is missing"));
+        return Ok(found);
     }
-    let journals = journal::read_all(&store)?;
-    let mut checked_bytes = 0;
-    let mut loss = high_water.incomplete.then(|| Loss::total(store.clone(), UNFINISHED_REPAIR));
-    if tables && loss.is_none() {
+    if is_unmarked {
+        found.findings.push(Finding::HighWaterUnreadable { file: files.highwater() });
+    }
+    found.journals = journal::read_all(&store)?;
+    found.loss = missing_commits(&found.journals, &found.high_water, found.is_unrecorded);
+    // A copy is harmless if the replica has acknowledged nothing since.
+    found.copied_in = lineage.copied_in().filter(|_| found.loss.is_some() || found.is_unrecorded);
+    if found.copied_in.is_some() {
+        found.loss = Some(Loss::total(files.dir.clone(), "the directory is an older copy"));
+    } else if tables {
         match tables::check(&store)? {
-            TableCheck::Intact(bytes) => checked_bytes = bytes,
-            TableCheck::Damaged(file, detail) => loss = Some(Loss::total(file, detail)),
+            TableCheck::Intact(bytes) => found.checked_bytes = bytes,
+            TableCheck::Damaged(file, detail) => found.loss = Some(Loss::total(file, detail)),
         }
     }
-    let loss = loss.or_else(|| missing_commits(&journals, &high_water, unreadable));
-    if loss.is_none() {
-        let torn = journals.iter().filter(|journal| journal.damage.is_some());
-        findings.extend(
+    if found.loss.is_none() {
+        let torn = found.journals.iter().filter(|journal| journal.damage.is_some());
+        found.findings.extend(
             torn.map(|j| Finding::TornTail { file: j.path.clone(), bytes: j.damaged_bytes }),
         );
     }
-    Ok(Assessment { is_new, high_water, journals, checked_bytes, findings, loss })
+    Ok(found)
 }
 
 /// Finds acknowledged commits that are missing from the journals, using the commit numbers. See
 /// [`super::highwater`].
-fn missing_commits(
+pub(super) fn missing_commits(
     journals: &[Journal],
     high_water: &HighWaterMark,
     unreadable: bool,
@@ -175,7 +148,7 @@ fn missing_commits(
         from,
         file: journal.path.clone(),
         detail: format!(
-            "{detail} at byte {}; acknowledged commits from number {from} onward are lost",
+            "{detail} at byte {}, before acknowledged commit {from}",
             journal.valid_end
         ),
         scope: scope.clone(),
@@ -185,14 +158,12 @@ fn missing_commits(
     let mut emptied: Option<&Journal> = None;
     for (index, journal) in journals.iter().enumerate() {
         for commit in &journal.commits {
-            let is_repaired = commit.number <= high_water.floor + 1;
-            if let Some(emptied) = emptied.take().filter(|_| !is_repaired) {
+            if let Some(emptied) = emptied.take() {
                 let from = prev.map_or(0, |(_, number)| number + 1);
                 return Some(loss(emptied, from, emptied.damage.unwrap_or("the journal is empty")));
             }
             if let Some((prev_journal, number)) = prev
                 && commit.number != number + 1
-                && !is_repaired
             {
                 return Some(loss(
                     prev_journal,
@@ -272,38 +243,6 @@ mod tests {
     fn later_commits_compensate_for_a_stale_high_water_mark() {
         let loss = missing_commits(&[journal(1..5, true, &[6, 7])], &high_water(2), false).unwrap();
         assert_eq!((loss.from, loss.scope), (5, LossScope::AllZones));
-    }
-
-    #[test]
-    fn commits_up_to_the_repair_floor_may_be_missing() {
-        let repaired = HighWaterMark { floor: 5, ..high_water(9) };
-        assert_eq!(
-            lost_from(&[journal(1..5, false, &[]), journal(6..10, false, &[])], &repaired),
-            None
-        );
-        assert_eq!(
-            lost_from(&[journal(1..1, false, &[]), journal(6..10, false, &[])], &repaired),
-            None
-        );
-        assert_eq!(
-            lost_from(&[journal(1..5, false, &[]), journal(7..10, false, &[])], &repaired),
-            Some(5)
-        );
-    }
-
-    #[test]
-    fn an_unfinished_repair_counts_as_a_total_loss() {
-        let dir = tempfile::tempdir().unwrap();
-        let files = Files { dir: dir.path().to_owned() };
-        std::fs::create_dir_all(files.store().join("keyspaces")).unwrap();
-        std::fs::write(files.store().join("version"), b"").unwrap();
-        let zone = (ZoneId(1), Durability::MultiRegion);
-        let unfinished =
-            HighWaterMark { incomplete: true, last: [(zone, 7)].into(), ..high_water(9) };
-        HighWaterFile::open(&files.highwater(), unfinished).unwrap();
-        let found = assess(&files, true).unwrap();
-        let loss = found.loss.unwrap();
-        assert_eq!((loss.from, loss.affected(&found.high_water, &[ZoneId(1)])), (0, [zone].into()));
     }
 
     #[test]

@@ -22,7 +22,8 @@ use super::engine::Engine;
 use super::highwater::{HighWaterFile, HighWaterMark};
 use super::linger::Linger;
 use super::queue::{Completion, Pending, Queue, Shutdown};
-use super::target::Target;
+use super::target::{MarkEdit, Target};
+use crate::cell::{self, Table};
 use crate::quorum::{ReplicaError, Sync, Write};
 
 /// Handle for submitting writes to a replica's commit thread. Dropping it closes the queue.
@@ -62,7 +63,7 @@ impl Committer {
             final_mark: Mutex::new(None),
         });
         telemetry::queue::track("store_writes", &shared, |shared| shared.queue.usage());
-        let target = Arc::new(Mutex::new(Target { engine, recording: None, is_rewritten: false }));
+        let target = Arc::new(Mutex::new(Target { engine, recording: None, edits: Vec::new() }));
         let thread = Thread {
             target: Arc::clone(&target),
             highwater,
@@ -158,9 +159,12 @@ impl Thread {
         if self.shared.queue.is_aborted() {
             return;
         }
-        let clean = self.shared.clean.load(Ordering::Acquire);
+        // Another replica may be rebuilt from a clean one, so its unsynced commits count too.
+        if self.shared.clean.load(Ordering::Acquire) && self.target.lock().engine.sync().is_ok() {
+            let _ = self.highwater.rewrite(|mark| (mark.clean, mark.synced) = (true, self.number));
+        }
         // A failure is harmless: a stale high-water file proves less, but is never wrong.
-        let _ = self.highwater.rewrite(|mark| mark.clean = clean);
+        let _ = self.highwater.rewrite(|_| {});
     }
 
     /// Commits the urgent writes, then one batch of background writes.
@@ -189,13 +193,11 @@ impl Thread {
 
     /// Writes a batch, syncs it if any of its writes requires that, and notifies the waiters.
     fn commit(&mut self, batch: &mut Vec<Pending>) -> Result<(), String> {
-        let mut synced_keys: BTreeSet<(ZoneId, Durability)> =
-            batch.iter().filter_map(|pending| sync_key(&pending.write)).collect();
+        let synced_keys: BTreeSet<(ZoneId, Durability)> =
+            batch.iter().filter_map(|pending| self.sync_key(&pending.write)).collect();
         let mut target = self.target.lock();
-        if std::mem::take(&mut target.is_rewritten) {
-            synced_keys.extend(self.highwater.mark().last.keys());
-        }
-        let to_disk = !synced_keys.is_empty();
+        let edits = std::mem::take(&mut target.edits);
+        let to_disk = !synced_keys.is_empty() || !edits.is_empty();
         let commit =
             Commit { number: self.number + 1, synced_before: self.highwater.mark().synced };
         if self.shared.queue.is_aborted() {
@@ -209,9 +211,7 @@ impl Thread {
         drop(target);
         self.number = commit.number;
         if to_disk {
-            self.highwater
-                .raise(self.number, synced_keys.into_iter())
-                .map_err(|error| error.to_string())?;
+            self.record(batch, synced_keys, edits).map_err(|error| error.to_string())?;
         }
         let dead = self.shared.queue.is_aborted();
         for pending in batch.drain(..) {
@@ -222,6 +222,33 @@ impl Thread {
             }
         }
         Ok(())
+    }
+
+    /// Records a synced commit in the high-water file.
+    fn record(
+        &mut self,
+        batch: &[Pending],
+        keys: BTreeSet<(ZoneId, Durability)>,
+        edits: Vec<MarkEdit>,
+    ) -> std::io::Result<()> {
+        for Pending { write, .. } in batch {
+            let fences = write.cells.iter().filter(|cell| cell.table == Table::Fence);
+            for (stamp, _) in fences.flat_map(|fence| cell::peek(&fence.key, &fence.value)) {
+                self.highwater.raise_epoch(write.zone, stamp.epoch)?;
+            }
+        }
+        self.highwater.raise(self.number, keys.into_iter())?;
+        edits.into_iter().try_for_each(|edit| self.highwater.rewrite(edit))
+    }
+
+    /// Returns the data that depends on a write, or `None` if the write needs no sync.
+    fn sync_key(&self, write: &Write) -> Option<(ZoneId, Durability)> {
+        let Sync::Disk(class) = write.sync else { return None };
+        // Every region writes the fences and marks of its single-region shards, even if they are
+        // unused. Until it has appended a frame, no record depends on it alone.
+        let has_frames = self.highwater.mark().last.contains_key(&(write.zone, class))
+            || write.cells.iter().any(|cell| cell.table == Table::Log);
+        Some((write.zone, if has_frames { class } else { Durability::MultiRegion }))
     }
 }
 
@@ -238,12 +265,5 @@ fn error_text(error: ReplicaError) -> String {
     match error {
         ReplicaError::Damaged(detail) => detail,
         ReplicaError::Unreachable | ReplicaError::Overloaded => format!("{error:?}"),
-    }
-}
-
-fn sync_key(write: &Write) -> Option<(ZoneId, Durability)> {
-    match write.sync {
-        Sync::Disk(class) => Some((write.zone, class)),
-        Sync::Memory => None,
     }
 }

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use super::commit::{self, Commit};
 use super::trims::Trims;
-use super::versions;
+use super::{files, versions};
 use crate::cell::{self, Cell, Stored, Table};
 use crate::quorum::{ReplicaError, Scan};
 
@@ -80,10 +80,7 @@ impl Engine {
     /// killed before that, `path` does not exist.
     pub(super) fn create(path: &Path, sizes: Sizes) -> fjall::Result<()> {
         let temp = path.with_extension("new");
-        match fs::remove_dir_all(&temp) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            removed => removed?,
-        }
+        files::remove_dir(&temp)?;
         let (engine, closed) = Self::open(&temp, sizes)?;
         engine.db.persist(PersistMode::SyncAll)?;
         drop(engine);
@@ -122,11 +119,6 @@ impl Engine {
 
     pub(super) fn table(&self, table: Table) -> &Keyspace {
         &self.tables[table as usize]
-    }
-
-    /// Returns the table with this fjall keyspace id, as recorded in the journal.
-    pub(super) fn table_by_id(&self, keyspace: u64) -> Option<Table> {
-        Table::ALL.into_iter().find(|&table| self.table(table).id() == keyspace)
     }
 
     /// Returns the last commit in the database.

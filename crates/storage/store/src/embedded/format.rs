@@ -9,7 +9,7 @@ use std::path::Path;
 
 use wire::version::FORMAT;
 
-use super::assess::Files;
+use super::files::HIGH_WATER;
 use super::report::OpenError;
 
 const UNVERSIONED: u32 = 1;
@@ -22,15 +22,15 @@ const UNVERSIONED: u32 = 1;
 pub fn check_format(data_dir: &Path) -> Result<(), OpenError> {
     let Ok(entries) = fs::read_dir(data_dir) else { return Ok(()) };
     for entry in entries.flatten() {
-        let files = Files { dir: entry.path() };
-        let found = match read_number(&files.dir.join("format")) {
+        let dir = entry.path();
+        let found = match read_number(&dir.join("format")) {
             Ok(Some(found)) => found,
-            Ok(None) if files.highwater().is_file() => UNVERSIONED,
+            Ok(None) if dir.join(HIGH_WATER).is_file() => UNVERSIONED,
             Ok(None) | Err(_) => continue,
         };
         if found != FORMAT {
             let name = entry.file_name().to_string_lossy().into_owned();
-            return Err(OpenError::OtherFormat { name, dir: files.dir, found, supported: FORMAT });
+            return Err(OpenError::OtherFormat { name, dir, found, supported: FORMAT });
         }
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Selects the database directory of a replica. The first is named `store`. Each purge writes the
-//! next generation, `store-N`, and then commits to it by replacing the file `generation`.
+//! Selects the database directory of a replica. The first is named `store`. Each purge or
+//! rebuild writes the next generation, `store-N`, and commits to it by replacing `generation`.
 //!
 //! Renaming the directories instead would require closing both databases, because fjall opens its
 //! files by path.
@@ -10,14 +10,43 @@ use std::path::{Path, PathBuf};
 
 const FILE: &str = "generation";
 
-/// Returns the current generation of the replica in `dir`.
+/// Returns the current generation of the replica in `dir`. Without an intact file `generation`, that
+/// is the oldest database, because a newer one may be incomplete.
 pub(super) fn current(dir: &Path) -> io::Result<u64> {
-    let path = dir.join(FILE);
-    let invalid = |_| io::Error::other(format!("{} does not contain a number", path.display()));
-    match fs::read_to_string(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
-        text => text?.trim().parse().map_err(invalid),
+    let recorded = match fs::read(dir.join(FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        bytes => parse(&String::from_utf8_lossy(&bytes?)),
+    };
+    match recorded {
+        Some(generation) => Ok(generation),
+        None => Ok(existing(dir)?.into_iter().min().unwrap_or(0)),
     }
+}
+
+/// The number is stored twice, because a flipped bit would otherwise select another database.
+fn parse(text: &str) -> Option<u64> {
+    let (number, again) = text.trim().split_once(' ')?;
+    number.parse().ok().filter(|_| number == again)
+}
+
+fn existing(dir: &Path) -> io::Result<Vec<u64>> {
+    let mut generations = Vec::new();
+    if dir.try_exists()? {
+        for entry in fs::read_dir(dir)? {
+            let found = entry?.path();
+            let number = found.to_str().and_then(|it| it.rsplit_once("/store-")?.1.parse().ok());
+            let number = number.unwrap_or(0);
+            generations.extend((found == path(dir, number)).then_some(number));
+        }
+    }
+    Ok(generations)
+}
+
+/// Durably makes `generation` the current one, whether or not its database exists.
+pub(super) fn set(dir: &Path, generation: u64) -> io::Result<()> {
+    stage(dir, generation)?;
+    commit(dir)?;
+    sync(dir)
 }
 
 pub(super) fn path(dir: &Path, generation: u64) -> PathBuf {
@@ -27,7 +56,7 @@ pub(super) fn path(dir: &Path, generation: u64) -> PathBuf {
 /// Durably prepares the change to a generation whose directory exists.
 pub(super) fn stage(dir: &Path, generation: u64) -> io::Result<()> {
     let mut file = File::create(dir.join(FILE).with_extension("new"))?;
-    writeln!(file, "{generation}")?;
+    writeln!(file, "{generation} {generation}")?;
     file.sync_all()?;
     sync(dir)
 }
@@ -43,15 +72,11 @@ pub(super) fn sync(dir: &Path) -> io::Result<()> {
 
 /// Deletes all other generations. The current one must have been opened successfully.
 pub(super) fn remove_others(dir: &Path) -> io::Result<()> {
-    let current = path(dir, current(dir)?);
-    for entry in fs::read_dir(dir)? {
-        let found = entry?.path();
-        let number = found.to_str().and_then(|it| it.rsplit_once("/store-")?.1.parse().ok());
-        if found != current && found == path(dir, number.unwrap_or(0)) {
-            // The process may have been killed between a commit and its sync.
-            sync(dir)?;
-            fs::remove_dir_all(found)?;
-        }
+    let current = current(dir)?;
+    for other in existing(dir)?.into_iter().filter(|other| *other != current) {
+        // The process may have been killed between a commit and its sync.
+        sync(dir)?;
+        fs::remove_dir_all(path(dir, other))?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@
 //! **Recovery.** A replica that failed to write still holds everything it confirmed. Once a probe
 //! file can be written and synced, the replica is closed and reopened as after a crash, and catches
 //! up from the other replicas. If its directory is gone, it is treated as having lost everything
-//! ([`recover`](super::recover)), and is refilled from the other replicas if they are guaranteed to
+//! ([`rebuild`](super::rebuild)), and is refilled from the other replicas if they are guaranteed to
 //! have everything it confirmed. If its disk is unmounted, it closes its files, so that an operator
 //! can check the disk, and waits until a disk is mounted.
 
@@ -17,17 +17,13 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use wire::RegionId;
-
 use super::RegionState;
-use super::assess::{Assessment, Loss};
-use super::engine::Engine;
-use super::highwater::HighWaterMark;
-use super::recover::{self, OpenAttempt, Opened};
+use super::files::HIGH_WATER;
+use super::rebuild::{Rebuild, Source};
+use super::recover::{OpenAttempt, Opened};
 use super::region_replica::{RegionReplica, Shared};
 use super::report::OpenError;
 
@@ -127,14 +123,6 @@ impl Default for Retry {
     }
 }
 
-/// The high-water mark of a stopped replica, and the device and inode of the file it was written
-/// to.
-#[derive(Clone, Debug)]
-pub(super) struct ConfirmedState {
-    pub(super) mark: HighWaterMark,
-    pub(super) file: (u64, u64),
-}
-
 impl RegionReplica {
     /// Returns the reason why new writes are rejected, if they are.
     pub(super) fn rejects_writes(&self) -> Option<String> {
@@ -192,7 +180,7 @@ impl RegionReplica {
     /// Writes to such files would not fail.
     fn is_replaced(&self) -> bool {
         let Some(open) = self.file() else { return false };
-        let found = fs::metadata(self.dir.join("commits"));
+        let found = fs::metadata(self.dir.join(HIGH_WATER));
         found.is_err() || found.is_ok_and(|found| (found.dev(), found.ino()) != open)
     }
 
@@ -243,7 +231,9 @@ impl Shared {
 
     fn retry_open(&self, replica: &RegionReplica, why: String) {
         let mut retry = replica.retry.lock();
-        if Instant::now() < retry.next || replica.disk.is_low() || replica.probe().is_err() {
+        // Waiting for a purge would suspend the health checks.
+        let is_due = Instant::now() >= retry.next && !self.maintenance.is_locked();
+        if !is_due || replica.disk.is_low() || replica.probe().is_err() {
             return;
         }
         replica.kill(RegionState::Failed(why));
@@ -256,7 +246,6 @@ impl Shared {
         match opened {
             Ok(()) => {
                 *retry = Retry::default();
-                replica.behind.store(true, Ordering::Release);
                 tracing::info!(region = replica.region.0, "replica recovered");
             }
             Err(why) => {
@@ -279,63 +268,51 @@ impl Shared {
         replica: &RegionReplica,
         expected: fn(&RegionState) -> bool,
     ) -> Result<(), OpenError> {
+        let _maintenance = self.maintenance.lock();
         let _guard = replica.opening.lock();
         if !expected(&replica.state()) {
             return Ok(());
         }
         let recover = self.recovery_of(replica);
-        let mut assessment = recover.assess()?;
-        if let Some(confirmed) = replica.confirmed() {
-            if is_same_file(replica, &confirmed, &assessment.high_water) {
-                // The high-water file may have been up to a second stale when the disk failed.
-                let synced = &mut assessment.high_water.synced;
-                *synced = confirmed.mark.synced.max(*synced);
-            } else {
-                assessment.high_water = confirmed.mark;
-                let detail = "its directory was replaced while it was open";
-                assessment.loss = Some(Loss::total(replica.dir.join("store"), detail));
-            }
-        }
-        let others: Vec<(RegionId, Arc<Engine>)> = self
-            .replicas()
-            .filter(|other| other.region != replica.region)
-            .filter_map(|other| Some((other.region, other.engine().ok()?)))
-            .collect();
-        let mut opened = match recover.open_intact(assessment)? {
+        let mut lineage = recover.lineage()?;
+        // The files may have been up to a second stale when the disk failed, or be gone.
+        lineage.witness = replica.confirmed().or(lineage.witness);
+        let mut opened = match recover.open_intact(recover.assess(&lineage)?)? {
             OpenAttempt::Intact(opened) => opened,
-            OpenAttempt::Lost(assessment, loss) => heal(&recover, &assessment, &loss, &others)?,
+            OpenAttempt::Lost(found, loss) => {
+                self.rebuild(Rebuild::plan(&recover, found, loss)?)?
+            }
         };
-        let io = |source| OpenError::Io { name: replica.name.clone(), detail: "starting", source };
-        opened.highwater.rewrite(|high_water| high_water.clean = false).map_err(io)?;
-        replica.start(opened, self.linger, expected).map_err(io)
+        for finding in &opened.findings {
+            tracing::warn!(region = replica.region.0, %finding, "reopening the replica");
+        }
+        let resumed = opened.highwater.rewrite(|mark| {
+            mark.clean = false;
+            mark.zones.clone_from(&recover.zones);
+        });
+        resumed.map_err(recover.io("starting"))?;
+        replica.behind.store(true, Ordering::Release);
+        replica.start(opened, self.linger, expected).map_err(recover.io("starting"))
     }
-}
 
-/// Returns whether the high-water file is the one that the replica last used. A remounted disk may
-/// have a different device number.
-fn is_same_file(
-    replica: &RegionReplica,
-    confirmed: &ConfirmedState,
-    found: &HighWaterMark,
-) -> bool {
-    let file = fs::metadata(replica.dir.join("commits"));
-    file.is_ok_and(|file| {
-        let identity = (file.dev(), file.ino());
-        identity == confirmed.file
-            || (identity.1 == confirmed.file.1 && found.boot == confirmed.mark.boot)
-    })
-}
-
-fn heal(
-    replica: &recover::Recovery<'_>,
-    assessment: &Assessment,
-    loss: &Loss,
-    others: &[(RegionId, Arc<Engine>)],
-) -> Result<Opened, OpenError> {
-    let intact: Vec<RegionId> = others.iter().map(|&(region, _)| region).collect();
-    match replica.check_repairable(&assessment.high_water, loss, &intact) {
-        Some(refusal) => Err(refusal),
-        None => replica.heal(assessment, loss, others),
+    /// Rebuilds a replica while the others serve. A loss cannot be accepted now, because running
+    /// cores would not enter the new era.
+    fn rebuild(&self, rebuild: Rebuild<'_>) -> Result<Opened, OpenError> {
+        let source = |other: &RegionReplica| {
+            let is_drained = other.edit_mark(|_| {}).is_ok() && !self.has_latency();
+            Some(Source {
+                region: other.region,
+                engine: other.engine().ok()?,
+                zones: self.recovery_of(other).zones,
+                has_every_write: is_drained && !other.behind.load(Ordering::Acquire),
+            })
+        };
+        let sources: Vec<_> = self.replicas().filter_map(source).collect();
+        let lost = rebuild.lost_zones(&sources, |zone| self.zones[&zone].len());
+        if !lost.is_empty() {
+            return Err(rebuild.refusal(&lost, &[rebuild.replica.name]));
+        }
+        rebuild.run(&sources, Vec::new())
     }
 }
 

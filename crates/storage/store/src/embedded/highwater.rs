@@ -14,8 +14,12 @@
 //!
 //! The file holds two checksummed copies that are written alternately, so a torn write corrupts
 //! only one.
+//!
+//! Every write also goes to the *witness*, an identical file outside the region's directory. It
+//! shows what the replica had acknowledged if that directory is deleted or replaced. It contains
+//! only counters and ids, and no data of any zone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
@@ -23,10 +27,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use wire::{Durability, ZoneId};
+use wire::{Durability, Epoch, Era, RegionId, ZoneId};
 use xxhash_rust::xxh3::xxh3_64;
 
-const COPY_BYTES: u64 = 4096;
+const COPY_BYTES: u64 = 8192;
 const MAGIC: u64 = u64::from_be_bytes(*b"HEARTHW1");
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 
@@ -40,25 +44,51 @@ pub(super) struct HighWaterMark {
     pub(super) boot: u64,
     /// The last commit that was synced and may therefore have been acknowledged.
     pub(super) synced: u64,
-    /// Commits up to this number may be missing from the journal, because a repair has restored
-    /// their data.
-    pub(super) floor: u64,
-    /// True while a repair is unfinished, so the replica may be missing data that it acknowledged.
-    pub(super) incomplete: bool,
+    /// The commit of the last purge or rebuild. A database that ends before it may have rows that
+    /// must not come back.
+    pub(super) barrier: u64,
     /// True if the replica was shut down cleanly and had missed no replicated writes.
     pub(super) clean: bool,
     /// For each zone and durability, the last synced commit with data that this replica must not
     /// lose.
     pub(super) last: BTreeMap<(ZoneId, Durability), u64>,
+    /// `None` until the first startup has finished.
+    pub(super) owner: Option<Owner>,
+    /// The zones in whose quorums the replica takes part.
+    pub(super) zones: BTreeSet<ZoneId>,
+    /// For each region, the last `boot` that its replica is known to have recorded.
+    pub(super) peers: BTreeMap<RegionId, u64>,
+    /// The highest fence of each zone. After a loss, the zone continues above it.
+    pub(super) epochs: BTreeMap<ZoneId, Epoch>,
+    /// The zones that have not started a new era since their loss was accepted.
+    pub(super) unsettled: BTreeSet<ZoneId>,
+}
+
+/// Identifies the replica and the run that a mark was written by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Owner {
+    /// Chosen at random when the data directory is created.
+    pub(super) store_id: u128,
+    pub(super) region: RegionId,
+    /// Chosen at random at each startup, so it differs between copies of the data directory.
+    pub(super) run_id: u64,
+}
+
+impl HighWaterMark {
+    /// Records that the data of all zones now depends on the last synced commit.
+    pub(super) fn raise_barrier(&mut self) {
+        self.barrier = self.synced;
+        self.last.values_mut().for_each(|last| *last = self.synced);
+    }
 }
 
 /// The open high-water file.
 #[derive(Debug)]
 pub(super) struct HighWaterFile {
     file: File,
+    witness: File,
     mark: HighWaterMark,
     synced_at: Instant,
-    dirty: bool,
 }
 
 /// The result of reading the high-water file.
@@ -69,7 +99,7 @@ pub(super) enum HighWaterRead {
     /// The file exists, but neither copy is intact.
     Unreadable,
     /// The newest intact copy.
-    Mark(HighWaterMark),
+    Mark(Box<HighWaterMark>),
 }
 
 impl HighWaterFile {
@@ -85,16 +115,19 @@ impl HighWaterFile {
         let copies = bytes.chunks(COPY_BYTES as usize).filter_map(parse);
         Ok(copies
             .max_by_key(|mark| mark.turn)
+            .map(Box::new)
             .map_or(HighWaterRead::Unreadable, HighWaterRead::Mark))
     }
 
-    /// Opens or creates the file and durably writes `mark` to it.
-    pub(super) fn open(path: &Path, mark: HighWaterMark) -> io::Result<Self> {
-        let file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        let mut this = Self { file, mark, synced_at: Instant::now(), dirty: false };
+    /// Opens or creates the file and its witness, and durably writes `mark` to them.
+    pub(super) fn open(path: &Path, witness: &Path, mark: HighWaterMark) -> io::Result<Self> {
+        let open = |path| OpenOptions::new().write(true).create(true).truncate(false).open(path);
+        let mut this =
+            Self { file: open(path)?, witness: open(witness)?, mark, synced_at: Instant::now() };
+        // Replace both copies, because those of a replaced directory may have any turn.
         this.rewrite(|_| {})?;
-        if let Some(dir) = path.parent() {
+        this.rewrite(|_| {})?;
+        for dir in [path, witness].into_iter().filter_map(Path::parent) {
             File::open(dir)?.sync_all()?;
         }
         Ok(this)
@@ -109,6 +142,14 @@ impl HighWaterFile {
         self.file.metadata().map(|file| (file.dev(), file.ino()))
     }
 
+    /// Records the epoch of a fence. Must be called before [`HighWaterFile::raise`].
+    pub(super) fn raise_epoch(&mut self, zone: ZoneId, epoch: Epoch) -> io::Result<()> {
+        let highest = self.mark.epochs.entry(zone).or_default();
+        let is_new_era = Era::of(epoch) > Era::of(*highest);
+        *highest = epoch.max(*highest);
+        if is_new_era { self.rewrite(|_| {}) } else { Ok(()) }
+    }
+
     /// Records a synced commit. Must be called before the commit is acknowledged.
     pub(super) fn raise(
         &mut self,
@@ -119,27 +160,31 @@ impl HighWaterFile {
         for key in keys {
             self.mark.last.insert(key, synced);
         }
-        self.write()?;
-        if self.synced_at.elapsed() >= SYNC_EVERY { self.sync() } else { Ok(()) }
-    }
-
-    /// Modifies the mark, then writes and syncs the file.
-    pub(super) fn rewrite(&mut self, change: impl FnOnce(&mut HighWaterMark)) -> io::Result<()> {
-        change(&mut self.mark);
-        self.write()?;
-        self.sync()
-    }
-
-    pub(super) fn sync(&mut self) -> io::Result<()> {
-        if self.dirty {
-            self.file.sync_data()?;
-            self.dirty = false;
+        let (copy, sync) = (self.next_copy()?, self.synced_at.elapsed() >= SYNC_EVERY);
+        // The witnesses share one disk, whose failure must not stop every replica. A stale witness
+        // proves less, but is never wrong.
+        let _ = self.write(&self.witness, &copy, sync);
+        self.write(&self.file, &copy, sync)?;
+        if sync {
+            self.synced_at = Instant::now();
         }
-        self.synced_at = Instant::now();
         Ok(())
     }
 
-    fn write(&mut self) -> io::Result<()> {
+    /// Modifies the mark, then writes and syncs first the witness and then the file.
+    pub(super) fn rewrite(&mut self, change: impl FnOnce(&mut HighWaterMark)) -> io::Result<()> {
+        change(&mut self.mark);
+        let copy = self.next_copy()?;
+        self.write(&self.witness, &copy, true)?;
+        self.write(&self.file, &copy, true)
+    }
+
+    fn write(&self, file: &File, copy: &[u8], sync: bool) -> io::Result<()> {
+        file.write_all_at(copy, (self.mark.turn % 2) * COPY_BYTES)?;
+        if sync { file.sync_data() } else { Ok(()) }
+    }
+
+    fn next_copy(&mut self) -> io::Result<Vec<u8>> {
         self.mark.turn += 1;
         let body = postcard::to_stdvec(&self.mark).expect("plain data in memory always serializes");
         let mut out = Vec::with_capacity(body.len() + 20);
@@ -150,8 +195,7 @@ impl HighWaterFile {
         if out.len() as u64 > COPY_BYTES {
             return Err(io::Error::other("too many zones for the high-water file"));
         }
-        self.dirty = true;
-        self.file.write_all_at(&out, (self.mark.turn % 2) * COPY_BYTES)
+        Ok(out)
     }
 }
 
@@ -171,7 +215,7 @@ mod tests {
 
     fn mark(found: HighWaterRead) -> HighWaterMark {
         match found {
-            HighWaterRead::Mark(mark) => mark,
+            HighWaterRead::Mark(mark) => *mark,
             other => panic!("{other:?}"),
         }
     }
@@ -181,7 +225,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("commits");
         assert!(matches!(HighWaterFile::read(&path).unwrap(), HighWaterRead::Missing));
-        let mut file = HighWaterFile::open(&path, HighWaterMark::default()).unwrap();
+        let mut file =
+            HighWaterFile::open(&path, &dir.path().join("witness"), HighWaterMark::default())
+                .unwrap();
         let zone = (ZoneId(4), Durability::Region);
         file.raise(6, [zone].into_iter()).unwrap();
         file.raise(7, std::iter::empty()).unwrap();

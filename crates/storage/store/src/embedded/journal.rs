@@ -103,15 +103,6 @@ pub(super) fn parse(path: PathBuf, bytes: &[u8]) -> Journal {
 
 /// Returns the items after `valid_end` that pass the `is_valid` check on their own checksum,
 /// whether their batch is intact or not.
-pub(super) fn salvage(
-    path: &Path,
-    valid_end: u64,
-    is_valid: impl Fn(&[u8], &[u8]) -> bool,
-) -> io::Result<Vec<Item>> {
-    Ok(salvage_bytes(&fs::read(path)?, valid_end, is_valid))
-}
-
-/// Like [`salvage`], but takes the content of the file.
 pub(super) fn salvage_bytes(
     bytes: &[u8],
     valid_end: u64,
@@ -135,14 +126,34 @@ pub(super) fn salvage_bytes(
     items
 }
 
+/// Returns the range from `valid_end` to the next intact batch, or to the end of the data.
+pub(super) fn damaged_range(bytes: &[u8], valid_end: u64) -> Range<usize> {
+    let bytes = without_zeros(bytes);
+    let start = usize::try_from(valid_end).unwrap_or(usize::MAX).min(bytes.len());
+    start..intact_batches_from(bytes, start).next().map_or(bytes.len(), |batch| batch.start)
+}
+
+/// Returns whether the bytes are exactly one intact batch.
+pub(super) fn is_one_batch(bytes: &[u8]) -> bool {
+    let end = bytes.len().saturating_sub(BATCH_END);
+    // The checksum is compared first, because that is much faster than parsing.
+    bytes.get(BATCH_HEAD..end).is_some_and(|items| xxh3_64(items) == u64_at(bytes, end + 1))
+        && batch(bytes, 0).is_ok()
+}
+
 /// Strips the trailing zeros. Every batch ends with a non-zero byte.
-fn without_zeros(bytes: &[u8]) -> &[u8] {
+fn without_zeros(mut bytes: &[u8]) -> &[u8] {
+    // Most of a new journal is zeros, and comparing whole pages is much faster.
+    while let Some(rest) = bytes.strip_suffix(&[0; 4096]) {
+        bytes = rest;
+    }
     &bytes[..bytes.iter().rposition(|&b| b != 0).map_or(0, |last| last + 1)]
 }
 
 struct Batch {
     seqno: u64,
     commit: Commit,
+    start: usize,
     end: usize,
 }
 
@@ -189,7 +200,7 @@ fn batch(bytes: &[u8], offset: usize) -> Result<Batch, &'static str> {
         return Err("batch without a commit record");
     }
     let commit = Commit::from_bytes(&bytes[last.value]).ok_or("batch without a commit record")?;
-    Ok(Batch { seqno, commit, end: end + BATCH_END })
+    Ok(Batch { seqno, commit, start: offset, end: end + BATCH_END })
 }
 
 fn item(bytes: &[u8], offset: usize) -> Result<(ItemRanges, usize), &'static str> {
@@ -294,7 +305,10 @@ mod tests {
         let [journal] = &journals[..] else { panic!("{journals:?}") };
         assert_eq!(numbers(&journal.commits), (1..=COMMITS).collect::<Vec<_>>());
         assert_eq!((journal.damage, journal.after_damage.len()), (None, 0));
-        assert_eq!(salvage(&journal.path, 0, is_valid).unwrap().len(), 2 * COMMITS as usize);
+        assert_eq!(
+            salvage_bytes(&fs::read(&journal.path).unwrap(), 0, is_valid).len(),
+            2 * COMMITS as usize
+        );
     }
 
     #[test]
@@ -316,7 +330,7 @@ mod tests {
             // A flipped bit in a sequence number either breaks the order or is harmless.
             assert!(found.len() >= COMMITS as usize - 1, "byte {offset}: {found:?}");
             if journal.damage.is_some() {
-                let saved = salvage(&copy, journal.valid_end, is_valid).unwrap().len();
+                let saved = salvage_bytes(&bytes, journal.valid_end, is_valid).len();
                 let remaining = 2 * (COMMITS as usize - journal.commits.len());
                 assert!(saved + 1 >= remaining, "byte {offset}: {saved} of {remaining}");
             }
@@ -348,7 +362,7 @@ mod tests {
             std::fs::write(&path, &bytes).unwrap();
             let journal = read(path.clone()).unwrap();
             prop_assert!(journal.commits.is_empty() && journal.after_damage.is_empty());
-            prop_assert!(salvage(&path, 0, is_valid).unwrap().is_empty());
+            prop_assert!(salvage_bytes(&bytes, 0, is_valid).is_empty());
         }
     }
 }

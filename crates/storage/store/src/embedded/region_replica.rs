@@ -18,7 +18,8 @@ use wire::{RegionId, ZoneId};
 
 use super::committer::{Committer, FinalMark};
 use super::engine::{Closed, Engine};
-use super::health::{ConfirmedState, Disk, Reserve, Retry};
+use super::health::{Disk, Reserve, Retry};
+use super::highwater::HighWaterMark;
 use super::queue::Completion;
 use super::recover::Opened;
 use super::{EmbeddedOptions, RegionState, generation, migrations, recovery_of, repair};
@@ -42,9 +43,8 @@ pub(super) struct RegionReplica {
     /// Serializes attempts to open the replica.
     pub(super) opening: Mutex<()>,
     pub(super) retry: Mutex<Retry>,
-    /// The final high-water mark and the identity of the high-water file, from when the replica
-    /// last stopped.
-    confirmed: Mutex<Option<(FinalMark, (u64, u64))>>,
+    /// The final high-water mark from when the replica last stopped.
+    confirmed: Mutex<Option<FinalMark>>,
     /// Number of asynchronously replicated writes in flight to this replica.
     async_writes: Arc<AtomicUsize>,
     /// True if the replica has missed a write and needs a repair.
@@ -156,8 +156,7 @@ impl RegionReplica {
         };
         match std::mem::replace(&mut *state, State::Stopped(new_state, closed)) {
             State::Open(replica) => {
-                let final_mark = replica.committer.final_mark();
-                *self.confirmed.lock() = Some((final_mark, replica.file));
+                *self.confirmed.lock() = Some(replica.committer.final_mark());
                 Some(replica)
             }
             State::Stopped(..) => None,
@@ -166,10 +165,8 @@ impl RegionReplica {
 
     /// Returns what the replica had confirmed when it last stopped. Returns `None` if it never
     /// stopped or is still stopping.
-    pub(super) fn confirmed(&self) -> Option<ConfirmedState> {
-        let confirmed = self.confirmed.lock();
-        let (final_mark, file) = confirmed.as_ref()?;
-        Some(ConfirmedState { mark: final_mark.mark()?, file: *file })
+    pub(super) fn confirmed(&self) -> Option<HighWaterMark> {
+        self.confirmed.lock().as_ref()?.mark()
     }
 
     /// Returns the device and inode of the high-water file, or `None` if the replica is stopped.
@@ -227,6 +224,17 @@ impl RegionReplica {
         written.blocking_recv().unwrap_or(Err(ReplicaError::Unreachable))
     }
 
+    /// Syncs all queued writes, then changes the high-water mark. Blocks until that is durable.
+    pub(super) fn edit_mark(
+        &self,
+        edit: impl FnOnce(&mut HighWaterMark) + Send + 'static,
+    ) -> Result<(), ReplicaError> {
+        self.write_blocking(ZoneId(0), Vec::new())?;
+        let target = self.with(|replica| Ok(Arc::clone(&replica.committer.target)))?;
+        target.lock().edits.push(Box::new(edit));
+        self.write_blocking(ZoneId(0), Vec::new())
+    }
+
     pub(super) fn submit(&self, write: Arc<Write>, done: Completion) -> Result<(), ReplicaError> {
         let result = self.with(|replica| replica.committer.submit(write, done));
         if result.is_err() {
@@ -241,10 +249,10 @@ pub(super) struct Shared {
     options: EmbeddedOptions,
     pub(super) linger: Duration,
     replicas: BTreeMap<RegionId, RegionReplica>,
-    zones: HashMap<ZoneId, Arc<[RegionId]>>,
+    pub(super) zones: HashMap<ZoneId, Arc<[RegionId]>>,
     purges: Arc<Purges>,
-    /// Held by a repair or a purge. A repair must not copy back what a purge is dropping.
-    maintenance: Mutex<()>,
+    /// Held by a repair, a reopening or a purge. Nothing may copy back what a purge is dropping.
+    pub(super) maintenance: Mutex<()>,
 }
 
 impl Shared {

@@ -3,13 +3,16 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use wire::RegionId;
+use wire::{RegionId, ZoneId};
 
 /// The findings from opening the store.
 #[derive(Clone, Debug, Default)]
 pub struct OpenReport {
     /// One report per region, in the order of the options.
     pub regions: Vec<RegionReport>,
+    /// The zones with an accepted loss. None of them may be used before
+    /// [`Embedded::settle`](super::Embedded::settle) has succeeded for it.
+    pub unsettled: Vec<ZoneId>,
 }
 
 /// The findings for one region's replica.
@@ -31,6 +34,13 @@ pub struct RegionReport {
 pub enum Finding {
     /// The replica did not exist and was created.
     Created,
+    /// The region is new to a zone, and has received all of its data.
+    Added {
+        /// The zone.
+        zone: ZoneId,
+        /// Number of rows fetched from the other regions.
+        fetched: u64,
+    },
     /// The last write was incomplete when the process or machine stopped. It had not been
     /// acknowledged.
     TornTail {
@@ -45,17 +55,15 @@ pub enum Finding {
         /// Path of the high-water file.
         file: PathBuf,
     },
-    /// The replica lost acknowledged rows, which have been restored from the other regions.
+    /// The replica was damaged or replaced, and has been rebuilt with all acknowledged rows.
     Healed {
         /// The damaged file.
         file: PathBuf,
         /// Description of the damage.
         detail: String,
-        /// The directory in which the damaged data is preserved.
-        saved_in: PathBuf,
         /// Number of rows fetched from the other regions.
         fetched: u64,
-        /// Number of rows recovered locally from after the damage.
+        /// Number of rows recovered locally.
         salvaged: u64,
     },
     /// The replica lost acknowledged rows, and the operator has accepted the loss.
@@ -64,6 +72,10 @@ pub enum Finding {
         file: PathBuf,
         /// Description of the damage.
         detail: String,
+        /// Number of rows fetched from the other regions.
+        fetched: u64,
+        /// Number of rows recovered locally.
+        salvaged: u64,
     },
 }
 
@@ -81,16 +93,21 @@ impl fmt::Display for Finding {
                     file.display()
                 )
             }
-            Self::Healed { file, detail, saved_in, fetched, salvaged } => write!(
-                f,
-                "{}: {detail}; healed: {fetched} rows fetched from other regions, {salvaged} \
-                 recovered locally (damaged data preserved in {})",
-                file.display(),
-                saved_in.display()
-            ),
-            Self::LossAccepted { file, detail } => {
-                write!(f, "{}: {detail}; loss accepted", file.display())
+            Self::Added { zone, fetched } => {
+                write!(f, "added to zone {}: {fetched} rows fetched from other regions", zone.0)
             }
+            Self::Healed { file, detail, fetched, salvaged } => write!(
+                f,
+                "{}: {detail}; database healed: {fetched} rows fetched from other regions, \
+                 {salvaged} recovered locally",
+                file.display()
+            ),
+            Self::LossAccepted { file, detail, fetched, salvaged } => write!(
+                f,
+                "{}: {detail}; loss accepted: {fetched} rows fetched from other regions, \
+                 {salvaged} recovered locally",
+                file.display()
+            ),
         }
     }
 }
@@ -122,10 +139,10 @@ pub enum OpenError {
     },
     /// Acknowledged records are lost, and the other regions are not guaranteed to have them.
     #[error(
-        "region {name}: {}: {detail}. {reason}. Fix: restore {} from a backup, or start with \
-         `--accept-loss {name}` to keep all readable data and accept the loss of records \
-         that only this replica had",
-        file.display(), dir.display()
+        "region {name}: {}: {detail}. {reason}. Fix: put the region's latest directory back, \
+         restore a backup into a new data directory, or restart with `hearth up --accept-loss {}` \
+         to keep all readable data and accept the loss of the rest",
+        file.display(), regions.join(" --accept-loss ")
     )]
     Destroyed {
         /// The region's name.
@@ -136,8 +153,22 @@ pub enum OpenError {
         detail: String,
         /// Why the other regions cannot repair the damage.
         reason: String,
+        /// The names of all regions that have lost records.
+        regions: Box<[String]>,
+    },
+    /// A region's directory was never that of this replica.
+    #[error(
+        "region {name}: {} belongs to {origin}. Nothing was changed. Fix: move it away, and put \
+         the region's own directory back if it still exists",
+        dir.display()
+    )]
+    Foreign {
+        /// The region's name.
+        name: String,
         /// The region's directory.
         dir: PathBuf,
+        /// Description of the directory's owner.
+        origin: String,
     },
     /// The data was written by a version of Hearth with a different storage format.
     #[error(

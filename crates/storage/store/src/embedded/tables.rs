@@ -81,6 +81,24 @@ fn check_keyspace(dir: &Path) -> io::Result<TableCheck> {
     Ok(TableCheck::Intact(bytes))
 }
 
+/// Returns the table files of a keyspace, and whether they are known to be all of them.
+pub(super) fn files(database: &Path, keyspace: u64) -> io::Result<(Vec<PathBuf>, bool)> {
+    let dir = database.join("keyspaces").join(keyspace.to_string());
+    let tables = dir.join("tables");
+    if let Some((list, sum)) = read_current(&dir, &dir.join("current"))?
+        && checksum(&list)?.is_some_and(|(found, _)| found == sum)
+    {
+        let listed = read_list(&list)?.into_iter().map(|(id, _)| tables.join(id.to_string()));
+        let (present, missing): (Vec<_>, Vec<_>) = listed.partition(|path| path.exists());
+        return Ok((present, missing.is_empty()));
+    }
+    if !tables.try_exists()? {
+        return Ok((Vec::new(), false));
+    }
+    let found = fs::read_dir(tables)?.map(|entry| Ok(entry?.path()));
+    Ok((found.collect::<io::Result<_>>()?, false))
+}
+
 fn read_current(dir: &Path, current: &Path) -> io::Result<Option<(PathBuf, u128)>> {
     let bytes = match fs::read(current) {
         Ok(bytes) => bytes,

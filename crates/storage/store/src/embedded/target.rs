@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::commit::Commit;
 use super::engine::Engine;
+use super::highwater::HighWaterMark;
 use super::merge;
 use super::queue::{self, Pending};
 use crate::cell::Cell;
@@ -12,12 +13,14 @@ use crate::quorum::{ReplicaError, Write};
 /// If a purge falls further behind than this, the recording is dropped and the purge fails.
 const RECORDING_BYTES_MAX: usize = 256 * 1024 * 1024;
 
+pub(super) type MarkEdit = Box<dyn FnOnce(&mut HighWaterMark) + Send>;
+
 pub(super) struct Target {
     pub(super) engine: Arc<Engine>,
     /// `Some` while a purge copies the database.
     pub(super) recording: Option<Recording>,
-    /// Makes the next commit a synced one that counts as holding data of every zone.
-    pub(super) is_rewritten: bool,
+    /// Changes to the high-water mark. The next commit is synced, and then applies them.
+    pub(super) edits: Vec<MarkEdit>,
 }
 
 /// The commits that the copy does not have yet.

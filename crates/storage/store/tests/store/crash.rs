@@ -388,13 +388,13 @@ fn a_single_damaged_replica_keeps_all_data_or_reports_the_loss() {
     for _ in 0..from_env("HEARTH_DAMAGE_ROUNDS", 30) {
         let dir = tempfile::tempdir().unwrap();
         copy(original.path(), dir.path());
-        let files = files(dir.path());
+        let files = files(&dir.path().join(NAMES[0]));
         let file = &files[random.random_range(0..files.len().min(6))];
         let description = damage(file, &mut random);
         match open_damaged(dir.path(), 1, &acknowledged, &description) {
-            Outcome::Intact => intact += 1,
+            // Both have been checked to hold every acknowledged row.
+            Outcome::Intact | Outcome::Healed => intact += 1,
             Outcome::Refused => refused += 1,
-            Outcome::Healed => panic!("{description}: healed without another replica"),
         }
     }
     println!("{intact} opened intact, {refused} failed to open");

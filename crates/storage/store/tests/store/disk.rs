@@ -201,7 +201,10 @@ async fn a_deleted_directory_is_refilled_before_the_replica_joins_a_quorum() {
 #[tokio::test(flavor = "multi_thread")]
 async fn losing_single_region_data_with_a_deleted_directory_is_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let (embedded, _) = Embedded::open(options(dir.path(), NO_RESERVE)).unwrap();
+    let mut options = options(dir.path(), NO_RESERVE);
+    // The row does not reach the other regions.
+    options.delay = Some(std::sync::Arc::new(|_, _| Duration::from_secs(3_600)));
+    let (embedded, _) = Embedded::open(options).unwrap();
     append(&embedded, RegionId(2), LOCAL, 0).await.unwrap();
     std::fs::remove_dir_all(dir.path().join("two")).unwrap();
     let is_reported = || match embedded.status(RegionId(2)) {

@@ -62,7 +62,7 @@ impl Subject for EmbeddedSubject {
     }
 }
 
-fn holds(path: &Path, needle: &[u8]) -> bool {
+pub(crate) fn holds(path: &Path, needle: &[u8]) -> bool {
     if path.is_dir() {
         return std::fs::read_dir(path).unwrap().any(|entry| holds(&entry.unwrap().path(), needle));
     }

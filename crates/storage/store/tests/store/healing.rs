@@ -11,19 +11,19 @@ use hearth_store::embedded::{
 use hearth_store::{Mark, Store};
 use wire::{Durability, Epoch, NodeId, Position, RegionId, ShardId, Slot, ZoneId};
 
-const REGIONS: [RegionId; 3] = [RegionId(1), RegionId(2), RegionId(3)];
+pub(crate) const REGIONS: [RegionId; 3] = [RegionId(1), RegionId(2), RegionId(3)];
 /// A multi-region shard across all three regions.
-const MULTI_REGION: ShardId = shard(1, Durability::MultiRegion);
+pub(crate) const MULTI_REGION: ShardId = shard(1, Durability::MultiRegion);
 /// A shard of the same zone that is homed and acknowledged only in region one.
-const LOCAL: ShardId = shard(1, Durability::Region);
+pub(crate) const LOCAL: ShardId = shard(1, Durability::Region);
 /// A shard of a zone that contains only region one.
-const SOLE_REGION: ShardId = shard(2, Durability::Region);
+pub(crate) const SOLE_REGION: ShardId = shard(2, Durability::Region);
 
 const fn shard(zone: u16, durability: Durability) -> ShardId {
     ShardId { zone: ZoneId(zone), home: RegionId(1), durability, n: 0 }
 }
 
-fn options(dir: &Path) -> EmbeddedOptions {
+pub(crate) fn options(dir: &Path) -> EmbeddedOptions {
     let names = ["one", "two", "three"].map(str::to_owned);
     let regions = REGIONS.into_iter().zip(names).collect();
     EmbeddedOptions::new(
@@ -33,7 +33,7 @@ fn options(dir: &Path) -> EmbeddedOptions {
     )
 }
 
-fn at(slot: u64) -> Position {
+pub(crate) fn at(slot: u64) -> Position {
     Position { epoch: Epoch(1), slot: Slot(slot) }
 }
 
@@ -41,21 +41,24 @@ fn frame(slot: u64) -> Bytes {
     Bytes::from(format!("frame number {slot}"))
 }
 
-async fn fill(embedded: &Embedded, shard: ShardId, slots: std::ops::Range<u64>) {
+pub(crate) async fn fill(embedded: &Embedded, shard: ShardId, slots: std::ops::Range<u64>) {
     let store = embedded.store(RegionId(1));
     for slot in slots {
         store.append(shard, at(slot), frame(slot)).await.unwrap();
     }
 }
 
-async fn slots(store: &Arc<dyn Store>, shard: ShardId) -> Vec<u64> {
+pub(crate) async fn slots(store: &Arc<dyn Store>, shard: ShardId) -> Vec<u64> {
     store.read_log(shard, Slot(0), 10_000).await.unwrap().iter().map(|row| row.at.slot.0).collect()
 }
 
-/// Creates a closed store with 50 rows in each of these shards.
-async fn create_filled(shards: &[ShardId]) -> tempfile::TempDir {
+/// Creates a closed store with 50 rows in each of these shards. As after a crash, no replica is
+/// known to have received every write, because the store has simulated latency.
+pub(crate) async fn create_filled(shards: &[ShardId]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
+    let mut options = options(dir.path());
+    options.delay = Some(Arc::new(|_, _| std::time::Duration::ZERO));
+    let (embedded, _) = Embedded::open(options).unwrap();
     for &shard in shards {
         fill(&embedded, shard, 0..50).await;
     }
@@ -67,15 +70,19 @@ fn journal(dir: &Path, region: &str) -> PathBuf {
     dir.join(region).join("store").join("0.jnl")
 }
 
-/// Flips a bit in the first row that contains this text.
+/// Destroys the first row that contains this text.
 fn corrupt_row(file: &Path, row: &str) {
+    flip_bits(file, row, 0xff);
+}
+
+fn flip_bits(file: &Path, row: &str, mask: u8) {
     let mut bytes = std::fs::read(file).unwrap();
     let offset = bytes.windows(row.len()).position(|window| window == row.as_bytes()).unwrap();
-    bytes[offset] ^= 1;
+    bytes[offset] ^= mask;
     std::fs::write(file, bytes).unwrap();
 }
 
-fn healed(report: &OpenReport) -> Option<(RegionId, u64, u64)> {
+pub(crate) fn healed(report: &OpenReport) -> Option<(RegionId, u64, u64)> {
     report.regions.iter().find_map(|region| {
         region.findings.iter().find_map(|finding| match finding {
             Finding::Healed { fetched, salvaged, .. } => Some((region.region, *fetched, *salvaged)),
@@ -160,6 +167,42 @@ async fn lost_single_region_data_cannot_be_healed_but_the_loss_can_be_accepted()
 }
 
 #[tokio::test]
+async fn a_flipped_bit_in_the_only_journal_is_corrected() {
+    let dir = create_filled(&[SOLE_REGION]).await;
+    flip_bits(&journal(dir.path(), "one"), "frame number 20", 1);
+    let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
+    assert!(healed(&report).is_some(), "{report}");
+    let rows = embedded.store(RegionId(1)).read_log(SOLE_REGION, Slot(0), 100).await.unwrap();
+    assert!(rows.into_iter().map(|row| row.frame).eq((0..50).map(frame)));
+}
+
+#[tokio::test]
+async fn a_damaged_table_loses_only_the_rows_that_no_file_has() {
+    for (mask, is_in_journal, lost) in [(1, false, 0), (0xff, true, 0), (0xff, false, 1)] {
+        let dir = create_filled(&[SOLE_REGION]).await;
+        let path = dir.path().join("one/store");
+        let database = fjall::Database::builder(&path).open().unwrap();
+        for name in ["log", "commit"] {
+            let table = database.keyspace(name, Default::default).unwrap();
+            table.rotate_memtable_and_wait().unwrap();
+        }
+        drop(database);
+        if !is_in_journal {
+            // fjall does this once the journal has 64 MB.
+            std::fs::remove_file(path.join("0.jnl")).unwrap();
+            std::fs::write(path.join("1.jnl"), "").unwrap();
+        }
+        let table = std::fs::read_dir(path.join("keyspaces/1/tables")).unwrap().next().unwrap();
+        flip_bits(&table.unwrap().path(), "frame number 20", mask);
+        assert_eq!(Embedded::open(options(dir.path())).is_err(), lost > 0);
+        let accepting = EmbeddedOptions { accept_loss: vec![RegionId(1)], ..options(dir.path()) };
+        let (embedded, report) = Embedded::open(accepting).unwrap();
+        assert_eq!(report.unsettled.len(), lost);
+        assert_eq!(slots(&embedded.store(RegionId(1)), SOLE_REGION).await.len(), 50 - lost);
+    }
+}
+
+#[tokio::test]
 async fn damage_does_not_block_a_zone_that_has_no_data_yet() {
     // Region one is the only region of zone 2, but has acknowledged no data of that zone.
     let dir = create_filled(&[MULTI_REGION]).await;
@@ -176,11 +219,11 @@ async fn damage_does_not_block_a_zone_that_has_no_data_yet() {
 async fn an_interrupted_repair_of_a_new_region_still_needs_the_other_replicas() {
     let dir = create_filled(&[MULTI_REGION]).await;
     std::fs::remove_dir_all(dir.path().join("three")).unwrap();
-    // A file blocks the `damaged` directory, so the repair fails.
+    // A file blocks the new database, so the repair fails.
     std::fs::create_dir(dir.path().join("three")).unwrap();
-    std::fs::write(dir.path().join("three/damaged"), "in the way of what is set aside").unwrap();
+    std::fs::write(dir.path().join("three/store-1"), "in the way").unwrap();
     assert!(Embedded::open(options(dir.path())).is_err());
-    std::fs::remove_file(dir.path().join("three/damaged")).unwrap();
+    std::fs::remove_file(dir.path().join("three/store-1")).unwrap();
     corrupt_row(&journal(dir.path(), "two"), "frame number 20");
     let error = Embedded::open(options(dir.path())).map(|_| ()).unwrap_err();
     assert!(matches!(error, OpenError::Destroyed { .. }), "{error}");
@@ -200,7 +243,7 @@ async fn a_deleted_database_is_refilled() {
     corrupt_row(&journal(dir.path(), "two"), "frame number 20");
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     embedded.close();
-    std::fs::remove_dir_all(dir.path().join("two").join("store")).unwrap();
+    std::fs::remove_dir_all(dir.path().join("two").join("store-1")).unwrap();
     let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
     assert!(healed(&report).is_some_and(|(_, fetched, _)| fetched >= 50), "{report}");
     assert_eq!(embedded.restore(RegionId(2)).await.unwrap(), 0);
@@ -247,7 +290,8 @@ async fn conditional_writes_of_a_new_process_outrank_those_of_the_last() {
         embedded.close();
         // This holds even if the high-water files are deleted.
         if round == 1 {
-            for region in ["one", "two", "three"] {
+            for (id, region) in (1..).zip(["one", "two", "three"]) {
+                std::fs::remove_file(dir.path().join(format!("r{id}.witness"))).unwrap();
                 std::fs::remove_file(dir.path().join(region).join("commits")).unwrap();
             }
         }

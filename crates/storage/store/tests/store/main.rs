@@ -7,6 +7,7 @@ mod crash;
 mod disk;
 mod embedded;
 mod encrypted;
+mod forgetting;
 mod healing;
 mod simulated;
 mod trims;

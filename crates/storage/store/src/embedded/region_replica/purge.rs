@@ -10,16 +10,17 @@
 //! After a crash, the current generation has every confirmed write, and startup deletes the other.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
-use std::{fs, io};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use wire::{RegionId, ZoneId};
 
 use super::super::engine::{Closed, Engine, damaged};
-use super::super::generation;
+use super::super::highwater::HighWaterMark;
 use super::super::target::{Recording, Target};
+use super::super::{files, generation};
 use super::{CLOSE_WAIT, RegionReplica, RegionState, Shared, State};
 use crate::cell::{Cell, Table};
 use crate::contract::PurgeOutcome;
@@ -65,7 +66,8 @@ impl Shared {
         for source in sources.iter().filter(|source| source.region != replica.region) {
             self.repair_from(replica, source, zone)?;
         }
-        replica.engine()?.sync()
+        // From now on, an earlier copy of this replica must not be merged with the others.
+        replica.edit_mark(HighWaterMark::raise_barrier)
     }
 
     fn rewrite(&self, replica: &RegionReplica, filter: &mut Filter) -> Result<(), ReplicaError> {
@@ -89,10 +91,8 @@ impl Shared {
             closed.wait_blocking(CLOSE_WAIT);
         }
         switched.and(generation::remove_others(dir).map_err(io_error))?;
-        match fs::remove_dir_all(recovery.files.damaged()) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_error(error)),
-            Ok(()) | Err(_) => generation::sync(dir).map_err(io_error),
-        }
+        files::remove_dir(&recovery.files.damaged()).map_err(io_error)?;
+        generation::sync(dir).map_err(io_error)
     }
 }
 
@@ -164,7 +164,7 @@ impl Rewrite<'_> {
     fn switch(&self, next: u64, closed: &Closed) -> Result<(), ReplicaError> {
         let Self { replica, copy, .. } = self;
         // All data now depends on the commits of the copy. Recovery must know that to judge a loss.
-        self.target.lock().is_rewritten = true;
+        replica.edit_mark(HighWaterMark::raise_barrier)?;
         self.write(&[])?;
         generation::stage(&replica.dir, next).map_err(io_error)?;
         let mut target = self.target.lock();

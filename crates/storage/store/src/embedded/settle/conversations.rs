@@ -1,0 +1,136 @@
+//! Counts the lost messages, and replaces lost changes with placeholders. Readers of the changes
+//! wait at a gap, which would block catching up, indexing and erasure.
+
+use std::collections::BTreeMap;
+
+use conversation::projection::{
+    ChangeContent, ChangeEntry, ChangeRow, Content, HeadRow, Partition, StampedRow,
+};
+use wire::change::{Change, Event, Recorded, Scrubbed};
+use wire::{ConversationId, Durability, Position, ShardId, Slot};
+
+use super::{LossyZone, PAGE_ROWS, Settlement, ShardLog};
+use crate::contract::StoreError;
+
+impl LossyZone<'_> {
+    pub(super) async fn mend_conversations(
+        &self,
+        logs: &mut BTreeMap<ShardId, ShardLog>,
+        settlement: &mut Settlement,
+    ) -> Result<(), StoreError> {
+        for durability in [Durability::Region, Durability::MultiRegion] {
+            let like = ShardId { zone: self.zone, home: self.regions[0], durability, n: 0 };
+            let mut after = None;
+            loop {
+                let (ids, next) = self.store.zone_conversations(like, after).await?;
+                for id in ids {
+                    self.mend(id, logs.get_mut(&id.shard), settlement).await?;
+                }
+                after = next;
+                if after.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn mend(
+        &self,
+        id: ConversationId,
+        log: Option<&mut ShardLog>,
+        settlement: &mut Settlement,
+    ) -> Result<(), StoreError> {
+        let rows = self.store.conversation(id).await?.unwrap_or_default();
+        let Some(head) = rows.head.filter(|_| rows.closed.is_none()) else { return Ok(()) };
+        // The positions of a conversation that has moved are from several logs.
+        let mut log = log.filter(|_| rows.placement.is_none());
+        let first_seq = self.store.first_seq(id).await?;
+        let head_seq = rows.last_message.as_ref().map_or(0, |last| last.seq);
+        let messages = Messages::read(self, id, first_seq, head_seq).await?;
+        let kept = messages.readable.len() as u64;
+        let lost = (head_seq + 1).saturating_sub(first_seq + kept);
+        settlement.messages += kept;
+        settlement.missing.extend((lost > 0).then_some((id, lost)));
+
+        // This stamp wins against all earlier eras, and loses against every term of the new one.
+        let stamp = Position { epoch: settlement.era.floor(), slot: Slot(0) };
+        let (mut at, mut page) = (head.at, Vec::new().into_iter());
+        for ver in 1..=head.head_ver {
+            if page.as_slice().is_empty() {
+                page = self.store.change_entries(id, ver - 1, PAGE_ROWS).await?.into_iter();
+            }
+            let entry: Option<ChangeEntry> = page.next();
+            at = entry.as_ref().map_or(at, |entry| entry.at);
+            if let Some(log) = &mut log {
+                log.add_term(at);
+                if log.lease.starts.owns(at) {
+                    log.skip_to(at.slot.next());
+                }
+            }
+            let Some(content) = messages.replacement(&head, ver, at, entry) else { continue };
+            let row = StampedRow::new(&ChangeRow { conversation: id, ver, at, content }, stamp);
+            for store in self.quorums(id.shard) {
+                store.project(id.shard, vec![row.clone()]).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The unexpired messages of one conversation.
+struct Messages {
+    first_seq: u64,
+    /// The `seq` and `ver` of each, in order.
+    readable: Vec<(u64, u64)>,
+}
+
+impl Messages {
+    async fn read(
+        zone: &LossyZone<'_>,
+        id: ConversationId,
+        first_seq: u64,
+        head_seq: u64,
+    ) -> Result<Self, StoreError> {
+        let mut readable = Vec::new();
+        let mut from = first_seq;
+        while from <= head_seq {
+            // A read ends at a bucket in which it finds nothing.
+            let end_of_bucket = Partition::last_of_bucket(from);
+            let to = (from + PAGE_ROWS as u64).min(end_of_bucket).min(head_seq);
+            let page = zone.store.messages(id, from, to).await?;
+            readable.extend(page.iter().filter_map(|it| Some((it.event.message()?.seq, it.ver))));
+            from = to + 1;
+        }
+        Ok(Self { first_seq, readable })
+    }
+
+    fn is_lost(&self, seq: u64) -> bool {
+        seq >= self.first_seq && self.readable.binary_search_by_key(&seq, |it| it.0).is_err()
+    }
+
+    /// Returns the new content of a change, if its row or the message that it refers to is lost.
+    fn replacement(
+        &self,
+        head: &HeadRow,
+        ver: u64,
+        at: Position,
+        entry: Option<ChangeEntry>,
+    ) -> Option<Content> {
+        let forgotten = || Event::Scrubbed(Scrubbed::default());
+        let event = match entry.map(|entry| entry.content) {
+            Some(ChangeContent::Change(_)) => return None,
+            Some(ChangeContent::Message(seq)) => {
+                self.is_lost(seq).then(|| Event::expired_message(seq))?
+            }
+            Some(ChangeContent::Revised(seq, _)) => self.is_lost(seq).then(forgotten)?,
+            None => match self.readable.binary_search_by_key(&ver, |it| it.1) {
+                Ok(index) => return Some(Content::Message(self.readable[index].0)),
+                Err(_) => forgotten(),
+            },
+        };
+        let HeadRow { conversation, ts_ms, .. } = *head;
+        let change = Recorded::from(Change { conversation, ver, epoch: at.epoch, ts_ms, event });
+        Some(Content::Change(change.bytes().clone()))
+    }
+}

@@ -1,0 +1,176 @@
+//! Opens all replicas together. None of them serves, votes or repairs another until all steps are
+//! done, and an interrupted step is repeated by the next startup.
+//!
+//! 1. Every replica is assessed before any is modified, and the intact ones are opened.
+//! 2. The others are rebuilt, unless that loses data and the operator has not accepted the loss.
+//! 3. A replica that is new to a zone receives all cells of that zone.
+//! 4. The run is recorded in every replica.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use wire::{Epoch, RegionId, ZoneId};
+
+use super::highwater::{HighWaterMark, Owner};
+use super::lineage::Lineage;
+use super::rebuild::{self, Rebuild, Source};
+use super::recover::{OpenAttempt, Opened, Recovery};
+use super::report::{Finding, OpenError};
+
+/// The replicas that are ready to serve.
+pub(super) struct Startup<'a> {
+    pub(super) opened: Vec<(&'a Recovery<'a>, Opened)>,
+    /// The number of this run.
+    pub(super) boot: u64,
+}
+
+impl<'a> Startup<'a> {
+    pub(super) fn run(
+        replicas: &'a [Recovery<'a>],
+        accepted: &[RegionId],
+    ) -> Result<Self, OpenError> {
+        let mut lineages = replicas.iter().map(Recovery::lineage).collect::<Result<Vec<_>, _>>()?;
+        Lineage::compare(&mut lineages);
+        let assessments =
+            in_parallel(replicas.iter().zip(&lineages), |(it, lineage)| it.assess(lineage))?;
+        let marks: Vec<_> = assessments.iter().map(|it| it.high_water.clone()).collect();
+        let boot = marks.iter().map(|mark| mark.boot).max().unwrap_or(0) + 1;
+        let attempts =
+            in_parallel(replicas.iter().zip(assessments), |(it, found)| it.open_intact(found))?;
+        let (mut this, mut rebuilds) = (Self { opened: Vec::new(), boot }, Vec::new());
+        for (replica, attempt) in replicas.iter().zip(attempts) {
+            match attempt {
+                OpenAttempt::Intact(opened) => this.opened.push((replica, opened)),
+                OpenAttempt::Lost(found, loss) => {
+                    rebuilds.push(Rebuild::plan(replica, found, loss)?);
+                }
+            }
+        }
+        for rebuild in rebuilds.extract_if(.., |it| it.is_self_sufficient()) {
+            this.rebuild(rebuild, Vec::new())?;
+        }
+        this.rebuild_all(rebuilds, &marks, accepted)?;
+        this.fill_zones()?;
+        this.record_run()?;
+        this.opened.sort_by_key(|(it, _)| replicas.iter().position(|r| r.region == it.region));
+        Ok(this)
+    }
+
+    /// Returns the zones with an accepted loss, each with the highest epoch that it has used.
+    pub(super) fn unsettled(&self) -> BTreeMap<ZoneId, Epoch> {
+        let highest = |zone| self.marks().filter_map(|mark| mark.epochs.get(&zone).copied()).max();
+        let zones = self.marks().flat_map(|mark| &mark.unsettled);
+        zones.map(|&zone| (zone, highest(zone).unwrap_or_default())).collect()
+    }
+
+    fn marks(&self) -> impl Iterator<Item = &HighWaterMark> {
+        self.opened.iter().map(|(_, opened)| opened.highwater.mark())
+    }
+
+    fn sources(&self) -> Vec<Source> {
+        let source = |(replica, opened): &(&Recovery<'_>, Opened)| {
+            let mark = opened.highwater.mark();
+            Source {
+                region: replica.region,
+                engine: Arc::clone(&opened.engine),
+                zones: mark.zones.clone(),
+                has_every_write: mark.clean && mark.boot + 1 == self.boot,
+            }
+        };
+        self.opened.iter().map(source).collect()
+    }
+
+    fn rebuild(&mut self, rebuild: Rebuild<'a>, lost: Vec<ZoneId>) -> Result<(), OpenError> {
+        let sources = self.sources();
+        self.opened.push((rebuild.replica, rebuild.run(&sources, lost)?));
+        Ok(())
+    }
+
+    fn rebuild_all(
+        &mut self,
+        mut rebuilds: Vec<Rebuild<'a>>,
+        marks: &[HighWaterMark],
+        accepted: &[RegionId],
+    ) -> Result<(), OpenError> {
+        // Putting back every region from the same copy is a deliberate restore.
+        let copies: BTreeSet<_> = rebuilds.iter().map(|it| it.assessment.copied_in).collect();
+        let is_restore = self.opened.is_empty() && copies.len() == 1 && !copies.contains(&None);
+        // Each rebuilt replica is a source for the later ones, so the newest data goes first.
+        rebuilds
+            .sort_by_key(|it| (it.is_stale, it.last_commit == 0, Reverse(it.assessment.copied_in)));
+        let sources = self.sources();
+        let holders = |zone| marks.iter().filter(|mark| mark.zones.contains(&zone)).count();
+        let losses: Vec<_> = rebuilds.iter().map(|it| it.lost_zones(&sources, holders)).collect();
+        let lossy = || rebuilds.iter().zip(&losses).filter(|(_, lost)| !lost.is_empty());
+        let refused = lossy().find(|(it, _)| !is_restore && !accepted.contains(&it.replica.region));
+        if let Some((rebuild, lost)) = refused {
+            let regions: Vec<_> = lossy().map(|(it, _)| it.replica.name).collect();
+            return Err(rebuild.refusal(lost, &regions));
+        }
+        for (mut rebuild, lost) in rebuilds.into_iter().zip(losses) {
+            rebuild.is_stale &= !is_restore;
+            self.rebuild(rebuild, lost.into_keys().collect())?;
+        }
+        Ok(())
+    }
+
+    /// Copies each zone to its new replicas, and makes the replicas of a zone with a loss equal.
+    fn fill_zones(&mut self) -> Result<(), OpenError> {
+        let unsettled = self.unsettled();
+        for index in 0..self.opened.len() {
+            let mut sources = self.sources();
+            let (replica, opened) = &mut self.opened[index];
+            sources.retain(|source| source.region != replica.region);
+            for &zone in &replica.zones {
+                let is_added = !opened.highwater.mark().zones.contains(&zone);
+                if is_added || unsettled.contains_key(&zone) {
+                    let fetched = rebuild::fill(opened, zone, &sources);
+                    let fetched = fetched.map_err(replica.io("copying a zone"))?;
+                    if is_added && fetched > 0 {
+                        opened.findings.push(Finding::Added { zone, fetched });
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn record_run(&mut self) -> Result<(), OpenError> {
+        let stored = self.opened.iter().map(|(_, it)| it.engine.highest_boot().unwrap_or(0) + 1);
+        self.boot = stored.fold(self.boot, u64::max);
+        let known_id = self.marks().find_map(|mark| Some(mark.owner?.store_id));
+        let (store_id, run_id) = (known_id.unwrap_or_else(rand::random), rand::random());
+        let boot = self.boot;
+        for (replica, opened) in &mut self.opened {
+            let begin = |mark: &mut HighWaterMark| {
+                mark.owner = Some(Owner { store_id, region: replica.region, run_id });
+                mark.boot = boot;
+                mark.clean = false;
+                mark.zones.clone_from(&replica.zones);
+            };
+            opened.highwater.rewrite(begin).map_err(replica.io("starting"))?;
+        }
+        // Only now is it true that every replica has this boot number.
+        let peers: BTreeMap<_, _> = self.opened.iter().map(|(it, _)| (it.region, boot)).collect();
+        for (replica, opened) in &mut self.opened {
+            let recorded = opened.highwater.rewrite(|mark| mark.peers.extend(&peers));
+            recorded.map_err(replica.io("starting"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs `work` for all regions in parallel, because replaying a replica's journals on opening is
+/// CPU-bound.
+fn in_parallel<T: Send, R: Send>(
+    regions: impl Iterator<Item = T>,
+    work: impl Fn(T) -> Result<R, OpenError> + Sync,
+) -> Result<Vec<R>, OpenError> {
+    let work = &work;
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = regions.map(|region| scope.spawn(move || work(region))).collect();
+        let results = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
+        results.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
+}

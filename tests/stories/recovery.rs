@@ -1,0 +1,113 @@
+//! Tests of a local mesh whose region directories were damaged, deleted or replaced.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use hearth_stories::mesh::{Mesh, assert_fails, small_world};
+use hearth_stories::user::User;
+use hearth_stories::{erasure, http, markers};
+use serde_json::{Value, json};
+
+const EU: &str = "eu-west";
+
+fn up() -> (Mesh, tempfile::NamedTempFile) {
+    let (dir, log) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    fs::write(dir.path().join("world.toml"), small_world()).unwrap();
+    (Mesh::up_logging_to(dir, log.path()), log)
+}
+
+/// Sends a message, and returns its `seq` and `epoch`.
+async fn send(user: &User, conversation: &str, body: &str) -> (u64, u64) {
+    let id = body.replace(' ', "-");
+    let message = json!({"conversation_id": conversation, "client_msg_id": id, "body": body});
+    let ack = user.request_ok("POST", "/v1/messages", message).await;
+    (ack["seq"].as_u64().unwrap(), ack["epoch"].as_u64().unwrap())
+}
+
+async fn history(user: &User, conversation: &str) -> Vec<Value> {
+    user.get(&format!("/v1/conversations/{conversation}/messages")).await;
+    http::history(&user.edge, conversation, &user.token).await
+}
+
+fn copy(from: &Path, to: &Path) {
+    _ = fs::remove_dir_all(to);
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+}
+
+/// Destroys the first occurrence of `text` in the region's database.
+fn damage(mesh: &Mesh, text: &str) {
+    let region = mesh.dir().join(EU);
+    let is_live = |file: &&PathBuf| file.to_str().unwrap().contains(&format!("{EU}/store"));
+    let found = markers::find(&region, &[text]);
+    let file = found[text].iter().find(is_live).unwrap();
+    let mut bytes = fs::read(file).unwrap();
+    let offset = bytes.windows(text.len()).position(|it| it == text.as_bytes()).unwrap();
+    bytes[offset] ^= 0xff;
+    fs::write(file, bytes).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_that_has_forgotten_never_issues_a_position_twice() {
+    let (mut mesh, _log) = up();
+    let [pinned, global] = ["demo-eu", "demo"].map(|tenant| User::new(&mesh, EU, tenant, "ann"));
+    let group = json!({"name": "group", "members": []});
+    let shared = erasure::group(&global, group.clone()).await;
+    let sole = erasure::group(&pinned, group.clone()).await;
+    send(&pinned, &sole, "kept").await;
+    mesh.kill_9();
+    let (region, older) = (mesh.dir().join(EU), tempfile::tempdir().unwrap());
+    copy(&region, older.path());
+    mesh.start();
+    let forgotten = send(&pinned, &sole, "forgotten").await;
+    send(&global, &shared, "replicated").await;
+    mesh.kill_9();
+
+    copy(older.path(), &region);
+    assert_fails(mesh.command(&["up"]), "is an older copy").await;
+    mesh.start_adding(&["--accept-loss", EU]);
+    let again = send(&pinned, &sole, "again").await;
+    assert!(again.0 == forgotten.0 && again.1 > forgotten.1, "{again:?} after {forgotten:?}");
+    assert_eq!(history(&pinned, &sole).await[0]["body"], "kept");
+
+    mesh.run_ok(&["region", "kill", EU]);
+    fs::remove_dir_all(&region).unwrap();
+    assert_fails(mesh.command(&["region", "restore", EU]), "--accept-loss eu-west").await;
+    mesh.kill_9();
+    mesh.start();
+    let (_, epoch) = send(&pinned, &erasure::group(&pinned, group).await, "anew").await;
+    assert!(epoch > again.1);
+    let (seq, epoch) = send(&global, &shared, "unaffected").await;
+    assert_eq!((seq, wire::Era::of(wire::Epoch(epoch)).0), (2, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_accepted_loss_keeps_the_readable_messages_and_counts_the_others() {
+    let (mut mesh, log) = up();
+    let ann = User::new(&mesh, EU, "demo-eu", "ann");
+    let admin = User::with_roles(&mesh, "demo-eu", "keeper", &["tenant_admin"]);
+    let group = erasure::group(&ann, json!({"name": "group", "members": ["keeper"]})).await;
+    for n in 1..=20 {
+        send(&ann, &group, &format!("message {n} of ann")).await;
+        if n == 10 {
+            // The earlier messages are then only in the projections.
+            mesh.purge("eu");
+        }
+    }
+    mesh.kill_9();
+    damage(&mesh, "message 5 of ann");
+    damage(&mesh, "message 15 of ann");
+    assert_fails(mesh.command(&["up"]), "--accept-loss eu-west").await;
+
+    mesh.start_adding(&["--accept-loss", EU]);
+    assert_eq!(send(&ann, &group, "afterwards").await.0, 21);
+    let seqs: Vec<_> = history(&ann, &group).await.iter().map(|it| it["seq"].clone()).collect();
+    assert_eq!(seqs, (1..=21).filter(|seq| *seq != 5).collect::<Vec<u64>>());
+    let printed = fs::read_to_string(log.path()).unwrap();
+    let counts = format!("19 messages are kept, and 1 between them are lost; 1 in {group}");
+    assert!(printed.contains(&counts), "{printed}");
+    let request = erasure::request(&admin, json!({"user_id": "ann"})).await;
+    erasure::until_state(&admin, &request, "hidden").await;
+    mesh.purge("eu");
+    assert!(mesh.regions_containing(" of ann").is_empty(), "the gap does not stop an erasure");
+}
