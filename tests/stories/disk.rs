@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use hearth_stories::media;
-use hearth_stories::mesh::Mesh;
+use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::socket::Socket;
 use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
@@ -36,11 +36,14 @@ impl SmallDisk {
     /// replica that is writing at that moment would otherwise fail before it could report that the
     /// disk is full.
     fn fill(&self, remaining_mib: usize) {
+        fs::write(self.filler_file(), vec![1; self.free_bytes() - remaining_mib * MIB]).unwrap();
+    }
+
+    fn free_bytes(&self) -> usize {
         let output =
             Command::new("df").args(["--output=avail", "-B1"]).arg(&self.0).output().unwrap();
         let output = String::from_utf8(output.stdout).unwrap();
-        let free: usize = output.lines().next_back().unwrap().trim().parse().unwrap();
-        fs::write(self.filler_file(), vec![1; free - remaining_mib * MIB]).unwrap();
+        output.lines().next_back().unwrap().trim().parse().unwrap()
     }
 
     fn filler_file(&self) -> PathBuf {
@@ -173,6 +176,44 @@ async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_f
         );
     }
     drop(mesh);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: disks"]
+async fn fast_writers_cannot_overrun_the_reserve_and_history_stays_readable() {
+    // Without space for the flush of the first memtables, and with almost none above the reserve.
+    for free_mib in [100, 16] {
+        let Some((disk, dir)) = SmallDisk::mount(240) else { return };
+        fs::write(dir.path().join("world.toml"), small_world()).unwrap();
+        let mesh = Mesh::up_on(dir);
+        let (base, token) = (mesh.edge("eu-west"), mesh.token("ann"));
+        let group = crate::group(&base, &token, "flood", &[]).await;
+        disk.fill(free_mib);
+        let body = "x".repeat(16_000);
+        let send_until_refused = async |writer| {
+            let mut sent = 0;
+            loop {
+                let id = format!("{writer}-{sent}");
+                let message = json!({"conversation_id": group, "client_msg_id": id, "body": body});
+                let response = http::post(&base, "/v1/messages", &token, message).await;
+                if response.status != 201 {
+                    assert!(response.body.to_string().contains("is full"), "{}", response.body);
+                    return sent;
+                }
+                sent += 1;
+            }
+        };
+        let sent = futures_util::future::join_all((0..64).map(send_until_refused)).await;
+        let sent: usize = sent.into_iter().sum();
+        assert!(sent > 0);
+        assert_eq!(http::history(&base, &group, &token).await.len(), sent);
+        for status in statuses(&mesh) {
+            assert_ne!(status["store"]["state"], "failed", "{status}");
+        }
+        let free = disk.free_bytes() / MIB;
+        println!("{sent} messages left {free} of {free_mib} MiB");
+        assert!(free >= 8, "most of the reserve of 12 MiB is left");
+    }
 }
 
 /// A loop device with an ext4 file system, which the kernel remounts read-only on the first error.

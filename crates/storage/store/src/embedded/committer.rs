@@ -81,6 +81,10 @@ impl Committer {
         self.shared.queue.push(Pending { write, done })
     }
 
+    pub(super) fn queued_bytes(&self) -> u64 {
+        self.shared.queue.queued_bytes() as u64
+    }
+
     /// Stops the thread immediately, even in the middle of a write, and discards the queued writes.
     pub(super) fn abort(&self) {
         self.shared.queue.shut_down(Shutdown::Aborted);

@@ -24,6 +24,10 @@ use crate::quorum::{ReplicaError, Scan};
 /// Startup reads all journals.
 const JOURNAL_BYTES: u64 = 96 * 1024 * 1024;
 
+/// A compaction rewrites about this much at most: the first two levels of a table, or one file with
+/// those that it overlaps.
+const COMPACTION_BYTES_MAX: u64 = 768 * 1024 * 1024;
+
 /// Timeout for closing a newly created database.
 const CLOSE_WAIT: Duration = Duration::from_secs(10);
 
@@ -211,6 +215,14 @@ impl Engine {
             let key = Bytes::copy_from_slice(versions::cell_key(table, &found));
             Some(Ok((key, value)))
         })
+    }
+
+    /// Returns the disk space that flushes and compactions may need without any further write.
+    pub(super) fn deferred_bytes(&self) -> u64 {
+        // The fourth file of a table starts its first compaction, which keeps the inputs until it
+        // has finished.
+        let compacted = self.tables.iter().map(|table| table.disk_space() / 3 * 4).sum::<u64>();
+        self.db.write_buffer_size() + compacted.min(COMPACTION_BYTES_MAX)
     }
 
     pub(super) fn sync(&self) -> Result<(), ReplicaError> {

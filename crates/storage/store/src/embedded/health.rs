@@ -6,6 +6,10 @@
 //! still has space for the tables, leases and progress marks that it must write. New writes are
 //! accepted again when the free space exceeds the reserve by one eighth.
 //!
+//! An accepted frame takes most of its space later, when it is projected, flushed and compacted.
+//! That pending space of all replicas on a disk is added to the reserve. Under load, the disk is
+//! also measured after every [`MEASURE_EVERY_BYTES`].
+//!
 //! **Recovery.** A replica that failed to write still holds everything it confirmed. Once a probe
 //! file can be written and synced, the replica is closed and reopened as after a crash, and catches
 //! up from the other replicas. If its directory is gone, it is treated as having lost everything
@@ -26,10 +30,14 @@ use super::rebuild::{Rebuild, Source};
 use super::recover::{OpenAttempt, Opened};
 use super::region_replica::{RegionReplica, Shared};
 use super::report::OpenError;
+use crate::cell::Table;
+use crate::quorum::Write;
 
 /// Initial delay between attempts to reopen a replica. It doubles after each failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);
+/// Number of bytes written to a replica after which the free space is measured again.
+const MEASURE_EVERY_BYTES: u64 = 128 * 1024;
 /// Size of the probe file in bytes.
 const PROBE_BYTES: usize = 64 * 1024;
 
@@ -56,43 +64,79 @@ pub struct Health {
     pub state: RegionState,
     /// Free space on the replica's disk, or `None` if unknown.
     pub free_bytes: Option<u64>,
-    /// New writes are rejected when the free space is below this.
+    /// New writes are rejected when the free space is below this. It includes the space that
+    /// accepted writes may still need.
     pub reserve_bytes: u64,
     /// Human-readable reason why new writes are rejected, if they are.
     pub rejection: Option<String>,
 }
 
 /// The latest free-space measurement of a replica's disk.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Disk {
     free: AtomicU64,
     reserve: AtomicU64,
+    /// The space that accepted writes may still need, in addition to the reserve.
+    pending: AtomicU64,
     low: AtomicBool,
+    /// Number of bytes submitted since the measurement.
+    unmeasured: AtomicU64,
+    /// Estimated size of the frames whose projections have not been submitted yet.
+    unprojected: AtomicU64,
 }
 
 const UNKNOWN: u64 = u64::MAX;
 
 impl Disk {
     pub(super) fn new() -> Self {
-        let [free, reserve] = [UNKNOWN, 0].map(AtomicU64::new);
-        Self { free, reserve, low: AtomicBool::new(false) }
+        Self { free: AtomicU64::new(UNKNOWN), ..Self::default() }
     }
 
-    fn measure(&self, dir: &Path, reserve: Reserve) {
+    /// Accounts for a submitted write.
+    pub(super) fn count(&self, write: &Write) {
+        let bytes = super::queue::bytes(write) as u64;
+        self.unmeasured.fetch_add(bytes, Ordering::AcqRel);
+        match write.cells.first().map(|cell| cell.table) {
+            Some(Table::Log) => self.change_unprojected(|it| it + bytes),
+            Some(Table::Projection) => self.change_unprojected(|it| it.saturating_sub(bytes)),
+            Some(Table::Lease | Table::Fence | Table::Mark) | None => {}
+        }
+    }
+
+    fn change_unprojected(&self, change: impl Fn(u64) -> u64) {
+        let change = |bytes| Some(change(bytes));
+        _ = self.unprojected.fetch_update(Ordering::AcqRel, Ordering::Acquire, change);
+    }
+
+    pub(super) fn unprojected_bytes(&self) -> u64 {
+        self.unprojected.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the measurement is outdated. A full disk waits for the next health check.
+    pub(super) fn is_measurement_due(&self) -> bool {
+        self.unmeasured.load(Ordering::Acquire) >= MEASURE_EVERY_BYTES && !self.is_low()
+    }
+
+    /// Returns the new value of [`Disk::is_low`] if it has changed.
+    fn measure(&self, dir: &Path, reserve: Reserve, pending: u64) -> Option<bool> {
+        self.unmeasured.store(0, Ordering::Release);
         let Ok(disk) = nix::sys::statvfs::statvfs(dir) else {
-            return self.free.store(UNKNOWN, Ordering::Release);
+            self.free.store(UNKNOWN, Ordering::Release);
+            return None;
         };
         let unit = disk.fragment_size();
         let free = disk.blocks_available().saturating_mul(unit);
         let size = disk.blocks().saturating_mul(unit);
-        self.update(free, reserve.bytes.min(size / 100 * reserve.percent));
+        self.update(free, reserve.bytes.min(size / 100 * reserve.percent), pending)
     }
 
-    fn update(&self, free: u64, reserve: u64) {
+    fn update(&self, free: u64, reserve: u64, pending: u64) -> Option<bool> {
         self.free.store(free, Ordering::Release);
         self.reserve.store(reserve, Ordering::Release);
+        self.pending.store(pending, Ordering::Release);
         let enough = if self.is_low() { reserve + reserve / 8 } else { reserve };
-        self.low.store(free < enough, Ordering::Release);
+        let is_low = free < enough + pending;
+        (self.low.swap(is_low, Ordering::AcqRel) != is_low).then_some(is_low)
     }
 
     /// Returns whether the free space has fallen below the reserve.
@@ -103,6 +147,10 @@ impl Disk {
     /// Returns the free space in bytes, or `None` if unknown.
     fn free(&self) -> Option<u64> {
         Some(self.free.load(Ordering::Acquire)).filter(|&free| free != UNKNOWN)
+    }
+
+    fn pending(&self) -> u64 {
+        self.pending.load(Ordering::Acquire)
     }
 
     fn reserve(&self) -> u64 {
@@ -137,33 +185,33 @@ impl RegionReplica {
         self.disk.is_low().then(|| {
             format!(
                 "the disk of the replica in {name} is full: {} MiB are free, and {} MiB are \
-                 reserved",
+                 reserved besides {} MiB for pending writes",
                 free >> 20,
-                reserve.div_ceil(1 << 20)
+                reserve.div_ceil(1 << 20),
+                self.disk.pending().div_ceil(1 << 20)
             )
         })
     }
 
     /// Measures the free space, and logs when it crosses the reserve in either direction.
-    fn measure_disk(&self, reserve: Reserve) {
-        let was_low = self.disk.is_low();
-        self.disk.measure(&self.dir, reserve);
+    fn measure_disk(&self, reserve: Reserve, pending: u64) {
+        let change = self.disk.measure(&self.dir, reserve, pending);
         let (region, free_bytes, reserve_bytes) =
-            (self.region.0, self.disk.free(), self.disk.reserve());
-        match (was_low, self.disk.is_low()) {
-            (false, true) => tracing::error!(
+            (self.region.0, self.disk.free(), self.disk.reserve() + pending);
+        match change {
+            Some(true) => tracing::error!(
                 region,
                 free_bytes,
                 reserve_bytes,
                 "free disk space is below the reserve, rejecting new writes"
             ),
-            (true, false) => tracing::warn!(
+            Some(false) => tracing::warn!(
                 region,
                 free_bytes,
                 reserve_bytes,
                 "disk space was freed, accepting writes again"
             ),
-            (false, false) | (true, true) => {}
+            None => {}
         }
     }
 
@@ -171,7 +219,7 @@ impl RegionReplica {
         Health {
             state: self.state(),
             free_bytes: self.disk.free(),
-            reserve_bytes: self.disk.reserve(),
+            reserve_bytes: self.disk.reserve() + self.disk.pending(),
             rejection: self.rejects_writes(),
         }
     }
@@ -198,10 +246,22 @@ impl RegionReplica {
 }
 
 impl Shared {
+    /// Compares the free space of each disk with the needs of all replicas on it.
+    pub(super) fn measure_disks(&self) {
+        let device = |replica: &RegionReplica| replica.device.load(Ordering::Acquire);
+        let pending: Vec<_> = self.replicas().map(|it| (device(it), it.pending_bytes())).collect();
+        for replica in self.replicas() {
+            let on_same_disk = pending.iter().filter(|(other, _)| *other == device(replica));
+            replica.measure_disk(self.reserve(), on_same_disk.map(|(_, bytes)| bytes).sum());
+        }
+    }
+
     /// Checks every replica once.
     pub(super) fn check_health(&self) {
+        self.measure_disks();
         for replica in self.replicas() {
-            replica.measure_disk(self.reserve());
+            // The estimate must decay, because a frame may be written twice or never be projected.
+            replica.disk.change_unprojected(|bytes| bytes / 2);
             match replica.state() {
                 RegionState::Open | RegionState::Failed(_) if replica.is_unmounted() => {
                     let why = "its disk is not mounted".to_owned();
@@ -325,7 +385,7 @@ mod tests {
         let disk = Disk::new();
         assert!(!disk.is_low(), "not measured yet");
         for (free, low) in [(100, false), (99, true), (110, true), (112, false), (100, false)] {
-            disk.update(free, 100);
+            disk.update(free + 50, 100, 50);
             assert_eq!(disk.is_low(), low, "{free}");
         }
     }

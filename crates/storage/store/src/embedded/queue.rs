@@ -104,6 +104,12 @@ impl Queue {
         (lanes.urgent.waiting.len().max(lanes.background.waiting.len()), LANE_WRITES)
     }
 
+    /// Returns the size of the writes in both lanes.
+    pub(super) fn queued_bytes(&self) -> usize {
+        let lanes = self.lock();
+        lanes.urgent.bytes + lanes.background.bytes
+    }
+
     /// Stops accepting writes. [`Shutdown::Aborted`] overrides an earlier [`Shutdown::Closed`], but
     /// not the reverse.
     pub(super) fn shut_down(&self, mode: Shutdown) {

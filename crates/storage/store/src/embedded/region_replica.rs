@@ -37,7 +37,7 @@ pub(super) struct RegionReplica {
     /// The replica's directory.
     pub(super) dir: PathBuf,
     /// Device number of the directory when the replica was last opened, or 0 if it never was.
-    device: AtomicU64,
+    pub(super) device: AtomicU64,
     state: RwLock<State>,
     pub(super) disk: Disk,
     /// Serializes attempts to open the replica.
@@ -116,6 +116,16 @@ impl RegionReplica {
 
     pub(super) fn engine(&self) -> Result<Arc<Engine>, ReplicaError> {
         self.with(|replica| Ok(Arc::clone(&replica.engine)))
+    }
+
+    /// Returns the disk space that the writes accepted so far may still need.
+    pub(super) fn pending_bytes(&self) -> u64 {
+        let pending = |open: &Replica| {
+            // A cell is written twice: to the journal, and later to a table.
+            let unwritten = open.committer.queued_bytes() + self.disk.unprojected_bytes();
+            Ok(2 * unwritten + open.engine.deferred_bytes())
+        };
+        self.with(pending).unwrap_or(0)
     }
 
     pub(super) fn state(&self) -> RegionState {
@@ -236,6 +246,7 @@ impl RegionReplica {
     }
 
     pub(super) fn submit(&self, write: Arc<Write>, done: Completion) -> Result<(), ReplicaError> {
+        self.disk.count(&write);
         let result = self.with(|replica| replica.committer.submit(write, done));
         if result.is_err() {
             self.behind.store(true, Ordering::Release);

@@ -81,7 +81,7 @@ impl Shared {
         let next = generation::current(dir).map_err(io_error)? + 1;
         let (engine, closed) =
             Engine::open(&generation::path(dir, next), recovery.sizes).map_err(damaged)?;
-        let rewrite = Rewrite { replica, target, copy: Arc::new(engine) };
+        let rewrite = Rewrite { shared: self, replica, target, copy: Arc::new(engine) };
         let switched = rewrite.copy_rows(filter).and_then(|()| rewrite.switch(next, &closed));
         drop(rewrite);
         if switched.is_ok() && !old_closed.wait_blocking(CLOSE_WAIT) {
@@ -116,6 +116,7 @@ impl RegionReplica {
 
 /// The copy of one replica while it is being written.
 struct Rewrite<'a> {
+    shared: &'a Shared,
     replica: &'a RegionReplica,
     target: Arc<Mutex<Target>>,
     copy: Arc<Engine>,
@@ -151,6 +152,7 @@ impl Rewrite<'_> {
 
     /// Writes cells and the recorded commits to the copy. Returns the size of those commits.
     fn write(&self, cells: &[Cell]) -> Result<usize, ReplicaError> {
+        self.shared.measure_disks();
         if let Some(rejection) = self.replica.rejects_writes() {
             return Err(ReplicaError::Damaged(rejection));
         }

@@ -79,7 +79,11 @@ impl Replicas for Arc<Shared> {
     }
 
     fn refusal_reason(&self, region: RegionId) -> Option<String> {
-        self.replica(region)?.rejects_writes()
+        let replica = self.replica(region)?;
+        if replica.disk.is_measurement_due() {
+            self.measure_disks();
+        }
+        replica.rejects_writes()
     }
 
     fn distance(&self, from: RegionId, to: RegionId) -> Duration {
