@@ -34,6 +34,7 @@ mod mqtt;
 mod near;
 mod pages;
 mod people;
+mod power_loss;
 mod presence;
 mod presence_privacy;
 mod proxy;
