@@ -55,6 +55,9 @@ async fn a_region_that_has_forgotten_never_issues_a_position_twice() {
     let shared = erasure::group(&global, group.clone()).await;
     let sole = erasure::group(&pinned, group.clone()).await;
     send(&pinned, &sole, "kept").await;
+    let backups = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", backups.path().display());
+    mesh.run_ok(&["backup", "create", "--to", &url]);
     mesh.kill_9();
     let (region, older) = (mesh.dir().join(EU), tempfile::tempdir().unwrap());
     copy(&region, older.path());
@@ -75,10 +78,16 @@ async fn a_region_that_has_forgotten_never_issues_a_position_twice() {
     assert_fails(mesh.command(&["region", "restore", EU]), "--accept-loss eu-west").await;
     mesh.kill_9();
     mesh.start();
-    let (_, epoch) = send(&pinned, &erasure::group(&pinned, group).await, "anew").await;
-    assert!(epoch > again.1);
+    let (_, highest) = send(&pinned, &erasure::group(&pinned, group).await, "anew").await;
+    assert!(highest > again.1);
     let (seq, epoch) = send(&global, &shared, "unaffected").await;
     assert_eq!((seq, wire::Era::of(wire::Epoch(epoch)).0), (2, 0));
+
+    mesh.kill_9();
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    mesh.run_ok(&["backup", "restore", "--from", &url]);
+    mesh.start();
+    assert!(send(&pinned, &sole, "restored").await.1 > highest);
 }
 
 #[tokio::test(flavor = "multi_thread")]

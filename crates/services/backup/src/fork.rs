@@ -23,6 +23,9 @@ use crate::repository::{Location, Repository};
 use crate::segment::{Reader, Segment, Writer, checksum};
 use crate::zone::{ZoneAccess, retry};
 
+/// An accepted loss in the embedded store starts an era, which only the next backup records. A
+/// restore assumes that there were at most this many since.
+const UNRECORDED_ERAS_MAX: usize = 2;
 const ERAS: &str = "eras";
 const LEDGER: &str = "ledger";
 
@@ -205,6 +208,11 @@ async fn reserve_era(
             let marker = repository.get(&key).await?.unwrap_or_default();
             let created_ms = String::from_utf8_lossy(&marker).parse::<u64>().ok();
             others_ms.extend(created_ms.filter(|ms| *ms != own.created_ms));
+        }
+    }
+    if own.store == "embedded" && era_min.is_none() {
+        for _ in 0..UNRECORDED_ERAS_MAX {
+            last = next_era(highest, last).unwrap_or(Era::MAX);
         }
     }
     loop {
