@@ -1,5 +1,7 @@
 //! `hearth backup`, for the local mesh with a folder and for a deployment with buckets.
 
+mod destinations;
+
 use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::process::{Command, Output};

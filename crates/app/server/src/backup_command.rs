@@ -235,6 +235,11 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
         let services = Services::read(mesh.services.as_deref())?;
         Box::pin(backups::restore(&mesh.data.path()?, services, &chosen, era)).await?;
     }
+    out::note(
+        "hearth: the restored mesh writes nothing to these backups, not even its erasures. If it \
+         replaces the original, run `hearth backup create` now to take the destination over. Do \
+         not do that in a drill",
+    );
     let json = selection.source.json;
     chosen.iter().try_for_each(|backup| print("restored", &backup.manifest().summary(), json))
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use compliance::backup_owner::Identity;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use tasks::clock;
@@ -15,7 +16,7 @@ use crate::manifest::{Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summa
 use crate::repository::{LATEST, Repository};
 use crate::segment::{Check, Writer};
 use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
-use crate::{fork, manifest, status};
+use crate::{fork, owner, status};
 
 const ATTEMPTS_MAX: u32 = 5;
 /// A chain is extended for at most this long, which bounds the log that a restore replays.
@@ -48,21 +49,22 @@ pub(crate) fn id_prefix(unix_ms: u64) -> String {
 /// the logs still continue from it.
 ///
 /// # Errors
-/// Fails if the zone cannot be read or the repository cannot be written. Earlier backups are not
-/// affected by an error or a cancellation.
+/// Fails if the zone cannot be read or the repository is unwritable or belongs to another mesh.
+/// Earlier backups are not affected by an error or a cancellation.
 pub async fn create(
     zone: &ZoneAccess,
     repository: &Repository,
     options: &CreateOptions,
     settings: &Settings,
 ) -> anyhow::Result<Summary> {
-    manifest::check_formats(repository).await?;
     status::ensure_restored(&*zone.raw, &zone.zone).await?;
-    Box::pin(fork::on_backup(zone, repository)).await?;
+    let identity = Box::pin(owner::claim(zone, repository)).await?;
+    Box::pin(fork::on_backup(zone, repository, identity)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
     let mut attempts = 1;
     let backup = loop {
-        let attempt = Attempt { zone, repository, id: &options.id, parent: parent.as_ref() };
+        let attempt =
+            Attempt { zone, repository, identity, id: &options.id, parent: parent.as_ref() };
         let error = match Box::pin(attempt.run(options, settings)).await {
             Ok(backup) => break backup,
             Err(error) => error,
@@ -96,13 +98,14 @@ async fn find_parent(
 struct Attempt<'a> {
     zone: &'a ZoneAccess,
     repository: &'a Repository,
+    identity: Identity,
     id: &'a str,
     parent: Option<&'a Backup>,
 }
 
 impl Attempt<'_> {
     async fn run(&self, options: &CreateOptions, settings: &Settings) -> anyhow::Result<Backup> {
-        let &Self { zone, repository, id, parent } = self;
+        let &Self { zone, repository, identity, id, parent } = self;
         let unlocked = zone.unlocked().await?;
         let mut manifest = Manifest {
             id: id.to_owned(),
@@ -113,6 +116,7 @@ impl Attempt<'_> {
             parent: parent.map(|parent| parent.manifest().id.clone()),
             base_ms: parent.map_or_else(clock::unix_ms, |parent| parent.manifest().base_ms),
             warnings: options.warnings.clone(),
+            writer: identity,
             origin: repository.url.clone(),
             ..Manifest::default()
         };
@@ -153,6 +157,7 @@ impl Attempt<'_> {
             manifest.settings = out.finish().await?;
         }
         manifest.required = Box::pin(fork::write_keys(repository, id)).await?;
+        owner::confirm(repository, identity).await?;
         manifest.write(repository).await?;
         // A concurrent prune may have removed a part of the chain.
         Backup::open(repository, Some(id), Check::Sizes).await

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
+use compliance::backup_owner::Identity;
 use compliance::ledger_mirror;
 use conversation::restore::next_era;
 use object_store::ObjectStoreExt as _;
@@ -19,6 +20,7 @@ use objects::Path;
 use wire::{Era, Restore};
 
 use crate::manifest::{self, Backup};
+use crate::owner;
 use crate::repository::{Location, Repository};
 use crate::segment::{Reader, Segment, Writer, checksum};
 use crate::zone::{ZoneAccess, retry};
@@ -34,13 +36,19 @@ pub(crate) struct Fork {
     erasures: BTreeMap<String, Bytes>,
 }
 
-/// Records the zone's era and its erasures in the repository.
-pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<()> {
-    let Restore { era, .. } = retry(|| store::restore::last(&*zone.raw, zone.zone.id)).await?;
+/// Records the zone's era and its erasures in a repository that it owns.
+pub(crate) async fn on_backup(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    identity: Identity,
+) -> anyhow::Result<()> {
+    // In this order, no concurrent erasure is missed.
+    register_mirror(zone, repository, identity).await?;
+    let era = identity.era;
     if era > Era(0) {
         repository.put_new(&era_key(era), Bytes::new()).await?;
     }
-    for (key, entry) in register_mirror(zone, repository).await? {
+    for (key, entry) in unmirrored(zone, repository).await? {
         repository.put(&key, entry).await?;
     }
     Ok(())
@@ -86,7 +94,7 @@ pub(crate) async fn prepare(
 pub(crate) async fn finish(zone: &ZoneAccess, backup: &Backup, fork: Fork) -> anyhow::Result<()> {
     let Fork { restore, mut erasures } = fork;
     // A ledger that has survived may have entries that the mirror and the other regions lack.
-    erasures.extend(register_mirror(zone, &backup.repository).await?);
+    erasures.extend(unmirrored(zone, &backup.repository).await?);
     // A pending erasure may have hidden its data already. Nodes withhold a tenant until every
     // erasure that their ledger lists as hidden is hidden again.
     for (key, entry) in erasures.clone() {
@@ -99,6 +107,7 @@ pub(crate) async fn finish(zone: &ZoneAccess, backup: &Backup, fork: Fork) -> an
             ledger.objects.put(&Path::parse(key)?, entry.clone().into()).await?;
         }
     }
+    owner::start_incarnation(zone, backup.manifest().writer.lineage, restore.era).await?;
     Ok(retry(|| store::restore::record(&*zone.raw, zone.zone.id, restore)).await?)
 }
 
@@ -131,21 +140,32 @@ async fn read_missing(
     Ok(())
 }
 
-/// Registers the repository as a mirror, and returns the entries that are missing or damaged there.
-/// In this order, no concurrent erasure is missed. Fails if an entry has no intact copy, because a
-/// restore without it would bring the erased data back.
+/// Makes the compliance service copy new ledger entries to the repository.
 async fn register_mirror(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    identity: Identity,
+) -> anyhow::Result<()> {
+    let url = repository.describe("");
+    let prefix = ledger_mirror::registration_prefix(zone.zone.id, identity);
+    let registration = Path::from(format!("{prefix}{}", checksum(url.as_bytes())));
+    for ledger in &zone.ledgers {
+        ledger.objects.put(&registration, url.clone().into()).await?;
+    }
+    Ok(())
+}
+
+/// Returns the ledger entries that are missing or damaged in the repository. Fails if an entry has
+/// no intact copy, because a restore without it would bring the erased data back.
+async fn unmirrored(
     zone: &ZoneAccess,
     repository: &Repository,
 ) -> anyhow::Result<Vec<(String, Bytes)>> {
     let mut missing = Vec::new();
-    let (url, registry) = (repository.describe(""), ledger_mirror::registry(zone.zone.id));
-    let registration = Path::from(format!("{registry}/{}", checksum(url.as_bytes())));
     let tenants = zone.world.current_tenants().into_iter().filter(|it| it.zone == zone.zone.id);
     let directories: BTreeSet<String> = tenants.map(|it| ledger_mirror::entries(&it.id)).collect();
     let (mut handled, mut damaged) = (BTreeSet::<String>::new(), BTreeSet::new());
     for ledger in &zone.ledgers {
-        ledger.objects.put(&registration, url.clone().into()).await?;
         for object in ledger.list(&LEDGER.into()).await? {
             let key = object.location.to_string();
             // The zones of a region may share one ledger.

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `zone` | access to the store and the files of a zone |
 //! | `repository`, `segment`, `manifest` | the layout, the checksums and the chains of backups |
+//! | `owner` | decides whether a mesh may write to a destination |
 //! | `cut`, `logs` | chooses the end of each shard log, and copies and replays frames |
 //! | `files` | copies the objects of the media and compliance services |
 //! | `create`, `prune`, `restore` | the commands |
@@ -24,6 +25,7 @@ mod files;
 mod fork;
 mod logs;
 mod manifest;
+mod owner;
 mod prune;
 mod repository;
 mod restore;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
+use compliance::backup_owner::Identity;
 use conversation::shard::Lease;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
@@ -39,6 +40,8 @@ pub struct Manifest {
     /// The time at which the chain's full backup started. Data deleted before it is not included.
     pub(crate) base_ms: u64,
     pub(crate) highest_epoch: Epoch,
+    /// The mesh that wrote the backup.
+    pub(crate) writer: Identity,
     /// The URL to which the backup was written.
     pub(crate) origin: String,
     /// The names of the places that have files.
@@ -156,14 +159,6 @@ async fn read_all(repository: &Repository) -> anyhow::Result<Vec<(String, Bytes)
         manifests.extend(repository.get(&key(&id)).await?.map(|bytes| (id, bytes)));
     }
     Ok(manifests)
-}
-
-/// Fails if a backup in the repository has another format.
-pub(crate) async fn check_formats(repository: &Repository) -> anyhow::Result<()> {
-    read_all(repository)
-        .await?
-        .iter()
-        .try_for_each(|(id, bytes)| check_format(bytes, repository, id))
 }
 
 /// Returns the intact manifests, oldest first. Fails if one has another format.

@@ -5,6 +5,7 @@
 //! | `ZONE/backups/ID/STREAM-N` | a segment of a backup |
 //! | `ZONE/backups/ID/manifest` | the checksums of the segments, written after them |
 //! | `ZONE/latest` | the id of the newest backup, so that its loss is noticed |
+//! | `ZONE/owners/N` | a claim; the newest names the mesh that may write here |
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -12,6 +13,7 @@ use std::str::FromStr;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::Bytes;
+use compliance::backup_owner::Claim;
 use futures_util::TryStreamExt as _;
 use object_store::{Error, ObjectStoreExt as _, PutMode};
 use objects::{Path, Storage};
@@ -93,7 +95,13 @@ impl Location {
     async fn root(&self, egress: &Egress, zone: ZoneId) -> anyhow::Result<Repository> {
         let opened = objects::open_url(&self.url, &self.options, egress, zone).await;
         let (storage, prefix) = opened.map_err(|error| anyhow!("{}: {error}", self.url))?;
-        Ok(Repository { url: self.url.clone(), zone: String::new(), storage, prefix })
+        Ok(Repository {
+            url: self.url.clone(),
+            zone: String::new(),
+            storage,
+            root: prefix.clone(),
+            prefix,
+        })
     }
 }
 
@@ -104,12 +112,27 @@ pub struct Repository {
     pub url: String,
     pub zone: String,
     storage: Storage,
+    /// The directory of the [`Location`].
+    root: Path,
     prefix: Path,
 }
 
 impl Repository {
     fn of_zone(&self, zone: &str) -> Self {
-        Self { zone: zone.to_owned(), prefix: self.prefix.clone().join(zone), ..self.clone() }
+        Self { zone: zone.to_owned(), prefix: self.root.clone().join(zone), ..self.clone() }
+    }
+
+    /// Returns the other directories of the location.
+    pub(crate) async fn siblings(&self) -> anyhow::Result<Vec<Self>> {
+        let root = Self { prefix: self.root.clone(), ..self.clone() };
+        let names = root.directories("").await?;
+        Ok(names.iter().filter(|name| **name != self.zone).map(|name| self.of_zone(name)).collect())
+    }
+
+    /// Returns the claim of the current owner.
+    pub(crate) async fn claim(&self) -> anyhow::Result<Option<Claim>> {
+        let claim = Claim::read(&self.storage, &self.prefix).await;
+        claim.map_err(|error| anyhow!("{}: {error}", self.describe("")))
     }
 
     fn path(&self, key: &str) -> anyhow::Result<Path> {

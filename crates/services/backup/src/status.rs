@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
+use compliance::backup_owner::status_shard;
 use store::{Mark, Store, StoreError};
 use topology::world::Zone;
-use wire::{Durability, Epoch, Position, ShardId, Slot};
+use wire::{Epoch, Position, Slot};
 
 use crate::manifest::Backup;
 use crate::segment::checksum;
@@ -25,18 +26,13 @@ pub(crate) enum Phase {
     Finished = 2,
 }
 
-fn shard(zone: &Zone) -> ShardId {
-    let (home, durability) = (zone.founding_regions[0], Durability::MultiRegion);
-    ShardId { zone: zone.id, home, durability, n: u16::MAX }
-}
-
 async fn read(store: &dyn Store, zone: &Zone, name: &str) -> Result<Position, StoreError> {
-    Ok(store.mark(shard(zone), &Mark::Consumer(name.into())).await?.unwrap_or_default())
+    Ok(store.mark(status_shard(zone), &Mark::Consumer(name.into())).await?.unwrap_or_default())
 }
 
 async fn write(store: &dyn Store, zone: &Zone, name: &str, at: Position) -> Result<(), StoreError> {
     let mark = Mark::Consumer(name.into());
-    retry(|| store.write_mark(shard(zone), &mark, at)).await
+    retry(|| store.write_mark(status_shard(zone), &mark, at)).await
 }
 
 /// Falls back to the local replica, so that it also works while the zone has no majority.

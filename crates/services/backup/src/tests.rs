@@ -1,5 +1,6 @@
 //! Backups of an embedded store whose frames the tests write directly.
 
+mod owners;
 mod races;
 
 use std::fs;
@@ -84,9 +85,13 @@ impl Site {
     }
 
     async fn back_up(&self) -> Summary {
+        self.back_up_to(&self.repository).await.unwrap()
+    }
+
+    async fn back_up_to(&self, repository: &Repository) -> anyhow::Result<Summary> {
         let extend = Some(Check::Checksums);
         let options = CreateOptions { id: new_id(), zones: vec![], extend, warnings: vec![] };
-        Box::pin(create(&self.zone, &self.repository, &options, &Settings::new())).await.unwrap()
+        Box::pin(create(&self.zone, repository, &options, &Settings::new())).await
     }
 
     async fn newest(&self) -> anyhow::Result<Backup> {
@@ -265,7 +270,7 @@ async fn a_lost_or_damaged_erasure_is_detected_and_the_next_backup_repairs_it() 
 
     fs::remove_file(path(&key)).unwrap();
     site.zone.ledgers.pop();
-    let error = crate::fork::on_backup(&site.zone, &site.repository).await.unwrap_err();
+    let error = site.back_up_to(&site.repository).await.unwrap_err();
     assert!(error.to_string().contains("damaged in every region"), "{error}");
 }
 

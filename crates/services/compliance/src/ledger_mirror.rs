@@ -1,5 +1,6 @@
 //! Copies of the erasure ledger beside the backups. An erasure that follows the last backup then
 //! survives the loss of every region. `hearth backup` registers its destination in the ledgers.
+//! Only the [owner](crate::backup_owner) of a destination writes to it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, ZoneId};
 
 use crate::archive::{Archive, prefix};
+use crate::backup_owner::{Claim, Identity};
 use crate::erasure_queue::Request;
 use crate::{Shared, jobs};
 
@@ -30,9 +32,15 @@ pub fn entries(tenant: &TenantId) -> String {
 }
 
 /// Returns the directory of a ledger whose objects each hold the URL of a zone's mirror.
-#[must_use]
-pub fn registry(zone: ZoneId) -> String {
+fn registry(zone: ZoneId) -> String {
     format!("ledger/mirrors.z{}", zone.0)
+}
+
+/// Returns the start of the keys of a mesh's own registrations. A ledger that was carried over to a
+/// restored copy also has those of the original.
+#[must_use]
+pub fn registration_prefix(zone: ZoneId, identity: Identity) -> String {
+    format!("{}/{:016x}-", registry(zone), identity.incarnation)
 }
 
 /// Converts a ledger's entry for a mirror. Returns `None` if it does not belong at this key.
@@ -71,19 +79,28 @@ pub(crate) async fn write(
     key: &str,
     request: &Request,
 ) {
-    let Some(zone) = shared.context.world.zone_of(tenant).map(|zone| zone.id) else { return };
+    let Some(zone) = shared.context.world.zone_of(tenant) else { return };
     let entry = &encode(request);
-    let copy = |registration: Path| async move {
+    let copy = |(registration, identity): (Path, Identity)| async move {
         let url = ledger.get(registration.as_ref()).await?.unwrap_or_default();
         let url = String::from_utf8_lossy(&url).into_owned();
-        let written = write_to(shared, zone, &url, key, entry.clone()).await;
+        let written = write_to(shared, zone.id, identity, &url, key, entry.clone()).await;
         written.map_err(|error| failed(&format!("{url}: {error}")))
     };
     let copy_all = async {
-        let mut mirrors = ledger.storage.list(&registry(zone).into()).await?;
+        let mut mirrors = ledger.storage.list(&registry(zone.id).into()).await?;
+        if mirrors.is_empty() {
+            return Ok(());
+        }
+        let identity = Identity::read(&*shared.context.store, zone).await;
+        let Some(identity) = identity.map_err(|error| failed(&error.to_string()))? else {
+            return Ok(());
+        };
+        let own = registration_prefix(zone.id, identity);
+        mirrors.retain(|it| it.location.as_ref().starts_with(&own));
         mirrors.sort_by_key(|it| Reverse(it.last_modified));
-        let recent: Vec<Path> =
-            mirrors.into_iter().take(MIRRORS_MAX).map(|it| it.location).collect();
+        let recent: Vec<_> =
+            mirrors.into_iter().take(MIRRORS_MAX).map(|it| (it.location, identity)).collect();
         join_all(recent.into_iter().map(copy)).await.into_iter().collect::<Result<(), Refusal>>()
     };
     let copied = timeout(WRITE_TIMEOUT, Box::pin(copy_all)).await;
@@ -95,12 +112,18 @@ pub(crate) async fn write(
 async fn write_to(
     shared: &Shared,
     zone: ZoneId,
+    identity: Identity,
     url: &str,
     key: &str,
     entry: Bytes,
 ) -> Result<(), String> {
     let options = BTreeMap::new();
     let (storage, root) = objects::open_url(url, &options, &shared.context.egress, zone).await?;
+    let claim = Claim::read(&storage, &root).await?.ok_or("the destination has no owner")?;
+    if claim.owner != identity {
+        tracing::warn!(url, "another mesh has taken over a backup destination, not mirroring");
+        return Ok(());
+    }
     let key = Path::parse(format!("{root}/{key}")).map_err(|error| error.to_string())?;
     let writer = storage.writer(key, "application/json", "attachment");
     writer.using_reserve().put(entry).await.map_err(|error| error.to_string())

@@ -7,6 +7,7 @@
 mod api;
 mod archive;
 mod audit;
+pub mod backup_owner;
 mod barrier;
 mod erasure;
 mod erasure_queue;
