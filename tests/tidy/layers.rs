@@ -138,6 +138,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
             "compliance",
             "conversation",
             "kms",
+            "media",
             "objects",
             "service",
             "store",

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use hearth_stories::erasure::{self, group, send};
-use hearth_stories::mesh::{Mesh, assert_fails, small_world};
+use hearth_stories::mesh::{Mesh, assert_fails, small_world, with_encryption};
 use hearth_stories::user::User;
 use serde_json::json;
 use tempfile::TempDir;
@@ -76,4 +76,87 @@ async fn a_restored_copy_mirrors_no_erasure_until_it_supersedes_the_original() {
     assert_fails(backups.command(&original, "create"), "superseded").await;
     assert!(!backups.mirrors_erasure(&original, "cat").await);
     assert!(backups.mirrors_erasure(&copy, "dan").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verification_detects_the_loss_of_what_followed_the_backup() {
+    let (mut mesh, backups) = (Mesh::in_world(&small_world()), Destination::new());
+    notes(backups.command(&mesh, "create"));
+    notes(backups.restore(&mesh, &tempfile::tempdir().unwrap()));
+    assert!(backups.mirrors_erasure(&mesh, "ann").await);
+    mesh.stop();
+    for lost in ["ledger", "eras", "owners"] {
+        fs::rename(backups.path(lost), backups.path("aside")).unwrap();
+        assert_fails(backups.command(&mesh, "verify"), "is missing").await;
+        fs::rename(backups.path("aside"), backups.path(lost)).unwrap();
+    }
+    let marker = fs::read_to_string(backups.path("eras/1")).unwrap();
+    fs::write(backups.path("eras/1"), format!("1{marker}")).unwrap();
+    assert_fails(backups.command(&mesh, "verify"), "is damaged").await;
+    notes(backups.command(&mesh, "create"));
+    notes(backups.command(&mesh, "verify"));
+}
+
+/// Returns the paths of all regions' copies of a file.
+fn copies(mesh: &Mesh, id: &str) -> Vec<PathBuf> {
+    let dir = |region| mesh.dir().join(format!("{region}/services/media/m/demo/{id}"));
+    let attempts = mesh.regions().into_iter().flat_map(|it| fs::read_dir(dir(it))).flatten();
+    attempts.map(|attempt| attempt.unwrap().path().join("full")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_command_reports_a_lost_or_damaged_file_until_its_message_is_deleted() {
+    let (mesh, backups) = (Mesh::in_world(&with_encryption(&small_world())), Destination::new());
+    let ann = User::new(&mesh, "eu-west", "demo", "ann");
+    let tea = group(&ann, json!({"name": "tea", "members": []})).await;
+    let post = async |content: &str| {
+        let id = ann.upload(content.as_bytes()).await;
+        send(&ann, &tea, content, json!({"body": "file", "attachments": [{"media_id": id}]})).await;
+        id
+    };
+    let early = post("early").await;
+    fs::remove_file(&copies(&mesh, &early)[0]).unwrap();
+    let report = notes(backups.command(&mesh, "create"));
+    assert!(!report.contains("missing"), "one copy is enough: {report}");
+    fs::remove_file(&copies(&mesh, &early)[1]).unwrap();
+    assert!(notes(backups.command(&mesh, "create")).contains(&early));
+
+    let (lost, damaged) = (post("lost").await, post("damaged").await);
+    copies(&mesh, &lost).iter().for_each(|path| fs::remove_file(path).unwrap());
+    copies(&mesh, &damaged).iter().for_each(|path| fs::write(path, "other").unwrap());
+    for (verb, id) in [("create", &lost), ("list", &lost), ("verify", &damaged)] {
+        assert_fails(backups.command(&mesh, verb), id).await;
+    }
+    let fresh = Destination::new();
+    assert_fails(fresh.command(&mesh, "create"), &early).await;
+    let target = tempfile::tempdir().unwrap();
+    assert_fails(backups.restore(&mesh, &target), "--allow-incomplete").await;
+    let mut restore = backups.restore(&mesh, &target);
+    restore.arg("--allow-incomplete");
+    let report = notes(restore);
+    assert!(report.contains(&lost) && report.contains("zone eu was not restored"), "{report}");
+    let kept = copies(&mesh, &early).remove(1);
+    assert!(target.path().join(kept.strip_prefix(mesh.dir()).unwrap()).exists());
+
+    for seq in 1..=3 {
+        ann.delete(&format!("/v1/conversations/{tea}/messages/{seq}")).await;
+    }
+    hearth_stories::eventually("a complete backup", || async {
+        backups.command(&mesh, "create").output().unwrap().status.success().then_some(())
+    })
+    .await;
+    notes(backups.command(&mesh, "verify"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_mesh_is_backed_up_with_the_services_file_of_its_last_start() {
+    let services = tempfile::NamedTempFile::new().unwrap();
+    let path = services.path().to_str().unwrap().to_owned();
+    let mut mesh = Mesh::up_with(&["--world", "one-region", "--services", &path]);
+    mesh.stop();
+    let backups = tempfile::tempdir().unwrap();
+    let create = ["backup", "create", "--to", backups.path().to_str().unwrap()];
+    assert!(notes(mesh.command(&create)).contains(&path));
+    drop(services);
+    assert_fails(mesh.command(&create), "pass --services").await;
 }

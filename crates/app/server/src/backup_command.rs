@@ -22,6 +22,8 @@ use crate::local_mesh::backups::{self, LocalData};
 use crate::node_process::read_world;
 use crate::services::Services;
 
+const GUIDE: &str = "docs/guides/backup.md#incomplete-backups";
+
 /// Back up and restore messages, service state and files
 #[derive(Subcommand, Debug)]
 #[command(after_help = "Example:\n  hearth backup create --to file:///var/backups/hearth")]
@@ -88,6 +90,9 @@ pub struct Restore {
     /// Use at least this era of epochs. Needed if another copy of the backups was restored before
     #[arg(long, value_name = "N")]
     era: Option<u8>,
+    /// Restore a backup even though it is known to lack data
+    #[arg(long)]
+    allow_incomplete: bool,
 }
 
 #[derive(Args, Debug)]
@@ -108,6 +113,7 @@ struct Mesh {
     #[command(flatten)]
     data: DataDir,
     /// The services file of a local mesh that is not running, if it defines buckets or egress rules
+    /// [default for create: that of its last start]
     #[arg(long, value_name = "FILE", conflicts_with = "config")]
     services: Option<PathBuf>,
 }
@@ -162,8 +168,7 @@ async fn create(options: Create) -> anyhow::Result<()> {
     let world = read_world(&dir.join("world.toml"));
     let world = world.with_context(|| format!("{} holds no mesh", dir.display()))?;
     let zones: Vec<String> = world.zones.iter().map(|zone| zone.name.clone()).collect();
-    let services = Services::read(options.mesh.services.as_deref())?;
-    if let Some(data) = LocalData::open_stopped(dir, services)? {
+    if let Some(data) = LocalData::open_stopped(dir, options.mesh.services.as_deref())? {
         return options.for_each_zone(zones, |request| Box::pin(data.back_up(request))).await;
     }
     let post = |request: BackupRequest| async move {
@@ -194,7 +199,13 @@ impl Create {
         for zone in &options.zones {
             let (to, options) = (self.to.clone(), options.clone());
             match back_up(BackupRequest { zone: zone.clone(), to, options }).await {
-                Ok(summary) => print("created", &summary, self.json)?,
+                Ok(summary) => {
+                    print("created", &summary, self.json)?;
+                    if !summary.complete {
+                        failures
+                            .push(format!("zone {zone}: the backup is incomplete; see {GUIDE}"));
+                    }
+                }
                 Err(error) => failures.push(format!("zone {zone}: {error:#}")),
             }
         }
@@ -210,18 +221,33 @@ async fn list(options: Inspect) -> anyhow::Result<()> {
             print("found", &summary, source.json)?;
         }
     }
-    Box::pin(options.selection.open(check(options.quick))).await.map(drop)
+    ensure_complete(&Box::pin(options.selection.open(check(options.quick))).await?).await
 }
 
 async fn verify(options: Inspect) -> anyhow::Result<()> {
     let backups = Box::pin(options.selection.open(check(options.quick))).await?;
     let json = options.selection.source.json;
-    backups.iter().try_for_each(|backup| print("verified", &backup.manifest().summary(), json))
+    let outcome = ensure_complete(&backups).await;
+    let verb = if outcome.is_ok() { "verified" } else { "found" };
+    backups.iter().try_for_each(|backup| print(verb, &backup.manifest().summary(), json))?;
+    outcome
+}
+
+async fn ensure_complete(backups: &[Backup]) -> anyhow::Result<()> {
+    for backup in backups {
+        backup.ensure_complete().await?;
+    }
+    Ok(())
 }
 
 async fn restore(options: Restore) -> anyhow::Result<()> {
-    let Restore { selection, mesh, era } = options;
+    let Restore { selection, mesh, era, allow_incomplete } = options;
     let chosen = Box::pin(selection.open(Check::Checksums)).await?;
+    if !allow_incomplete && let Err(error) = ensure_complete(&chosen).await {
+        bail!(
+            "{error}. Nothing was restored; pass --allow-incomplete to accept that, or see {GUIDE}"
+        );
+    }
     if let Some(origin) = chosen.iter().find_map(|backup| backup.copied_from()) {
         out::note(format_args!(
             "hearth: this backup was copied from {origin}. Erasures and restores since then are \
@@ -330,5 +356,6 @@ fn print(verb: &str, summary: &Summary, json: bool) -> anyhow::Result<()> {
     } else {
         format!("full: {bytes} bytes")
     };
-    Ok(out::line(format!("{verb} backup {backup_id} of zone {zone} ({size})"))?)
+    let kind = if summary.complete { "backup" } else { "incomplete backup" };
+    Ok(out::line(format!("{verb} {kind} {backup_id} of zone {zone} ({size})"))?)
 }

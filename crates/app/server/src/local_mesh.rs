@@ -15,6 +15,7 @@ mod data;
 mod doctor;
 pub(crate) mod export;
 mod growth;
+mod external_files;
 mod node;
 mod region;
 mod replica;
@@ -154,6 +155,9 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     let services = if options.no_services { services } else { services.with_defaults() };
     // A world with an issuer has real users, and a local proxy makes each of them a loopback peer.
     let has_issuer = world.tenants.iter().any(|tenant| !tenant.providers.is_empty());
+    let (services_file, limits_file) = (options.services.as_deref(), options.limits.as_deref());
+    external_files::ExternalFiles::new(&world, &world_dir, services_file, limits_file)?
+        .save(data.dir())?;
     let settings = ResourceOptions {
         limits,
         services,

@@ -1,16 +1,19 @@
 //! Creates a backup.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use compliance::backup_owner::Identity;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
+use store::Store;
 use tasks::clock;
 use wire::{Durability, Position, ShardId};
 
 use crate::cut::{self, LogChanged, ShardCut};
 use crate::files::Copier;
+use crate::inventory::Inventory;
 use crate::logs::{self, Start};
 use crate::manifest::{Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
 use crate::repository::{LATEST, Repository};
@@ -122,7 +125,7 @@ impl Attempt<'_> {
         };
         // Most files are copied first, so that the pass after the cut follows it closely.
         let mut files = Copier::new(repository, id, parent).await?;
-        files.sync(&zone.places, u64::MAX).await?;
+        files.sync(zone, &*unlocked, u64::MAX).await?;
         let (mut starts, saved) = match parent {
             Some(parent) => {
                 let shards = parent.state().await?.shards.into_iter();
@@ -131,9 +134,21 @@ impl Attempt<'_> {
             }
             None => (self.copy_rows(&mut manifest).await?, Settings::new()),
         };
-        let (created_ms, cuts) = cut::find(zone, &unlocked).await?;
-        files.sync(&zone.places, clock::unix_ms()).await?;
-        files.finish(&mut manifest).await?;
+        let positions = starts.iter().map(|(shard, start)| (*shard, start.position())).collect();
+        let mut inventory = Inventory::new(self.writer("inventory"), positions);
+        match parent {
+            Some(parent) => inventory.read_parent(parent).await?,
+            None => Box::pin(inventory.read_tables(zone, &unlocked)).await?,
+        }
+        let mut cut = Box::pin(self.cut(&unlocked, &mut files, &mut inventory)).await?;
+        if !files.has_all(&inventory) {
+            // A file that was deleted just after that cut is not part of a later one.
+            cut = Box::pin(self.cut(&unlocked, &mut files, &mut inventory)).await?;
+        }
+        let (created_ms, cuts) = cut;
+        files.finish(&inventory, &mut manifest).await?;
+        manifest.missing.extend(self.missing_holds(&inventory));
+        manifest.inventory = inventory.finish().await?;
         manifest.created_ms = created_ms;
         manifest.highest_epoch = cuts.iter().map(|cut| cut.lease.epoch).max().unwrap_or_default();
         manifest.warnings.extend(self.warnings(&cuts));
@@ -161,6 +176,33 @@ impl Attempt<'_> {
         manifest.write(repository).await?;
         // A concurrent prune may have removed a part of the chain.
         Backup::open(repository, Some(id), Check::Sizes).await
+    }
+
+    /// Finds a cut, and brings the files and the inventory up to it. Also returns its time.
+    async fn cut(
+        &self,
+        unlocked: &Arc<dyn Store>,
+        files: &mut Copier<'_>,
+        inventory: &mut Inventory<'_>,
+    ) -> anyhow::Result<(u64, Vec<ShardCut>)> {
+        let (created_ms, cuts) = cut::find(self.zone, unlocked).await?;
+        files.sync(self.zone, &**unlocked, clock::unix_ms()).await?;
+        for cut in &cuts {
+            inventory.follow(unlocked, cut).await?;
+        }
+        Ok((created_ms, cuts))
+    }
+
+    /// Each object of a hold is in any two regions, so all regions but one have them all.
+    fn missing_holds(&self, inventory: &Inventory<'_>) -> Option<String> {
+        let accessible = self.zone.ledgers.len();
+        let needed = (self.zone.zone.regions.len() - 1).max(1);
+        (inventory.has_holds() && accessible < needed).then(|| {
+            format!(
+                "the copies of legal holds are missing: they require the compliance storage of \
+                 {needed} regions, but the backup could access that of {accessible}"
+            )
+        })
     }
 
     fn writer(&self, stream: &str) -> Writer<'_> {

@@ -1,28 +1,42 @@
 //! Copies the objects of the media and compliance services.
 //!
 //! The stream `files` has the content of new and changed objects. The stream `index` has the
-//! changes to the set of current objects. Only that set is held in memory, as two hashes per object.
+//! changes to the set of current objects. Only that set is held in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use futures_util::{TryStreamExt as _, stream};
+use media::inventory::{Checksum, ReadyFile, checksum, has_checksum};
 use object_store::{Attribute, GetResult, ObjectMeta, ObjectStoreExt as _};
-use objects::Path;
-use ring::digest::{SHA256, digest};
+use objects::{Path, Storage};
+use ring::digest::{Context, SHA256, digest};
 use serde::{Deserialize, Serialize};
+use store::Store;
 use wire::ErrorCode;
 use wire::command::Refusal;
 
+use crate::inventory::Inventory;
 use crate::manifest::{Backup, Manifest};
 use crate::repository::{Repository, found};
 use crate::segment::{Reader, Writer};
-use crate::zone::Place;
+use crate::zone::{Place, ZoneAccess};
+
+/// Maximum number of files that a manifest names in one list.
+const NAMED_FILES_MAX: usize = 20;
 
 type Hash = [u8; 16];
-/// Maps the hash of an object's place and key to the hash of its version.
-type Index = BTreeMap<Hash, Hash>;
+/// The objects by the hash of their place and key.
+type Index = BTreeMap<Hash, Entry>;
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Entry {
+    version: Hash,
+    /// The checksum of an attachment's plaintext, or `None` if it could not be decrypted.
+    checksum: Option<Checksum>,
+}
 
 /// Precedes the chunks of an object, which end with `None`.
 #[derive(Serialize, Deserialize)]
@@ -49,9 +63,9 @@ fn version_of(object: &ObjectMeta) -> Hash {
 
 async fn read_index(backup: &Backup) -> anyhow::Result<Index> {
     let (mut changes, mut index) = (backup.read(|manifest| &manifest.index), Index::new());
-    while let Some((name, version)) = changes.next::<(Hash, Option<Hash>)>().await? {
-        match version {
-            Some(version) => index.insert(name, version),
+    while let Some((name, entry)) = changes.next::<(Hash, Option<Entry>)>().await? {
+        match entry {
+            Some(entry) => index.insert(name, entry),
             None => index.remove(&name),
         };
     }
@@ -59,7 +73,12 @@ async fn read_index(backup: &Backup) -> anyhow::Result<Index> {
 }
 
 pub(crate) struct Copier<'a> {
+    /// The objects that the last pass found.
     index: Index,
+    /// The objects that the chain has, but the last pass did not find.
+    gone: Index,
+    /// The places of both.
+    known_places: BTreeSet<String>,
     used_places: BTreeSet<String>,
     contents: Writer<'a>,
     changes: Writer<'a>,
@@ -76,48 +95,85 @@ impl<'a> Copier<'a> {
             None => Index::new(),
         };
         let [contents, changes] = ["files", "index"].map(|name| Writer::new(repository, id, name));
-        Ok(Self { index, used_places: BTreeSet::new(), contents, changes })
+        let known_places = parent.iter().flat_map(|it| it.manifest().places.clone()).collect();
+        Ok(Self {
+            index,
+            gone: Index::new(),
+            known_places,
+            used_places: BTreeSet::new(),
+            contents,
+            changes,
+        })
     }
 
     /// Brings the backup up to date with the places. Files that were created after `until_ms` are
     /// skipped, because no record would refer to them and so no erasure would find them.
-    pub(crate) async fn sync(&mut self, places: &[Place], until_ms: u64) -> anyhow::Result<()> {
-        let mut previous = std::mem::take(&mut self.index);
-        let prefixes = places.iter().flat_map(|it| it.prefixes.iter().map(move |dir| (it, dir)));
-        for (place, prefix) in prefixes {
+    pub(crate) async fn sync(
+        &mut self,
+        zone: &ZoneAccess,
+        unlocked: &dyn Store,
+        until_ms: u64,
+    ) -> anyhow::Result<()> {
+        self.gone.append(&mut self.index);
+        for place in &zone.places {
+            let keys = unlocked.zone_keys(zone.zone.id);
+            let decrypting = keys.map(|keys| place.storage.clone().with_keys(Some(keys)));
             let failed = || format!("cannot copy the files of {}", place.name);
-            let mut objects = place.storage.objects.list(Some(prefix));
-            while let Some(object) = objects.try_next().await.with_context(failed)? {
-                let name = name_of(&place.name, object.location.as_ref());
-                let version = version_of(&object);
-                if previous.get(&name) != Some(&version) {
-                    let is_late = object.last_modified.timestamp_millis().unsigned_abs() > until_ms;
-                    // An empty marker may be older than its modification time.
-                    if is_late && object.size > 0 && !previous.contains_key(&name) {
-                        continue;
-                    }
-                    let content = place.storage.objects.get(&object.location).await;
-                    let Some(content) = found(content).with_context(failed)? else { continue };
-                    self.copy(place, content, version).await.with_context(failed)?;
-                    self.changes.push(&(name, Some(version))).await?;
+            self.known_places.insert(place.name.clone());
+            for prefix in &place.prefixes {
+                let mut objects = place.storage.objects.list(Some(prefix));
+                while let Some(object) = objects.try_next().await.with_context(failed)? {
+                    let visit = self.visit(place, decrypting.as_ref(), &object, until_ms);
+                    Box::pin(visit).await.with_context(failed)?;
                 }
-                previous.remove(&name);
-                self.index.insert(name, version);
-                self.used_places.insert(place.name.clone());
             }
-        }
-        for name in previous.into_keys() {
-            self.changes.push(&(name, None::<Hash>)).await?;
         }
         Ok(())
     }
 
+    /// Adds a listed object to the index, and copies it if it is new or has changed.
+    async fn visit(
+        &mut self,
+        place: &Place,
+        decrypting: Option<&Storage>,
+        object: &ObjectMeta,
+        until_ms: u64,
+    ) -> anyhow::Result<()> {
+        let key = &object.location;
+        let name = name_of(&place.name, key.as_ref());
+        let version = version_of(object);
+        let is_late = object.last_modified.timestamp_millis().unsigned_abs() > until_ms;
+        let entry = match self.gone.get(&name) {
+            Some(entry) if entry.version == version && entry.checksum.is_some() => *entry,
+            // An empty marker may be older than its modification time.
+            None if is_late && object.size > 0 => return Ok(()),
+            Some(_) | None => {
+                let Some(content) = found(place.storage.objects.get(key).await)? else {
+                    return Ok(());
+                };
+                let stored = self.copy(place, content, version).await?;
+                let checksum = match decrypting.filter(|_| has_checksum(key)) {
+                    Some(storage) => read_checksum(storage, key).await,
+                    None => Some(stored),
+                };
+                let entry = Entry { version, checksum };
+                self.changes.push(&(name, Some(entry))).await?;
+                entry
+            }
+        };
+        self.gone.remove(&name);
+        self.index.insert(name, entry);
+        self.used_places.insert(place.name.clone());
+        Ok(())
+    }
+
+    /// Copies an object in its stored form, and returns the checksum of that.
     async fn copy(
         &mut self,
         place: &Place,
         object: GetResult,
         version: Hash,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Checksum> {
         let attribute = |name: Attribute, default: &str| {
             object.attributes.get(&name).map_or(default, |value| &**value).to_owned()
         };
@@ -130,13 +186,60 @@ impl<'a> Copier<'a> {
         };
         self.contents.push(&header).await?;
         let mut chunks = objects::stream(object);
+        let mut hash = Context::new(&SHA256);
         while let Some(chunk) = chunks.try_next().await? {
+            hash.update(&chunk);
             self.contents.push(&Some(chunk)).await?;
         }
-        self.contents.push(&None::<Bytes>).await
+        self.contents.push(&None::<Bytes>).await?;
+        Ok(finish_checksum(hash))
     }
 
-    pub(crate) async fn finish(self, manifest: &mut Manifest) -> anyhow::Result<()> {
+    /// Returns a place of which `index` has an intact copy of an object.
+    fn find(&self, index: &Index, key: &str, expected: Option<Checksum>) -> Option<&String> {
+        let is_intact = |entry: &Entry| expected.is_none() || entry.checksum == expected;
+        self.known_places.iter().find(|it| index.get(&name_of(it, key)).is_some_and(is_intact))
+    }
+
+    /// Returns whether the last pass found every file of the inventory.
+    pub(crate) fn has_all(&self, inventory: &Inventory<'_>) -> bool {
+        let mut needed = inventory.files().flat_map(objects_of);
+        needed.all(|(key, expected)| self.find(&self.index, key, expected).is_some())
+    }
+
+    /// Drops the objects that are gone, except for the last copies of the inventory's files, and
+    /// records the files that have no copy.
+    pub(crate) async fn finish(
+        mut self,
+        inventory: &Inventory<'_>,
+        manifest: &mut Manifest,
+    ) -> anyhow::Result<()> {
+        let (mut kept, mut lost) = (Vec::new(), Vec::new());
+        for file in inventory.files() {
+            for (key, expected) in objects_of(file) {
+                if self.find(&self.index, key, expected).is_some() {
+                    continue;
+                }
+                if let Some(place) = self.find(&self.gone, key, expected).cloned() {
+                    self.gone.remove(&name_of(&place, key));
+                    self.used_places.insert(place);
+                    kept.push((key, file));
+                } else {
+                    lost.push((key, file));
+                }
+            }
+        }
+        manifest.warnings.extend(describe(
+            &kept,
+            "missing from the storage, but kept from an earlier copy in this chain",
+        ));
+        manifest.missing.extend(describe(
+            &lost,
+            "missing or damaged in every bucket and folder that the backup could access",
+        ));
+        for name in self.gone.into_keys() {
+            self.changes.push(&(name, None::<Entry>)).await?;
+        }
         manifest.places = self.used_places.into_iter().collect();
         manifest.files = self.contents.finish().await?;
         manifest.index = self.changes.finish().await?;
@@ -144,14 +247,58 @@ impl<'a> Copier<'a> {
     }
 }
 
-/// Writes the current objects of a backup. Existing objects are kept.
+/// Returns the keys of a file's objects, with their checksums where known.
+fn objects_of(file: &ReadyFile) -> impl Iterator<Item = (&str, Option<Checksum>)> {
+    let thumbnail = file.thumbnail_key.as_deref().map(|key| (key, None));
+    [(file.key.as_str(), Some(file.checksum))].into_iter().chain(thumbnail)
+}
+
+fn describe(objects: &[(&str, &ReadyFile)], state: &str) -> Vec<String> {
+    let named = objects.iter().take(NAMED_FILES_MAX).map(|(key, file)| match file.message {
+        Some((id, seq)) => format!("the file {key} of message {seq} in {id} is {state}"),
+        None => format!("the file {key} is {state}"),
+    });
+    let others = objects.len().saturating_sub(NAMED_FILES_MAX);
+    named.chain((others > 0).then(|| format!("{others} more files are {state}"))).collect()
+}
+
+async fn read_checksum(storage: &Storage, key: &Path) -> Option<Checksum> {
+    let mut chunks = storage.read(vec![key.clone()]);
+    let mut hash = Context::new(&SHA256);
+    while let Some(chunk) = chunks.try_next().await.ok()? {
+        hash.update(&chunk);
+    }
+    Some(finish_checksum(hash))
+}
+
+fn finish_checksum(hash: Context) -> Checksum {
+    checksum(&HEXLOWER.encode(hash.finish().as_ref()))
+}
+
+/// Fails if the target of a restore has files of the zone. No erasure would find those that are
+/// newer than the backup, and they may belong to a mesh that is still running.
+pub(crate) async fn check_empty(places: &[Place]) -> anyhow::Result<()> {
+    for place in places {
+        for prefix in &place.prefixes {
+            ensure!(
+                place.storage.objects.list(Some(prefix)).try_next().await?.is_none(),
+                "the storage of {} is not empty: it has objects under {prefix}. Configure new \
+                 buckets and folders, and copy only `ledger/` to them",
+                place.name
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Writes the current objects of a backup. Those that an interrupted restore has written are kept.
 pub(crate) async fn restore(backup: &Backup, places: &[Place]) -> anyhow::Result<()> {
     let index = read_index(backup).await?;
     let mut reader = backup.read(|manifest| &manifest.files);
     while let Some(header) = reader.next::<Header>().await? {
         let Header { place, key, version, content_type, disposition } = header;
         let mut chunks = Box::pin(stream::try_unfold(&mut reader, next_chunk));
-        if index.get(&name_of(&place, &key)) == Some(&version) {
+        if index.get(&name_of(&place, &key)).is_some_and(|entry| entry.version == version) {
             let Some(Place { storage, .. }) = places.iter().find(|it| it.name == place) else {
                 bail!("the target has no storage for the files of {place}");
             };

@@ -4,16 +4,17 @@
 //! |---|---|
 //! | `ZONE/eras/N` | marks an era as used, and holds the time of the backup that started it |
 //! | `ZONE/ledger/` | a mirror of the erasure ledger |
+//! | `ZONE/spares/` | a second copy of the markers and entries that were written between backups |
 //!
-//! Neither is ever pruned. A backup lists the keys that exist at its time, so that verification
-//! detects their loss.
+//! None is ever pruned. A backup lists the keys that exist at its time, and later ones have a
+//! spare, so that verification detects their loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use compliance::backup_owner::Identity;
-use compliance::ledger_mirror;
+use compliance::ledger_mirror::{self, SPARES};
 use conversation::restore::next_era;
 use object_store::ObjectStoreExt as _;
 use objects::Path;
@@ -30,6 +31,8 @@ use crate::zone::{ZoneAccess, retry};
 const UNRECORDED_ERAS_MAX: usize = 2;
 const ERAS: &str = "eras";
 const LEDGER: &str = "ledger";
+/// The content of an era marker that does not have the time of its backup.
+const UNKNOWN_TIME: &str = "unknown";
 
 pub(crate) struct Fork {
     restore: Restore,
@@ -44,14 +47,37 @@ pub(crate) async fn on_backup(
 ) -> anyhow::Result<()> {
     // In this order, no concurrent erasure is missed.
     register_mirror(zone, repository, identity).await?;
+    repair_from_spares(repository).await?;
     let era = identity.era;
     if era > Era(0) {
-        repository.put_new(&era_key(era), Bytes::new()).await?;
+        repository.put_new(&era_key(era), UNKNOWN_TIME.into()).await?;
     }
     for (key, entry) in unmirrored(zone, repository).await? {
         repository.put(&key, entry).await?;
     }
     Ok(())
+}
+
+async fn repair_from_spares(repository: &Repository) -> anyhow::Result<()> {
+    let present = list_keys(repository).await?;
+    for key in spare_keys(repository).await? {
+        let is_marker = era_of(&key).is_some();
+        // A damaged entry is replaced from the ledgers.
+        if present.contains(&key) && (!is_marker || read_marker(repository, &key).await.is_ok()) {
+            continue;
+        }
+        if let Some(spare) = repository.get(&format!("{SPARES}/{key}")).await? {
+            repository.put(&key, spare).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the keys of the objects that have a spare.
+async fn spare_keys(repository: &Repository) -> anyhow::Result<Vec<String>> {
+    let spares = repository.list(SPARES).await?;
+    let keys = spares.into_iter().map(|mut spare| spare.split_off(SPARES.len() + 1));
+    Ok(keys.filter(|key| is_entry_key(key) || era_of(key).is_some()).collect())
 }
 
 /// Writes the keys of the era markers and mirrored erasures to a stream of a backup.
@@ -114,10 +140,18 @@ pub(crate) async fn finish(zone: &ZoneAccess, backup: &Backup, fork: Fork) -> an
 /// Returns the entries of the mirrored ledger by key.
 ///
 /// # Errors
-/// Fails if one is damaged, or if an entry or era marker that the backup lists is missing.
+/// Fails if an entry or an era marker is missing or damaged.
 pub async fn read_mirror(backup: &Backup) -> anyhow::Result<BTreeMap<String, Bytes>> {
     let repository = &backup.repository;
+    // A spare is written after its original, so it is listed first.
+    let spares = spare_keys(repository).await?;
     let present = list_keys(repository).await?;
+    if let Some(key) = spares.iter().find(|key| !present.contains(*key)) {
+        bail!("{} is missing: replace it with {SPARES}/{key}", repository.describe(key));
+    }
+    for key in present.iter().filter(|key| era_of(key).is_some()) {
+        read_marker(repository, key).await?;
+    }
     let mut required = Reader::new(repository, backup.manifest().required.iter().collect());
     while let Some(key) = required.next::<String>().await? {
         ensure!(present.contains(&key), "{} is missing", repository.describe(&key));
@@ -225,8 +259,7 @@ async fn reserve_era(
         for key in repository.list(ERAS).await? {
             let Some(era) = era_of(&key) else { continue };
             last = last.max(era);
-            let marker = repository.get(&key).await?.unwrap_or_default();
-            let created_ms = String::from_utf8_lossy(&marker).parse::<u64>().ok();
+            let created_ms = read_marker(repository, &key).await?;
             others_ms.extend(created_ms.filter(|ms| *ms != own.created_ms));
         }
     }
@@ -243,7 +276,7 @@ async fn reserve_era(
         // The original comes last and does not decide, because both URLs may name the same place.
         let targets = [Some(&backup.repository), original.filter(|_| era_min.is_none())];
         for (index, repository) in targets.into_iter().flatten().enumerate() {
-            match repository.put_new(&era_key(last), own.created_ms.to_string().into()).await {
+            match write_marker(repository, last, own.created_ms).await {
                 Ok(is_written) => is_new &= is_written || index > 0,
                 Err(_) if era_min.is_some() => {}
                 Err(error) => bail!(
@@ -259,8 +292,36 @@ async fn reserve_era(
     }
 }
 
+/// Marks an era as used. Returns `false` if it already is.
+async fn write_marker(repository: &Repository, era: Era, created_ms: u64) -> anyhow::Result<bool> {
+    let key = era_key(era);
+    let marker = Bytes::from(encode_marker(&key, created_ms));
+    let is_new = repository.put_new(&key, marker.clone()).await?;
+    if is_new {
+        repository.put(&format!("{SPARES}/{key}"), marker).await?;
+    }
+    Ok(is_new)
+}
+
+/// Returns the time of the backup that started an era, if it is known.
+async fn read_marker(repository: &Repository, key: &str) -> anyhow::Result<Option<u64>> {
+    let marker = repository.get(key).await?.unwrap_or_default();
+    let text = String::from_utf8_lossy(&marker);
+    let created_ms = text.split_once(' ').and_then(|(time, _)| time.parse::<u64>().ok());
+    ensure!(
+        text.trim() == UNKNOWN_TIME || created_ms.is_some_and(|ms| text == encode_marker(key, ms)),
+        "{} is damaged: replace it with {SPARES}/{key}, or else with the word `{UNKNOWN_TIME}`",
+        repository.describe(key)
+    );
+    Ok(created_ms)
+}
+
+fn encode_marker(key: &str, created_ms: u64) -> String {
+    format!("{created_ms} {}", checksum(format!("{key} {created_ms}").as_bytes()))
+}
+
 fn era_of(key: &str) -> Option<Era> {
-    key.rsplit('/').next()?.parse::<u8>().ok().map(Era)
+    key.strip_prefix(ERAS)?.strip_prefix('/')?.parse::<u8>().ok().map(Era)
 }
 
 fn era_key(era: Era) -> String {

@@ -13,6 +13,7 @@
 //! | `owner` | decides whether a mesh may write to a destination |
 //! | `cut`, `logs` | chooses the end of each shard log, and copies and replays frames |
 //! | `files` | copies the objects of the media and compliance services |
+//! | `inventory` | tracks the files that a complete backup must have |
 //! | `create`, `prune`, `restore` | the commands |
 //! | `fork` | raises the epochs of a restored zone, and preserves its erasure ledger |
 //! | [`status`] | records backups and restores in the zone's store |
@@ -23,6 +24,7 @@ mod create;
 mod cut;
 mod files;
 mod fork;
+mod inventory;
 mod logs;
 mod manifest;
 mod owner;

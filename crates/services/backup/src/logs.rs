@@ -29,6 +29,15 @@ pub(crate) enum Start {
     Parent(Box<ShardState>),
 }
 
+impl Start {
+    pub(crate) fn position(&self) -> Position {
+        match self {
+            Self::Scanned(mark) => *mark,
+            Self::Parent(parent) => parent.end,
+        }
+    }
+}
+
 /// Copies a log from `start` to its cut.
 pub(crate) async fn copy(
     zone: &ZoneAccess,

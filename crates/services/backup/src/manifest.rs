@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
-use compliance::backup_owner::Identity;
+use compliance::backup_owner::{Identity, OWNERS};
 use conversation::shard::Lease;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
@@ -46,12 +46,15 @@ pub struct Manifest {
     pub(crate) origin: String,
     /// The names of the places that have files.
     pub(crate) places: Vec<String>,
-    /// Describes data that may be missing.
+    /// Describes data that may be missing, and configuration that a restore needs from elsewhere.
     pub warnings: Vec<String>,
+    /// Describes data that is known to be missing, which makes the backup incomplete.
+    pub missing: Vec<String>,
     pub(crate) rows: Vec<Segment>,
     pub(crate) logs: Vec<Segment>,
     pub(crate) files: Vec<Segment>,
     pub(crate) index: Vec<Segment>,
+    pub(crate) inventory: Vec<Segment>,
     pub(crate) state: Vec<Segment>,
     pub(crate) settings: Vec<Segment>,
     /// The keys of the era markers and mirrored erasures at the time of the backup.
@@ -87,6 +90,9 @@ pub struct Summary {
     pub bytes: u64,
     pub incremental: bool,
     pub created_ms: u64,
+    /// See [`Manifest::missing`].
+    pub complete: bool,
+    /// Starts with the reasons for which the backup is incomplete.
     pub warnings: Vec<String>,
 }
 
@@ -100,13 +106,14 @@ impl Manifest {
             bytes: segments + self.encode().len() as u64,
             incremental: self.parent.is_some(),
             created_ms: self.created_ms,
-            warnings: self.warnings.clone(),
+            complete: self.missing.is_empty(),
+            warnings: self.missing.iter().chain(&self.warnings).cloned().collect(),
         }
     }
 
     fn segments(&self) -> impl Iterator<Item = &Segment> {
-        let Self { rows, logs, files, index, state, settings, required, .. } = self;
-        [rows, logs, files, index, state, settings, required].into_iter().flatten()
+        let Self { rows, logs, files, index, inventory, state, settings, required, .. } = self;
+        [rows, logs, files, index, inventory, state, settings, required].into_iter().flatten()
     }
 
     fn encode(&self) -> String {
@@ -229,6 +236,23 @@ impl Backup {
             .try_collect::<()>()
             .await?;
         Ok(Self { repository: repository.clone(), chain })
+    }
+
+    /// Fails if the backup lacks data, or if later erasures cannot have reached its destination.
+    ///
+    /// # Errors
+    /// The error gives the first reason.
+    pub async fn ensure_complete(&self) -> anyhow::Result<()> {
+        let Manifest { id, zone, missing, writer, .. } = self.manifest();
+        if let Some(reason) = missing.first() {
+            bail!("backup {id} of zone {zone} is incomplete: {reason}");
+        }
+        ensure!(
+            self.repository.claim().await?.is_some_and(|claim| claim.owner.era >= writer.era),
+            "the newest claim in {} is missing, so no erasure is mirrored until the next backup",
+            self.repository.describe(OWNERS)
+        );
+        Ok(())
     }
 
     /// Returns the URL to which the backup was written, if it has been copied or moved since.

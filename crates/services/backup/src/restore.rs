@@ -86,7 +86,7 @@ async fn check_empty(zone: &ZoneAccess) -> anyhow::Result<()> {
         }
         ensure!(page.rows.is_empty(), NOT_EMPTY);
     }
-    Ok(())
+    files::check_empty(&zone.places).await
 }
 
 async fn write(zone: &ZoneAccess, backup: &Backup, state: State) -> anyhow::Result<()> {

@@ -15,7 +15,7 @@ use crate::segment::checksum;
 use crate::zone::{ZoneAccess, retry};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
-/// Its slot is the time of the last backup, in seconds since the Unix epoch.
+/// Its slot is the time of the last complete backup, in seconds since the Unix epoch.
 const LAST_BACKUP: &str = "last-backup";
 /// Its epoch is the [`Phase`], and its slot identifies the backup.
 const RESTORE: &str = "restore";
@@ -63,13 +63,15 @@ pub async fn watch(store: Arc<dyn Store>, zone: Zone) {
     }
 }
 
-/// Records the time of a backup, and the length of its chain under the id of the full backup.
+/// Records the length of a chain under the id of its full backup, and the time of a complete backup.
 pub(crate) async fn record_backup(zone: &ZoneAccess, backup: &Backup) -> Result<(), StoreError> {
     let (seconds, length) = (backup.manifest().created_ms / 1000, backup.chain.len() as u64);
-    for (name, n) in [(backup.chain[0].id.as_str(), length), (LAST_BACKUP, seconds)] {
-        write(&*zone.raw, &zone.zone, name, Position { epoch: Epoch(0), slot: Slot(n) }).await?;
+    let at = |n| Position { epoch: Epoch(0), slot: Slot(n) };
+    write(&*zone.raw, &zone.zone, &backup.chain[0].id, at(length)).await?;
+    if backup.manifest().missing.is_empty() {
+        write(&*zone.raw, &zone.zone, LAST_BACKUP, at(seconds)).await?;
+        set_gauge(&zone.zone, seconds);
     }
-    set_gauge(&zone.zone, seconds);
     Ok(())
 }
 

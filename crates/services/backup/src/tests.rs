@@ -253,7 +253,7 @@ async fn a_lost_or_damaged_erasure_is_detected_and_the_next_backup_repairs_it() 
         ledger.objects.put(&objects::Path::from(key.as_str()), content.into()).await.unwrap();
         site.zone.ledgers.push(ledger);
     }
-    site.repository.put("eras/1", "1".into()).await.unwrap();
+    site.repository.put("eras/1", "unknown".into()).await.unwrap();
     site.back_up().await;
     let backup = site.newest().await.unwrap();
     let path = |key: &str| site.dir.path().join("repository/global").join(key);
@@ -272,6 +272,15 @@ async fn a_lost_or_damaged_erasure_is_detected_and_the_next_backup_repairs_it() 
     site.zone.ledgers.pop();
     let error = site.back_up_to(&site.repository).await.unwrap_err();
     assert!(error.to_string().contains("damaged in every region"), "{error}");
+}
+
+#[tokio::test]
+async fn a_restore_rejects_storage_that_has_files_of_the_zone() {
+    let (site, target) = (Site::used().await, Site::empty().await);
+    site.back_up().await;
+    target.put_file("m/newer", vec![1]).await;
+    let (_, result) = target.receive(&site.newest().await.unwrap()).await;
+    assert!(format!("{:#}", result.unwrap_err()).contains("it has objects under m"));
 }
 
 #[tokio::test]

@@ -20,6 +20,10 @@ use crate::backup_owner::{Claim, Identity};
 use crate::erasure_queue::Request;
 use crate::{Shared, jobs};
 
+/// The directory of a destination that has a second copy of each object written between backups.
+/// No manifest lists such an object yet, so only the copy reveals its loss.
+pub const SPARES: &str = "spares";
+
 /// Only the most recently used destinations are updated.
 const MIRRORS_MAX: usize = 16;
 /// Shorter than the timeout of the call that writes a region's ledger.
@@ -124,9 +128,12 @@ async fn write_to(
         tracing::warn!(url, "another mesh has taken over a backup destination, not mirroring");
         return Ok(());
     }
-    let key = Path::parse(format!("{root}/{key}")).map_err(|error| error.to_string())?;
-    let writer = storage.writer(key, "application/json", "attachment");
-    writer.using_reserve().put(entry).await.map_err(|error| error.to_string())
+    for key in [format!("{root}/{key}"), format!("{root}/{SPARES}/{key}")] {
+        let key = Path::parse(key).map_err(|error| error.to_string())?;
+        let writer = storage.writer(key, "application/json", "attachment");
+        writer.using_reserve().put(entry.clone()).await.map_err(|error| error.to_string())?;
+    }
+    Ok(())
 }
 
 fn failed(cause: &str) -> Refusal {

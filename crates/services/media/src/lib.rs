@@ -18,6 +18,7 @@ mod forget;
 mod healing;
 mod id;
 mod inspect;
+pub mod inventory;
 mod pipeline;
 mod quota;
 mod record;

@@ -41,8 +41,11 @@ impl Deployment {
         let founding = self.record().check().await?;
         let founding =
             founding.context("no node has run on these keyspaces: check [store] prefix")?;
-        let (zone, warnings) =
+        let (zone, mut warnings) =
             Box::pin(self.zone(&request.zone, &founding, Purpose::Backup)).await?;
+        let warning = "the configuration files, certificates and keys of a deployment are not \
+                       included: keep copies elsewhere";
+        warnings.push(warning.to_owned());
         request.execute(&zone, warnings, &Settings::new()).await
     }
 

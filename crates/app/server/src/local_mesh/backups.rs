@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use auth::private::TEMP_PREFIX;
 use backup::{Backup, Settings, Summary, ZoneAccess};
 use control_api::discovery::LocalMesh;
+use control_api::out;
 use kms::Kms;
 use store::embedded::Embedded;
 use tokio_util::sync::CancellationToken;
@@ -16,6 +17,7 @@ use topology::world::Zone;
 use topology::{Founding, World};
 
 use super::data::{Data, RESTORE_MARKER, create_private_dir};
+use super::external_files::ExternalFiles;
 use super::replica;
 use super::resources::{Resources, store_options};
 use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
@@ -35,6 +37,8 @@ const SETTINGS: &[&str] = &[
     "keys/edge-ca.pem",
     "keys/edge-ca.key.pem",
 ];
+/// Those of [`SETTINGS`] that every mesh has. A restored mesh would generate different ones.
+const EXPECTED_KEYS: &[&str] = &["keys/stream.pem", "keys/ca.pem", "keys/ca.key.pem"];
 /// Entries without user data that the target of a restore may have, besides `REGION/ledger`.
 const ALLOWED_IN_TARGET: &[&str] = &["hearth.lock", "keys", "kms.toml", "lost+found"];
 
@@ -72,9 +76,17 @@ pub(super) async fn serve(
 
 impl LocalData {
     /// Opens a data directory. Returns `None` if a mesh is running there.
-    pub(crate) fn open_stopped(dir: &Path, services: Services) -> anyhow::Result<Option<Self>> {
+    pub(crate) fn open_stopped(
+        dir: &Path,
+        services: Option<&Path>,
+    ) -> anyhow::Result<Option<Self>> {
         let Some(data) = Data::try_open(dir)? else { return Ok(None) };
         let (world, founding) = data.world(None)?;
+        let services = match services {
+            Some(file) => Services::read(Some(file))?,
+            None => Services::read(ExternalFiles::load(dir)?.services.as_deref())
+                .context("cannot use the services file of the last start: pass --services FILE")?,
+        };
         Self::open(data, Arc::new(world), founding, of_local_mesh(services)).map(Some)
     }
 
@@ -145,6 +157,15 @@ impl LocalData {
         let saved = World::parse(&String::from_utf8_lossy(saved));
         let saved = saved.map_err(|errors| anyhow::anyhow!("{WORLD}: {errors}"))?;
         self.founding.check(&saved).context(WORLD)?;
+        warnings.extend(ExternalFiles::load(&self.dir)?.warnings());
+        for name in EXPECTED_KEYS.iter().filter(|name| !settings.contains_key(**name)) {
+            warnings.push(format!("{name} is not included: it is missing from the data directory"));
+        }
+        if zone.zone.is_encrypted && settings.contains_key("kms.toml") {
+            warnings.push(
+                "the keys that kms.toml lists are not included, and a restore needs them".into(),
+            );
+        }
         if settings.contains_key(&generated_key(&request.zone)) {
             let warning = "the backup includes the generated KMS key, so anyone who can read it \
                            can decrypt it; use a key in kms.toml to prevent that";
@@ -223,6 +244,14 @@ pub(crate) async fn restore(
     }
     Box::pin(backup::restore(&zones, era)).await?;
     target.store.close();
+    for zone in &target.world.zones {
+        if zones.iter().all(|(restored, _)| restored.zone.id != zone.id) {
+            out::note(format_args!(
+                "warning: zone {} was not restored, and starts empty",
+                zone.name
+            ));
+        }
+    }
     fs::remove_file(dir.join(RESTORE_MARKER))?;
     Ok(fs::File::open(dir)?.sync_all()?)
 }
