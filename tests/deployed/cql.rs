@@ -1,6 +1,7 @@
 //! Tests of the CQL store on a real cluster of three single-server datacenters.
 
 mod requests;
+mod scans;
 mod traffic;
 
 use std::future::Future;

@@ -61,7 +61,11 @@ where
 {
     for attempt in 0..STORE_RETRIES {
         match request().await {
-            Err(StoreError::Unavailable { .. } | StoreError::Unknown) => {
+            Err(
+                StoreError::Unavailable { .. }
+                | StoreError::ScanFailed { .. }
+                | StoreError::Unknown,
+            ) => {
                 tokio::time::sleep(FIRST_BACKOFF * (1 << attempt)).await;
             }
             result => return result,

@@ -1,10 +1,15 @@
 //! Lists the conversations of a zone, including idle ones that no owner has in memory.
 
+use std::time::Duration;
+
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use service::ServiceContext;
-use store::StoreError;
+use store::{Store, StoreError};
+use tasks::Backoff;
 use wire::command::Refusal;
 use wire::{ConversationId, Durability, ErrorCode, ShardId, ZoneId};
+
+const PAGE_RETRIES: u32 = 4;
 
 /// Streams the ids of all chats, user streams, directories and tables of a zone.
 pub(crate) fn conversations(
@@ -26,10 +31,26 @@ fn scan(
 ) -> BoxStream<'static, Result<ConversationId, Refusal>> {
     let pages = stream::try_unfold(Some((context.store.clone(), None)), move |state| async move {
         let Some((store, after)) = state else { return Ok::<_, Refusal>(None) };
-        let (ids, next) = store.zone_conversations(like, after).await.map_err(unreadable)?;
+        let (ids, next) = read_page(&*store, like, after).await.map_err(unreadable)?;
         Ok(Some((stream::iter(ids).map(Ok::<_, Refusal>), next.map(|next| (store, Some(next))))))
     });
     pages.try_flatten().boxed()
+}
+
+/// Resumes a failed scan at the same page, because its callers would start again from the first.
+async fn read_page(
+    store: &dyn Store,
+    like: ShardId,
+    after: Option<ConversationId>,
+) -> Result<(Vec<ConversationId>, Option<ConversationId>), StoreError> {
+    let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(4));
+    for _ in 0..PAGE_RETRIES {
+        match store.zone_conversations(like, after).await {
+            Err(StoreError::ScanFailed { .. }) => backoff.pause().await,
+            result => return result,
+        }
+    }
+    store.zone_conversations(like, after).await
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]

@@ -26,7 +26,13 @@ where
 }
 
 fn is_transient(error: &StoreError) -> bool {
-    matches!(error, StoreError::Unavailable { .. } | StoreError::Unknown | StoreError::Closed)
+    matches!(
+        error,
+        StoreError::Unavailable { .. }
+            | StoreError::ScanFailed { .. }
+            | StoreError::Unknown
+            | StoreError::Closed
+    )
 }
 
 /// Retries a read until it succeeds. Corrupt data is logged and retried too, because a log reader

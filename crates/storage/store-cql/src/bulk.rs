@@ -5,9 +5,9 @@ use std::sync::Arc;
 use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::shard::Lease;
+use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use scylla::errors::PrepareError;
-use scylla::response::{PagingState, PagingStateResponse};
 use scylla::statement::Consistency;
 use scylla::statement::batch::{Batch, BatchStatement, BatchType};
 use scylla::statement::prepared::PreparedStatement;
@@ -18,6 +18,7 @@ use wire::{ConversationId, Durability, ShardId, ZoneId};
 
 use super::handle::Handle;
 use super::routing::{self, Routing};
+use super::scan::{self, Range};
 use super::schema::keyspaces;
 use super::{OpenError, Scylla};
 
@@ -30,6 +31,8 @@ const TABLES: [(&str, &[&str]); 3] = [
 /// A row has its timestamp, TTL and value, then the partition key, and then `kind` and `key`.
 const PARTITION_START: usize = 3;
 const ROWS_PER_PAGE: i32 = 512;
+/// One page of an export has a page of each of this many token ranges.
+const CONCURRENT_RANGES: u64 = 8;
 const BATCH_BYTES: usize = 32 * 1024;
 const CONCURRENT_BATCHES_MAX: usize = 16;
 
@@ -68,6 +71,20 @@ impl Column {
     }
 }
 
+/// The position of an export.
+#[derive(Serialize, Deserialize)]
+struct Cursor {
+    table: u8,
+    /// The unread parts of the table.
+    ranges: Vec<Range>,
+}
+
+impl Cursor {
+    fn start_of(table: u8) -> Self {
+        Self { table, ranges: Range::split_ring(CONCURRENT_RANGES) }
+    }
+}
+
 struct ZoneTables {
     handle: Handle,
     zone: ZoneId,
@@ -103,9 +120,8 @@ impl ZoneTables {
         let mut tables = Vec::new();
         for (table, partition) in TABLES {
             let (columns, condition) = (partition.join(", "), partition.join(" = ? AND "));
-            let scan = format!(
-                "SELECT writetime(value), ttl(value), value, {columns}, kind, key FROM {z}.{table}"
-            );
+            let selected = format!("writetime(value), ttl(value), value, {columns}, kind, key");
+            let scan = scan::statement(&selected, &format!("{z}.{table}"), &columns);
             let write = format!(
                 "UPDATE {z}.{table} USING TIMESTAMP ? AND TTL ? SET value = ? \
                  WHERE {condition} = ? AND kind = ? AND key = ?"
@@ -174,37 +190,39 @@ impl Bulk for ZoneTables {
         "cql"
     }
 
-    /// A cursor is the index of a table, followed by the paging state within it.
     async fn export(
         &self,
         durability: Durability,
         cursor: Option<Vec<u8>>,
     ) -> Result<ExportPage, StoreError> {
-        let (table, state) = match cursor.as_deref().unwrap_or_default() {
-            [] => (0, PagingState::start()),
-            [table] => (*table, PagingState::start()),
-            [table, state @ ..] => (*table, PagingState::new_from_raw_bytes(state)),
+        let Cursor { table, ranges } = match cursor {
+            Some(bytes) => postcard::from_bytes(&bytes).map_err(|_| self.malformed())?,
+            None => Cursor::start_of(0),
         };
         let routing = self.routing(durability)?;
-        let mut scan = self.handle.bind(&self.table(table)?[0], &())?;
-        scan.set_execution_profile_handle(Some(routing.profile.clone()));
-        let (page, next) = Box::pin(self.handle.scylla.fetch_page(&routing, &scan, &state)).await?;
-        let page = page.into_rows_result().map_err(|_| self.malformed())?;
-        let mut rows = Vec::new();
-        for row in page.rows::<Row>().map_err(|_| self.malformed())? {
-            let (class, columns) = row.ok().and_then(decode).ok_or_else(|| self.malformed())?;
-            if class == durability {
-                rows = postcard::to_extend(&(table, columns), rows)
-                    .expect("plain data in memory always serializes");
+        let statement = &self.table(table)?[0];
+        let read = |range| self.handle.scan_page(&routing, statement, range);
+        let pages = try_join_all(ranges.into_iter().map(read)).await?;
+        let (mut rows, mut ranges) = (Vec::new(), Vec::new());
+        for page in pages {
+            ranges.extend(page.rest);
+            for row in page.rows {
+                let (class, columns) = decode(row).ok_or_else(|| self.malformed())?;
+                if class == durability {
+                    rows = postcard::to_extend(&(table, columns), rows)
+                        .expect("plain data in memory always serializes");
+                }
             }
         }
-        let next = match next {
-            PagingStateResponse::HasMorePages { state } => {
-                let state = state.as_bytes_slice().ok_or_else(|| self.malformed())?;
-                Some([&[table][..], &state[..]].concat())
-            }
-            PagingStateResponse::NoMorePages => self.table(table + 1).ok().map(|_| vec![table + 1]),
+        let next = if ranges.is_empty() {
+            self.table(table + 1).ok().map(|_| Cursor::start_of(table + 1))
+        } else {
+            Some(Cursor { table, ranges })
         };
+        let next = next.map(|cursor| {
+            postcard::to_extend(&cursor, Vec::new())
+                .expect("plain data in memory always serializes")
+        });
         Ok(ExportPage { rows: rows.into(), next })
     }
 

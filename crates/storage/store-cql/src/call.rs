@@ -85,6 +85,17 @@ pub(super) fn classify(error: &ExecutionError) -> Failure {
     }
 }
 
+/// Returns whether replicas aborted a read, as Cassandra does after too many tombstones.
+pub(super) fn is_read_failure(error: &ExecutionError) -> bool {
+    matches!(
+        error,
+        ExecutionError::LastAttemptError(RequestAttemptError::DbError(
+            DbError::ReadFailure { .. },
+            _
+        ))
+    )
+}
+
 /// Like [`classify`], for a request that the driver may have sent twice through speculative
 /// execution. The driver reports only one of the errors.
 fn classify_speculative(started: Instant, error: &ExecutionError) -> Failure {
@@ -204,7 +215,7 @@ impl Scylla {
         Ok(rows)
     }
 
-    pub(super) async fn fetch_page(
+    async fn fetch_page(
         &self,
         routing: &Routing,
         bound: &BoundStatement,
@@ -226,6 +237,9 @@ impl Scylla {
             let failure = classify(&error);
             tracing::debug!(%error, ?failure, attempt, "read attempt failed");
             if attempt == ATTEMPTS_MAX || started.elapsed() >= RETRY_TIMEOUT {
+                if is_read_failure(&error) {
+                    tracing::warn!(%error, "the replicas are reachable, but failed a read");
+                }
                 return Err(unavailable(
                     routing,
                     failure.answering().min(routing.needed.saturating_sub(1)),

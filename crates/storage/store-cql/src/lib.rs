@@ -19,7 +19,8 @@
 //! | `lease` | the conditional writes |
 //! | `rows` | statements for projection rows |
 //! | `senders` | bounds the size of the partitions that hold deduplication rows |
-//! | `bulk` | table scans and bulk writes, for backups |
+//! | `scan` | reads whole tables by token range |
+//! | `bulk` | exports and imports, for backups |
 //! | `handle` | the implementation of the contract |
 //!
 //! ## Consistency
@@ -59,6 +60,7 @@ mod purge;
 mod refused;
 mod routing;
 mod rows;
+mod scan;
 mod senders;
 mod speculation;
 mod stamp;

@@ -35,7 +35,11 @@ impl Outages {
         let mut start_times = self.0.lock();
         match outcome {
             Ok(()) => _ = start_times.remove(&replica_set),
-            Err(StoreError::Unavailable { .. } | StoreError::Unknown) => {
+            Err(
+                StoreError::Unavailable { .. }
+                | StoreError::ScanFailed { .. }
+                | StoreError::Unknown,
+            ) => {
                 start_times.entry(replica_set).or_insert(now);
             }
             // These errors do not indicate a server problem.

@@ -25,6 +25,7 @@ use wire::{ConversationId, RegionId, ShardId, UserId};
 use super::batch::{Writes, merge_small};
 use super::handle::{Handle, limit_value};
 use super::routing::Routing;
+use super::scan::Range;
 use super::senders::{OVERFLOW_PART, PARTS, overflow_name, part_of};
 use super::statements::{RowStatements, Statements};
 
@@ -55,6 +56,15 @@ impl Statements {
 impl Handle {
     fn row_routing(&self, shard: ShardId) -> Result<(Routing, &Statements), StoreError> {
         self.routing(shard).map(|(routing, statements)| (routing.for_rows(), statements))
+    }
+
+    /// Returns the token of a [`Partition::Conversation`].
+    fn token_of(&self, statements: &Statements, id: ConversationId) -> Result<i64, StoreError> {
+        let values = vec![blob(id), CqlValue::List(Vec::new())];
+        match statements.rows_by_kind.calculate_token(&values) {
+            Ok(Some(token)) => Ok(token.value()),
+            Ok(None) | Err(_) => Err(self.corrupt("a conversation has no token".into())),
+        }
     }
 
     /// Returns the column values of a partition key.
@@ -342,17 +352,25 @@ impl Rows for Handle {
         limit: usize,
     ) -> Result<Vec<ConversationId>, StoreError> {
         let (routing, statements) = self.row_routing(shard)?;
-        let statement = match after {
-            Some(after) => {
-                self.bind(&statements.scan_after, &(after.to_bytes(), limit_value(limit)))?
+        let mut rest = match after {
+            Some(after) => Range::after(self.token_of(statements, after)?),
+            None => Range::after(i64::MIN),
+        };
+        let mut statement = statements.scan.clone();
+        // This allows speculative execution, which avoids a coordinator that does not respond.
+        statement.set_is_idempotent(true);
+        let mut ids = Vec::new();
+        while let Some(range) = rest.filter(|_| ids.len() < limit) {
+            let page = self.scan_page(&routing, &statement, range).await?;
+            for row in page.rows {
+                let key = row.columns.first().and_then(|column| column.as_ref()?.as_blob());
+                let id = key.and_then(|key| ConversationId::from_bytes(key).ok());
+                ids.push(id.ok_or_else(|| self.corrupt("malformed conversation key".into()))?);
             }
-            None => self.bind(&statements.scan, &(limit_value(limit),))?,
-        };
-        let found: Vec<(Vec<u8>,)> = self.scylla.rows(&routing, statement, limit).await?;
-        let id = |bytes: &[u8]| {
-            ConversationId::from_bytes(bytes)
-                .map_err(|error| self.corrupt(format!("malformed conversation key: {error}")))
-        };
-        found.iter().map(|(key,)| id(key)).collect()
+            ids.dedup();
+            rest = page.rest;
+        }
+        ids.truncate(limit);
+        Ok(ids)
     }
 }

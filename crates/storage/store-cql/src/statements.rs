@@ -5,8 +5,8 @@ use scylla::errors::PrepareError;
 use scylla::statement::prepared::PreparedStatement;
 use wire::ZoneId;
 
-use super::ScyllaOptions;
 use super::schema::keyspaces;
+use super::{ScyllaOptions, scan};
 
 /// Page sizes in rows, chosen by the maximum row size so that a page is at most a few MiB.
 const LARGE_ROWS: i32 = 64;
@@ -43,9 +43,8 @@ pub(super) struct Statements {
     pub(super) keys_of_sender: PreparedStatement,
     /// Selects a row of [`Statements::by_sender`] from its shared and its own partition.
     pub(super) row_of_sender: PreparedStatement,
-    /// Selects all conversations.
+    /// Selects the conversations of a token range.
     pub(super) scan: PreparedStatement,
-    pub(super) scan_after: PreparedStatement,
 }
 
 /// The statements for the projection rows of one partition layout.
@@ -143,12 +142,7 @@ impl Statements {
             keys_of_sender: get("row_by_sender", "key", PARTS_OF_SENDER).await?,
             row_of_sender: get("row_by_sender", "sender, part, writetime(value), value", PLACES_OF_SEND)
                 .await?,
-            scan: prepare(format!("SELECT DISTINCT conv FROM {z}.row_by_conversation LIMIT ?")).await?,
-            scan_after: prepare(format!(
-                "SELECT DISTINCT conv FROM {z}.row_by_conversation \
-                 WHERE token(conv) > token(?) LIMIT ?"
-            ))
-            .await?,
+            scan: prepare(scan::statement("DISTINCT conv", &format!("{z}.row_by_conversation"), "conv")).await?,
         })
     }
 }

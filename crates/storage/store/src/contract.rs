@@ -116,6 +116,13 @@ pub enum StoreError {
         /// Description of the corruption.
         detail: String,
     },
+    /// The servers failed a scan or did not finish it in time. It can be repeated from the same
+    /// cursor.
+    #[error("the database failed a scan: {detail}")]
+    ScanFailed {
+        /// The table, and the error of the server or the driver.
+        detail: String,
+    },
     /// This handle's region was killed, or its store was closed. A write may have taken effect.
     #[error("the store is closed")]
     Closed,
@@ -136,7 +143,10 @@ impl StoreError {
     pub fn may_have_written(&self) -> bool {
         match self {
             Self::Unknown | Self::Closed => true,
-            Self::Unavailable { .. } | Self::Corrupt { .. } | Self::NotInZone { .. } => false,
+            Self::Unavailable { .. }
+            | Self::ScanFailed { .. }
+            | Self::Corrupt { .. }
+            | Self::NotInZone { .. } => false,
         }
     }
 }

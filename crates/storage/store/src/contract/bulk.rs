@@ -27,7 +27,7 @@ pub trait Bulk: Send + Sync {
 
     /// Returns a page of the projection rows of one durability class, without removed rows.
     /// Single-region rows are read in the handle's region. An export is not a snapshot: it may or
-    /// may not reflect concurrent writes.
+    /// may not reflect concurrent writes, and it may repeat rows.
     async fn export(
         &self,
         durability: Durability,
