@@ -312,6 +312,17 @@ groups:
           summary: Zone {{ $labels.zone }} has had no backup for 26 hours
           runbook_url: docs/runbooks/backup-too-old.md
 
+      # 18 hours for each of the zone's purge_days, which leaves a quarter of them to act.
+      - alert: HearthPurgeOverdue
+        expr: |
+          time() - max by (zone) (hearth_purge_last_success_timestamp_seconds > 0)
+          > max by (zone) (hearth_purge_period_seconds) / 86400 * 18 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Zone {{ $labels.zone }} has not been purged for three quarters of its purge_days
+          runbook_url: docs/runbooks/purge-overdue.md
+
       - alert: HearthRedisUnreachable
         expr: min by (region, zone) (hearth_region_cache_up) == 0
         for: 10m

@@ -152,6 +152,16 @@ impl Deployment {
         Self::start_on(Servers { cluster, hosts, reaper, proxies: None }, &world, Some(services))
     }
 
+    /// Like [`Deployment::with_services`], with one region and one server.
+    #[must_use]
+    pub fn in_one_region(services: &str) -> Self {
+        let reaper = Arc::new(Reaper::start());
+        let hosts = Arc::new(Hosts::single(reaper.clone()));
+        let cluster = Arc::new(Cluster::start_for_maintenance(&hosts, &reaper));
+        let world = crate::mesh::load_world("one-region");
+        Self::start_on(Servers { cluster, hosts, reaper, proxies: None }, &world, Some(services))
+    }
+
     fn start_on(servers: Servers, world: &str, services: Option<&str>) -> Self {
         let prefix = fresh_prefix();
         let Servers { cluster, hosts, reaper, .. } = servers.clone();

@@ -159,6 +159,18 @@ async fn a_missing_backup_and_an_old_backup_open_a_ticket() {
     monitor.until_firing(&alert).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: alerts"]
+async fn an_overdue_purge_opens_a_ticket() {
+    let mesh = Mesh::in_world(&small_world());
+    // Three quarters of 30 days last 20 seconds.
+    let Some(monitor) = monitor(&mesh, 30 * 18 * 3_600 / 20).await else { return };
+    let alert = ["HearthPurgeOverdue global ticket"];
+    monitor.until_firing(&alert).await;
+    mesh.run_ok(&["admin", "purge", "--zone", "global"]);
+    monitor.until_resolved(&alert).await;
+}
+
 #[tokio::test]
 #[ignore = "ci: promtool"]
 async fn a_scrape_follows_the_prometheus_conventions() {

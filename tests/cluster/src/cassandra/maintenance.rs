@@ -31,6 +31,11 @@ impl Cluster {
 impl Node {
     /// Runs `nodetool` with these arguments, and asserts that it succeeds.
     pub fn nodetool(&self, arguments: &str) {
+        self.nodetool_output(arguments);
+    }
+
+    /// Like [`Node::nodetool`], and returns its standard output.
+    pub fn nodetool_output(&self, arguments: &str) -> String {
         let managed = self.managed();
         let port = managed.jmx_port.expect("the cluster was started for maintenance");
         let mut java = managed.hosts.command(managed.region, "java");
@@ -42,6 +47,7 @@ impl Node {
         java.args(["-h", "127.0.0.1", "-p", &port.to_string()]).args(arguments.split(' '));
         let output = java.output().expect("failed to run java");
         assert!(output.status.success(), "nodetool {arguments}: {output:?}\n{}", self.log_tail());
+        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 }
 

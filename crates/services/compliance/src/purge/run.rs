@@ -29,6 +29,7 @@ use wire::command::Refusal;
 use wire::{ErrorCode, RegionId, TenantId};
 
 use super::attestation::{self, Batches};
+use super::last_success::{self, Outcome};
 use super::logs::{Keep, Logs};
 use super::{call_in, tenants};
 use crate::{Shared, scrubber};
@@ -57,6 +58,7 @@ pub(super) struct Run<'a> {
     shared: &'a Arc<Shared>,
     zone: &'a Zone,
     tenants: Vec<TenantId>,
+    started_ms: u64,
     /// The regions for which every step so far has succeeded.
     clean: BTreeSet<RegionId>,
     /// The regions that have caused a failure.
@@ -71,6 +73,7 @@ impl<'a> Run<'a> {
             shared,
             zone,
             tenants: tenants(shared, zone.id),
+            started_ms: unix_ms(),
             clean: zone.regions.iter().copied().collect(),
             waiting_for: BTreeSet::new(),
             commands: Vec::new(),
@@ -91,12 +94,14 @@ impl<'a> Run<'a> {
                     self.step("attesting", || attestation::clear_uncompacted(shared, tenants))
                         .await;
                 }
+                self.record(Outcome::Compacted).await;
                 return self.report();
             }
         }
         let hidden = Box::pin(self.purge(Keep::Nothing)).await;
         if !self.commands.is_empty() && self.problems.is_empty() {
             self.step("saving the purge", || attestation::save_uncompacted(shared, &hidden)).await;
+            self.record(Outcome::Uncompacted { started_ms: self.started_ms }).await;
         }
         self.report()
     }
@@ -128,7 +133,16 @@ impl<'a> Run<'a> {
         }
         self.in_all_regions("purge.indexes", self.retries()).await;
         self.attest(&hidden).await;
+        if self.clean.len() == self.zone.regions.len() {
+            self.record(Outcome::Complete { started_ms: self.started_ms }).await;
+        }
         hidden
+    }
+
+    async fn record(&self, outcome: Outcome) {
+        if self.problems.is_empty() {
+            Box::pin(last_success::record(self.shared, self.zone, outcome)).await;
+        }
     }
 
     async fn contact_regions(&mut self) {

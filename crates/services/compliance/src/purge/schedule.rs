@@ -15,7 +15,7 @@ use tasks::clock::unix_ms;
 use topology::world::Zone;
 
 use super::run::Run;
-use super::{call_in, tenants};
+use super::{call_in, last_success, tenants};
 use crate::Shared;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -34,6 +34,8 @@ pub(crate) fn start(shared: &Arc<Shared>) {
     let context = &shared.context;
     for zone in context.world.zones_of(context.node.region) {
         context.tasks.spawn_until_stop("purge schedule", repeat(shared.clone(), zone.clone()));
+        let watch = last_success::watch(shared.clone(), zone.clone());
+        context.tasks.spawn_until_stop("purge metrics", watch);
     }
 }
 

@@ -1,0 +1,96 @@
+//! Runs `deploy/purge-cassandra.sh` against one server.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use hearth_stories::deployment::Deployment;
+use hearth_stories::erasure::{self, ADMIN, DEVICE, TEXT, USER, group, send};
+use hearth_stories::mesh::hearth;
+use hearth_stories::{http, markers};
+use serde_json::json;
+
+use super::sign_in;
+
+const ZONE: &str = "eu";
+const METRIC: &str = "hearth_purge_last_success_timestamp_seconds{zone=\"eu\"}";
+/// Takes the place of SSH, and passes the commands to the test, which controls the server.
+const ON_SERVER: &str = r#"
+relay() {
+    [[ $* != "$FAILING"* ]] || return 1
+    echo "$*" >request.new && mv request.new request
+    while [ -e request ]; do sleep 0.1; done
+    cat response
+}
+nodetool() { relay nodetool "$@"; }
+cqlsh() { relay cqlsh "$2"; }
+sudo() { relay "$@"; }
+eval "$2"
+"#;
+
+/// Returns whether the script succeeded. Commands that start with `failing` fail.
+async fn run_script(deployment: &Deployment, servers: &[&str], failing: &str) -> bool {
+    let (dir, cluster) = (tempfile::tempdir().unwrap(), &deployment.cluster);
+    fs::write(dir.path().join("on-server"), ON_SERVER).unwrap();
+    let mut script =
+        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/purge-cassandra.sh"));
+    script.arg(ZONE).args(servers).current_dir(&dir).env("HEARTH", hearth());
+    script.envs([("ON_SERVER", "bash on-server"), ("FAILING", failing)]);
+    script.env("ADMIN_URL", deployment.nodes[0].admin());
+    script.env("TOKEN_FILE", deployment.dir().join("admin.token"));
+    let mut script = tokio::process::Command::from(script).kill_on_drop(true).spawn().unwrap();
+    loop {
+        if let Ok(status) = tokio::time::timeout(Duration::from_millis(100), script.wait()).await {
+            return status.unwrap().success();
+        }
+        let Ok(request) = fs::read_to_string(dir.path().join("request")) else { continue };
+        let (server, mut response) = (&cluster.nodes[0], String::new());
+        match request.trim().split_once(' ').unwrap() {
+            ("nodetool", arguments) => response = server.nodetool_output(arguments),
+            ("cqlsh", statement) => cluster.execute(statement),
+            ("systemctl", "restart cassandra") => {
+                server.kill();
+                server.start();
+                cluster.wait_ready();
+            }
+            _ => panic!("unknown command: {request}"),
+        }
+        fs::write(dir.path().join("response"), response).unwrap();
+        fs::remove_file(dir.path().join("request")).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn the_purge_script_attests_an_erasure_only_after_every_step_has_succeeded() {
+    let deployment = Deployment::in_one_region("[compliance]\n[media]\n");
+    deployment.until_healthy().await;
+    let core = &deployment.nodes[0];
+    let succeeds = |args: &[&str]| {
+        let output = deployment.command(1).args(args).arg("--config").arg(core.config()).output();
+        assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+    };
+    let user = sign_in(&deployment, USER, DEVICE, &[]);
+    let admin = sign_in(&deployment, ADMIN, "desk", &["tenant_admin".into()]);
+    let id = group(&admin, json!({"name": "tea", "members": [USER]})).await;
+    send(&user, &id, "1", json!({"body": TEXT})).await;
+    admin.upload(b"kept").await;
+    succeeds(&["backup", "create", "--to", "backups"]);
+    let request = erasure::request(&admin, json!({"user_id": USER})).await;
+    erasure::until_state(&admin, &request, "hidden").await;
+    let files = deployment.cluster.nodes[0].dir().unwrap();
+    markers::assert_present(files, &[TEXT]);
+    let first_start = http::counter(&core.admin(), METRIC).await;
+
+    assert!(!run_script(&deployment, &["db", "db"], "nothing").await);
+    assert!(!run_script(&deployment, &["db"], "nodetool flush").await);
+    succeeds(&["admin", "schema", "check"]);
+    assert_eq!(erasure::show(&admin, &request).await["state"], "hidden");
+    assert_eq!(http::counter(&core.admin(), METRIC).await, first_start);
+
+    assert!(run_script(&deployment, &["db"], "nothing").await);
+    erasure::until_state(&admin, &request, "purged").await;
+    markers::assert_absent(files, &[TEXT, USER], ADMIN);
+    assert!(http::counter(&core.admin(), METRIC).await > first_start);
+    succeeds(&["backup", "create", "--to", "backups"]);
+}
