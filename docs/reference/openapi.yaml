@@ -1769,6 +1769,15 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/Erasure" }
         default: { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: cancelErasure
+      tags: [compliance]
+      summary: Cancel an erasure before its `effective_ms` (tenant admins)
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string } }
+      responses:
+        "204": { description: The erasure is cancelled. }
+        default: { $ref: "#/components/responses/Problem" }
   /v1/retention:
     get:
       operationId: readRetention

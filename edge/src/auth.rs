@@ -102,7 +102,7 @@ impl Auth {
         self: &Arc<Self>,
         actor: &Actor,
     ) -> Result<bool, Refusal> {
-        if actor.user.is_erased() || self.erased.contains(&actor.tenant, &actor.user) {
+        if actor.user.is_erased() || self.erased.rejects(&actor.tenant, &actor.user) {
             return Ok(false);
         }
         if actor.user.is_bot() && !self.bots.exists_now(actor).await? {

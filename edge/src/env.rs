@@ -1,10 +1,11 @@
 //! The identity, limits and runtime handles of an edge. They are available to every layer.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
 use mesh::Mesh;
+use parking_lot::RwLock;
 use tasks::Tasks;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -39,6 +40,8 @@ pub(crate) struct Env {
     pub(crate) started: Instant,
     /// The last restore of each zone, as reported in the responses to watches.
     pub(crate) restores: watch::Sender<HashMap<ZoneId, Restore>>,
+    /// The conversations whose erasure is in its grace period.
+    pub(crate) read_only: RwLock<HashMap<TenantId, HashSet<ConversationId>>>,
 }
 
 impl Env {

@@ -202,6 +202,7 @@ impl<F: Feed> Route<F> {
         mut request: OwnerRequest,
         reply: Reply,
     ) {
+        let reply = self.reject_if_read_only(&conversation, &mut request, reply);
         let reply = self.trace(&conversation, &mut request, reply);
         let started = Instant::now();
         let deadline = started + self.env.limits.home_deadline;
@@ -221,6 +222,31 @@ impl<F: Feed> Route<F> {
         if let Some(reply) = refused {
             reply(Err(overloaded()));
         }
+    }
+
+    /// Replaces a write to a read-only conversation with a membership check, so that only members
+    /// learn of its state. MLS commands pass, because a device must remain removable.
+    fn reject_if_read_only(
+        &self,
+        conversation: &ConversationId,
+        request: &mut OwnerRequest,
+        reply: Reply,
+    ) -> Reply {
+        let OwnerRequest::Command(actor, command, _) = &*request else { return reply };
+        let is_read_only = self
+            .env
+            .read_only
+            .read()
+            .get(&actor.tenant)
+            .is_some_and(|it| it.contains(conversation));
+        if !is_read_only || matches!(command, UserCommand::Mls(_)) {
+            return reply;
+        }
+        *request = OwnerRequest::Query(Some(actor.clone()), Query::membership_check());
+        let message = "the conversation is read-only, because its erasure is pending";
+        Box::new(move |checked| {
+            reply(checked.and(Err(Refusal::new(ErrorCode::Forbidden, message))))
+        })
     }
 
     /// Starts the `mesh.request` span of a sampled request, and makes it the parent of the owner's

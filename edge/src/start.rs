@@ -99,6 +99,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
     let (follow_owners, owners) = OwnerView::follow(mesh.membership(), world.clone());
     let env = Arc::new(Env {
         restores: tokio::sync::watch::Sender::default(),
+        read_only: parking_lot::RwLock::default(),
         sends: SendMetrics::new(&world),
         region_name: world.region_name(node.region),
         node,

@@ -102,7 +102,7 @@ EditedPayload:
 Envelope:
   - {type: pong, re: '7', payload: {server_time_ms: 1767225600123}}
 Erasure:
-  - {erasure_id: ers_5d0c7e3a91b24f68a7c1e09b3d4f6a82, subject: 5d0c7e3a91b24f68a7c1e09b3d4f6a82, state: pending, requested_ms: 1767225600000, waiting_for: [ap-south], counts: {conversations: 3, messages: 120}, kept: [audit], attestations: []}
+  - {erasure_id: ers_5d0c7e3a91b24f68a7c1e09b3d4f6a82, subject: 5d0c7e3a91b24f68a7c1e09b3d4f6a82, state: pending, requested_ms: 1767225600000, effective_ms: 1767484800000, waiting_for: [ap-south], counts: {conversations: 3, messages: 120}, kept: [audit], attestations: []}
 ErasureCounts:
   - {conversations: 3, messages: 120}
 ErasurePage:

@@ -5,6 +5,7 @@ pub(crate) mod deployed;
 mod edges;
 mod encryption;
 mod erasure;
+mod grace;
 mod holds;
 mod purge;
 mod residency;

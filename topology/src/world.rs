@@ -177,6 +177,8 @@ pub struct Tenant {
     pub e2ee: wire::client::mls::E2ee,
     /// Seconds before a shorter retention period takes effect.
     pub retention_grace_s: u32,
+    /// Seconds during which a new erasure can be cancelled.
+    pub erasure_grace_s: u32,
     /// Seconds between retention sweeps.
     pub sweep_s: u32,
 }

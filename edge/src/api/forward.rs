@@ -146,7 +146,11 @@ impl Forward {
         span.set("rpc.service", Value::Text(self.service));
         span.set("rpc.method", Value::Text(self.operation));
         let mut reply = calls::call(&shared.env.world, &shared.env.mesh, head, body).await?;
-        if let Some(user) = leaving.filter(|_| reply.status == StatusCode::ACCEPTED) {
+        if let Some(index) = reply.headers.iter().position(|(name, _)| name == ERASED_HEADER) {
+            // An erasure was scheduled or cancelled. If this fails, the next poll applies it.
+            reply.headers.remove(index);
+            _ = Box::pin(shared.auth.reload_erasures(&tenant)).await;
+        } else if let Some(user) = leaving.filter(|_| reply.status == StatusCode::ACCEPTED) {
             shared.auth.erased.insert(&tenant, &user);
         }
         if post.is_some() {
@@ -205,7 +209,7 @@ impl Forward {
         };
         let mut headers: Vec<_> = HEADERS.into_iter().filter_map(header).collect();
         if let Some(caller) = &mut caller
-            && shared.auth.erased.contains(&tenant, &caller.actor.user)
+            && shared.auth.erased.rejects(&tenant, &caller.actor.user)
         {
             caller.roles.clear();
             headers.push((ERASED_HEADER.to_owned(), "1".to_owned()));

@@ -80,7 +80,10 @@ fn compliance() -> Routes {
     Router::new()
         .route("/v1/users/me", delete(to("erasure.create_own").own_erasure(OwnErasure::Creates)))
         .route("/v1/erasures", post(to("erasure.create")).get(to("erasure.list")))
-        .route("/v1/erasures/{id}", get(to("erasure.show").own_erasure(OwnErasure::Reads)))
+        .route(
+            "/v1/erasures/{id}",
+            get(to("erasure.show").own_erasure(OwnErasure::Reads)).delete(to("erasure.cancel")),
+        )
         .route("/v1/retention", get(to("retention.show")).put(to("retention.set")))
         .route("/v1/legal-holds", post(to("holds.place")).get(to("holds.list")))
         .route("/v1/legal-holds/{id}", get(to("holds.show")).delete(to("holds.release")))

@@ -1,4 +1,5 @@
 //! The erased users of each tenant. They are known only by [`Subject`], and the sets never shrink.
+//! Users whose erasure can still be cancelled are listed separately. They are only rejected.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -22,10 +23,18 @@ pub(crate) struct ErasedUsers {
 pub(super) struct TenantErasures {
     /// Subjects are stored as numbers, which take a quarter of the memory of their text.
     subjects: RwLock<HashSet<u128>>,
+    pub(super) pending: RwLock<PendingUsers>,
     /// The position of the next poll.
     pub(super) cursor: Mutex<Option<String>>,
     pub(super) status: watch::Sender<Status>,
     is_used: AtomicBool,
+}
+
+/// The users whose erasure is in its grace period.
+#[derive(Default)]
+pub(super) struct PendingUsers {
+    pub(super) ver: u64,
+    pub(super) subjects: HashSet<Subject>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,6 +59,15 @@ impl ErasedUsers {
             let subjects = erasures.subjects.read();
             !subjects.is_empty() && subjects.contains(&number(&Subject::of(tenant, user)))
         })
+    }
+
+    /// Returns whether a user is erased, or will be when a grace period ends.
+    pub(crate) fn rejects(&self, tenant: &TenantId, user: &UserId) -> bool {
+        let is_pending = self.tenants.read().get(tenant).is_some_and(|erasures| {
+            let subjects = &erasures.pending.read().subjects;
+            !subjects.is_empty() && subjects.contains(&Subject::of(tenant, user))
+        });
+        is_pending || self.contains(tenant, user)
     }
 
     /// Replaces erased users with `erased:` where a command would write their ids into a history.

@@ -6,6 +6,7 @@
 //! loaded, it stays in effect while the service is unavailable. If no live node runs the service,
 //! the list is not loaded and `closed_streams` checks each user instead.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,10 +18,10 @@ use tokio::time::{Instant, sleep, timeout};
 use wire::client::close;
 use wire::command::Refusal;
 use wire::service::CallHead;
-use wire::{ErrorCode, NodeRole, Subject, TenantId, UserId};
+use wire::{ConversationId, ErrorCode, NodeRole, Subject, TenantId, UserId};
 
 use super::Auth;
-use super::erased::{Status, TenantErasures};
+use super::erased::{PendingUsers, Status, TenantErasures};
 use crate::env::Env;
 use crate::outbox::Close;
 use crate::problem::{erased, internal};
@@ -49,6 +50,16 @@ struct Page {
     more: bool,
     #[serde(default)]
     restoring: bool,
+    #[serde(default)]
+    pending: Pending,
+}
+
+/// The targets of all erasures that are in their grace period.
+#[derive(Default, Deserialize)]
+struct Pending {
+    ver: u64,
+    subjects: HashSet<Subject>,
+    conversations: HashSet<ConversationId>,
 }
 
 impl Auth {
@@ -62,7 +73,7 @@ impl Auth {
         tenant: &TenantId,
         user: Option<&UserId>,
     ) -> Result<(), Refusal> {
-        let is_erased = || user.is_some_and(|user| self.erased.contains(tenant, user));
+        let is_erased = || user.is_some_and(|user| self.erased.rejects(tenant, user));
         let list = self.erased.of(tenant);
         list.mark_used();
         if list.status() != Status::Current {
@@ -80,11 +91,25 @@ impl Auth {
 
     /// Reads the additions to a tenant's list. Returns whether its data is being restored.
     pub(crate) async fn refresh_erasures(&self, tenant: &TenantId) -> Result<bool, Refusal> {
+        self.poll_erasures(tenant, None).await
+    }
+
+    /// Like [`Self::refresh_erasures`], but the service must not respond from its cache.
+    pub(crate) async fn reload_erasures(&self, tenant: &TenantId) -> Result<bool, Refusal> {
+        self.poll_erasures(tenant, Some("fresh=true")).await
+    }
+
+    async fn poll_erasures(
+        &self,
+        tenant: &TenantId,
+        option: Option<&str>,
+    ) -> Result<bool, Refusal> {
         let list = self.erased.of(tenant);
         loop {
-            let query = list.cursor.lock().as_ref().map(|cursor| format!("cursor={cursor}"));
+            let cursor = list.cursor.lock().as_ref().map(|cursor| format!("cursor={cursor}"));
+            let query = Vec::from_iter(cursor.as_deref().into_iter().chain(option)).join("&");
             let head = CallHead::new(SERVICE, "erasure.poll", tenant.clone());
-            let head = CallHead { query: query.unwrap_or_default(), ..head };
+            let head = CallHead { query, ..head };
             let call =
                 calls::call(&self.env.world, &self.env.mesh, head, calls::body(Bytes::new()));
             let mut response =
@@ -95,10 +120,26 @@ impl Auth {
             let page = calls::read(&mut response.body, PAGE_BYTES_MAX).await?;
             let page: Page = serde_json::from_slice(&page).map_err(|_| internal())?;
             self.erased.extend(tenant, &page.subjects);
+            self.set_pending(tenant, &list, page.pending);
             *list.cursor.lock() = Some(page.cursor);
             if !page.more {
                 return Ok(page.restoring);
             }
+        }
+    }
+
+    fn set_pending(&self, tenant: &TenantId, list: &TenantErasures, new: Pending) {
+        let Pending { ver, subjects, conversations } = new;
+        let mut known = list.pending.write();
+        // Responses can overtake each other, and come from a node that is behind.
+        if ver < known.ver {
+            return;
+        }
+        let has_grown = !subjects.is_subset(&known.subjects);
+        *known = PendingUsers { ver, subjects };
+        self.env.read_only.write().insert(tenant.clone(), conversations);
+        if has_grown {
+            self.erased.added.notify_one();
         }
     }
 

@@ -69,7 +69,7 @@ impl Sessions {
     }
 
     fn is_erased(&self, session: &Session) -> bool {
-        self.auth.erased.contains(&session.actor.tenant, &session.actor.user)
+        self.auth.erased.rejects(&session.actor.tenant, &session.actor.user)
     }
 
     fn forget_erased(&self) {

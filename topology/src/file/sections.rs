@@ -136,6 +136,9 @@ section! {
         e2ee: wire::client::mls::E2ee = default(r#""allowed""#),
         /// Seconds before a shorter retention period takes effect, so that a mistake can be undone.
         retention_grace_s: u32 = default("259200") in 0..=u32::MAX,
+        /// Seconds before an erasure destroys anything, during which it can be cancelled. Defaults
+        /// to `retention_grace_s`.
+        erasure_grace_s: Option<u32> = optional("259200") in 0..=u32::MAX,
         /// Seconds between retention sweeps. An expired message stays visible at most this long.
         sweep_s: u32 = default("86400") in 1..=u32::MAX,
     }

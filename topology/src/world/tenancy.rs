@@ -31,6 +31,8 @@ pub struct Tenancy {
     pub e2ee: wire::client::mls::E2ee,
     /// See [`Tenant::retention_grace_s`].
     pub retention_grace_s: u32,
+    /// See [`Tenant::erasure_grace_s`].
+    pub erasure_grace_s: u32,
     /// See [`Tenant::sweep_s`].
     pub sweep_s: u32,
 }
@@ -47,6 +49,7 @@ impl Tenancy {
             self_erasure: tenant.self_erasure,
             e2ee: tenant.e2ee,
             retention_grace_s: tenant.retention_grace_s,
+            erasure_grace_s: tenant.erasure_grace_s,
             sweep_s: tenant.sweep_s,
         }
     }

@@ -144,6 +144,12 @@ pub struct AdminEndpoint {
     token_file: Option<PathBuf>,
 }
 
+/// Returns one parameter of a query string, with its value percent-encoded.
+#[must_use]
+pub fn parameter(name: &str, value: &str) -> String {
+    format!("{name}={}", encode(value))
+}
+
 impl AdminEndpoint {
     /// Calls an operation of the compliance service, through the node if `--admin` was given and
     /// otherwise through the local mesh. `query` must be URL-encoded.

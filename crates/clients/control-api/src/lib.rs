@@ -208,6 +208,25 @@ pub struct FailoverShard {
     pub since_ms: Option<u64>,
 }
 
+/// The scope of `hearth admin erasure cancel`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct CancellationPlan {
+    /// The zones of the selected tenants.
+    pub zones: Vec<String>,
+    /// The value of `--since` in Unix milliseconds.
+    pub since_ms: Option<u64>,
+}
+
+/// The result of cancelling erasures in one zone.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Cancellations {
+    pub cancelled: Vec<String>,
+    /// The selected erasures that have already taken effect.
+    pub too_late: Vec<String>,
+    /// Whether the call must be repeated.
+    pub more: bool,
+}
+
 /// The result of purging a zone.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

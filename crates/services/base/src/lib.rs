@@ -9,6 +9,7 @@
 //! | [`journal`] | a list of entries that spans several tables |
 //! | [`audit`] | a tenant's audit log |
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
+//! | [`erasure_grace`] | the users and conversations whose erasure can still be cancelled |
 //! | [`legal_holds`] | delays the removal of files until legal holds have copied them |
 //! | [`call`] | the requests that edges forward to a service |
 //! | [`server`] | accepts these requests, enforcing data residency and concurrency limits |
@@ -28,6 +29,7 @@ pub mod call;
 pub mod context;
 mod edges;
 pub mod egress;
+pub mod erasure_grace;
 pub mod folding;
 pub mod forget;
 pub mod journal;

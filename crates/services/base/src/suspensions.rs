@@ -1,11 +1,14 @@
 //! A tenant's suspended users, whom edges reject. Edges poll the list through the moderation
 //! service, so suspensions have no effect where that service does not run.
 
+use std::collections::HashSet;
+
 use serde::{Deserialize, Serialize};
 use wire::command::Refusal;
-use wire::{TenantId, UserId};
+use wire::{ConversationId, Subject, TenantId, UserId};
 
 use crate::context::ServiceContext;
+use crate::erasure_grace::Targets;
 use crate::table::Table;
 
 const USER_PREFIX: &str = "user/";
@@ -31,6 +34,35 @@ impl Suspension {
     #[must_use]
     pub fn is_in_force(&self, now_ms: u64) -> bool {
         self.until_ms.is_none_or(|until_ms| now_ms < until_ms)
+    }
+}
+
+/// The users for whom services must not act, because they are suspended or await their erasure, and
+/// the conversations that await theirs.
+#[derive(Default)]
+pub struct Barred {
+    users: HashSet<Subject>,
+    conversations: HashSet<ConversationId>,
+}
+
+impl Barred {
+    pub async fn load(context: &ServiceContext, tenant: &TenantId) -> Result<Self, Refusal> {
+        let suspensions = Suspensions::new(context, tenant);
+        let suspended = suspensions.list(tasks::clock::unix_ms());
+        let (suspended, erasing) = tokio::try_join!(suspended, Targets::load(context, tenant))?;
+        let Targets { mut users, conversations } = erasing;
+        users.extend(suspended.iter().map(|it| Subject::of(tenant, &it.user_id)));
+        Ok(Self { users, conversations })
+    }
+
+    #[must_use]
+    pub fn has_user(&self, tenant: &TenantId, user: &UserId) -> bool {
+        !self.users.is_empty() && self.users.contains(&Subject::of(tenant, user))
+    }
+
+    #[must_use]
+    pub fn has_conversation(&self, id: ConversationId) -> bool {
+        self.conversations.contains(&id)
     }
 }
 

@@ -3,6 +3,8 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`api`] | accepts requests and reports their state |
+//! | [`grace`], [`scheduled`] | delays an erasure, and cancels it |
+//! | [`operator`] | `hearth admin erasure cancel` |
 //! | [`records`] | the permanent record of each erasure |
 //! | [`ledger`] | each region's copy of the requests, outside the store |
 //! | [`gate`] | the list of erased users that edges poll |
@@ -11,16 +13,19 @@
 //! | [`restore`] | repeats the erasures that the store has lost |
 //! | [`catch_up`] | handles the erasures that a starting region's ledger lacks |
 //!
-//! Only the queue ever contains a user id, and no longer does when an erasure becomes `hidden`.
+//! Only the schedule and the queue contain a user id, and neither does once an erasure is `hidden`.
 
 mod api;
 mod catch_up;
 mod gate;
+mod grace;
 mod job;
 mod ledger;
+mod operator;
 mod records;
 mod restore;
 mod runner;
+mod scheduled;
 mod walk;
 
 use std::collections::BTreeSet;
@@ -37,6 +42,7 @@ use wire::{ErrorCode, RegionId, TenantId, ZoneId};
 pub(crate) use self::api::call;
 #[cfg(feature = "schema")]
 pub(crate) use self::api::{CreateErasure, ErasurePage};
+pub(crate) use self::grace::JOB as GRACE_JOB;
 use self::records::{Attested, Records};
 pub(crate) use self::restore::start;
 pub(crate) use self::runner::JOB;

@@ -25,6 +25,15 @@ pub(crate) struct Request {
     /// The conversation to erase, or the user's stream.
     pub(crate) target: ConversationId,
     pub(crate) requested_ms: u64,
+    /// The time from the request to the end of its grace period.
+    #[serde(default)]
+    pub(crate) delay_ms: u64,
+}
+
+impl Request {
+    pub(crate) fn effective_ms(&self) -> u64 {
+        self.requested_ms + self.delay_ms
+    }
 }
 
 /// The extent of an erasure. The numbers are final once it is `hidden`.
@@ -159,16 +168,16 @@ impl<T: Serialize + DeserializeOwned> Buckets<T> {
     }
 }
 
-/// Returns the unfinished erasures, each with the time of its request.
+/// Returns the unfinished erasures, each with the time at which it took effect.
 pub(crate) async fn pending(
     shared: &Shared,
     tenant: &TenantId,
 ) -> Result<Vec<(ErasureId, u64)>, Refusal> {
     let jobs = Queue::new(shared, tenant).jobs.all().await?;
-    Ok(jobs.into_iter().map(|(id, job)| (id, job.request.requested_ms)).collect())
+    Ok(jobs.into_iter().map(|(id, job)| (id, job.request.effective_ms())).collect())
 }
 
-/// Returns whether an erasure of this user has been accepted.
+/// Returns whether an erasure of this user has taken effect.
 pub(crate) async fn is_erased(
     shared: &Shared,
     tenant: &TenantId,
@@ -204,7 +213,7 @@ mod tests {
     fn a_stale_runner_restores_neither_the_position_nor_the_user_id() {
         let (tenant, user, erasure_id) = ids("marlowe");
         let target = World::default_world().user_stream_id(&tenant, &user).unwrap();
-        let request = Request { erasure_id, target, requested_ms: 1 };
+        let request = Request { erasure_id, target, requested_ms: 1, delay_ms: 0 };
         let stale = Job { user: Some(user.clone()), by: Some(user), ..Job::new(request) };
         let names_user = |job: &Job| serde_json::to_string(job).unwrap().contains("marlowe");
         assert!(names_user(&stale.clone().merge(&stale)));

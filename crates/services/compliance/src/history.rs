@@ -26,14 +26,14 @@ pub(crate) struct Erasing {
 }
 
 impl Erasing {
-    /// Returns the unfinished erasures that were requested before `before_ms`.
+    /// Returns the unfinished erasures that took effect before `before_ms`.
     pub(crate) async fn before(
         shared: &Shared,
         tenant: &TenantId,
         before_ms: u64,
     ) -> Result<Self, Refusal> {
         let mut pending = Box::pin(erasure_queue::pending(shared, tenant)).await?;
-        pending.retain(|(_, requested_ms)| *requested_ms < before_ms);
+        pending.retain(|(_, effective_ms)| *effective_ms < before_ms);
         Ok(Self {
             tenant: tenant.clone(),
             users: pending.iter().filter_map(|(id, _)| id.subject()).collect(),

@@ -68,8 +68,9 @@ fn encode(request: &Request) -> Bytes {
         request: &'a Request,
         sha256: String,
     }
-    let Request { erasure_id, target, requested_ms } = request;
-    let sha256 = format!("{:x}", Sha256::digest(format!("{erasure_id} {target} {requested_ms}")));
+    let Request { erasure_id, target, requested_ms, delay_ms } = request;
+    let fields = format!("{erasure_id} {target} {requested_ms} {delay_ms}");
+    let sha256 = format!("{:x}", Sha256::digest(fields));
     let json = serde_json::to_vec(&Entry { request, sha256 });
     json.expect("plain data in memory always serializes").into()
 }

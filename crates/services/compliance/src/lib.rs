@@ -99,8 +99,15 @@ impl Shared {
     }
 }
 
-const JOBS: &[Job] =
-    &[audit::JOB, erasure::JOB, retention::JOB, holds::JOB, takeout::JOB, takeout::RELEASE_JOB];
+const JOBS: &[Job] = &[
+    audit::JOB,
+    erasure::GRACE_JOB,
+    erasure::JOB,
+    retention::JOB,
+    holds::JOB,
+    takeout::JOB,
+    takeout::RELEASE_JOB,
+];
 
 /// Adds the JSON Schemas of the API types to the generators.
 #[cfg(feature = "schema")]

@@ -171,7 +171,7 @@ pub(crate) async fn forget_conversation(
     let pending = erasure_queue::pending(shared, tenant).await?;
     let erasure = pending.iter().find(|(id, _)| id.conversation() == Some(conversation));
     // Allow for the time that the erasure took to be committed.
-    let until_ms = erasure.map_or(u64::MAX, |(_, requested_ms)| requested_ms + 10_000);
+    let until_ms = erasure.map_or(u64::MAX, |(_, effective_ms)| effective_ms + 10_000);
     for (id, takeout) in all(shared, tenant).await? {
         if let Origin::User { stream, .. } = takeout.of
             && takeout.requested_ms <= until_ms

@@ -1,13 +1,11 @@
 //! Checks the account of the user who created a hook, a subscription or a bot. These work without
 //! their creator's token, so edges cannot do this.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use service::suspensions::Suspensions;
+use service::suspensions::Barred;
 use service::{Cache, ServiceContext};
-use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::command::{Actor, Refusal};
 use wire::{ErrorCode, TenantId, UserId};
@@ -36,7 +34,7 @@ struct StoredBot {
 
 pub(crate) struct Accounts {
     context: ServiceContext,
-    suspended: Cache<TenantId, Arc<HashSet<UserId>>>,
+    suspended: Cache<TenantId, Arc<Barred>>,
     /// The creator of each bot, or `None` if the bot was deleted.
     creators: Cache<(TenantId, UserId), Option<UserId>>,
 }
@@ -88,11 +86,12 @@ impl Accounts {
         tenant: &TenantId,
         user: &UserId,
     ) -> Result<bool, Refusal> {
-        let read = async {
-            let suspensions = Suspensions::new(&self.context, tenant).list(unix_ms()).await?;
-            Ok(Arc::new(suspensions.into_iter().map(|it| it.user_id).collect()))
-        };
-        Ok(self.suspended.get(tenant.clone(), Box::pin(read)).await?.contains(user))
+        Ok(self.barred(tenant).await?.has_user(tenant, user))
+    }
+
+    pub(crate) async fn barred(&self, tenant: &TenantId) -> Result<Arc<Barred>, Refusal> {
+        let read = async { Barred::load(&self.context, tenant).await.map(Arc::new) };
+        self.suspended.get(tenant.clone(), Box::pin(read)).await
     }
 }
 

@@ -238,6 +238,9 @@ impl Incoming {
         hook: &Hook,
     ) -> Result<(), Refusal> {
         let forbidden = |message: &str| Err(Refusal::new(ErrorCode::Forbidden, message));
+        if self.accounts.barred(tenant).await?.has_conversation(conversation) {
+            return forbidden("the conversation is read-only, because its erasure is pending");
+        }
         if self.accounts.is_suspended(tenant, &hook.user()).await? {
             return forbidden("the hook is suspended");
         }

@@ -1,16 +1,15 @@
 //! State shared by all shards and calls of a node: credentials, caches and per-tenant concurrency
 //! limits.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use service::pools::{Capacity, FairSemaphore, UserPool, queue};
-use service::suspensions::Suspensions;
+use service::suspensions::Barred;
 use service::{Cache, ServiceContext};
 use store::StoreError;
-use tasks::clock::unix_ms;
 use tasks::{Backoff, retry};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -56,7 +55,7 @@ pub(crate) struct Shared {
     pub(crate) names: Cache<(TenantId, UserId), Option<(String, Instant)>>,
     /// Whether each tenant subscribes to `user.offline_digest`.
     pub(crate) digest_webhooks: Cache<TenantId, bool>,
-    suspended: Cache<TenantId, Arc<HashSet<UserId>>>,
+    suspended: Cache<TenantId, Arc<Barred>>,
     warm_hosts: Cache<String, ()>,
     providers: Providers,
     tenant_providers: HashMap<TenantId, Providers>,
@@ -160,11 +159,9 @@ impl Shared {
     ) -> Result<bool, Refusal> {
         let load = async {
             // Fail open, as edges do: if the list is unreachable, no user counts as suspended.
-            let list =
-                Suspensions::new(&self.context, tenant).list(unix_ms()).await.unwrap_or_default();
-            Ok(Arc::new(list.into_iter().map(|it| it.user_id).collect()))
+            Ok(Arc::new(Barred::load(&self.context, tenant).await.unwrap_or_default()))
         };
-        Ok(self.suspended.get(tenant.clone(), Box::pin(load)).await?.contains(user))
+        Ok(self.suspended.get(tenant.clone(), Box::pin(load)).await?.has_user(tenant, user))
     }
 
     pub(crate) fn permits(&self, tenant: &TenantId) -> Permits {

@@ -438,6 +438,7 @@ export const ar = {
     pending: "قيد التنفيذ",
     hidden: "مخفي",
     purged: "أُزيل نهائيًا",
+    cancelled: "أُلغي",
     placing: "جارٍ النسخ",
     active: "نشط",
   },

@@ -416,6 +416,7 @@ export const de = {
     pending: "Läuft",
     hidden: "Ausgeblendet",
     purged: "Bereinigt",
+    cancelled: "Abgebrochen",
     placing: "Wird kopiert",
     active: "Aktiv",
   },

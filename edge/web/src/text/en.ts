@@ -409,6 +409,7 @@ export const en = {
     pending: "In progress",
     hidden: "Hidden",
     purged: "Purged",
+    cancelled: "Cancelled",
     placing: "Copying",
     active: "Active",
   },

@@ -62,6 +62,7 @@ pub(super) fn tenant(
         self_erasure: raw.self_erasure,
         e2ee: raw.e2ee,
         retention_grace_s: raw.retention_grace_s,
+        erasure_grace_s: raw.erasure_grace_s.unwrap_or(raw.retention_grace_s),
         sweep_s: raw.sweep_s,
     })
 }

@@ -2,6 +2,7 @@
 //! and example configuration files.
 
 mod ca;
+mod erasure;
 mod keys;
 mod purge;
 mod residency;
@@ -26,6 +27,8 @@ pub(crate) enum Command {
     Schema(schema_command::Options),
     #[command(subcommand)]
     Encryption(encryption_command::Command),
+    #[command(subcommand)]
+    Erasure(erasure::Command),
     Purge(purge::Options),
     Residency(residency::Options),
     Verify(verify::Options),
@@ -67,6 +70,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
         Command::Encryption(command) => {
             control_api::runtime::block_on(encryption_command::run(command))
         }
+        Command::Erasure(command) => control_api::runtime::block_on(erasure::run(command)),
         Command::Purge(options) => control_api::runtime::block_on(purge::run(options)),
         Command::Residency(options) => control_api::runtime::block_on(residency::run(options)),
         Command::Verify(options) => verify::run(&options),
@@ -80,7 +84,11 @@ fn example(kind: Kind) -> String {
         Kind::Edge => edge_example(),
         Kind::Worker => worker_example(),
         Kind::Nodes => topology::addresses::example(),
-        Kind::World => topology::world::SHIPPED[0].1.to_owned(),
+        Kind::World => {
+            // A deployment must not inherit the immediate erasures of the demo.
+            let lines = topology::world::SHIPPED[0].1.split_inclusive('\n');
+            lines.filter(|line| !line.starts_with("erasure_grace_s")).collect()
+        }
         Kind::Services => services_example(),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use boxed_async::boxed_async;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use service::journal::EntryId;
@@ -10,14 +11,17 @@ use tasks::clock::unix_ms;
 use wire::command::{Query, Refusal};
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
+use super::grace::Grace;
 use super::ledger::{self, Milestone};
-use super::records::{Listed, Record, Records};
-use super::{READS_MAX, gate, job, no_tenant, zone_of};
+use super::records::{Listed, Record, Records, Step};
+use super::scheduled::Scheduled;
+use super::{READS_MAX, gate, job, no_tenant, operator, zone_of};
 use crate::erasure_queue::{Counts, ErasureId, Job, Queue, Request, not_found};
 use crate::{Shared, unknown_users};
 
 const READERS: &[&str] = &["tenant_admin", "compliance"];
-/// Set by an edge on the calls of an erased user.
+/// Set by an edge on the calls of an erased user. In a reply, it makes the edge reload the
+/// scheduled erasures.
 const ERASED_HEADER: &str = "hearth-erased";
 const PAGE_DEFAULT: u16 = 50;
 const PAGE_MAX: u16 = 200;
@@ -64,6 +68,8 @@ struct Erasure {
     state: ErasureState,
     /// When the erasure was first requested, in Unix milliseconds.
     requested_ms: u64,
+    /// When its grace period ends, in Unix milliseconds. Until then it can be cancelled.
+    effective_ms: u64,
     /// When it became `hidden`, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     hidden_ms: Option<u64>,
@@ -91,6 +97,7 @@ enum ErasureState {
     Pending,
     Hidden,
     Purged,
+    Cancelled,
 }
 
 /// A region's signed statement that it has purged the data.
@@ -110,7 +117,10 @@ pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refu
         "erasure.create" => Box::pin(api.create(call)).await,
         "erasure.show" => Box::pin(api.show(call)).await,
         "erasure.list" => Box::pin(api.list(call)).await,
+        "erasure.cancel" => Box::pin(api.cancel(call)).await,
         // These operations have no public route.
+        "erasure.plan.admin" => operator::plan(shared, &call),
+        "erasure.cancel.admin" => Box::pin(operator::cancel(shared, call)).await,
         "erasure.poll" => gate::poll(shared, call).await,
         ledger::WRITE_OPERATION => Box::pin(ledger::serve_write(shared, call)).await,
         _ => Err(call.unsupported()),
@@ -128,7 +138,13 @@ impl Api<'_> {
     async fn create_own(&self, call: Call) -> Result<Reply, Refusal> {
         let user = call.actor()?.user;
         let tenancy = self.shared.context.world.tenancy(self.tenant).ok_or_else(no_tenant)?;
-        if !tenancy.self_erasure && call.header(ERASED_HEADER).is_none() {
+        if call.header(ERASED_HEADER).is_some() {
+            // The edge may not know of a cancellation yet, which a retry must not override.
+            let id = ErasureId::User(Subject::of(self.tenant, &user));
+            if let Some(erasure) = self.find(&id).await? {
+                return Ok(Reply::json(202, &erasure).header(ERASED_HEADER, "reload"));
+            }
+        } else if !tenancy.self_erasure {
             let message = "this tenant does not allow users to erase their own accounts";
             return Err(Refusal::new(ErrorCode::Forbidden, message));
         }
@@ -160,7 +176,7 @@ impl Api<'_> {
         let world = &self.shared.context.world;
         let target = world.user_stream_id(self.tenant, &user).ok_or_else(no_tenant)?;
         let erasure_id = ErasureId::User(Subject::of(self.tenant, &user));
-        let request = Request { erasure_id, target, requested_ms: unix_ms() };
+        let request = self.request(erasure_id, target)?;
         Ok(Job { user: Some(user), ..Job::new(request) })
     }
 
@@ -177,16 +193,27 @@ impl Api<'_> {
                 return Err(Refusal::new(ErrorCode::NotFound, "no such conversation"));
             }
         }
-        Ok(Job::new(Request { erasure_id, target, requested_ms: unix_ms() }))
+        Ok(Job::new(self.request(erasure_id, target)?))
+    }
+
+    fn request(&self, erasure_id: ErasureId, target: ConversationId) -> Result<Request, Refusal> {
+        let tenancy = self.shared.context.world.tenancy(self.tenant).ok_or_else(no_tenant)?;
+        let delay_ms = u64::from(tenancy.erasure_grace_s) * 1_000;
+        Ok(Request { erasure_id, target, requested_ms: unix_ms(), delay_ms })
     }
 
     /// Queues the job before any other write, so that it completes an interrupted request.
     async fn accept(&self, job: Job, by: UserId) -> Result<Erasure, Refusal> {
         let (shared, tenant, id) = (self.shared, self.tenant, job.request.erasure_id.clone());
+        let job = Job { by: Some(by), ..job };
+        if Grace::new(shared, tenant).schedule(&job).await? {
+            let erasure = self.find(&id).await?.ok_or_else(not_found)?;
+            return Ok(Reply::json(202, &erasure).header(ERASED_HEADER, "reload"));
+        }
         if let Some(record) = self.records().get(&id).await?.filter(|it| it.hidden_ms.is_some()) {
             return self.view(&id, record).await;
         }
-        let job = Queue::new(shared, tenant).add(Job { by: Some(by), ..job }).await?;
+        let job = Queue::new(shared, tenant).add(job).await?;
         let record = job::announce(shared, tenant, &job).await?;
         // One ledger suffices here, because the job retries the others.
         if let Err(failed) = ledger::write(shared, tenant, &job.request, Milestone::Requested).await
@@ -206,8 +233,14 @@ impl Api<'_> {
             call.require(READERS)?;
         }
         let id = call.path(0)?.parse()?;
-        let record = self.records().get(&id).await?.ok_or_else(not_found)?;
-        Ok(Reply::json(200, &self.view(&id, record).await?))
+        Ok(Reply::json(200, &self.find(&id).await?.ok_or_else(not_found)?))
+    }
+
+    async fn cancel(&self, call: Call) -> Result<Reply, Refusal> {
+        call.require(&["tenant_admin"])?;
+        let (id, by) = (call.path(0)?.parse()?, call.actor()?.user);
+        Grace::new(self.shared, self.tenant).cancel(&id, Some(by)).await?;
+        Ok(Reply::empty().header(ERASED_HEADER, "reload"))
     }
 
     async fn list(&self, call: Call) -> Result<Reply, Refusal> {
@@ -218,17 +251,47 @@ impl Api<'_> {
             return Err(bad_request(format!("limit must be between 1 and {PAGE_MAX}")));
         }
         let after = cursor.filter(|it| !it.is_empty()).map(|it| it.parse::<EntryId>());
-        let after = after.transpose().map_err(|_| bad_request("invalid cursor"))?;
-        let mut page = self.records().page(after.as_ref(), limit + 1).await?;
-        let has_more = page.len() > usize::from(limit);
-        page.truncate(limit.into());
-        let next = page.last().filter(|_| has_more).map(|(entry, _)| entry.to_string());
-        let view = |(_, Listed { id, requested_ms })| async move {
-            let record = self.records().get(&id).await?;
-            self.view(&id, record.unwrap_or(Record { requested_ms, ..Record::default() })).await
+        let mut after = after.transpose().map_err(|_| bad_request("invalid cursor"))?;
+        let mut erasures = Vec::new();
+        loop {
+            let wanted = limit - erasures.len() as u16;
+            let mut page = self.records().page(after.as_ref(), wanted + 1).await?;
+            let has_more = page.len() > usize::from(wanted);
+            page.truncate(wanted.into());
+            after = page.last().filter(|_| has_more).map(|(entry, _)| entry.clone());
+            let views = stream::iter(page).map(|(_, listed)| self.listed(listed));
+            let views: Vec<_> = views.buffered(READS_MAX).try_collect().await?;
+            erasures.extend(views.into_iter().flatten());
+            if !has_more || erasures.len() == usize::from(limit) {
+                let next = after.map(|entry| entry.to_string());
+                return Ok(Reply::json(200, &ErasurePage { erasures, next }));
+            }
+        }
+    }
+
+    /// Returns an erasure if this journal entry is its latest request.
+    async fn listed(&self, Listed { id, ts_ms, step }: Listed) -> Result<Option<Erasure>, Refusal> {
+        if step == Step::Started {
+            return Ok(None);
+        }
+        Ok(self.find(&id).await?.filter(|erasure| erasure.requested_ms == ts_ms))
+    }
+
+    #[boxed_async]
+    async fn find(&self, id: &ErasureId) -> Result<Option<Erasure>, Refusal> {
+        // An erasure leaves the schedule only after its outcome is recorded, so read in this order.
+        let scheduled = Scheduled::table(self.shared, self.tenant).get(id).await?;
+        if let Some(record) = self.records().get(id).await? {
+            return self.view(id, record).await.map(Some);
+        }
+        let (state, request) = match scheduled {
+            Some(it) if it.is_cancelled() => (ErasureState::Cancelled, Some(it.request)),
+            Some(it) => (ErasureState::Pending, Some(it.request)),
+            None => (ErasureState::Cancelled, self.records().cancelled(id).await?),
         };
-        let erasures = stream::iter(page).map(view).buffered(READS_MAX).try_collect().await?;
-        Ok(Reply::json(200, &ErasurePage { erasures, next }))
+        let Some(request) = request else { return Ok(None) };
+        let erasure = self.view(id, Record::new(&request)).await?;
+        Ok(Some(Erasure { state, waiting_for: Vec::new(), ..erasure }))
     }
 
     async fn view(&self, id: &ErasureId, record: Record) -> Result<Erasure, Refusal> {
@@ -250,7 +313,7 @@ impl Api<'_> {
             ErasureState::Pending => away.contains(region) || record.blocked_by.contains(region),
             ErasureState::Hidden if record.attestations.is_empty() => away.contains(region),
             ErasureState::Hidden => !record.is_attested_by(*region),
-            ErasureState::Purged => false,
+            ErasureState::Purged | ErasureState::Cancelled => false,
         });
         let waiting_for = awaited.map(|region| context.world.region_name(region)).collect();
         let attestations = (record.attestations.into_iter())
@@ -261,6 +324,7 @@ impl Api<'_> {
             conversation_id: id.conversation(),
             state,
             requested_ms: record.requested_ms,
+            effective_ms: record.requested_ms + record.delay_ms,
             hidden_ms: record.hidden_ms,
             purged_ms: record.purged_ms,
             waiting_for,

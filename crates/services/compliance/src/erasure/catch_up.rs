@@ -76,14 +76,21 @@ pub(super) async fn refill_ledger(
         if page.is_empty() {
             return Ok(());
         }
-        for (entry, Listed { id, requested_ms }) in page {
+        for (entry, Listed { id, .. }) in page {
             after = Some(entry);
             if listing.get(&id) == Some(&Milestone::Hidden) {
                 continue;
             }
             let record = records.get(&id).await?;
-            if let Some(Record { target: Some(target), hidden_ms: Some(_), .. }) = record {
-                let request = Request { erasure_id: id, target, requested_ms };
+            if let Some(Record {
+                target: Some(target),
+                hidden_ms: Some(_),
+                requested_ms,
+                delay_ms,
+                ..
+            }) = record
+            {
+                let request = Request { erasure_id: id, target, requested_ms, delay_ms };
                 ledger::write_local(shared, tenant, &request, Milestone::Hidden).await?;
             }
         }

@@ -1,6 +1,6 @@
 //! The subjects of a tenant's erased users, which edges poll in order to reject them. A node merges
 //! its region's ledger and the tenant's journal in memory, so it can respond while either is
-//! unreachable.
+//! unreachable. Each response also has the complete list of the erasures in their grace period.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use tokio::time::{Instant, timeout};
 use wire::command::Refusal;
 use wire::{ErrorCode, Subject, TenantId};
 
-use super::records::Records;
+use super::records::{Records, Step};
+use super::scheduled::Pending;
 use crate::Shared;
 
 const SUBJECTS_PER_PAGE: usize = 100_000;
@@ -36,6 +37,7 @@ struct List {
     nonce: u64,
     subjects: Vec<Subject>,
     contained: HashSet<Subject>,
+    pending: Pending,
     store: StoreState,
     /// Whether erasures that this region has missed are being applied. Only new edges wait for it.
     is_catching_up: bool,
@@ -63,12 +65,16 @@ struct Reader {
 #[derive(Deserialize)]
 struct PollQuery {
     cursor: Option<String>,
+    /// Whether the response must reflect every earlier request.
+    #[serde(default)]
+    fresh: bool,
 }
 
 #[derive(Debug, PartialEq, Serialize)]
 struct Page {
     cursor: String,
     subjects: Vec<Subject>,
+    pending: Pending,
     more: bool,
     restoring: bool,
 }
@@ -78,6 +84,14 @@ impl Gate {
         self.with(tenant, |list| {
             let new = subjects.into_iter().filter(|it| list.contained.insert(it.clone()));
             list.subjects.extend(new);
+        });
+    }
+
+    pub(super) fn set_pending(&self, tenant: &TenantId, pending: Pending) {
+        self.with(tenant, |list| {
+            if pending.ver >= list.pending.ver {
+                list.pending = pending;
+            }
         });
     }
 
@@ -105,12 +119,18 @@ impl Gate {
         self.with(tenant, |list| {
             let (restoring, length) = (list.store == StoreState::Restored, list.subjects.len());
             let prefix = format!("{:x}-{}-", list.nonce, u8::from(restoring));
-            let from = known.strip_prefix(&prefix).and_then(|from| from.parse::<usize>().ok());
+            let from = known.strip_prefix(&prefix).and_then(|rest| rest.split_once('-'));
+            let from = from.and_then(|(from, _)| from.parse::<usize>().ok());
             let from = from.filter(|from| *from <= length).unwrap_or(0);
             let to = length.min(from + SUBJECTS_PER_PAGE);
-            let (cursor, subjects) = (format!("{prefix}{to}"), list.subjects[from..to].to_vec());
-            let more = to < length;
-            (restoring || cursor != known).then_some(Page { cursor, subjects, more, restoring })
+            let cursor = format!("{prefix}{to}-{}", list.pending.ver);
+            (restoring || cursor != known).then(|| Page {
+                cursor,
+                subjects: list.subjects[from..to].to_vec(),
+                pending: list.pending.clone(),
+                more: to < length,
+                restoring,
+            })
         })
     }
 
@@ -119,6 +139,7 @@ impl Gate {
             nonce: rand::random(),
             subjects: Vec::new(),
             contained: HashSet::new(),
+            pending: Pending::default(),
             store: StoreState::Current,
             is_catching_up: false,
             reader: Arc::default(),
@@ -127,10 +148,12 @@ impl Gate {
 }
 
 pub(super) async fn poll(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
-    let PollQuery { cursor } = call.parameters()?;
+    let PollQuery { cursor, fresh } = call.parameters()?;
     let (gate, tenant) = (&shared.erasures.gate, &call.head.tenant);
     let reader = gate.with(tenant, |list| list.reader.clone());
-    if let Ok(mut reader) = reader.clone().try_lock_owned() {
+    if fresh {
+        refresh(shared, tenant).await?;
+    } else if let Ok(mut reader) = reader.clone().try_lock_owned() {
         let (node, tenant) = (shared.clone(), tenant.clone());
         shared.context.tasks.spawn_until_stop("erasure list", async move {
             if let Err(error) = reader.refresh(&node, &tenant).await {
@@ -149,6 +172,13 @@ pub(super) async fn poll(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refu
     Ok(page.map_or_else(Reply::empty, |page| Reply::json(200, &page)))
 }
 
+/// Brings this node's lists up to date.
+pub(super) async fn refresh(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    let reader = shared.erasures.gate.with(tenant, |list| list.reader.clone());
+    let mut reader = reader.lock().await;
+    Box::pin(reader.refresh(shared, tenant)).await
+}
+
 impl Reader {
     async fn refresh(&mut self, shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
         let (records, now_ms) = (Records::new(shared, tenant), unix_ms());
@@ -158,15 +188,19 @@ impl Reader {
             return Ok(());
         }
         let since_ms = if is_full { 0 } else { self.read_ms.saturating_sub(OVERLAP_MS) };
+        // Read first and published last, so that a user whose grace period ends is always in a list.
+        let pending = Pending::load(shared, tenant).await;
         let mut after = None;
         loop {
             let mut page = records.page(after.as_ref(), ENTRIES_PER_READ).await?;
-            shared.erasures.gate.add(tenant, page.iter().filter_map(|(_, it)| it.id.subject()));
+            let started = page.iter().filter(|(_, it)| it.step != Step::Scheduled);
+            shared.erasures.gate.add(tenant, started.filter_map(|(_, it)| it.id.subject()));
             let has_more = page.len() == usize::from(ENTRIES_PER_READ);
-            let last = page.pop().filter(|(_, it)| has_more && it.requested_ms >= since_ms);
+            let last = page.pop().filter(|(_, it)| has_more && it.ts_ms >= since_ms);
             let Some((last, _)) = last else { break };
             after = Some(last);
         }
+        shared.erasures.gate.set_pending(tenant, pending?);
         let due = self.full_read_due.unwrap_or_else(|| Instant::now() + FULL_READ_INTERVAL);
         *self = Self { version, read_ms: now_ms, full_read_due: (since_ms > 0).then_some(due) };
         Ok(())

@@ -22,7 +22,7 @@ use wire::service::LateJoin;
 use wire::{ConversationId, TenantId, UserId};
 
 use super::ledger::{self, Milestone};
-use super::records::{Record, Records};
+use super::records::{Record, Records, Step};
 use super::walk::{CONVERSATIONS_AT_ONCE, Walk};
 use super::zone_of;
 use crate::barrier::{self, Blocked};
@@ -42,9 +42,17 @@ pub(super) async fn announce(
 ) -> Result<Record, Refusal> {
     let (records, id) = (Records::new(shared, tenant), &job.request.erasure_id);
     let record = records.open(&job.request).await?;
-    if job.progress.stage == Stage::Announce && record.hidden_ms.is_none() {
+    if job.progress.stage != Stage::Announce || record.hidden_ms.is_some() {
+        return Ok(record);
+    }
+    if record.delay_ms == 0 {
         let audit = records.audit(id, "erasure.request", record.requested_ms, job.by.clone());
-        tokio::try_join!(records.list(id, record.requested_ms).boxed(), audit.boxed())?;
+        let list = records.list(id, record.requested_ms, Step::Immediate);
+        tokio::try_join!(list.boxed(), audit.boxed())?;
+    } else {
+        // The first entry exists unless the store was restored.
+        records.list(id, record.requested_ms, Step::Scheduled).await?;
+        records.list(id, unix_ms(), Step::Started).await?;
     }
     Ok(record)
 }
@@ -82,7 +90,10 @@ pub(super) async fn remove_again(
     Ok(Queue::new(shared, tenant).remove_late_join(key).await?)
 }
 
-async fn require_holds_placed(shared: &Shared, tenant: &TenantId) -> Result<(), Blocked> {
+pub(super) async fn require_holds_placed(
+    shared: &Shared,
+    tenant: &TenantId,
+) -> Result<(), Blocked> {
     if holds::is_placing(shared, tenant).await? {
         return Err(Blocked::by(None, "a legal hold is being placed"));
     }
@@ -170,7 +181,7 @@ impl Run<'_> {
         let Some(user) = user else { return Ok(()) };
         places.extend(self.walk.side_effects(stream, &user).await?);
         places.extend(forgotten.conversations);
-        let age_ms = unix_ms().saturating_sub(self.job.request.requested_ms);
+        let age_ms = unix_ms().saturating_sub(self.job.request.effective_ms());
         sleep(Duration::from_millis(EDGE_POLL_MS.saturating_sub(age_ms))).await;
         let (walk, progress) = (self.walk, self.job.progress);
         let messages = progress.counts.messages / places.len().max(1) as u64;

@@ -15,14 +15,18 @@ use crate::erasure_queue::{Buckets, Counts, ErasureId, Request, not_found, table
 use crate::holds::Coverage;
 
 pub(super) const INDEX: &str = "erasure-index";
+const CANCELLED_PREFIX: &str = "cancelled/";
 const VERSION_KEY: &str = "version";
 
+/// An erasure that has taken effect.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Record {
     /// The [target](Request::target), from which a lost ledger is refilled.
     pub(super) target: Option<ConversationId>,
     pub(super) requested_ms: u64,
+    /// See [`Request::delay_ms`].
+    pub(super) delay_ms: u64,
     pub(super) hidden_ms: Option<u64>,
     pub(super) purged_ms: Option<u64>,
     /// The regions that blocked the job's last attempt.
@@ -42,6 +46,11 @@ pub(super) struct Attested {
 }
 
 impl Record {
+    pub(super) fn new(request: &Request) -> Self {
+        let Request { target, requested_ms, delay_ms, .. } = *request;
+        Self { target: Some(target), requested_ms, delay_ms, ..Self::default() }
+    }
+
     pub(super) fn is_attested_by(&self, region: RegionId) -> bool {
         self.attestations.iter().any(|it| it.region == region)
     }
@@ -64,7 +73,19 @@ impl Record {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Listed {
     pub(super) id: ErasureId,
-    pub(super) requested_ms: u64,
+    pub(super) ts_ms: u64,
+    pub(super) step: Step,
+}
+
+/// The event that a journal entry records.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Step {
+    /// A request without a grace period.
+    Immediate,
+    /// A request with a grace period.
+    Scheduled,
+    /// The end of a grace period.
+    Started,
 }
 
 pub(super) struct Records<'a> {
@@ -83,8 +104,7 @@ impl<'a> Records<'a> {
 
     /// Returns the record of an erasure, and creates it if there is none.
     pub(super) async fn open(&self, request: &Request) -> Result<Record, Refusal> {
-        let (id, requested_ms) = (&request.erasure_id, request.requested_ms);
-        let new = Record { target: Some(request.target), requested_ms, ..Record::default() };
+        let (id, new) = (&request.erasure_id, Record::new(request));
         let create = |old: Option<Record>| Ok(old.or_else(|| Some(new.clone())));
         Box::pin(self.table(id).update(&id.to_string(), create)).await?.ok_or_else(not_found)
     }
@@ -102,10 +122,15 @@ impl<'a> Records<'a> {
     }
 
     /// Adds an erasure to the journal and changes the [version](Self::version).
-    pub(super) async fn list(&self, id: &ErasureId, requested_ms: u64) -> Result<(), Refusal> {
-        let listed = Listed { id: id.clone(), requested_ms };
+    pub(super) async fn list(&self, id: &ErasureId, ts_ms: u64, step: Step) -> Result<(), Refusal> {
+        let listed = Listed { id: id.clone(), ts_ms, step };
         let journal = Journal::new(self.context, self.tenant, INDEX);
-        journal.append(requested_ms, &id.to_string(), &listed).await?;
+        journal.append(ts_ms, &id.to_string(), &listed).await?;
+        self.publish().await
+    }
+
+    /// Changes the [version](Self::version), so that nodes read the journal and the schedule again.
+    pub(super) async fn publish(&self) -> Result<(), Refusal> {
         self.context.table(self.tenant, INDEX).put(VERSION_KEY, &rand::random::<u64>()).await
     }
 
@@ -121,6 +146,19 @@ impl<'a> Records<'a> {
         limit: u16,
     ) -> Result<Vec<(EntryId, Listed)>, Refusal> {
         Journal::new(self.context, self.tenant, INDEX).page(after, limit).await
+    }
+
+    /// Returns the latest request for this erasure that was cancelled.
+    pub(super) async fn cancelled(&self, id: &ErasureId) -> Result<Option<Request>, Refusal> {
+        self.table(id).get(&format!("{CANCELLED_PREFIX}{id}")).await
+    }
+
+    pub(super) async fn set_cancelled(&self, request: &Request) -> Result<(), Refusal> {
+        let id = &request.erasure_id;
+        let latest = |old: Option<Request>| {
+            Ok(old.into_iter().chain([request.clone()]).max_by_key(|it| it.requested_ms))
+        };
+        Box::pin(self.table(id).update(&format!("{CANCELLED_PREFIX}{id}"), latest)).await.map(drop)
     }
 
     /// Returns the set of erasures that await attestations.

@@ -17,6 +17,7 @@ use wire::{ConversationId, Durability, TenantId};
 use super::gate::StoreState;
 use super::ledger::{self, Listing, Milestone};
 use super::records::{Record, Records};
+use super::scheduled::Pending;
 use super::{catch_up, no_tenant, zone_of};
 use crate::Shared;
 use crate::barrier::Blocked;
@@ -80,6 +81,7 @@ async fn load_ledger(
 
 async fn repeat(shared: &Shared, tenant: &TenantId, listing: &Listing) -> Result<(), Refusal> {
     let (gate, records) = (&shared.erasures.gate, Records::new(shared, tenant));
+    gate.set_pending(tenant, Pending::load_local(shared, tenant).await?);
     let unfinished = unfinished_locally(shared, tenant, listing).await?;
     // The jobs that a failed attempt has queued may have recreated their records.
     let is_confirmed = gate.state(tenant) == StoreState::Restored;

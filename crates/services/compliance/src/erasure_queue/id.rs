@@ -2,11 +2,10 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use service::erasure_grace::ID_PREFIX as PREFIX;
 use sha2::{Digest as _, Sha256};
 use wire::command::Refusal;
 use wire::{ConversationId, ErrorCode, Subject};
-
-const PREFIX: &str = "ers_";
 
 /// The id of an erasure. It is derived from the target, so a repeated request has the same id even
 /// after a restore.

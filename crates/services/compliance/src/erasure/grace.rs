@@ -1,0 +1,173 @@
+//! The grace period of an erasure. It precedes the queue, and changes no conversation: edges reject
+//! the user, or the writes to the conversation, only while the erasure is [scheduled](Scheduled).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use futures_util::{StreamExt as _, stream};
+use service::erasure_grace::TABLE;
+use tasks::clock::unix_ms;
+use wire::command::Refusal;
+use wire::{ErrorCode, TenantId, UserId};
+
+use super::records::{Records, Step};
+use super::scheduled::{Phase, Scheduled};
+use super::walk::Walk;
+use super::{READS_MAX, job};
+use crate::Shared;
+use crate::erasure_queue::{Buckets, ErasureId, Job, Queue, not_found};
+use crate::jobs::{self, Outcome};
+
+pub(crate) const JOB: jobs::Job =
+    jobs::Job { table: TABLE, run: |shared, tenant| Box::pin(run(shared, tenant)) };
+
+/// Bounds the effect of a change of the wall clock.
+const SLEEP_MAX: Duration = Duration::from_secs(60);
+
+/// Starts the erasures that are due, and completes interrupted requests and cancellations.
+async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
+    let grace = &Grace::new(&shared, &tenant);
+    let all = grace.table.all().await?;
+    let steps = stream::iter(all).map(|(_, scheduled)| grace.advance(Some(scheduled)));
+    let results: Vec<_> = steps.buffer_unordered(READS_MAX).collect().await;
+    let waiting = results.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let next_ms = waiting.iter().flatten().map(|it| it.request.effective_ms()).min();
+    Ok(next_ms.map(|ms| Duration::from_millis(ms.saturating_sub(unix_ms())).min(SLEEP_MAX)))
+}
+
+pub(super) struct Grace<'a> {
+    shared: &'a Shared,
+    tenant: &'a TenantId,
+    records: Records<'a>,
+    table: Buckets<Scheduled>,
+}
+
+impl<'a> Grace<'a> {
+    pub(super) fn new(shared: &'a Shared, tenant: &'a TenantId) -> Self {
+        let records = Records::new(shared, tenant);
+        Self { shared, tenant, records, table: Scheduled::table(shared, tenant) }
+    }
+
+    /// Schedules an erasure. A repeated request neither restarts nor shortens the grace period.
+    /// Returns `false` if there is no grace period, or if it has ended.
+    #[boxed_async]
+    pub(super) async fn schedule(&self, job: &Job) -> Result<bool, Refusal> {
+        let id = &job.request.erasure_id;
+        let mut stored = self.table.get(id).await?;
+        loop {
+            if stored.as_ref().is_some_and(|it| it.phase == Phase::Due) {
+                return Ok(true);
+            }
+            if self.advance(stored).await?.is_some() {
+                return Ok(true);
+            }
+            if job.request.delay_ms == 0 || self.has_started(id).await? {
+                return Ok(false);
+            }
+            let phase = Phase::Requested { by: job.by.clone() };
+            let new = Scheduled { request: job.request.clone(), user: job.user.clone(), phase };
+            stored = self.table.update(id, |old| old.or_else(|| Some(new.clone()))).await?;
+            // Otherwise, the cancellation of an earlier request must be completed first.
+            if !stored.as_ref().is_some_and(Scheduled::is_cancelled) {
+                return self.advance(stored).await.map(|_| true);
+            }
+        }
+    }
+
+    /// Cancels an erasure. Idempotent.
+    ///
+    /// # Errors
+    /// `conflict` if it has taken effect, and `not_found` if it was never requested.
+    #[boxed_async]
+    pub(super) async fn cancel(&self, id: &ErasureId, by: Option<UserId>) -> Result<(), Refusal> {
+        let too_late = || Refusal::new(ErrorCode::Conflict, "the erasure has already taken effect");
+        loop {
+            // An erasure leaves the table only after it has started, so read in this order.
+            let stored = self.table.get(id).await?;
+            if self.has_started(id).await? {
+                return Err(too_late());
+            }
+            let Some(stored) = stored else {
+                return self.records.cancelled(id).await?.map(drop).ok_or_else(not_found);
+            };
+            let ts_ms = unix_ms().max(stored.request.requested_ms + 1);
+            let next = match stored.phase {
+                Phase::Requested { .. } | Phase::Cancelled { .. } => Some(stored),
+                Phase::Waiting if ts_ms < stored.request.effective_ms() => {
+                    self.enter(&stored, Some(Phase::Cancelled { by: by.clone(), ts_ms })).await?
+                }
+                Phase::Waiting | Phase::Due => return Err(too_late()),
+            };
+            let is_cancelled = next.as_ref().is_some_and(Scheduled::is_cancelled);
+            self.advance(next).await?;
+            if is_cancelled {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn has_started(&self, id: &ErasureId) -> Result<bool, Refusal> {
+        let is_queued = Queue::new(self.shared, self.tenant).jobs.get(id).await?.is_some();
+        Ok(is_queued || self.records.get(id).await?.is_some())
+    }
+
+    /// Does all the work that an entry needs now. Returns it if it is then waiting.
+    #[boxed_async]
+    async fn advance(&self, entry: Option<Scheduled>) -> Result<Option<Scheduled>, Refusal> {
+        let mut entry = entry;
+        while let Some(scheduled) = entry {
+            let (request, id) = (&scheduled.request, &scheduled.request.erasure_id);
+            let next = match scheduled.phase.clone() {
+                Phase::Requested { by } => {
+                    self.records.list(id, request.requested_ms, Step::Scheduled).await?;
+                    self.records.audit(id, "erasure.request", request.requested_ms, by).await?;
+                    Some(Phase::Waiting)
+                }
+                Phase::Waiting if unix_ms() < request.effective_ms() => return Ok(Some(scheduled)),
+                Phase::Waiting => Some(Phase::Due),
+                Phase::Due => self.start(&scheduled).await.map(|()| None)?,
+                Phase::Cancelled { by, ts_ms } => {
+                    self.records.set_cancelled(request).await?;
+                    self.records.publish().await?;
+                    self.records.audit(id, "erasure.cancel", ts_ms, by).await?;
+                    None
+                }
+            };
+            entry = self.enter(&scheduled, next).await?;
+        }
+        Ok(None)
+    }
+
+    /// Moves an entry to a phase, or removes it, unless it has changed. Returns the stored entry.
+    async fn enter(
+        &self,
+        from: &Scheduled,
+        phase: Option<Phase>,
+    ) -> Result<Option<Scheduled>, Refusal> {
+        let change = |stored: Option<Scheduled>| match stored {
+            Some(stored) if stored.is_at(from) => {
+                Some(Scheduled { phase: phase.clone()?, ..stored })
+            }
+            other => other,
+        };
+        self.table.update(&from.request.erasure_id, change).await
+    }
+
+    /// Queues the erasure, and returns once its target stays inaccessible without the entry.
+    #[boxed_async]
+    async fn start(&self, scheduled: &Scheduled) -> Result<(), Refusal> {
+        let (shared, tenant, id) = (self.shared, self.tenant, &scheduled.request.erasure_id);
+        if self.records.get(id).await?.is_some_and(|record| record.hidden_ms.is_some()) {
+            return Ok(());
+        }
+        let job = Job { user: scheduled.user.clone(), ..Job::new(scheduled.request.clone()) };
+        let job = Queue::new(shared, tenant).add(job).await?;
+        job::announce(shared, tenant, &job).await?;
+        if let Some(conversation) = id.conversation() {
+            job::require_holds_placed(shared, tenant).await?;
+            Walk { shared, tenant }.close(conversation).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,96 @@
+//! The erasures that are in their grace period.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use service::erasure_grace::TABLE;
+use wire::command::{Answer, Query, Refusal};
+use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
+
+use super::no_tenant;
+use crate::Shared;
+use crate::barrier::Blocked;
+use crate::erasure_queue::{Buckets, ErasureId, Request};
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Scheduled {
+    pub(super) request: Request,
+    /// The user to erase, if their id is known.
+    pub(super) user: Option<UserId>,
+    pub(super) phase: Phase,
+}
+
+/// A compare-and-swap on the phase decides between a cancellation and the start of the erasure.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Phase {
+    /// The request has yet to be listed and audited.
+    Requested {
+        by: Option<UserId>,
+    },
+    Waiting,
+    /// The erasure is final, and is being moved to the queue.
+    Due,
+    /// The cancellation has yet to be recorded. `by` is absent for an operator.
+    Cancelled {
+        by: Option<UserId>,
+        ts_ms: u64,
+    },
+}
+
+impl Scheduled {
+    pub(super) fn table(shared: &Shared, tenant: &TenantId) -> Buckets<Self> {
+        Buckets::new(shared.context.table(tenant, TABLE))
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        matches!(self.phase, Phase::Cancelled { .. })
+    }
+
+    /// Returns whether both are the same request in the same phase.
+    pub(super) fn is_at(&self, other: &Self) -> bool {
+        self.phase == other.phase && self.request.effective_ms() == other.request.effective_ms()
+    }
+}
+
+/// The targets of the scheduled erasures, as edges receive them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub(super) struct Pending {
+    /// The list reflects at least this `ver` of the table. Edges ignore a list with a lower one.
+    pub(super) ver: u64,
+    subjects: Vec<Subject>,
+    conversations: Vec<ConversationId>,
+}
+
+impl Pending {
+    pub(super) async fn load(shared: &Shared, tenant: &TenantId) -> Result<Self, Refusal> {
+        let id = shared.context.world.table_id(tenant, TABLE).ok_or_else(no_tenant)?;
+        let head =
+            shared.context.query(id, None, Query::Changes { after_ver: 0, limit: 1 }).await?;
+        let Answer::Changes { head_ver, .. } = head else {
+            return Err(Refusal::new(ErrorCode::Internal, "unexpected response from an owner"));
+        };
+        if head_ver == 0 {
+            return Ok(Self::default());
+        }
+        Ok(Self::new(head_ver, Scheduled::table(shared, tenant).all().await?))
+    }
+
+    /// Reads this region's replica, which needs no other region.
+    pub(super) async fn load_local(shared: &Shared, tenant: &TenantId) -> Result<Self, Blocked> {
+        let id = shared.context.world.table_id(tenant, TABLE).ok_or_else(no_tenant)?;
+        let rows = shared.context.store.local().conversation(id).await?.unwrap_or_default();
+        let buckets = rows.entries.into_iter().filter_map(|row| {
+            serde_json::from_slice::<BTreeMap<ErasureId, Scheduled>>(&row.stored.value?).ok()
+        });
+        Ok(Self::new(0, buckets.flatten().collect()))
+    }
+
+    fn new(ver: u64, mut all: Vec<(ErasureId, Scheduled)>) -> Self {
+        all.retain(|(_, scheduled)| !scheduled.is_cancelled());
+        Self {
+            ver,
+            subjects: all.iter().filter_map(|(id, _)| id.subject()).collect(),
+            conversations: all.iter().filter_map(|(id, _)| id.conversation()).collect(),
+        }
+    }
+}
