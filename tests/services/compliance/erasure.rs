@@ -287,6 +287,31 @@ async fn an_erasure_deletes_at_once_but_waits_for_a_region_that_is_away() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
+async fn a_join_during_an_erasure_does_not_lower_its_count() {
+    let mesh = Mesh::in_world(&small_world());
+    let (user, admin) = users(&mesh);
+    let id = group(&admin, json!({"name": "again", "members": [USER]})).await;
+    send(&user, &id, "1", json!({"body": TEXT})).await;
+    eventually("the group in the inbox", || async {
+        user.get("/v1/inbox").await.to_string().contains(&id).then_some(())
+    })
+    .await;
+    // The erasure cannot count while a region is away.
+    mesh.run_ok(&["region", "kill", AP]);
+    let erasure = request(&admin, json!({"user_id": USER})).await;
+    let view = format!("/v1/groups/{id}");
+    let is_removed =
+        || async { (!admin.get(&view).await["members"].to_string().contains(USER)).then_some(()) };
+    eventually("the removal", is_removed).await;
+    admin.request_ok("POST", &format!("{view}/members"), json!({"add": [USER]})).await;
+    eventually("the second removal", is_removed).await;
+    mesh.run_ok(&["region", "restore", AP]);
+    let erasure = until_state(&admin, &erasure, "hidden").await;
+    assert_eq!(erasure["counts"], json!({"conversations": 1, "messages": 1}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
 async fn a_mesh_that_starts_from_a_backup_erases_again_before_it_serves() {
     let (mut mesh, mut scenario) = planted().await;
     let doomed = group(&scenario.admin, json!({"name": GROUP_MARKERS[0], "members": []})).await;

@@ -123,6 +123,10 @@ impl Queue {
         self.table.list(&LateJoin::prefix(subject)).await
     }
 
+    pub(crate) async fn has_late_join(&self, key: &str) -> Result<bool, Refusal> {
+        Ok(self.table.get::<IgnoredAny>(key).await?.is_some())
+    }
+
     pub(crate) async fn remove_late_join(&self, key: &str) -> Result<(), Refusal> {
         self.table.delete(key).await
     }

@@ -19,7 +19,7 @@ use tasks::clock::unix_ms;
 use tokio::time::{Instant, sleep, timeout};
 use wire::command::{Refusal, ScrubTarget};
 use wire::service::LateJoin;
-use wire::{ConversationId, TenantId, UserId};
+use wire::{ConversationId, Subject, TenantId, UserId};
 
 use super::ledger::{self, Milestone};
 use super::records::{Record, Records, Step};
@@ -81,13 +81,22 @@ pub(super) async fn remove_again(
     key: &str,
     LateJoin { user, conversation }: &LateJoin,
 ) -> Result<(), Blocked> {
+    let (queue, subject) = (Queue::new(shared, tenant), Subject::of(tenant, user));
+    if !queue.has_late_join(key).await? {
+        return Ok(());
+    }
     require_holds_placed(shared, tenant).await?;
     let walk = Walk { shared, tenant };
     if !ignores_late_joins() {
         walk.scrub(*conversation, ScrubTarget::Contributions(user.clone())).await?;
+        // The job counts the messages by their sender, so the id must stay until it has.
+        let job = queue.jobs.get(&ErasureId::User(subject)).await?;
+        if job.is_some_and(|job| job.progress.stage <= Stage::Delete) {
+            return Err(Blocked::by(None, "the erasure has not counted the messages yet"));
+        }
         walk.scrub(*conversation, ScrubTarget::User(user.clone())).await?;
     }
-    Ok(Queue::new(shared, tenant).remove_late_join(key).await?)
+    Ok(queue.remove_late_join(key).await?)
 }
 
 pub(super) async fn require_holds_placed(
