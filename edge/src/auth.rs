@@ -76,7 +76,7 @@ impl Auth {
     pub(crate) async fn check_account(self: &Arc<Self>, actor: &Actor) -> Result<(), Refusal> {
         let Actor { tenant, user, .. } = actor;
         // A tenant's first requests wait for both lists.
-        let (erasure, suspension) = join(
+        let (erasure, _) = join(
             self.check_erasure(tenant, Some(user)),
             suspension_poll::check(self, tenant, user),
         )
@@ -85,7 +85,8 @@ impl Auth {
         if actor.user.is_bot() {
             Box::pin(self.bots.check(actor)).await?;
         }
-        suspension
+        // The list may have changed while the request waited for the end of a restore.
+        suspension_poll::check(self, tenant, user).await
     }
 
     /// Reports the token's roles to the service that acts on them while the user is away.

@@ -49,7 +49,7 @@ pub(super) async fn check(
         let first = || Box::pin(poll(auth, tenant, &suspended, None, FIRST_TIMEOUT));
         suspended.first_poll.get_or_init(first).await;
     }
-    suspended.check(user, unix_ms())
+    suspended.check(tenant, user, unix_ms())
 }
 
 /// Like [`check`], but first fetches the list if it has changed since the last poll.
@@ -63,10 +63,10 @@ pub(super) async fn check_now(
         let fetch = fetch(auth, tenant, Some(cached.version()));
         // The list is not cached here, because it could overwrite the result of a later poll.
         if let Ok(Ok(Some(list))) = tokio::time::timeout(FIRST_TIMEOUT, fetch).await {
-            return list.check(user, unix_ms());
+            return list.check(tenant, user, unix_ms());
         }
     }
-    cached.check(user, unix_ms())
+    cached.check(tenant, user, unix_ms())
 }
 
 fn start_polling(auth: &Arc<Auth>, tenant: &TenantId) -> Arc<TenantSuspensions> {
@@ -118,7 +118,7 @@ async fn poll(
 /// Closes the session of a suspended user. A closing session reads no more frames, so sends need no
 /// separate check.
 pub(super) fn end_if_suspended(suspended: &TenantSuspensions, session: &Session) {
-    if let Err(refusal) = suspended.check(&session.actor.user, unix_ms()) {
+    if let Err(refusal) = suspended.check(&session.actor.tenant, &session.actor.user, unix_ms()) {
         session.outbox.respond(frame::error(Echo::default(), refusal));
         session.outbox.close(SUSPENDED);
     }

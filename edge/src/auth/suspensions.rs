@@ -8,7 +8,7 @@ use parking_lot::RwLock;
 use serde::Deserialize;
 use tokio::sync::OnceCell;
 use wire::command::Refusal;
-use wire::{ErrorCode, TenantId, UserId};
+use wire::{ErrorCode, Subject, TenantId, UserId};
 
 /// Each entry has a task that polls it.
 #[derive(Default)]
@@ -82,15 +82,34 @@ impl TenantSuspensions {
     }
 
     /// Checks a user. Timed suspensions expire here, without a poll.
-    pub(super) fn check(&self, user: &UserId, now_ms: u64) -> Result<(), Refusal> {
-        self.list.read().check(user, now_ms)
+    pub(super) fn check(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
+        self.list.read().check(tenant, user, now_ms)
     }
 }
 
 impl List {
     /// See [`TenantSuspensions::check`].
-    pub(super) fn check(&self, user: &UserId, now_ms: u64) -> Result<(), Refusal> {
-        match self.users.get(user).filter(|it| it.until_ms.is_none_or(|ms| now_ms < ms)) {
+    pub(super) fn check(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
+        if self.users.is_empty() {
+            return Ok(());
+        }
+        // A restore lists a user by subject if its backup does not have their id.
+        let by_subject = || {
+            let placeholder = format!("{}{}", UserId::ERASED, Subject::of(tenant, user));
+            self.users.get(&UserId::new(placeholder).ok()?)
+        };
+        let suspension = self.users.get(user).or_else(by_subject);
+        match suspension.filter(|it| it.until_ms.is_none_or(|ms| now_ms < ms)) {
             Some(Suspension { reason, .. }) => {
                 Err(Refusal::new(ErrorCode::Forbidden, format!("you are suspended: {reason}")))
             }

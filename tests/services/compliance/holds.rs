@@ -3,6 +3,7 @@
 mod erasures;
 mod object_lock;
 mod outages;
+mod restores;
 mod takeouts;
 mod unknown_users;
 

@@ -250,24 +250,33 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
     }
     if let Some(origin) = chosen.iter().find_map(|backup| backup.copied_from()) {
         out::note(format_args!(
-            "hearth: this backup was copied from {origin}. Erasures and restores since then are \
+            "hearth: this backup was copied from {origin}. Decisions and restores since then are \
              known only if it is still there; see docs/guides/backup.md#eras"
         ));
     }
-    if let Some(file) = &mesh.config {
+    let repeated = if let Some(file) = &mesh.config {
         let deployment = Box::pin(Deployment::connect(file)).await?;
-        Box::pin(deployment.restore(&chosen, era)).await?;
+        Box::pin(deployment.restore(&chosen, era)).await?
     } else {
         let services = Services::read(mesh.services.as_deref())?;
-        Box::pin(backups::restore(&mesh.data.path()?, services, &chosen, era)).await?;
+        Box::pin(backups::restore(&mesh.data.path()?, services, &chosen, era)).await?
+    };
+    for backup in &chosen {
+        let mut summary = backup.manifest().summary();
+        summary.repeated = repeated.get(&summary.zone).cloned().unwrap_or_default();
+        print("restored", &summary, selection.source.json)?;
+        if !selection.source.json && !summary.repeated.is_empty() {
+            let counts = summary.repeated.iter().map(|(kind, count)| format!("{count} {kind}"));
+            let counts = Vec::from_iter(counts).join(", ").replace('_', " ");
+            out::line(format!("  later decisions, repeated when the nodes start: {counts}"))?;
+        }
     }
     out::note(
         "hearth: the restored mesh writes nothing to these backups, not even its erasures. If it \
          replaces the original, run `hearth backup create` now to take the destination over. Do \
          not do that in a drill",
     );
-    let json = selection.source.json;
-    chosen.iter().try_for_each(|backup| print("restored", &backup.manifest().summary(), json))
+    Ok(())
 }
 
 async fn prune(options: Prune) -> anyhow::Result<()> {

@@ -6,8 +6,8 @@
 //! | `ZONE/ledger/` | a mirror of the erasure ledger |
 //! | `ZONE/spares/` | a second copy of the markers and entries that were written between backups |
 //!
-//! None is ever pruned. A backup lists the keys that exist at its time, and later ones have a
-//! spare, so that verification detects their loss.
+//! Claims, eras and erasures are never pruned. A backup lists those that exist at its time, and later
+//! ones have a spare, so that verification detects their loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,13 @@ use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use compliance::backup_owner::Identity;
 use compliance::ledger_mirror::{self, SPARES};
+use compliance::decisions::Counts;
 use conversation::restore::next_era;
 use object_store::ObjectStoreExt as _;
 use objects::Path;
 use wire::{Era, Restore};
 
+use crate::decisions::{self, Decisions};
 use crate::manifest::{self, Backup};
 use crate::owner;
 use crate::repository::{Location, Repository};
@@ -36,6 +38,7 @@ const UNKNOWN_TIME: &str = "unknown";
 
 pub(crate) struct Fork {
     restore: Restore,
+    decisions: Decisions,
     erasures: BTreeMap<String, Bytes>,
 }
 
@@ -55,7 +58,7 @@ pub(crate) async fn on_backup(
     for (key, entry) in unmirrored(zone, repository).await? {
         repository.put(&key, entry).await?;
     }
-    Ok(())
+    Box::pin(decisions::on_backup(zone, repository)).await
 }
 
 async fn repair_from_spares(repository: &Repository) -> anyhow::Result<()> {
@@ -107,20 +110,30 @@ pub(crate) async fn prepare(
     if let Some(original) = &original {
         read_missing(original, &mut erasures).await?;
     }
+    let decisions = Box::pin(Decisions::read(zone, backup, original.as_ref())).await?;
     ensure!(
-        erasures.is_empty() || !zone.ledgers.is_empty(),
-        "the erasures of zone {} must be repeated, but no ledger is accessible: enable the \
+        (erasures.is_empty() && decisions.is_empty()) || !zone.ledgers.is_empty(),
+        "the decisions of zone {} must be repeated, but no ledger is accessible: enable the \
          compliance service, and configure its buckets",
         zone.zone.name
     );
-    Ok(Fork { restore: reserve_era(backup, original.as_ref(), era_min).await?, erasures })
+    Ok(Fork {
+        restore: reserve_era(backup, original.as_ref(), era_min).await?,
+        decisions,
+        erasures,
+    })
 }
 
 /// Adds the mirrored erasures to the ledgers, which starting nodes replay, and records the era.
-pub(crate) async fn finish(zone: &ZoneAccess, backup: &Backup, fork: Fork) -> anyhow::Result<()> {
-    let Fork { restore, mut erasures } = fork;
+pub(crate) async fn finish(
+    zone: &ZoneAccess,
+    backup: &Backup,
+    fork: Fork,
+) -> anyhow::Result<Counts> {
+    let Fork { restore, decisions, mut erasures } = fork;
     // A ledger that has survived may have entries that the mirror and the other regions lack.
     erasures.extend(unmirrored(zone, &backup.repository).await?);
+    let repeated = Box::pin(decisions.restore(zone, backup, restore.era, &erasures)).await?;
     // A pending erasure may have hidden its data already. Nodes withhold a tenant until every
     // erasure that their ledger lists as hidden is hidden again.
     for (key, entry) in erasures.clone() {
@@ -134,7 +147,8 @@ pub(crate) async fn finish(zone: &ZoneAccess, backup: &Backup, fork: Fork) -> an
         }
     }
     owner::start_incarnation(zone, backup.manifest().writer.lineage, restore.era).await?;
-    Ok(retry(|| store::restore::record(&*zone.raw, zone.zone.id, restore)).await?)
+    retry(|| store::restore::record(&*zone.raw, zone.zone.id, restore)).await?;
+    Ok(repeated)
 }
 
 /// Returns the entries of the mirrored ledger by key.
@@ -156,6 +170,7 @@ pub async fn read_mirror(backup: &Backup) -> anyhow::Result<BTreeMap<String, Byt
     while let Some(key) = required.next::<String>().await? {
         ensure!(present.contains(&key), "{} is missing", repository.describe(&key));
     }
+    Box::pin(decisions::verify(backup)).await?;
     let mut erasures = BTreeMap::new();
     read_missing(repository, &mut erasures).await.map(|()| erasures)
 }

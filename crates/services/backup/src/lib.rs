@@ -16,12 +16,14 @@
 //! | `inventory` | tracks the files that a complete backup must have |
 //! | `create`, `prune`, `restore` | the commands |
 //! | `fork` | raises the epochs of a restored zone, and preserves its erasure ledger |
+//! | `decisions` | mirrors, expires and restores the other decisions in the ledger |
 //! | [`status`] | records backups and restores in the zone's store |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod create;
 mod cut;
+mod decisions;
 mod files;
 mod fork;
 mod inventory;
@@ -40,7 +42,7 @@ pub use fork::read_mirror;
 pub use manifest::{Backup, Manifest, Settings, Summary, list};
 pub use prune::prune;
 pub use repository::{Location, Repository};
-pub use restore::restore;
+pub use restore::{Repeated, restore};
 pub use segment::Check;
 pub use zone::{Place, ZoneAccess};
 

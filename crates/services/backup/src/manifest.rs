@@ -89,6 +89,9 @@ pub struct Summary {
     /// The size of this backup without the earlier ones that it extends.
     pub bytes: u64,
     pub incremental: bool,
+    /// After a restore, the number of later decisions of each kind.
+    #[serde(default, skip_serializing_if = "compliance::decisions::Counts::is_empty")]
+    pub repeated: compliance::decisions::Counts,
     pub created_ms: u64,
     /// See [`Manifest::missing`].
     pub complete: bool,
@@ -102,6 +105,7 @@ impl Manifest {
         let segments: u64 = self.segments().map(|segment| segment.bytes).sum();
         Summary {
             backup_id: self.id.clone(),
+            repeated: compliance::decisions::Counts::new(),
             zone: self.zone.clone(),
             bytes: segments + self.encode().len() as u64,
             incremental: self.parent.is_some(),

@@ -195,6 +195,11 @@ impl Repository {
         Ok(names)
     }
 
+    pub(crate) async fn delete(&self, key: &str) -> anyhow::Result<()> {
+        let deleted = self.storage.delete(&self.path(key)?).await;
+        deleted.with_context(|| format!("cannot delete {}", self.describe(key)))
+    }
+
     pub(crate) async fn delete_backup(&self, id: &str) -> anyhow::Result<()> {
         let dir = format!("{BACKUPS}/{id}");
         let deleted = self.storage.delete_under(&self.path(&dir)?).await;

@@ -1,6 +1,8 @@
 //! Restores backups into empty zones. Every write is idempotent, so repeating an interrupted
 //! restore completes it.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -11,13 +13,16 @@ use crate::status::{self, Phase};
 use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
 use crate::{files, fork, logs};
 
+/// For each restored zone, the numbers of the later decisions that its nodes will repeat.
+pub type Repeated = BTreeMap<String, compliance::decisions::Counts>;
+
 /// Restores each zone from its backup. `era` is a lower bound for the new range of epochs.
-/// Returns `false` if an earlier call has already restored them all.
+/// The result omits the zones that an earlier call has already restored.
 ///
 /// # Errors
 /// Fails before writing anything if a zone is not empty or does not match its backup. After a later
 /// error or a cancellation, nodes refuse to start until the restore has been repeated.
-pub async fn restore(zones: &[(ZoneAccess, &Backup)], era: Option<u8>) -> anyhow::Result<bool> {
+pub async fn restore(zones: &[(ZoneAccess, &Backup)], era: Option<u8>) -> anyhow::Result<Repeated> {
     let mut pending = Vec::new();
     for (zone, backup) in zones {
         let (state, context) = (backup.state().await?, || format!("zone {}", zone.zone.name));
@@ -29,9 +34,6 @@ pub async fn restore(zones: &[(ZoneAccess, &Backup)], era: Option<u8>) -> anyhow
         }
         pending.push((zone, *backup, state));
     }
-    if pending.is_empty() {
-        return Ok(false);
-    }
     let mut forks = Vec::new();
     for (zone, backup, _) in &pending {
         forks.push(Box::pin(fork::prepare(zone, backup, era)).await?);
@@ -39,17 +41,19 @@ pub async fn restore(zones: &[(ZoneAccess, &Backup)], era: Option<u8>) -> anyhow
     for (zone, backup, _) in &pending {
         status::set_restore_phase(zone, backup, Phase::Started).await?;
     }
+    let mut repeated = Repeated::new();
     for ((zone, backup, state), fork) in pending.into_iter().zip(forks) {
         let restored = async {
             Box::pin(write(zone, backup, state)).await?;
-            Box::pin(fork::finish(zone, backup, fork)).await?;
+            let counts = Box::pin(fork::finish(zone, backup, fork)).await?;
+            repeated.insert(zone.zone.name.clone(), counts);
             anyhow::Ok(status::set_restore_phase(zone, backup, Phase::Finished).await?)
         };
         restored.await.with_context(|| {
             format!("zone {} is partly restored; fix the cause and try again", zone.zone.name)
         })?;
     }
-    Ok(true)
+    Ok(repeated)
 }
 
 fn check_match(zone: &ZoneAccess, backup: &Backup, state: &State) -> anyhow::Result<()> {

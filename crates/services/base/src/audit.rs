@@ -15,7 +15,8 @@ use crate::journal::{EntryId, Journal};
 pub const JOURNAL: &str = "audit";
 
 /// The nouns of the actions that only the role `compliance` may see.
-const RESTRICTED: [&str; 5] = ["erasure", "retention", "legal_hold", "takeout", "residency"];
+const RESTRICTED: [&str; 6] =
+    ["erasure", "retention", "legal_hold", "takeout", "residency", "mesh"];
 
 /// An entry in a tenant's audit stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]

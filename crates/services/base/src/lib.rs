@@ -8,6 +8,7 @@
 //! | [`cache`] | a short-lived in-memory cache of that state |
 //! | [`journal`] | a list of entries that spans several tables |
 //! | [`audit`] | a tenant's audit log |
+//! | [`decisions`] | the decisions that a restore must not undo |
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
 //! | [`erasure_grace`] | the users and conversations whose erasure can still be cancelled |
 //! | [`legal_holds`] | delays the removal of files until legal holds have copied them |
@@ -27,6 +28,7 @@ pub mod audit;
 pub mod cache;
 pub mod call;
 pub mod context;
+pub mod decisions;
 mod edges;
 pub mod egress;
 pub mod erasure_grace;

@@ -31,6 +31,19 @@ pub struct Suspension {
 }
 
 impl Suspension {
+    /// Returns the reserved id under which a restore suspends a user whom its backup does not know.
+    #[must_use]
+    pub fn placeholder(subject: &Subject) -> UserId {
+        UserId::new(format!("{}{subject}", UserId::ERASED)).expect("a short ASCII id is valid")
+    }
+
+    /// Returns the subject of a user id or of a [placeholder](Self::placeholder).
+    #[must_use]
+    pub fn subject_of(tenant: &TenantId, user: &UserId) -> Subject {
+        let named = user.as_str().strip_prefix(UserId::ERASED).and_then(|it| it.parse().ok());
+        named.unwrap_or_else(|| Subject::of(tenant, user))
+    }
+
     #[must_use]
     pub fn is_in_force(&self, now_ms: u64) -> bool {
         self.until_ms.is_none_or(|until_ms| now_ms < until_ms)
@@ -51,7 +64,7 @@ impl Barred {
         let suspended = suspensions.list(tasks::clock::unix_ms());
         let (suspended, erasing) = tokio::try_join!(suspended, Targets::load(context, tenant))?;
         let Targets { mut users, conversations } = erasing;
-        users.extend(suspended.iter().map(|it| Subject::of(tenant, &it.user_id)));
+        users.extend(suspended.iter().map(|it| Suspension::subject_of(tenant, &it.user_id)));
         Ok(Self { users, conversations })
     }
 
@@ -67,12 +80,15 @@ impl Barred {
 }
 
 /// A tenant's list of suspensions. Its methods return the same errors as those of [`Table`].
-pub struct Suspensions(Table);
+pub struct Suspensions {
+    table: Table,
+    tenant: TenantId,
+}
 
 impl Suspensions {
     #[must_use]
     pub fn new(context: &ServiceContext, tenant: &TenantId) -> Self {
-        Self(context.table(tenant, "suspensions"))
+        Self { table: context.table(tenant, "suspensions"), tenant: tenant.clone() }
     }
 
     pub async fn suspend(&self, suspension: &Suspension) -> Result<(), Refusal> {
@@ -90,12 +106,12 @@ impl Suspensions {
                 if it.by == *user { Suspension { by: UserId::erased(), ..it } } else { it }
             }))
         };
-        let all = self.0.list::<Suspension>(USER_PREFIX).await?;
+        let all = self.table.list::<Suspension>(USER_PREFIX).await?;
         for (key, suspension) in all {
-            if suspension.user_id == *user {
+            if suspension.user_id == *user || suspension.user_id == self.placeholder_of(user) {
                 self.lift(user).await?;
             } else if suspension.by == *user {
-                Box::pin(self.0.update(&key, anonymize)).await?;
+                Box::pin(self.table.update(&key, anonymize)).await?;
             }
         }
         Ok(())
@@ -103,19 +119,25 @@ impl Suspensions {
 
     /// Returns the suspensions that are in force, ordered by user id.
     pub async fn list(&self, now_ms: u64) -> Result<Vec<Suspension>, Refusal> {
-        let all = self.0.list::<Suspension>(USER_PREFIX).await?.into_iter();
+        let all = self.table.list::<Suspension>(USER_PREFIX).await?.into_iter();
         Ok(all.map(|(_, it)| it).filter(|it| it.is_in_force(now_ms)).collect())
     }
 
     /// Returns a value that changes after every change to the list, or 0 before the first change.
     /// Read it before reading the list.
     pub async fn version(&self) -> Result<u64, Refusal> {
-        Ok(self.0.get(VERSION_KEY).await?.unwrap_or(0))
+        Ok(self.table.get(VERSION_KEY).await?.unwrap_or(0))
+    }
+
+    fn placeholder_of(&self, user: &UserId) -> UserId {
+        Suspension::placeholder(&Subject::of(&self.tenant, user))
     }
 
     async fn replace(&self, user: &UserId, new: Option<&Suspension>) -> Result<(), Refusal> {
         let key = format!("{USER_PREFIX}{user}");
-        Box::pin(self.0.update::<Suspension>(&key, |_| Ok(new.cloned()))).await?;
-        self.0.put(VERSION_KEY, &rand::random::<u64>()).await
+        Box::pin(self.table.update::<Suspension>(&key, |_| Ok(new.cloned()))).await?;
+        let placeholder = format!("{USER_PREFIX}{}", self.placeholder_of(user));
+        Box::pin(self.table.update::<Suspension>(&placeholder, |_| Ok(None))).await?;
+        self.table.put(VERSION_KEY, &rand::random::<u64>()).await
     }
 }

@@ -18,6 +18,7 @@ impl Handler for Api {
         match call.operation().split('.').next().unwrap_or_default() {
             "retention" => Box::pin(crate::retention::call(shared, call)).await,
             "erasure" => Box::pin(crate::erasure::call(shared, call)).await,
+            "decisions" => Box::pin(crate::decisions::call(shared, call)).await,
             "holds" => Box::pin(crate::holds::call(shared, call)).await,
             "takeout" => Box::pin(crate::takeout::call(shared, call)).await,
             "audit" => Box::pin(crate::audit::call(shared, call)).await,

@@ -37,17 +37,16 @@ use service::pools::Pacer;
 use tokio::time::{Instant, sleep};
 use topology::world::Zone;
 use wire::command::Refusal;
-use wire::{ErrorCode, RegionId, TenantId, ZoneId};
+use wire::{ConversationId, ErrorCode, RegionId, TenantId, UserId, ZoneId};
 
 pub(crate) use self::api::call;
 #[cfg(feature = "schema")]
 pub(crate) use self::api::{CreateErasure, ErasurePage};
-pub(crate) use self::grace::JOB as GRACE_JOB;
+pub(crate) use self::grace::{Grace, JOB as GRACE_JOB};
 use self::records::{Attested, Records};
-pub(crate) use self::restore::start;
+pub(crate) use self::restore::{requeue_lost, start, withhold};
 pub(crate) use self::runner::JOB;
 use crate::Shared;
-use crate::archive::Archives;
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Queue};
 
@@ -57,17 +56,16 @@ const LATE_JOINS_WAIT: Duration = Duration::from_secs(10);
 
 /// The erasure state of one node.
 pub(crate) struct Erasures {
-    ledgers: Archives,
     gate: gate::Gate,
     pacer: Pacer<()>,
     /// Lets concurrent jobs share one barrier.
     barriers: Cache<ZoneId, Result<(), Blocked>>,
 }
 
-impl Erasures {
-    pub(crate) fn new(ledgers: Archives) -> Self {
+impl Default for Erasures {
+    fn default() -> Self {
         let barriers = Cache::new(usize::MAX, Duration::ZERO);
-        Self { ledgers, gate: gate::Gate::default(), pacer: Pacer::new(Duration::ZERO), barriers }
+        Self { gate: gate::Gate::default(), pacer: Pacer::new(Duration::ZERO), barriers }
     }
 }
 
@@ -116,6 +114,15 @@ pub(crate) async fn attest(
         Some(purged_ms) => records.retire(id, purged_ms).await,
         None => Ok(()),
     }
+}
+
+/// Returns the user of a stream, if the store has any trace of them.
+pub(crate) async fn user_of(
+    shared: &Shared,
+    tenant: &TenantId,
+    stream: ConversationId,
+) -> Result<Option<UserId>, Refusal> {
+    Ok(Box::pin(walk::Walk { shared, tenant }.user_of(stream)).await?)
 }
 
 fn zone_of<'a>(shared: &'a Shared, tenant: &TenantId) -> Result<&'a Zone, Refusal> {

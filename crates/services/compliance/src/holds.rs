@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`api`] | places, lists and releases holds |
 //! | [`job`] | takes a hold through its phases |
+//! | [`ledger`] | carries holds and releases across a restore |
 //! | [`index`] | records which conversations a hold covers |
 //! | [`snapshot`] | copies what a conversation contains now |
 //! | [`consumer`] | copies every later change from the log |
@@ -15,6 +16,7 @@ pub(crate) mod api;
 pub(crate) mod consumer;
 mod index;
 mod job;
+mod ledger;
 pub(crate) mod segment;
 mod snapshot;
 pub(crate) mod vault;
@@ -35,6 +37,7 @@ use crate::jobs::Job;
 use crate::{Shared, archive};
 pub(crate) use api::call;
 use index::Index;
+pub(crate) use ledger::{Placement, repeat_placement, repeat_release};
 
 pub(crate) const JOB: Job =
     Job { table: TABLE, run: |shared, tenant| Box::pin(job::run(shared, tenant)) };

@@ -2,10 +2,13 @@
 //! survives the loss of every region. `hearth backup` registers its destination in the ledgers.
 //! Only the [owner](crate::backup_owner) of a destination writes to it.
 
+mod retries;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use objects::Path;
@@ -15,6 +18,7 @@ use tokio::time::timeout;
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, ZoneId};
 
+pub(crate) use self::retries::{Unmirrored, start};
 use crate::archive::{Archive, prefix};
 use crate::backup_owner::{Claim, Identity};
 use crate::erasure_queue::Request;
@@ -60,8 +64,20 @@ pub fn is_intact(key: &str, bytes: &[u8]) -> bool {
     to_mirrored(key, bytes).as_deref() == Some(bytes)
 }
 
+/// Returns the id of an entry's erasure, and the time at which it took effect.
+#[must_use]
+pub fn erasure_of(bytes: &[u8]) -> Option<(String, u64)> {
+    let request = serde_json::from_slice::<Request>(bytes).ok()?;
+    Some((request.erasure_id.to_string(), request.effective_ms()))
+}
+
+/// Returns whether a backup of the zone has ever registered its destination in this ledger.
+pub(crate) async fn is_registered(ledger: &Archive, zone: ZoneId) -> Result<bool, Refusal> {
+    Ok(!ledger.list(&registry(zone)).await?.is_empty())
+}
+
 /// Adds a checksum to an entry. Ledgers ignore that field, so a mirror can be copied into one.
-fn encode(request: &Request) -> Bytes {
+pub(crate) fn encode(request: &Request) -> Bytes {
     #[derive(Serialize)]
     struct Entry<'a> {
         #[serde(flatten)]
@@ -75,17 +91,31 @@ fn encode(request: &Request) -> Bytes {
     json.expect("plain data in memory always serializes").into()
 }
 
-/// Copies an entry to the mirrors. An unreachable destination must not block an erasure, so a
-/// failure is only reported. The other regions write the entry too, and so does the next backup.
+/// Copies an entry to the mirrors. An unreachable destination must not block a decision, so a
+/// failed copy is only reported and [retried](retries).
+#[boxed_async]
 pub(crate) async fn write(
     shared: &Shared,
     tenant: &TenantId,
     ledger: &Archive,
     key: &str,
-    request: &Request,
-) {
-    let Some(zone) = shared.context.world.zone_of(tenant) else { return };
-    let entry = &encode(request);
+    entry: Bytes,
+) -> Result<(), Refusal> {
+    let Err(error) = try_write(shared, tenant, ledger, key, &entry).await else { return Ok(()) };
+    jobs::report("erasure-ledger", tenant, &error);
+    retries::add(shared, tenant, ledger, key).await
+}
+
+async fn try_write(
+    shared: &Shared,
+    tenant: &TenantId,
+    ledger: &Archive,
+    key: &str,
+    entry: &Bytes,
+) -> Result<(), Refusal> {
+    let Some(zone) = shared.context.world.zone_of(tenant) else {
+        return Ok(());
+    };
     let copy = |(registration, identity): (Path, Identity)| async move {
         let url = ledger.get(registration.as_ref()).await?.unwrap_or_default();
         let url = String::from_utf8_lossy(&url).into_owned();
@@ -109,9 +139,7 @@ pub(crate) async fn write(
         join_all(recent.into_iter().map(copy)).await.into_iter().collect::<Result<(), Refusal>>()
     };
     let copied = timeout(WRITE_TIMEOUT, Box::pin(copy_all)).await;
-    if let Err(error) = copied.unwrap_or_else(|_| Err(failed("timed out"))) {
-        jobs::report("erasure-ledger", tenant, &error);
-    }
+    copied.unwrap_or_else(|_| Err(failed("timed out")))
 }
 
 async fn write_to(

@@ -9,6 +9,7 @@ mod archive;
 mod audit;
 pub mod backup_owner;
 mod barrier;
+pub mod decisions;
 mod erasure;
 mod erasure_queue;
 mod history;
@@ -16,7 +17,9 @@ mod holds;
 mod jobs;
 pub mod ledger_mirror;
 mod purge;
+mod replay;
 pub mod residency;
+mod restores;
 mod retention;
 mod scrubber;
 mod signing;
@@ -72,11 +75,15 @@ pub(crate) struct Shared {
     context: ServiceContext,
     config: Config,
     archives: archive::Archives,
+    ledgers: archive::Archives,
     erasures: erasure::Erasures,
     holds: holds::State,
     takeouts: takeout::Limits,
     purges: purge::Purges,
     signer: signing::Signer,
+    restores: restores::Unchecked,
+    unmirrored: ledger_mirror::Unmirrored,
+    ledger_writes: decisions::Writes,
 }
 
 impl Shared {
@@ -87,7 +94,8 @@ impl Shared {
         ledgers: archive::Archives,
     ) -> Arc<Self> {
         Arc::new(Self {
-            erasures: erasure::Erasures::new(ledgers),
+            erasures: erasure::Erasures::default(),
+            ledgers,
             archives,
             context,
             config,
@@ -95,7 +103,19 @@ impl Shared {
             takeouts: takeout::Limits::default(),
             purges: purge::Purges::default(),
             signer: signing::Signer::default(),
+            restores: restores::Unchecked::default(),
+            unmirrored: ledger_mirror::Unmirrored::default(),
+            ledger_writes: decisions::Writes::default(),
         })
+    }
+
+    /// Returns the tenants whose zone includes this region.
+    fn local_tenants(&self) -> Vec<wire::TenantId> {
+        let (world, region) = (&self.context.world, self.context.node.region);
+        let tenants = world.current_tenants().into_iter().map(|it| it.id);
+        tenants
+            .filter(|it| world.zone_of(it).is_some_and(|it| it.regions.contains(&region)))
+            .collect()
     }
 }
 
@@ -134,9 +154,14 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     let archives = archive::Archives::new(&context, &config, Scope::Files)?;
     let ledgers = archive::Archives::new(&context, &config, Scope::Ledger)?;
     let shared = Shared::new(context, config, archives, ledgers);
+    shared.restores.extend(shared.local_tenants());
     erasure::start(&shared);
+    replay::start(&shared);
+    ledger_mirror::start(&shared);
     purge::start(&shared);
     let service = Service::new().handler(api::Api(shared.clone()));
+    let recording = shared.clone();
+    let service = service.consumer(move || decisions::Recorder::new(recording.clone()));
     let copying = shared.clone();
     let service = service.consumer(move || holds::consumer::Copier::new(copying.clone()));
     Ok(service.consumer(move || Scheduler::new(shared.clone(), JOBS)))

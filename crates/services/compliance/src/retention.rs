@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use service::{Call, Reply, audit};
+use service::decisions::{self, Decision};
+use service::{Call, Reply, audit, bad_request};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
-use wire::{TenantId, UserId};
+use wire::{ErrorCode, TenantId, UserId};
 
 use self::policy::Policy;
 use crate::Shared;
@@ -40,6 +41,8 @@ struct Schedule {
     /// The periods in force when `policy` was set. They protect messages until `effective_ms`.
     previous: Option<Policy>,
     effective_ms: u64,
+    /// When `policy` was last requested.
+    requested_ms: u64,
     /// Stored together with the policy, so that a crash cannot lose an audit entry.
     unaudited: Vec<Unaudited>,
 }
@@ -86,8 +89,16 @@ impl Schedule {
             "conversation_count": self.policy.conversations.len(),
             "effective_ms": self.effective_ms,
         });
+        // Orders concurrent requests in the ledger as they were applied here.
+        self.requested_ms = ts_ms.max(self.requested_ms + 1);
         self.unaudited.push(Unaudited { ts_ms, by, detail });
         self
+    }
+
+    /// Records the policy in the ledger. Idempotent.
+    async fn record(&self, shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+        let decision = Decision::Retention { policy: json!(self.policy) };
+        decisions::record(&shared.context, tenant, self.requested_ms, decision).await
     }
 
     /// Writes the queued audit entries and removes them from the stored schedule. Idempotent.
@@ -123,8 +134,7 @@ async fn set(shared: &Shared, mut call: Call) -> Result<Schedule, Refusal> {
     let (context, actor) = (&shared.context, call.actor()?);
     let body = call.json().await?;
     let policy = Policy::parse(&body, |id| context.conversation(&actor.tenant, id).ok())?;
-    let tenancy = context.world.tenancy(&actor.tenant).ok_or_else(|| call.unsupported())?;
-    let grace_ms = u64::from(tenancy.retention_grace_s) * 1_000;
+    let grace_ms = grace_ms(shared, &actor.tenant)?;
     let requested_ms = unix_ms();
     let replace = |old: Option<Schedule>| {
         let schedule = old.unwrap_or_default().replace(policy.clone(), unix_ms(), grace_ms);
@@ -132,9 +142,49 @@ async fn set(shared: &Shared, mut call: Call) -> Result<Schedule, Refusal> {
     };
     let table = context.table(&actor.tenant, TABLE);
     let schedule = table.update(KEY, replace).await?.unwrap_or_default();
+    schedule.record(shared, &actor.tenant).await?;
     // The job retries a failure, but it may be busy with a long sweep.
     let _ = Box::pin(schedule.audit(shared, &actor.tenant)).await;
     Ok(schedule)
+}
+
+/// Sets a policy from the ledger with a new grace period, unless the store has it or a later one.
+pub(crate) async fn repeat(
+    shared: &Shared,
+    tenant: &TenantId,
+    policy: Value,
+    requested_ms: u64,
+) -> Result<(), Refusal> {
+    let policy: Policy = serde_json::from_value(policy).map_err(bad_request)?;
+    let grace_ms = grace_ms(shared, tenant)?;
+    let replace = |old: Option<Schedule>| {
+        let old = old.unwrap_or_default();
+        if old.requested_ms >= requested_ms {
+            return Ok(Some(old));
+        }
+        Ok(Some(Schedule { requested_ms, ..old.replace(policy.clone(), unix_ms(), grace_ms) }))
+    };
+    shared.context.table(tenant, TABLE).update(KEY, replace).await.map(drop)
+}
+
+/// Starts the grace period again if it had not ended at the time of the restored backup.
+pub(crate) async fn restart_grace(
+    shared: &Shared,
+    tenant: &TenantId,
+    backup_ms: u64,
+) -> Result<(), Refusal> {
+    let effective_ms = unix_ms() + grace_ms(shared, tenant)?;
+    let restart = |old: Schedule| {
+        let was_pending = old.previous.is_some() && old.effective_ms > backup_ms;
+        if was_pending { Schedule { effective_ms, ..old } } else { old }
+    };
+    shared.context.table(tenant, TABLE).update(KEY, |old| Ok(old.map(restart))).await.map(drop)
+}
+
+fn grace_ms(shared: &Shared, tenant: &TenantId) -> Result<u64, Refusal> {
+    let tenancy = shared.context.world.tenancy(tenant);
+    let tenancy = tenancy.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))?;
+    Ok(u64::from(tenancy.retention_grace_s) * 1_000)
 }
 
 #[cfg(feature = "schema")]

@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use service::decisions::Revocation;
 use service::{Call, Reply, ServiceContext};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal, UserCommand};
 use wire::person::ProfileChange;
-use wire::{ErrorCode, TenantId, UserId};
+use wire::{ErrorCode, Subject, TenantId, UserId};
 
 use crate::accounts::{Account, Accounts, is_bot_listed};
 use crate::names::{self, Name, NameRequest};
 use crate::outgoing::Outgoing;
-use crate::{ADMIN, audit, bot_table, not_found};
+use crate::{ADMIN, audit, bot_table, not_found, record};
 
 /// A bot user.
 #[derive(Serialize, Deserialize)]
@@ -87,11 +88,27 @@ pub(crate) async fn delete(
     if was_listed {
         bot_table(context, &admin.tenant).delete(bot.as_str()).await?;
         audit(context, &admin, "bot.delete", json!({"user_id": bot})).await;
+        record(context, &admin.tenant, Revocation::Bot(Subject::of(&admin.tenant, &bot))).await?;
     }
     // Do this even if the bot was not listed: an earlier request may have failed between the two
     // steps.
     outgoing.unsubscribe_user(&admin.tenant, &bot).await?;
     was_listed.then(Reply::empty).ok_or_else(|| not_found("bot"))
+}
+
+/// Deletes the bot with this subject, if there is one.
+pub(crate) async fn revoke(
+    context: &ServiceContext,
+    outgoing: &Outgoing,
+    tenant: &TenantId,
+    subject: &Subject,
+) -> Result<(), Refusal> {
+    for (_, bot) in bot_table(context, tenant).list::<Bot>("").await? {
+        if Subject::of(tenant, &bot.user_id) == *subject {
+            forget(context, outgoing, tenant, &bot.user_id).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes an erased bot, or the bots of an erased user, who still knows their tokens.

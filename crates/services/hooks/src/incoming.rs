@@ -20,6 +20,7 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use service::decisions::Revocation;
 use service::{Call, Reply, ServiceContext, Table, Target};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
@@ -33,7 +34,7 @@ use crate::accounts::{Account, Accounts};
 use crate::names::{self, Name, NameRequest};
 use crate::parsers::Parsers;
 use crate::rate::RateLimiter;
-use crate::{audit, bad_request, not_found, over_quota, unexpected_answer};
+use crate::{audit, bad_request, not_found, over_quota, record, unexpected_answer};
 use body::Post;
 
 const HOOKS_PER_CONVERSATION: usize = 20;
@@ -151,16 +152,32 @@ impl Incoming {
     pub(crate) async fn delete(&self, call: Call) -> Result<Reply, Refusal> {
         let (actor, id) = (call.actor()?, call.path(1)?);
         let conversation = self.require_admin(&actor, call.path(0)?).await?;
-        let remove = |hooks: Option<Vec<Hook>>| {
-            let mut hooks = hooks.unwrap_or_default();
-            let index = hooks.iter().position(|hook| hook.id == id);
-            hooks.remove(index.ok_or_else(|| not_found("hook"))?);
-            Ok((!hooks.is_empty()).then_some(hooks))
-        };
-        self.table(&actor.tenant, conversation).update(&conversation.to_string(), remove).await?;
+        if !self.revoke(&actor.tenant, conversation, id).await? {
+            return Err(not_found("hook"));
+        }
         let detail = json!({"conversation_id": conversation, "hook_id": id});
         audit(&self.context, &actor, "hook.delete", detail).await;
+        let revocation = Revocation::Hook { conversation, id: id.to_owned() };
+        record(&self.context, &actor.tenant, revocation).await?;
         Ok(Reply::empty())
+    }
+
+    /// Deletes a hook. Returns whether it existed.
+    pub(crate) async fn revoke(
+        &self,
+        tenant: &TenantId,
+        conversation: ConversationId,
+        id: &str,
+    ) -> Result<bool, Refusal> {
+        let mut has_existed = false;
+        let remove = |hooks: Option<Vec<Hook>>| {
+            let mut hooks = hooks.unwrap_or_default();
+            has_existed |= hooks.iter().any(|hook| hook.id == id);
+            hooks.retain(|hook| hook.id != id);
+            Ok((!hooks.is_empty()).then_some(hooks))
+        };
+        self.table(tenant, conversation).update(&conversation.to_string(), remove).await?;
+        Ok(has_existed)
     }
 
     /// `POST /v1/hooks/{secret}`

@@ -24,6 +24,7 @@ use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
+use service::decisions::{self, Decision, Entry, Revocation};
 use service::{
     Call, Forget, Forgotten, Handler, Reply, Service, ServiceContext, StartError, Table, Target,
     bad_request,
@@ -116,6 +117,7 @@ impl Handler for Hooks {
             "note_roles" => self.outgoing.note_roles(call).await,
             "wants_digests" => self.outgoing.wants_digests(call).await,
             "offline_digest" => self.outgoing.queue_digest(call).await,
+            decisions::REPEAT_OPERATION => Box::pin(self.repeat(call)).await,
             "preview" => Box::pin(self.previews.show(call)).await,
             _ => Err(call.unsupported()),
         }
@@ -134,6 +136,36 @@ impl Handler for Hooks {
         self.previews.clear();
         self.outgoing.abandon_notices(zone).await
     }
+}
+
+impl Hooks {
+    /// Repeats a revocation after a restore.
+    async fn repeat(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let Entry { decision: Decision::Revocation(revocation), .. } = call.json().await? else {
+            return Err(call.unsupported());
+        };
+        let tenant = &call.head.tenant;
+        match revocation {
+            Revocation::Bot(bot) => {
+                bots::revoke(&self.context, &self.outgoing, tenant, &bot).await?
+            }
+            Revocation::Hook { conversation, id } => {
+                self.incoming.revoke(tenant, conversation, &id).await?;
+            }
+            Revocation::Subscription { id } => self.outgoing.revoke(tenant, &id).await?,
+        }
+        Ok(Reply::empty())
+    }
+}
+
+/// Records a revocation, so that a restore does not undo it.
+async fn record(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    revocation: Revocation,
+) -> Result<(), Refusal> {
+    let ts_ms = tasks::clock::unix_ms();
+    decisions::record(context, tenant, ts_ms, Decision::Revocation(revocation)).await
 }
 
 /// Writes an audit entry for a completed action. A failure is only logged, because the reply may

@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 
 use serde::Deserialize;
 use serde_json::json;
+use service::decisions::{self, Decision, Person};
 use service::suspensions::{Suspension, Suspensions};
 use service::{Call, Reply, ServiceContext, audit};
 use tasks::clock::unix_ms;
@@ -38,6 +39,9 @@ pub(crate) async fn suspend(
     let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
     let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
     Suspensions::new(context, &moderator.tenant).suspend(&suspension).await?;
+    let user = person(context, moderator, &suspension.user_id)?;
+    let decision = Decision::Suspension { user, until_ms };
+    decisions::record(context, &moderator.tenant, ts_ms, decision).await?;
     audit::record(context, moderator, "user.suspend", detail).await?;
     Ok(suspension)
 }
@@ -49,7 +53,14 @@ pub(crate) async fn lift(
 ) -> Result<(), Refusal> {
     reject_self(moderator, user)?;
     Suspensions::new(context, &moderator.tenant).lift(user).await?;
+    let decision = Decision::Reinstatement { user: person(context, moderator, user)? };
+    decisions::record(context, &moderator.tenant, unix_ms(), decision).await?;
     audit::record(context, moderator, "user.reinstate", json!({"user_id": user})).await
+}
+
+fn person(context: &ServiceContext, moderator: &Actor, user: &UserId) -> Result<Person, Refusal> {
+    let subject = Suspension::subject_of(&moderator.tenant, user);
+    Ok(Person { subject, ..Person::new(&context.world, &moderator.tenant, user)? })
 }
 
 /// Rejects an action on the moderator's own account. Otherwise, moderators could lift their own

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use boxed_async::boxed_async;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
+use service::decisions::{self, Decision, Entry, Person};
 use service::{Call, Forget, Forgotten, Handler, Reply, Target, UrlSource, bad_request};
 use tasks::clock::unix_ms;
 use wire::client::request::truncate_middle;
@@ -34,6 +35,7 @@ impl Handler for Api {
         match call.head.operation.as_str() {
             "register" => self.register(&actor, device?, parse(call.json().await?)?).await,
             "unregister" => self.unregister(&actor, &device?).await,
+            decisions::REPEAT_OPERATION => Box::pin(self.repeat(&actor, call)).await,
             "devices" => self.devices(&actor).await,
             "vapid" => {
                 let public_key = self.0.webpush(&actor.tenant).await?.public_key();
@@ -100,7 +102,26 @@ impl Api {
 
     async fn unregister(&self, actor: &Actor, id: &DeviceId) -> Result<Reply, Refusal> {
         let recipient = Recipient::new(self.0.clone(), actor.clone());
+        let known: Devices = recipient.table.get(Devices::KEY).await?.unwrap_or_default();
         recipient.update_devices(|devices| drop(devices.0.remove(id))).await?;
+        if known.0.contains_key(id) {
+            let user = Person::new(&self.0.context.world, &actor.tenant, &actor.user)?;
+            let decision = Decision::DeviceRemoval { user, device: device_hash(actor, id) };
+            decisions::record(&self.0.context, &actor.tenant, unix_ms(), decision).await?;
+        }
+        Ok(Reply::empty())
+    }
+
+    /// Repeats the removal of a registration after a restore.
+    async fn repeat(&self, actor: &Actor, mut call: Call) -> Result<Reply, Refusal> {
+        let Entry { ts_ms, decision, .. } = call.json().await?;
+        let Decision::DeviceRemoval { device, .. } = decision else {
+            return Err(call.unsupported());
+        };
+        let remove = |devices: &mut Devices| {
+            devices.0.retain(|id, it| it.registered_ms > ts_ms || device_hash(actor, id) != device);
+        };
+        Recipient::new(self.0.clone(), actor.clone()).update_devices(remove).await?;
         Ok(Reply::empty())
     }
 
@@ -122,6 +143,12 @@ impl Api {
         });
         Ok(Reply::json(200, &listed.collect::<Vec<_>>()))
     }
+}
+
+fn device_hash(actor: &Actor, id: &DeviceId) -> String {
+    let name = format!("{}\0{}\0{id}", actor.tenant, actor.user);
+    let hash = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
+    data_encoding::HEXLOWER.encode(hash.as_ref())
 }
 
 fn parse(body: Value) -> Result<Registration, Refusal> {

@@ -49,7 +49,11 @@ impl Deployment {
         request.execute(&zone, warnings, &Settings::new()).await
     }
 
-    pub(super) async fn restore(&self, backups: &[Backup], era: Option<u8>) -> anyhow::Result<()> {
+    pub(super) async fn restore(
+        &self,
+        backups: &[Backup],
+        era: Option<u8>,
+    ) -> anyhow::Result<backup::Repeated> {
         let services = Services::read(self.config.services.file.as_deref())?;
         let founding = founding::of_backups(backups, &self.world)?;
         for backup in backups {
@@ -75,9 +79,12 @@ impl Deployment {
                 backup,
             ));
         }
-        let has_written = Box::pin(backup::restore(&zones, era)).await?;
-        ensure!(has_written, "the target is not empty: this backup was already restored to it");
-        Ok(())
+        let repeated = Box::pin(backup::restore(&zones, era)).await?;
+        ensure!(
+            !repeated.is_empty(),
+            "the target is not empty: this backup was already restored to it"
+        );
+        Ok(repeated)
     }
 
     fn record(&self) -> ClusterRecord<'_> {

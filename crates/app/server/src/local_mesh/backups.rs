@@ -202,7 +202,7 @@ pub(crate) async fn restore(
     services: Services,
     backups: &[Backup],
     era: Option<u8>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<backup::Repeated> {
     let mut backups: Vec<&Backup> = backups.iter().collect();
     backups.sort_by_key(|backup| backup.manifest().summary().created_ms);
     let (mut settings, mut marker) = (Settings::new(), String::new());
@@ -242,7 +242,7 @@ pub(crate) async fn restore(
     for backup in backups {
         zones.push((target.zone(&backup.manifest().zone, Purpose::Restore).await?.0, backup));
     }
-    Box::pin(backup::restore(&zones, era)).await?;
+    let repeated = Box::pin(backup::restore(&zones, era)).await?;
     target.store.close();
     for zone in &target.world.zones {
         if zones.iter().all(|(restored, _)| restored.zone.id != zone.id) {
@@ -253,7 +253,8 @@ pub(crate) async fn restore(
         }
     }
     fs::remove_file(dir.join(RESTORE_MARKER))?;
-    Ok(fs::File::open(dir)?.sync_all()?)
+    fs::File::open(dir)?.sync_all()?;
+    Ok(repeated)
 }
 
 fn check_empty(dir: &Path, world: &World, marker: &str) -> anyhow::Result<()> {

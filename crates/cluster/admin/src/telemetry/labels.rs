@@ -11,6 +11,7 @@ pub(super) const COMPONENTS: &[&str] =
     &["admin", "core", "edge", "export", "mesh", "process", "services", "traces", "up"];
 pub(super) const CONSUMERS: &[&str] = &[
     "compliance",
+    "compliance-decisions",
     "compliance-holds",
     "hooks",
     "media",

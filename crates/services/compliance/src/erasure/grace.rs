@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use futures_util::{StreamExt as _, stream};
+use service::decisions::{self, Decision};
 use service::erasure_grace::TABLE;
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
@@ -15,9 +16,9 @@ use super::records::{Records, Step};
 use super::scheduled::{Phase, Scheduled};
 use super::walk::Walk;
 use super::{READS_MAX, job};
-use crate::Shared;
-use crate::erasure_queue::{Buckets, ErasureId, Job, Queue, not_found};
+use crate::erasure_queue::{Buckets, ErasureId, Job, Queue, Request, not_found};
 use crate::jobs::{self, Outcome};
+use crate::{Shared, restores};
 
 pub(crate) const JOB: jobs::Job =
     jobs::Job { table: TABLE, run: |shared, tenant| Box::pin(run(shared, tenant)) };
@@ -28,6 +29,10 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// Starts the erasures that are due, and completes interrupted requests and cancellations.
 async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     let grace = &Grace::new(&shared, &tenant);
+    if grace.table.all().await?.is_empty() {
+        return Ok(None);
+    }
+    restores::replayed(&shared, &tenant).await?;
     let all = grace.table.all().await?;
     let steps = stream::iter(all).map(|(_, scheduled)| grace.advance(Some(scheduled)));
     let results: Vec<_> = steps.buffer_unordered(READS_MAX).collect().await;
@@ -36,7 +41,7 @@ async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     Ok(next_ms.map(|ms| Duration::from_millis(ms.saturating_sub(unix_ms())).min(SLEEP_MAX)))
 }
 
-pub(super) struct Grace<'a> {
+pub(crate) struct Grace<'a> {
     shared: &'a Shared,
     tenant: &'a TenantId,
     records: Records<'a>,
@@ -44,7 +49,7 @@ pub(super) struct Grace<'a> {
 }
 
 impl<'a> Grace<'a> {
-    pub(super) fn new(shared: &'a Shared, tenant: &'a TenantId) -> Self {
+    pub(crate) fn new(shared: &'a Shared, tenant: &'a TenantId) -> Self {
         let records = Records::new(shared, tenant);
         Self { shared, tenant, records, table: Scheduled::table(shared, tenant) }
     }
@@ -66,7 +71,7 @@ impl<'a> Grace<'a> {
                 return Ok(false);
             }
             let phase = Phase::Requested { by: job.by.clone() };
-            let new = Scheduled { request: job.request.clone(), user: job.user.clone(), phase };
+            let new = Scheduled::new(job.request.clone(), job.user.clone(), phase);
             stored = self.table.update(id, |old| old.or_else(|| Some(new.clone()))).await?;
             // Otherwise, the cancellation of an earlier request must be completed first.
             if !stored.as_ref().is_some_and(Scheduled::is_cancelled) {
@@ -107,7 +112,72 @@ impl<'a> Grace<'a> {
         }
     }
 
-    async fn has_started(&self, id: &ErasureId) -> Result<bool, Refusal> {
+    /// Schedules a request from the ledger, unless the restored store knows it or a later one.
+    #[boxed_async]
+    pub(crate) async fn repeat_request(&self, request: Request) -> Result<(), Refusal> {
+        let id = &request.erasure_id;
+        let scheduled = self.table.get(id).await?.map(|it| it.request);
+        let known = [scheduled, self.records.cancelled(id).await?];
+        let is_known = known.iter().flatten().any(|it| it.requested_ms >= request.requested_ms);
+        if is_known || self.records.get(id).await?.is_some() {
+            return Ok(());
+        }
+        self.announce(&request, None).await?;
+        let new = Scheduled::new(request.clone(), None, Phase::Waiting);
+        self.table.update(id, |_| Some(new.clone())).await.map(drop)
+    }
+
+    /// Repeats a cancellation from the ledger, however much time has passed.
+    #[boxed_async]
+    pub(crate) async fn repeat_cancellation(
+        &self,
+        id: &ErasureId,
+        ts_ms: u64,
+    ) -> Result<(), Refusal> {
+        let cancel = |stored: Option<Scheduled>| {
+            let mut stored = stored?;
+            if stored.request.requested_ms < ts_ms && !stored.is_cancelled() {
+                stored.phase = Phase::Cancelled { by: None, ts_ms };
+            }
+            Some(stored)
+        };
+        let stored = self.table.update(id, cancel).await?;
+        self.advance(stored.filter(Scheduled::is_cancelled)).await.map(drop)
+    }
+
+    /// Starts every grace period again, except for the erasures that have taken effect.
+    #[boxed_async]
+    pub(crate) async fn restart(&self) -> Result<(), Refusal> {
+        for (id, _) in self.table.all().await? {
+            let has_started = self.has_started(&id).await?;
+            let restart = |stored: Option<Scheduled>| {
+                let mut stored = stored.filter(|_| !has_started)?;
+                let elapsed_ms = unix_ms().saturating_sub(stored.request.requested_ms);
+                stored.request.delay_ms = elapsed_ms + stored.period_ms;
+                // The erasure was not queued, so it has destroyed nothing.
+                if stored.phase == Phase::Due {
+                    stored.phase = Phase::Waiting;
+                }
+                Some(stored)
+            };
+            self.table.update(&id, restart).await?;
+        }
+        self.records.publish().await
+    }
+
+    async fn announce(&self, request: &Request, by: Option<UserId>) -> Result<(), Refusal> {
+        let Request { erasure_id, requested_ms, .. } = request;
+        self.records.list(erasure_id, *requested_ms, Step::Scheduled).await?;
+        self.records.audit(erasure_id, "erasure.request", *requested_ms, by).await
+    }
+
+    async fn record(&self, ts_ms: u64, decision: Decision) -> Result<(), Refusal> {
+        decisions::record(&self.shared.context, self.tenant, ts_ms, decision).await
+    }
+
+    /// Returns whether an erasure has taken effect.
+    #[boxed_async]
+    pub(crate) async fn has_started(&self, id: &ErasureId) -> Result<bool, Refusal> {
         let is_queued = Queue::new(self.shared, self.tenant).jobs.get(id).await?.is_some();
         Ok(is_queued || self.records.get(id).await?.is_some())
     }
@@ -120,14 +190,19 @@ impl<'a> Grace<'a> {
             let (request, id) = (&scheduled.request, &scheduled.request.erasure_id);
             let next = match scheduled.phase.clone() {
                 Phase::Requested { by } => {
-                    self.records.list(id, request.requested_ms, Step::Scheduled).await?;
-                    self.records.audit(id, "erasure.request", request.requested_ms, by).await?;
+                    self.announce(request, by).await?;
+                    let (target, delay_ms) = (request.target, scheduled.period_ms);
+                    let decision =
+                        Decision::Erasure { erasure_id: id.to_string(), target, delay_ms };
+                    self.record(request.requested_ms, decision).await?;
                     Some(Phase::Waiting)
                 }
                 Phase::Waiting if unix_ms() < request.effective_ms() => return Ok(Some(scheduled)),
                 Phase::Waiting => Some(Phase::Due),
                 Phase::Due => self.start(&scheduled).await.map(|()| None)?,
                 Phase::Cancelled { by, ts_ms } => {
+                    self.record(ts_ms, Decision::Cancellation { erasure_id: id.to_string() })
+                        .await?;
                     self.records.set_cancelled(request).await?;
                     self.records.publish().await?;
                     self.records.audit(id, "erasure.cancel", ts_ms, by).await?;

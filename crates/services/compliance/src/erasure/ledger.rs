@@ -3,24 +3,19 @@
 //! contains a user id.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use service::{Call, Reply};
 use wire::command::Refusal;
-use wire::service::CallHead;
-use wire::{ErrorCode, RegionId, TenantId};
+use wire::{ErrorCode, TenantId};
 
-use super::zone_of;
-use crate::Shared;
 use crate::archive::Archive;
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Request};
 use crate::ledger_mirror::{self, entries};
+use crate::{Shared, decisions};
 
 pub(super) const WRITE_OPERATION: &str = "erasure.write_ledger";
-const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) type Listing = BTreeMap<ErasureId, Milestone>;
 
@@ -53,19 +48,9 @@ pub(super) async fn write(
     request: &Request,
     milestone: Milestone,
 ) -> Result<(), Blocked> {
-    let zone = zone_of(shared, tenant)?;
-    let away = &shared.context.regions_away(zone.id);
-    let body = &to_json(&Write { request: request.clone(), milestone });
-    let send = |region: RegionId| async move {
-        let head = CallHead::new("compliance", WRITE_OPERATION, tenant.clone());
-        let head = CallHead { region: Some(region), ..head };
-        let call = shared.context.call(head, service::body(body.clone()));
-        let is_written = !away.contains(&region)
-            && matches!(tokio::time::timeout(WRITE_TIMEOUT, call).await, Ok(Ok(_)));
-        (!is_written).then_some(region)
-    };
-    let failed = join_all(zone.regions.clone().into_iter().map(send)).await;
-    let blocked = Blocked::by(failed.into_iter().flatten(), "failed to write the erasure ledger");
+    let body = to_json(&Write { request: request.clone(), milestone });
+    let failed = decisions::write_everywhere(shared, tenant, WRITE_OPERATION, body.into()).await?;
+    let blocked = Blocked::by(failed, "failed to write the erasure ledger");
     if blocked.regions.is_empty() { Ok(()) } else { Err(blocked) }
 }
 
@@ -85,17 +70,16 @@ pub(super) async fn write_local(
 ) -> Result<(), Refusal> {
     let id = &request.erasure_id;
     shared.erasures.gate.add(tenant, id.subject());
-    let (archive, key) = (shared.erasures.ledgers.of(tenant).await?, key(tenant, id, milestone));
+    let (archive, key) = (shared.ledgers.of(tenant).await?, key(tenant, id, milestone));
     if archive.get(&key).await?.is_none() {
         archive.put(&key, to_json(request).into()).await?;
     }
-    Box::pin(ledger_mirror::write(shared, tenant, &archive, &key, request)).await;
-    Ok(())
+    ledger_mirror::write(shared, tenant, &archive, &key, ledger_mirror::encode(request)).await
 }
 
 /// Lists a tenant's erasures in this region's ledger.
 pub(super) async fn list(shared: &Shared, tenant: &TenantId) -> Result<Listing, Refusal> {
-    let keys = shared.erasures.ledgers.for_reading(tenant).await?.list(&entries(tenant)).await?;
+    let keys = shared.ledgers.for_reading(tenant).await?.list(&entries(tenant)).await?;
     Ok(parse_keys(&keys))
 }
 
@@ -132,7 +116,7 @@ fn to_json(value: &impl Serialize) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use topology::World;
-    use wire::{Durability, Subject, UserId};
+    use wire::{Durability, RegionId, Subject, UserId};
 
     use super::*;
 

@@ -13,8 +13,8 @@ use super::grace::Grace;
 use super::records::{Records, Step};
 use super::scheduled::Scheduled;
 use super::{READS_MAX, zone_of};
-use crate::Shared;
 use crate::erasure_queue::ErasureId;
+use crate::{Shared, restores};
 
 const ENTRIES_PER_READ: u16 = 256;
 /// A smaller number is a time in seconds. In milliseconds, it would be before 1974.
@@ -65,6 +65,7 @@ pub(super) async fn cancel(shared: &Shared, call: Call) -> Result<Reply, Refusal
         if zone_of(shared, &tenant)?.id != zone {
             continue;
         }
+        restores::replayed(shared, &tenant).await?;
         let mut ids = Vec::from_iter(id.as_ref().and_then(|id| id.parse::<ErasureId>().ok()));
         if let Some(since_ms) = since_ms {
             let mut all = Scheduled::table(shared, &tenant).all().await?;

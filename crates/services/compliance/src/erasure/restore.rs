@@ -18,11 +18,11 @@ use super::gate::StoreState;
 use super::ledger::{self, Listing, Milestone};
 use super::records::{Record, Records};
 use super::scheduled::Pending;
-use super::{catch_up, no_tenant, zone_of};
-use crate::Shared;
+use super::{catch_up, gate, no_tenant};
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Job, Queue, table_name};
 use crate::jobs::retry;
+use crate::{Shared, restores};
 
 const JOB_NAME: &str = "erasure-ledger";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,10 +32,7 @@ const CONCURRENT_READS_MAX: usize = 32;
 /// erasures are hidden again. Must be called before the node accepts calls.
 pub(crate) fn start(shared: &Arc<Shared>) {
     let context = &shared.context;
-    let mut tenants: Vec<_> = context.world.current_tenants().into_iter().map(|it| it.id).collect();
-    tenants.retain(|tenant| {
-        zone_of(shared, tenant).is_ok_and(|zone| zone.regions.contains(&context.node.region))
-    });
+    let tenants = shared.local_tenants();
     for tenant in &tenants {
         shared.erasures.gate.set_state(tenant, StoreState::Unchecked);
         shared.erasures.gate.set_catching_up(tenant, true);
@@ -55,6 +52,10 @@ async fn check(shared: Arc<Shared>, tenant: TenantId, permits: Arc<Semaphore>) {
     let load = || load_ledger(&shared, &tenant, &permits).boxed();
     let Some(listing) = retry(&shared, JOB_NAME, &tenant, load).await else { return };
     shared.erasures.gate.add(&tenant, listing.keys().filter_map(ErasureId::subject));
+    restores::checked(&shared, &tenant).await;
+    if shared.erasures.gate.state(&tenant) == StoreState::Restored {
+        retry(&shared, JOB_NAME, &tenant, || gate::refresh(&shared, &tenant).boxed()).await;
+    }
     let compare = || repeat(&shared, &tenant, &listing).boxed();
     let caught_up = async {
         catch_up::wait_for_missed(&shared, &tenant, &listing, &permits).boxed().await;
@@ -66,6 +67,19 @@ async fn check(shared: Arc<Shared>, tenant: TenantId, permits: Arc<Semaphore>) {
         let refill = || catch_up::refill_ledger(&shared, &tenant, &listing, &permits).boxed();
         retry(&shared, JOB_NAME, &tenant, refill).await;
     });
+}
+
+/// Makes the edges stop serving a tenant until its lost erasures are hidden again.
+pub(crate) fn withhold(shared: &Shared, tenant: &TenantId) {
+    shared.erasures.gate.set_state(tenant, StoreState::Restored);
+}
+
+/// Queues the erasures that have taken effect according to the ledger, but are not hidden.
+pub(crate) async fn requeue_lost(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    let listing = ledger::list(shared, tenant).await?;
+    let unfinished = unfinished_locally(shared, tenant, &listing).await?;
+    let lost = unfinished.iter().map(|(id, _)| (id.clone(), listing[id])).collect();
+    Ok(requeue(shared, tenant, lost).await?)
 }
 
 async fn load_ledger(
@@ -168,7 +182,7 @@ async fn requeue(shared: &Shared, tenant: &TenantId, entries: Listing) -> Result
     if entries.is_empty() {
         return Ok(());
     }
-    let archive = shared.erasures.ledgers.for_reading(tenant).await?;
+    let archive = shared.ledgers.for_reading(tenant).await?;
     for (id, milestone) in entries {
         let request = ledger::read(&archive, tenant, &id, milestone).await?;
         Queue::new(shared, tenant).add(Job::new(request)).await?;

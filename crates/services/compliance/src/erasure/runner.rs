@@ -14,9 +14,9 @@ use wire::command::Refusal;
 use wire::service::LateJoin;
 
 use super::{job, restore};
-use crate::Shared;
 use crate::erasure_queue::{ErasureId, Queue};
 use crate::jobs::{self, Job, Outcome};
+use crate::{Shared, restores};
 
 pub(crate) const JOB: Job =
     Job { table: LateJoin::TABLE, run: |shared, tenant| Box::pin(run(shared, tenant)) };
@@ -76,6 +76,9 @@ async fn complete(shared: &Shared, tenant: &TenantId, task: Task, permits: &Sema
     // The conversations from which a blocked erasure has already deleted the user's messages.
     let visited = Mutex::new(BTreeSet::new());
     let attempt = || async {
+        if task != Task::ReadLedger {
+            restores::replayed(shared, tenant).await?;
+        }
         let (_permit, mut visited) = (permits.acquire().await, visited.lock().await);
         let work = match &task {
             Task::Erase(id) => job::resume(shared, tenant, id, &mut visited).boxed(),

@@ -18,6 +18,8 @@ pub(super) struct Scheduled {
     /// The user to erase, if their id is known.
     pub(super) user: Option<UserId>,
     pub(super) phase: Phase,
+    /// The length of the grace period, which a restore starts again.
+    pub(super) period_ms: u64,
 }
 
 /// A compare-and-swap on the phase decides between a cancellation and the start of the erasure.
@@ -38,6 +40,10 @@ pub(super) enum Phase {
 }
 
 impl Scheduled {
+    pub(super) fn new(request: Request, user: Option<UserId>, phase: Phase) -> Self {
+        Self { period_ms: request.delay_ms, request, user, phase }
+    }
+
     pub(super) fn table(shared: &Shared, tenant: &TenantId) -> Buckets<Self> {
         Buckets::new(shared.context.table(tenant, TABLE))
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
+use service::decisions::{self, Decision};
 use service::{Call, Reply, bad_request};
 use tasks::clock::unix_ms;
 use topology::World;
@@ -11,7 +12,7 @@ use wire::command::Refusal;
 use wire::ids::is_unprintable;
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
-use super::{Action, Hold, Phase, Scope, find, key, live, not_found, table, vault};
+use super::{Action, Hold, Phase, Scope, find, key, ledger, live, not_found, table, vault};
 use crate::{Shared, unknown_users};
 
 const IDS_MAX: usize = 1000;
@@ -119,6 +120,7 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
         unaudited: vec![Action { name: "legal_hold.place".into(), by: actor.user, ts_ms }],
     };
     table(shared, tenant).put(&key(&hold.id), &hold).await?;
+    ledger::record(shared, tenant, &hold).await?;
     let named = request.user_ids.iter().filter_map(|id| UserId::new(id).ok()).collect();
     let unknown_user_ids = unknown_users::find(shared, tenant, named).await;
     Ok(Reply::json(202, &LegalHold { unknown_user_ids, ..LegalHold::new(hold, &scope) }))
@@ -133,6 +135,8 @@ async fn release(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
         Ok(Some(Hold { name: String::new(), phase: Phase::Released, ..hold }))
     };
     table(shared, &actor.tenant).update(&key(id), release).await?;
+    let decision = Decision::Release { id: id.to_owned() };
+    decisions::record(&shared.context, &actor.tenant, action.ts_ms, decision).await?;
     Ok(Reply::empty())
 }
 

@@ -12,7 +12,7 @@ use wire::{ConversationId, TenantId};
 
 use super::index::{self, Index};
 use super::{
-    Action, Hold, LIST_TTL, Phase, RELEASED_PREFIX, Scope, TABLE, all, key, snapshot, table,
+    Action, Hold, LIST_TTL, Phase, RELEASED_PREFIX, Scope, TABLE, all, key, ledger, snapshot, table,
 };
 use crate::archive::found;
 use crate::jobs::Outcome;
@@ -46,6 +46,10 @@ async fn advance(
     let hold = table.get::<Hold>(&key).await?;
     let Some(hold) = hold.filter(|hold| hold.phase == phase) else { return Ok(()) };
     let caches_expired = tokio::time::sleep(LIST_TTL);
+    if phase == Phase::Listing {
+        // The request may have been interrupted before it recorded the hold.
+        Box::pin(ledger::record(shared, tenant, &hold)).await?;
+    }
     for action in &hold.unaudited {
         Box::pin(write_audit(shared, tenant, id, action)).await?;
     }

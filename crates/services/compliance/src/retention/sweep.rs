@@ -18,7 +18,7 @@ use wire::{ConversationId, Durability, ErrorCode, ShardId, TenantId, UserId};
 use super::{Policy, Schedule};
 use crate::jobs::{self, Outcome};
 use crate::zone_scan::{self, unreadable};
-use crate::{Shared, holds};
+use crate::{Shared, holds, restores};
 
 /// Maximum number of conversations that are swept concurrently.
 const CONCURRENCY: usize = 32;
@@ -35,8 +35,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     let Some(tenancy) = shared.context.world.tenancy(&tenant) else { return Ok(None) };
+    restores::replayed(&shared, &tenant).await?;
     let started = Instant::now();
     let schedule = Schedule::load(&shared, &tenant).await?;
+    if !schedule.unaudited.is_empty() {
+        // The request may have been interrupted.
+        schedule.record(&shared, &tenant).await?;
+    }
     Box::pin(schedule.audit(&shared, &tenant)).await?;
     let Policy { conversations, .. } = &schedule.policy;
     if schedule.policy.keeps_unlisted() && conversations.values().all(Option::is_none) {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use service::decisions::Revocation;
 use service::pools::{self, Exhausted};
 use service::{Call, Reply, UrlSource};
 use tasks::clock::unix_ms;
@@ -18,7 +19,7 @@ use super::event::EventType;
 use super::health::DeliveryError;
 use super::signature::Secret;
 use super::subscriptions::{SUBSCRIPTIONS_PER_USER, State, Subscription};
-use crate::{ADMIN, accounts, audit, bad_request, names, not_found, over_quota};
+use crate::{ADMIN, accounts, audit, bad_request, names, not_found, over_quota, record};
 
 const URL_BYTES: usize = 2_048;
 
@@ -167,9 +168,18 @@ impl Outgoing {
         let actor = call.actor()?;
         let (tenant, subscription) = self.lookup(call).await?;
         let detail = json!({"subscription_id": subscription.id});
+        let revocation = Revocation::Subscription { id: subscription.id.clone() };
         self.remove(&tenant, &[subscription]).await?;
         audit(&self.context, &actor, "subscription.delete", detail).await;
+        record(&self.context, &tenant, revocation).await?;
         Ok(Reply::empty())
+    }
+
+    /// Deletes the subscription with this id, if there is one.
+    pub(crate) async fn revoke(&self, tenant: &TenantId, id: &str) -> Result<(), Refusal> {
+        let mut subscriptions = self.subscriptions.all(tenant).await?;
+        subscriptions.retain(|it| it.id == id);
+        self.remove(tenant, &subscriptions).await
     }
 
     /// Pauses or resumes tenant-wide subscriptions according to an edge's report of which users'

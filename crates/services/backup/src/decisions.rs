@@ -1,0 +1,218 @@
+//! Merges the [decisions](compliance::decisions) of the regions' ledgers and of their mirror.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::bail;
+use bytes::Bytes;
+use compliance::decisions::{Area, Counts, OVERLAP_MS, RestoreMarker, is_intact, key, time_of};
+use compliance::ledger_mirror;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::ObjectStoreExt as _;
+use objects::{Path, Storage};
+use service::decisions::{Decision, Entry};
+use tasks::clock::unix_ms;
+use wire::{Era, TenantId, ZoneId};
+
+use crate::manifest::{self, Backup};
+use crate::repository::Repository;
+use crate::zone::ZoneAccess;
+
+const LEDGER: &str = "ledger";
+const CONCURRENT_REQUESTS_MAX: usize = 32;
+
+/// The intact objects that were found anywhere, by key.
+#[derive(Default)]
+pub(crate) struct Decisions {
+    objects: BTreeMap<String, Bytes>,
+    damaged: BTreeSet<String>,
+}
+
+/// Completes the mirror, and deletes the decisions that precede every backup that may still exist.
+pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<()> {
+    let kept_ms = u64::try_from(zone.zone.backups_kept.as_millis()).unwrap_or(u64::MAX);
+    let backups = manifest::list(repository).await?.into_iter().map(|it| it.created_ms);
+    let oldest_ms = backups.fold(unix_ms().saturating_sub(kept_ms), u64::min);
+    let is_expired = |key: &String| !is_needed(key, oldest_ms);
+    let mut mirrored = BTreeSet::from_iter(repository.list(LEDGER).await?);
+    mirrored.retain(|key| time_of(key).is_some());
+    for key in &mirrored {
+        if is_expired(key) {
+            repository.delete(key).await?;
+        }
+    }
+    // The entries that the new backup needs are also replaced if they are damaged.
+    let mut recent = Decisions::default();
+    recent.read_mirror(repository, unix_ms()).await?;
+    mirrored.retain(|key| !recent.damaged.contains(key));
+    for ledger in &zone.ledgers {
+        for key in list(ledger, zone.zone.id).await? {
+            if is_expired(&key) {
+                ledger.delete(&Path::parse(&key)?).await?;
+            } else if !mirrored.contains(&key) {
+                let content = get(ledger, &key).await?;
+                if is_intact(&key, &content) {
+                    repository.put(&key, content).await?;
+                    mirrored.insert(key);
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a mirrored decision that a restore of this backup needs is damaged.
+pub(crate) async fn verify(backup: &Backup) -> anyhow::Result<()> {
+    let mut decisions = Decisions::default();
+    decisions.read_mirror(&backup.repository, backup.manifest().created_ms).await?;
+    decisions.check(backup)
+}
+
+impl Decisions {
+    /// Reads the mirrors and the surviving ledgers. This includes the decisions before the backup,
+    /// which it lacks if it was made between an earlier restore and its replay.
+    pub(crate) async fn read(
+        zone: &ZoneAccess,
+        backup: &Backup,
+        original: Option<&Repository>,
+    ) -> anyhow::Result<Self> {
+        let mut all = Self::default();
+        all.read_mirror(&backup.repository, 0).await?;
+        if let Some(original) = original {
+            all.read_mirror(original, 0).await?;
+        }
+        for ledger in &zone.ledgers {
+            for key in list(ledger, zone.zone.id).await? {
+                if !all.objects.contains_key(&key) {
+                    let content = get(ledger, &key).await?;
+                    all.insert(key, content);
+                }
+            }
+        }
+        all.check(backup).map(|()| all)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.objects.is_empty()
+    }
+
+    /// Writes the decisions and each tenant's restore marker to every ledger. Returns the numbers of
+    /// the decisions and `erasures` that followed the backup.
+    pub(crate) async fn restore(
+        mut self,
+        zone: &ZoneAccess,
+        backup: &Backup,
+        era: Era,
+        erasures: &BTreeMap<String, Bytes>,
+    ) -> anyhow::Result<Counts> {
+        let (id, backup_ms) = (zone.zone.id, backup.manifest().created_ms);
+        // The marker must be the latest one, even if this machine's clock is behind.
+        let times = self.objects.keys().filter_map(|key| time_of(key));
+        let restored_ms = unix_ms().max(times.fold(backup_ms, u64::max) + 1);
+        let mut total = Counts::new();
+        for tenant in zone.world.current_tenants().into_iter().filter(|it| it.zone == id) {
+            let repeated = self.count(id, &tenant.id, backup_ms, erasures)?;
+            for (kind, count) in &repeated {
+                *total.entry(kind.clone()).or_default() += count;
+            }
+            let backup_id = backup.manifest().id.clone();
+            let marker = RestoreMarker { restored_ms, backup_id, backup_ms, era: era.0, repeated };
+            let content = serde_json::to_vec(&marker)?;
+            let key = key(&Area::Restores.of_tenant(id, &tenant.id), restored_ms, &content);
+            self.objects.insert(key, content.into());
+        }
+        for ledger in &zone.ledgers {
+            let put = |(key, content): (String, Bytes)| async move {
+                ledger.objects.put(&Path::parse(key)?, content.into()).await?;
+                anyhow::Ok(())
+            };
+            let writes = stream::iter(self.objects.clone()).map(put);
+            writes.buffer_unordered(CONCURRENT_REQUESTS_MAX).try_collect::<()>().await?;
+        }
+        Ok(total)
+    }
+
+    /// Counts distinct decisions, because a retry or an earlier replay records them again.
+    fn count(
+        &self,
+        zone: ZoneId,
+        tenant: &TenantId,
+        backup_ms: u64,
+        erasures: &BTreeMap<String, Bytes>,
+    ) -> anyhow::Result<Counts> {
+        let erased = under(erasures, &ledger_mirror::entries(tenant)).into_iter();
+        let erased = erased.filter_map(|content| ledger_mirror::erasure_of(content));
+        let erased = erased.filter(|(_, effective_ms)| *effective_ms > backup_ms);
+        let erased: BTreeSet<String> = erased.map(|(id, _)| id).collect();
+        let mut kinds = BTreeMap::from([("erasures", erased), ("holds", BTreeSet::new())]);
+        for content in under(&self.objects, &Area::Decisions.of_tenant(zone, tenant)) {
+            let entries: Vec<Entry> = serde_json::from_slice(content)?;
+            for Entry { decision, .. } in entries.iter().filter(|it| it.ts_ms > backup_ms) {
+                let identity = if let Decision::Erasure { erasure_id, .. } = decision {
+                    erasure_id.clone()
+                } else {
+                    serde_json::to_string(decision)?
+                };
+                kinds.entry(decision.kind()).or_default().insert(identity);
+            }
+        }
+        Ok(kinds.into_iter().map(|(kind, all)| (kind.to_owned(), all.len() as u64)).collect())
+    }
+
+    async fn read_mirror(&mut self, repository: &Repository, backup_ms: u64) -> anyhow::Result<()> {
+        let mut keys = repository.list(LEDGER).await?;
+        keys.retain(|key| is_needed(key, backup_ms) && !self.objects.contains_key(key));
+        let get = |key: String| async move { repository.get(&key).await.map(|it| (key, it)) };
+        let mut reads = stream::iter(keys).map(get).buffer_unordered(CONCURRENT_REQUESTS_MAX);
+        while let Some((key, content)) = reads.try_next().await? {
+            self.insert(key, content.unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, key: String, content: Bytes) {
+        if is_intact(&key, &content) {
+            self.damaged.remove(&key);
+            self.objects.insert(key, content);
+        } else {
+            self.damaged.insert(key);
+        }
+    }
+
+    fn check(&self, backup: &Backup) -> anyhow::Result<()> {
+        let backup_ms = backup.manifest().created_ms;
+        if let Some(key) = self.damaged.iter().find(|key| is_needed(key, backup_ms)) {
+            bail!(
+                "{} is damaged: copy it from a region's ledger, or delete it here and in the \
+                 ledgers to give up its decisions",
+                backup.repository.describe(key)
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a key is that of a restore marker, or of decisions that a backup may lack.
+fn is_needed(key: &str, backup_ms: u64) -> bool {
+    let is_marker = key.starts_with("ledger/restores.");
+    time_of(key).is_some_and(|ts_ms| is_marker || ts_ms >= backup_ms.saturating_sub(OVERLAP_MS))
+}
+
+fn under<'a>(objects: &'a BTreeMap<String, Bytes>, directory: &str) -> Vec<&'a Bytes> {
+    let prefix = format!("{directory}/");
+    let inside = objects.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+    inside.map(|(_, content)| content).collect()
+}
+
+async fn list(ledger: &Storage, zone: ZoneId) -> anyhow::Result<Vec<String>> {
+    let mut keys = Vec::<String>::new();
+    for area in [Area::Decisions, Area::Restores] {
+        let objects = ledger.list(&area.of_zone(zone).into()).await?;
+        keys.extend(objects.into_iter().map(|it| String::from(it.location)));
+    }
+    keys.retain(|key| time_of(key).is_some());
+    Ok(keys)
+}
+
+async fn get(ledger: &Storage, key: &str) -> anyhow::Result<Bytes> {
+    Ok(ledger.objects.get(&Path::parse(key)?).await?.bytes().await?)
+}

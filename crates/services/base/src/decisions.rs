@@ -1,0 +1,189 @@
+//! The decisions that a restore must not undo. The compliance service writes them to the ledger, and
+//! repeats those that a backup lacks.
+//!
+//! The ledger is neither encrypted nor purged, so a decision must never contain a user id, a device
+//! id, a secret or message content.
+
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use shard_client::calls;
+use topology::World;
+use wire::change::{RestrictionKind, Role, StreamPosition};
+use wire::command::Refusal;
+use wire::service::CallHead;
+use wire::{ConversationId, ErrorCode, InviteKey, Subject, TenantId, UserId};
+
+use crate::context::ServiceContext;
+
+/// The operation of the compliance service that records an [`Entry`].
+pub const RECORD_OPERATION: &str = "decisions.record.admin";
+/// The operation with which a service is asked to repeat one of its own entries.
+pub const REPEAT_OPERATION: &str = "decisions.repeat.admin";
+/// Passes an entry through the shard log while the compliance service is unavailable.
+pub const OUTBOX_TABLE: &str = "decision-outbox";
+const OUTBOX_KEY: &str = "entry";
+const RECORD_TIMEOUT: Duration = Duration::from_secs(6);
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Entry {
+    pub ts_ms: u64,
+    /// The position of the change that a [`Decision::Conversation`] was derived from.
+    pub position: Option<StreamPosition>,
+    pub decision: Decision,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Decision {
+    /// The start of a grace period. An erasure that takes effect has its own, permanent entry.
+    Erasure {
+        erasure_id: String,
+        target: ConversationId,
+        delay_ms: u64,
+    },
+    Cancellation {
+        erasure_id: String,
+    },
+    Hold {
+        id: String,
+        name: String,
+        is_confidential: bool,
+        scope: Value,
+    },
+    Release {
+        id: String,
+    },
+    Retention {
+        policy: Value,
+    },
+    Suspension {
+        user: Person,
+        until_ms: Option<u64>,
+    },
+    Reinstatement {
+        user: Person,
+    },
+    Revocation(Revocation),
+    /// The removal of a push registration. `device` is a hash of the device id.
+    DeviceRemoval {
+        user: Person,
+        device: String,
+    },
+    /// A change of a conversation or a user stream.
+    Conversation {
+        id: ConversationId,
+        by: Person,
+        action: Action,
+    },
+}
+
+/// A deletion in the hooks service.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Revocation {
+    Bot(Subject),
+    Hook { conversation: ConversationId, id: String },
+    Subscription { id: String },
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// `sent` identifies the message, because a restore reassigns `seq` numbers.
+    Delete {
+        seq: u64,
+        sent: StreamPosition,
+    },
+    Remove {
+        user: Person,
+    },
+    SetRole {
+        user: Person,
+        role: Role,
+    },
+    Restrict {
+        user: Person,
+        kind: Option<RestrictionKind>,
+        until_ms: Option<u64>,
+    },
+    Block {
+        user: Person,
+        active: bool,
+    },
+    RevokeInvite {
+        key: InviteKey,
+    },
+}
+
+/// Names a user without their id, which a restored zone can read from the stream.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Person {
+    pub subject: Subject,
+    pub stream: ConversationId,
+}
+
+impl Person {
+    pub fn new(world: &World, tenant: &TenantId, user: &UserId) -> Result<Self, Refusal> {
+        let stream = world.user_stream_id(tenant, user);
+        let stream = stream.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))?;
+        Ok(Self { subject: Subject::of(tenant, user), stream })
+    }
+}
+
+impl Decision {
+    /// Returns the name under which a restore counts this decision.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Erasure { .. } => "erasures",
+            Self::Cancellation { .. } => "cancellations",
+            Self::Hold { .. } => "holds",
+            Self::Release { .. } => "releases",
+            Self::Retention { .. } => "retention_policies",
+            Self::Suspension { .. } => "suspensions",
+            Self::Reinstatement { .. } => "reinstatements",
+            Self::Revocation(Revocation::Bot(_)) => "bot_revocations",
+            Self::Revocation(Revocation::Hook { .. }) => "hook_revocations",
+            Self::Revocation(Revocation::Subscription { .. }) => "subscription_revocations",
+            Self::DeviceRemoval { .. } => "device_removals",
+            Self::Conversation { action, .. } => match action {
+                Action::Delete { .. } => "message_deletions",
+                Action::Remove { .. } => "removals",
+                Action::SetRole { .. } => "role_changes",
+                Action::Restrict { kind: Some(RestrictionKind::Ban), .. } => "bans",
+                Action::Restrict { kind: Some(RestrictionKind::Mute), .. } => "mutes",
+                Action::Restrict { kind: None, .. } => "lifted_restrictions",
+                Action::Block { active: true, .. } => "blocks",
+                Action::Block { active: false, .. } => "lifted_blocks",
+                Action::RevokeInvite { .. } => "invite_revocations",
+            },
+        }
+    }
+}
+
+/// Records a decision that a service has applied. Call it before responding. Repeating the call
+/// with the same arguments has no effect.
+#[boxed_async]
+pub async fn record(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    ts_ms: u64,
+    decision: Decision,
+) -> Result<(), Refusal> {
+    let entry = Entry { ts_ms, position: None, decision };
+    if context.is_offered("compliance") {
+        let head = CallHead::new("compliance", RECORD_OPERATION, tenant.clone());
+        let body = serde_json::to_vec(&entry).expect("plain data in memory always serializes");
+        let call = context.call(head, calls::body(body));
+        if matches!(tokio::time::timeout(RECORD_TIMEOUT, call).await, Ok(Ok(_))) {
+            return Ok(());
+        }
+    }
+    // A revocation must not depend on another service. The log keeps the value after its deletion.
+    let outbox = context.table(tenant, OUTBOX_TABLE);
+    outbox.put(OUTBOX_KEY, &entry).await?;
+    outbox.delete(OUTBOX_KEY).await
+}

@@ -1,0 +1,194 @@
+//! Writes [decisions](service::decisions) to the ledger of every region and to its mirrors.
+//!
+//! | key | content |
+//! |---|---|
+//! | `ledger/decisions.zN/TENANT/TIME-HASH.entry` | some decisions, the last of which has that time |
+//! | `ledger/restores.zN/TENANT/TIME-HASH.entry` | a [`RestoreMarker`] |
+//!
+//! Objects never change, and their keys contain their checksums, so ledgers merge by copying.
+
+mod recorder;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use service::decisions::{Entry, RECORD_OPERATION};
+use service::{Call, Reply, bad_request};
+use sha2::{Digest as _, Sha256};
+use tokio::sync::Semaphore;
+use topology::world::Zone;
+use wire::command::Refusal;
+use wire::service::CallHead;
+use wire::{ErrorCode, RegionId, TenantId, ZoneId};
+
+pub(crate) use self::recorder::Recorder;
+use crate::archive::{collect, prefix};
+use crate::{Shared, ledger_mirror};
+
+/// Decisions from this long before a backup are examined too, because clocks differ and a backup
+/// may have read a replica that was behind.
+pub const OVERLAP_MS: u64 = 300_000;
+const WRITE_OPERATION: &str = "decisions.write.admin";
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+const CONCURRENT_READS_MAX: usize = 32;
+/// Leaves most of the service's channels to other calls.
+const CONCURRENT_WRITES_MAX: usize = 8;
+
+/// The number of decisions of each kind.
+pub type Counts = BTreeMap<String, u64>;
+
+/// Written by a restore. It makes the starting nodes repeat a tenant's later decisions.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct RestoreMarker {
+    pub restored_ms: u64,
+    pub backup_id: String,
+    pub backup_ms: u64,
+    pub era: u8,
+    pub repeated: Counts,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Area {
+    Decisions,
+    Restores,
+}
+
+impl Area {
+    #[must_use]
+    pub fn of_zone(self, zone: ZoneId) -> String {
+        match self {
+            Self::Decisions => format!("ledger/decisions.z{}", zone.0),
+            Self::Restores => format!("ledger/restores.z{}", zone.0),
+        }
+    }
+
+    #[must_use]
+    pub fn of_tenant(self, zone: ZoneId, tenant: &TenantId) -> String {
+        prefix(&self.of_zone(zone), tenant)
+    }
+}
+
+/// Returns the key of an object in a directory.
+#[must_use]
+pub fn key(directory: &str, ts_ms: u64, content: &[u8]) -> String {
+    let hash = Sha256::new().chain_update(ts_ms.to_be_bytes()).chain_update(content).finalize();
+    format!("{directory}/{ts_ms:013}-{hash:x}.entry")
+}
+
+/// Returns the time in a key, or `None` for another file, such as one that is being written.
+#[must_use]
+pub fn time_of(key: &str) -> Option<u64> {
+    key.strip_suffix(".entry")?.rsplit('/').next()?.split_once('-')?.0.parse().ok()
+}
+
+/// Returns whether an object matches the checksum in its key.
+#[must_use]
+pub fn is_intact(found: &str, content: &[u8]) -> bool {
+    let parts = found.rsplit_once('/').zip(time_of(found));
+    parts.is_some_and(|((directory, _), ts_ms)| key(directory, ts_ms, content) == found)
+}
+
+/// Limits the concurrent writes of one node. Further ones wait.
+pub(crate) struct Writes(Semaphore);
+
+impl Default for Writes {
+    fn default() -> Self {
+        Self(Semaphore::new(CONCURRENT_WRITES_MAX))
+    }
+}
+
+pub(crate) async fn call(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
+    let unsupported = call.unsupported();
+    let (tenant, body) = (&call.head.tenant, collect(call.body).await?);
+    match call.head.operation.as_str() {
+        RECORD_OPERATION => {
+            let entry = serde_json::from_slice(&body).map_err(bad_request)?;
+            write(shared, tenant, &[entry]).await?;
+        }
+        WRITE_OPERATION => write_local(shared, tenant, body).await?,
+        _ => return Err(unsupported),
+    }
+    Ok(Reply::empty())
+}
+
+/// Succeeds if any region has the entries, because a restore merges all ledgers and the mirror.
+#[boxed_async]
+async fn write(shared: &Shared, tenant: &TenantId, entries: &[Entry]) -> Result<(), Refusal> {
+    let _permit = shared.ledger_writes.0.acquire().await;
+    let body = serde_json::to_vec(entries).expect("plain data in memory always serializes");
+    let failed = write_everywhere(shared, tenant, WRITE_OPERATION, body.into()).await?;
+    if failed.len() == zone_of(shared, tenant)?.regions.len() {
+        return Err(Refusal::new(ErrorCode::HomeUnavailable, "no ledger can be written"));
+    }
+    Ok(())
+}
+
+/// Calls an operation that writes a ledger in every region. Returns the regions that failed.
+#[boxed_async]
+pub(crate) async fn write_everywhere(
+    shared: &Shared,
+    tenant: &TenantId,
+    operation: &str,
+    body: Bytes,
+) -> Result<Vec<RegionId>, Refusal> {
+    let (zone, body) = (zone_of(shared, tenant)?, &body);
+    let away = &shared.context.regions_away(zone.id);
+    let send = |region: RegionId| async move {
+        let head = CallHead::new("compliance", operation, tenant.clone());
+        let head = CallHead { region: Some(region), ..head };
+        let call = shared.context.call(head, service::body(body.clone()));
+        let is_written = !away.contains(&region)
+            && matches!(tokio::time::timeout(WRITE_TIMEOUT, call).await, Ok(Ok(_)));
+        (!is_written).then_some(region)
+    };
+    Ok(join_all(zone.regions.clone().into_iter().map(send)).await.into_iter().flatten().collect())
+}
+
+#[boxed_async]
+async fn write_local(shared: &Shared, tenant: &TenantId, content: Bytes) -> Result<(), Refusal> {
+    let entries: Vec<Entry> = serde_json::from_slice(&content).map_err(bad_request)?;
+    let (zone, ledger) = (zone_of(shared, tenant)?.id, shared.ledgers.for_reading(tenant).await?);
+    // Without a backup, nothing can undo a decision, and nothing would ever delete its entry.
+    if !ledger_mirror::is_registered(&ledger, zone).await?
+        && ledger.list(&Area::Restores.of_tenant(zone, tenant)).await?.is_empty()
+    {
+        return Ok(());
+    }
+    let ts_ms = entries.iter().map(|entry| entry.ts_ms).max().unwrap_or_default();
+    let key = key(&Area::Decisions.of_tenant(zone, tenant), ts_ms, &content);
+    let ledger = shared.ledgers.of(tenant).await?;
+    ledger.put(&key, content.clone()).await?;
+    ledger_mirror::write(shared, tenant, &ledger, &key, content).await
+}
+
+/// Reads the objects of this region's ledger from a time on, oldest first.
+#[boxed_async]
+pub(crate) async fn read<T: DeserializeOwned + Send + 'static>(
+    shared: &Shared,
+    tenant: &TenantId,
+    area: Area,
+    since_ms: u64,
+) -> Result<Vec<T>, Refusal> {
+    let ledger = &shared.ledgers.for_reading(tenant).await?;
+    let mut keys = ledger.list(&area.of_tenant(zone_of(shared, tenant)?.id, tenant)).await?;
+    keys.retain(|key| time_of(key) >= Some(since_ms));
+    let read = |key: String| async move {
+        let content = ledger.get(&key).await?.filter(|content| is_intact(&key, content));
+        content.and_then(|content| serde_json::from_slice::<T>(&content).ok()).ok_or_else(|| {
+            let message = format!("{key} is damaged: copy it from another region or the backups");
+            Refusal::new(ErrorCode::Internal, message)
+        })
+    };
+    stream::iter(keys).map(read).buffered(CONCURRENT_READS_MAX).try_collect().await
+}
+
+fn zone_of<'a>(shared: &'a Shared, tenant: &TenantId) -> Result<&'a Zone, Refusal> {
+    let zone = shared.context.world.zone_of(tenant);
+    zone.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))
+}

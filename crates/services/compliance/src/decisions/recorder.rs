@@ -1,0 +1,157 @@
+//! Derives decisions from the shard log, so that recording them never delays a commit.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use boxed_async::boxed_async;
+use conversation::log::LogFrame;
+use parking_lot::Mutex;
+use service::decisions::{Action, Decision, Entry, OUTBOX_TABLE, Person};
+use service::{Consumer, ConsumerContext, ConsumerError, Done};
+use topology::World;
+use wire::change::{Change, Event, Restriction, StreamPosition};
+use wire::{ConversationKind, TenantId, UserId};
+
+use crate::{Shared, jobs};
+
+/// The consumer stops reading the log while this many entries are waiting to be written.
+const PENDING_MAX: usize = 1_024;
+
+pub(crate) struct Recorder(Arc<Queue>);
+
+/// Group commit: entries that arrive during a write are combined into the next one.
+struct Queue {
+    shared: Arc<Shared>,
+    pending: Mutex<BTreeMap<TenantId, Vec<Entry>>>,
+    writing: tokio::sync::Mutex<()>,
+}
+
+impl Recorder {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        let writing = tokio::sync::Mutex::default();
+        Self(Arc::new(Queue { shared, pending: Mutex::default(), writing }))
+    }
+}
+
+#[boxed_async]
+impl Consumer for Recorder {
+    fn name(&self) -> &'static str {
+        "compliance-decisions"
+    }
+
+    async fn on_frame(
+        &mut self,
+        frame: Arc<LogFrame>,
+        _: &ConsumerContext,
+    ) -> Result<Done, ConsumerError> {
+        let (queue, context, mut has_entries) = (&self.0, &self.0.shared.context, false);
+        for change in &frame.changes {
+            let (tenant, entries) = if let Some((tenant, entry)) = from_outbox(change) {
+                (tenant, vec![entry])
+            } else if let Some(by) = decided_by(change) {
+                let tenant = context.tenant_of_chat(change.conversation).await?;
+                let entries = derive(&context.world, &tenant, by, change).unwrap_or_default();
+                (tenant, entries)
+            } else {
+                continue;
+            };
+            queue.pending.lock().entry(tenant).or_default().extend(entries);
+            has_entries = true;
+        }
+        if !has_entries {
+            return Ok(Done::Now);
+        }
+        let waiting: usize = queue.pending.lock().values().map(Vec::len).sum();
+        let flush = Box::pin(queue.clone().flush());
+        if waiting < PENDING_MAX { Ok(Done::When(flush)) } else { flush.await.map(|()| Done::Now) }
+    }
+}
+
+impl Queue {
+    async fn flush(self: Arc<Self>) -> Result<(), ConsumerError> {
+        let _writing = self.writing.lock().await;
+        let batches = std::mem::take(&mut *self.pending.lock());
+        for (tenant, entries) in batches {
+            let write = || super::write(&self.shared, &tenant, &entries);
+            jobs::retry(&self.shared, "decisions", &tenant, write).await;
+        }
+        Ok(())
+    }
+}
+
+fn from_outbox(change: &Change) -> Option<(TenantId, Entry)> {
+    let stored = change.event.stored().filter(|stored| stored.table == OUTBOX_TABLE)?;
+    Some((stored.tenant.clone(), serde_json::from_slice(stored.value.as_ref()?).ok()?))
+}
+
+/// Returns the author of a change that a restore must not undo.
+fn decided_by(change: &Change) -> Option<&UserId> {
+    let by = match &change.event {
+        Event::Revised(it) => it.message.revision.as_ref().filter(|it| it.deleted).map(|it| &it.by),
+        Event::MembersChanged(it) => {
+            let only_adds =
+                it.removed.is_empty() && it.roles.is_empty() && it.restriction.is_none();
+            (!only_adds).then_some(&it.by)
+        }
+        Event::InvitesChanged(it) => it.invites.iter().any(|it| it.revoked).then_some(&it.by),
+        Event::Blocked(it) => {
+            (change.conversation.kind == ConversationKind::User).then_some(&it.by)
+        }
+        Event::Created(_)
+        | Event::Message(_)
+        | Event::MovedOut(_)
+        | Event::MovedIn(_)
+        | Event::Reacted(_)
+        | Event::SettingsChanged(_)
+        | Event::Pinned(_)
+        | Event::Scrubbed(_)
+        | Event::Closed(_)
+        | Event::Expired(_)
+        | Event::Mls(_)
+        | Event::User(_)
+        | Event::Table(_)
+        | Event::Unknown(_) => None,
+    };
+    // An erasure is repeated as a whole.
+    by.filter(|by| !by.is_erased())
+}
+
+/// Returns the decisions in a change, or `None` if its tenant was removed.
+fn derive(world: &World, tenant: &TenantId, by: &UserId, change: &Change) -> Option<Vec<Entry>> {
+    let person = |user: &UserId| Person::new(world, tenant, user).ok();
+    let mut actions = Vec::new();
+    if let Event::Revised(revised) = &change.event {
+        let sent = StreamPosition { epoch: revised.sent_epoch, ver: revised.sent_ver };
+        actions.push(Action::Delete { seq: revised.message.seq, sent });
+    } else if let Event::InvitesChanged(changed) = &change.event {
+        let revoked = changed.invites.iter().filter(|invite| invite.revoked);
+        actions.extend(revoked.map(|invite| Action::RevokeInvite { key: invite.key }));
+    } else if let Event::Blocked(blocked) = &change.event {
+        actions.push(Action::Block { user: person(&blocked.user)?, active: blocked.active });
+    } else if let Event::MembersChanged(changed) = &change.event {
+        // A new owner is appointed before the previous one is demoted or removed.
+        let mut roles = changed.roles.clone();
+        roles.sort_by_key(|(_, role)| Reverse(*role));
+        for (user, role) in roles {
+            actions.push(Action::SetRole { user: person(&user)?, role });
+        }
+        for user in changed.removed.iter().filter(|user| Some(*user) != changed.banned()) {
+            actions.push(Action::Remove { user: person(user)? });
+        }
+        if let Some(Restriction { user, kind, until_ms, .. }) = changed.restriction.as_deref() {
+            actions.push(Action::Restrict {
+                user: person(user)?,
+                kind: *kind,
+                until_ms: *until_ms,
+            });
+        }
+    }
+    let by = person(by)?;
+    let entry = |action| Entry {
+        ts_ms: change.ts_ms,
+        position: Some(StreamPosition { epoch: change.epoch, ver: change.ver }),
+        decision: Decision::Conversation { id: change.conversation, by: by.clone(), action },
+    };
+    Some(actions.into_iter().map(entry).collect())
+}

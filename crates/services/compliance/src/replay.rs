@@ -1,0 +1,227 @@
+//! Repeats the [decisions](crate::decisions) that followed a restored backup, before the edges serve
+//! the tenant. One node does this under a lease, because two would interleave their decisions.
+//! Every step is idempotent, so an interrupted replay starts from the beginning.
+
+mod conversations;
+mod steps;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
+use serde_json::json;
+use service::audit;
+use service::decisions::{Decision, Entry};
+use tasks::clock::unix_ms;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+use wire::command::Refusal;
+use wire::{ErrorCode, TenantId};
+
+use crate::barrier::Blocked;
+use crate::decisions::{self, Area, Counts, OVERLAP_MS, RestoreMarker};
+use crate::erasure::{self, Grace};
+use crate::jobs::retry;
+use crate::restores::{KEY, Lease, POLL_INTERVAL, Progress, TABLE};
+use crate::{Shared, history, holds, retention};
+
+const LEASE_MS: u64 = 30_000;
+/// Both the interval and the timeout of a renewal. The rest of the lease covers requests in flight.
+const RENEWAL: Duration = Duration::from_secs(7);
+const CONCURRENCY: usize = 32;
+/// The time for which edges and services cache the suspensions.
+const SUSPENSION_LAG: Duration = Duration::from_secs(3);
+
+pub(crate) fn start(shared: &Arc<Shared>) {
+    let node = shared.clone();
+    shared.context.tasks.spawn_until_stop("replay", async move {
+        let (shared, permits) = (&*node, &Semaphore::new(CONCURRENCY));
+        let check = |tenant: TenantId| async move {
+            let replay = Replay { shared, tenant: &tenant };
+            retry(shared, TABLE, &tenant, || replay.complete(permits)).await;
+            shared.restores.remove(&tenant);
+        };
+        join_all(shared.restores.all().into_iter().map(check)).await;
+    });
+}
+
+struct Replay<'a> {
+    shared: &'a Shared,
+    tenant: &'a TenantId,
+}
+
+#[boxed_async]
+impl Replay<'_> {
+    /// Returns when this node or another has replayed the last restore in the ledger.
+    async fn complete(&self, permits: &Semaphore) -> Result<(), Refusal> {
+        let &Self { shared, tenant } = self;
+        let permit = permits.acquire().await;
+        let mut markers =
+            decisions::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;
+        let Some(last) = markers.pop() else { return Ok(()) };
+        if self.local_progress().await?.restored_ms >= last.restored_ms {
+            return Ok(());
+        }
+        drop(permit);
+        let done_ms = loop {
+            let progress = self.acquire(last.restored_ms).await?;
+            if progress.restored_ms >= last.restored_ms {
+                return Ok(());
+            }
+            erasure::withhold(shared, tenant);
+            if progress.lease.is_some_and(|lease| self.is_own(&lease)) {
+                break progress.restored_ms;
+            }
+            sleep(POLL_INTERVAL).await;
+        };
+        // The backup may have been made after an earlier restore, but before its replay.
+        markers.retain(|it| done_ms < it.restored_ms && it.restored_ms <= last.backup_ms);
+        let restored_ms = last.restored_ms;
+        markers.push(last);
+        tokio::select! {
+            replayed = self.run(&markers) => replayed?,
+            lost = self.renew(restored_ms) => return Err(lost),
+        }
+        shared.context.table(tenant, TABLE).put(KEY, &Progress { restored_ms, lease: None }).await
+    }
+
+    /// Reads this region's replica, so that an ordinary restart does not depend on other regions.
+    async fn local_progress(&self) -> Result<Progress, Blocked> {
+        let context = &self.shared.context;
+        let Some(id) = context.world.table_id(self.tenant, TABLE) else {
+            return Ok(Progress::default());
+        };
+        let rows = context.store.local().conversation(id).await?.unwrap_or_default();
+        let value = rows.entries.into_iter().find_map(|row| row.stored.value);
+        Ok(value.and_then(|value| serde_json::from_slice(&value).ok()).unwrap_or_default())
+    }
+
+    /// Takes or extends the lease, unless the replay is complete or another node has it.
+    async fn acquire(&self, restored_ms: u64) -> Result<Progress, Refusal> {
+        let context = &self.shared.context;
+        let acquire = |stored: Option<Progress>| {
+            let (mut progress, now_ms) = (stored.unwrap_or_default(), unix_ms());
+            let is_free =
+                progress.lease.as_ref().is_none_or(|it| self.is_own(it) || it.until_ms < now_ms);
+            if is_free && progress.restored_ms < restored_ms {
+                let node = context.node.to_string();
+                progress.lease = Some(Lease { node, until_ms: now_ms + LEASE_MS });
+            }
+            Ok(Some(progress))
+        };
+        Ok(context.table(self.tenant, TABLE).update(KEY, acquire).await?.unwrap_or_default())
+    }
+
+    /// Returns when the lease may be lost.
+    async fn renew(&self, restored_ms: u64) -> Refusal {
+        loop {
+            sleep(RENEWAL).await;
+            let renewed = timeout(RENEWAL, self.acquire(restored_ms)).await;
+            if !matches!(renewed, Ok(Ok(Progress { lease: Some(it), .. })) if self.is_own(&it)) {
+                return Refusal::new(ErrorCode::HomeUnavailable, "the replay has lost its lease");
+            }
+        }
+    }
+
+    fn is_own(&self, lease: &Lease) -> bool {
+        lease.node == self.shared.context.node.to_string()
+    }
+
+    async fn run(&self, markers: &[RestoreMarker]) -> Result<(), Refusal> {
+        let &Self { shared, tenant } = self;
+        let backup_ms = markers.iter().map(|it| it.backup_ms).min().unwrap_or_default();
+        let since_ms = backup_ms.saturating_sub(OVERLAP_MS);
+        let batches = decisions::read::<Vec<Entry>>(shared, tenant, Area::Decisions, since_ms);
+        let mut entries = batches.await?.concat();
+        entries.retain(|entry| entry.ts_ms >= since_ms);
+        entries.sort_by_key(|entry| (entry.ts_ms, entry.position));
+
+        // These jobs wait for the replay. Queueing them keeps their data out of later holds.
+        Box::pin(erasure::requeue_lost(shared, tenant)).await?;
+        Box::pin(retention::restart_grace(shared, tenant, backup_ms)).await?;
+        let skipped = self.apply_all(&entries).await?;
+        Grace::new(shared, tenant).restart().await?;
+        for marker in markers {
+            let RestoreMarker { restored_ms, backup_id, backup_ms, era, repeated } = marker;
+            let detail = json!({
+                "backup_id": backup_id,
+                "backup_ms": backup_ms,
+                "era": era,
+                "repeated": repeated,
+                "skipped": skipped,
+            });
+            let action = "mesh.restore".to_owned();
+            let entry = audit::Entry { ts_ms: *restored_ms, by: None, action, detail };
+            audit::append(&shared.context, tenant, &entry).await?;
+        }
+        tracing::info!(%tenant, ?skipped, "repeated the decisions that followed the backup");
+        Ok(())
+    }
+
+    /// Applies the entries in order. Conversations are independent, so they proceed concurrently
+    /// from one hold to the next. Returns the numbers of the entries that were skipped.
+    async fn apply_all(&self, entries: &[Entry]) -> Result<Counts, Refusal> {
+        let (&Self { shared, tenant }, mut skipped) = (self, Counts::new());
+        if entries.is_empty() {
+            return Ok(skipped);
+        }
+        // User ids are read from the streams, which must have received their notes.
+        history::wait_for_consumer(shared, tenant, history::INBOX_CONSUMER).await?;
+        for run in entries.chunk_by(is_same_run) {
+            let mut lanes = BTreeMap::<_, Vec<Entry>>::new();
+            for entry in run {
+                let lane = if let Decision::Conversation { id, .. } = entry.decision {
+                    Some(id)
+                } else {
+                    None
+                };
+                lanes.entry(lane).or_default().push(entry.clone());
+            }
+            let changes_conversations = lanes.keys().any(Option::is_some);
+            while changes_conversations && holds::is_placing(shared, tenant).await? {
+                sleep(POLL_INTERVAL).await;
+            }
+            let lanes: Vec<_> = lanes.into_values().map(|lane| self.apply_lane(lane)).collect();
+            for kind in stream::iter(lanes).buffer_unordered(CONCURRENCY).concat().await {
+                *skipped.entry(kind).or_default() += 1;
+            }
+        }
+        let has_suspensions =
+            entries.iter().any(|it| matches!(it.decision, Decision::Suspension { .. }));
+        let caches_expired = sleep(if has_suspensions { SUSPENSION_LAG } else { Duration::ZERO });
+        // Notes carry blocks to the direct conversations, and removals to the inboxes.
+        history::wait_for_consumer(shared, tenant, history::INBOX_CONSUMER).await?;
+        caches_expired.await;
+        Ok(skipped)
+    }
+
+    /// Returns the kinds of the entries that the restored data rejects for good.
+    async fn apply_lane(&self, entries: Vec<Entry>) -> Vec<String> {
+        let mut skipped = Vec::new();
+        for entry in &entries {
+            let attempt = || async {
+                match self.apply(entry).await {
+                    Err(error) if !is_final(&error) => Err(error),
+                    outcome => Ok(outcome.err()),
+                }
+            };
+            if let Some(error) = retry(self.shared, TABLE, self.tenant, attempt).await.flatten() {
+                let (tenant, kind, ts_ms) = (self.tenant, entry.decision.kind(), entry.ts_ms);
+                tracing::warn!(%tenant, kind, ts_ms, code = %error.code, "a decision cannot be repeated");
+                skipped.push(kind.to_owned());
+            }
+        }
+        skipped
+    }
+}
+
+fn is_same_run(a: &Entry, b: &Entry) -> bool {
+    matches!(a.decision, Decision::Hold { .. }) == matches!(b.decision, Decision::Hold { .. })
+}
+
+fn is_final(error: &Refusal) -> bool {
+    !error.code.is_retryable() && error.code != ErrorCode::Internal
+}

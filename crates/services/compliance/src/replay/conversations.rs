@@ -1,0 +1,169 @@
+//! Repeats a change of a conversation with an ordinary command to its owner.
+
+use boxed_async::boxed_async;
+use service::decisions::{Action, Person};
+use tasks::clock::unix_ms;
+use wire::change::{Change, RestrictionKind, Role, StreamPosition};
+use wire::command::{Answer, MeshCommand, Query, Refusal, UserCommand};
+use wire::{ClientMsgId, ConversationId, ErrorCode, UserId};
+
+use super::{Replay, is_final};
+use crate::archive::found;
+
+#[boxed_async]
+impl Replay<'_> {
+    pub(super) async fn change_conversation(
+        &self,
+        id: ConversationId,
+        position: Option<StreamPosition>,
+        by: &Person,
+        action: Action,
+    ) -> Result<(), Refusal> {
+        if let Some(position) = position
+            && self.change_at(id, position).await?.is_some()
+        {
+            return Ok(());
+        }
+        // A conversation, message or invite that the backup lacks needs no change.
+        found(self.act(id, by, action).await).map(drop)
+    }
+
+    async fn act(&self, id: ConversationId, by: &Person, action: Action) -> Result<(), Refusal> {
+        match action {
+            Action::Delete { seq, sent } => self.delete(id, by, seq, sent).await,
+            Action::Remove { user } => self.remove(id, by, &user).await,
+            Action::SetRole { user, role } => {
+                let Some(user) = self.resolve(&user).await? else { return Ok(()) };
+                let roles = vec![(user, role)];
+                let command = UserCommand::ChangeMembers { add: vec![], remove: vec![], roles };
+                self.administer(id, by, command).await
+            }
+            Action::Restrict { user, mut kind, mut until_ms } => {
+                if until_ms.is_some_and(|until_ms| until_ms <= unix_ms()) {
+                    if kind == Some(RestrictionKind::Ban) {
+                        self.remove(id, by, &user).await?;
+                    }
+                    (kind, until_ms) = (None, None);
+                }
+                // Their erasure would not find the id in a group that they were never in.
+                if self.is_erased(&user).await? {
+                    return Ok(());
+                }
+                let user = self.require(&user).await?;
+                self.administer(id, by, UserCommand::Restrict { user, kind, until_ms }).await
+            }
+            Action::Block { user, active } => {
+                let (by, user) = (self.require(by).await?, self.require(&user).await?);
+                self.send(id, by, UserCommand::Block { user, active, since: None }).await
+            }
+            Action::RevokeInvite { key } => {
+                self.administer(id, by, UserCommand::RevokeInvites { key: Some(key) }).await
+            }
+        }
+    }
+
+    async fn delete(
+        &self,
+        id: ConversationId,
+        by: &Person,
+        seq: u64,
+        sent: StreamPosition,
+    ) -> Result<(), Refusal> {
+        let change = self.change_at(id, sent).await?;
+        let message = change.as_ref().and_then(|change| change.event.message());
+        if message.is_none_or(|it| it.revision.as_ref().is_some_and(|it| it.deleted)) {
+            return Ok(());
+        }
+        let by = if self.is_erased(by).await? { None } else { self.resolve(by).await? };
+        let actor = self.actor(by.unwrap_or_else(UserId::erased));
+        let client_msg_id = format!("restore-{:016x}", rand::random::<u64>());
+        let client_msg_id = ClientMsgId::new(client_msg_id).expect("a short ASCII id is valid");
+        let command = MeshCommand::Remove { client_msg_id, seq };
+        self.shared.context.command(id, actor, command).await.map(drop)
+    }
+
+    async fn remove(
+        &self,
+        id: ConversationId,
+        by: &Person,
+        member: &Person,
+    ) -> Result<(), Refusal> {
+        let Some(user) = self.resolve(member).await? else { return Ok(()) };
+        if by != member {
+            let remove = vec![user.clone()];
+            let command = UserCommand::ChangeMembers { add: vec![], remove, roles: vec![] };
+            match self.administer(id, by, command).await {
+                // In the backup, the member may be the only owner.
+                Err(error) if is_final(&error) => {}
+                outcome => return outcome,
+            }
+        }
+        match self.send(id, user, UserCommand::Leave).await {
+            Err(error) if error.code == ErrorCode::NotAMember => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    /// Sends a command as its author or, if they lack the right in the backup, as an owner.
+    async fn administer(
+        &self,
+        id: ConversationId,
+        by: &Person,
+        command: UserCommand,
+    ) -> Result<(), Refusal> {
+        if let Some(by) = self.resolve(by).await? {
+            match self.send(id, by, command.clone()).await {
+                Err(it) if [ErrorCode::Forbidden, ErrorCode::NotAMember].contains(&it.code) => {}
+                outcome => return outcome,
+            }
+        }
+        let mut members_after = None;
+        loop {
+            let answer = self.shared.context.query(id, None, Query::View { members_after }).await?;
+            let Answer::View { view, .. } = answer else { return Err(incomplete()) };
+            if let Some(owner) = view.members.iter().find(|member| member.role == Role::Owner) {
+                return self.send(id, owner.user_id.clone(), command).await;
+            }
+            members_after = view.members_next;
+            if members_after.is_none() {
+                return Err(Refusal::new(ErrorCode::Conflict, "the conversation has no owner"));
+            }
+        }
+    }
+
+    async fn send(
+        &self,
+        id: ConversationId,
+        by: UserId,
+        command: UserCommand,
+    ) -> Result<(), Refusal> {
+        self.shared.context.command(id, self.actor(by), command).await.map(drop)
+    }
+
+    async fn require(&self, person: &Person) -> Result<UserId, Refusal> {
+        let unknown = || Refusal::new(ErrorCode::Conflict, "the backup does not have this user");
+        self.resolve(person).await?.ok_or_else(unknown)
+    }
+
+    /// Returns the change at a position, if it is part of the restored history.
+    async fn change_at(
+        &self,
+        id: ConversationId,
+        position: StreamPosition,
+    ) -> Result<Option<Change>, Refusal> {
+        let query = Query::Changes { after_ver: position.ver.saturating_sub(1), limit: 1 };
+        let Some(answer) = found(self.shared.context.query(id, None, query).await)? else {
+            return Ok(None);
+        };
+        let Answer::Changes { changes, head_ver } = answer else { return Err(incomplete()) };
+        if head_ver < position.ver {
+            return Ok(None);
+        }
+        let change = changes.into_iter().next().ok_or_else(incomplete)?.change.into_change();
+        Ok((change.epoch == position.epoch).then_some(change))
+    }
+}
+
+fn incomplete() -> Refusal {
+    Refusal::new(ErrorCode::HomeUnavailable, "the conversation cannot be read yet")
+}

@@ -1,0 +1,113 @@
+//! Repeats one decision. It may already be in the backup, and so may a later one that replaces it.
+
+use boxed_async::boxed_async;
+use service::decisions::{Decision, Entry, Person, REPEAT_OPERATION};
+use service::suspensions::{Suspension, Suspensions};
+use wire::UserId;
+use wire::command::{Actor, Refusal};
+use wire::service::{CallHead, Caller};
+
+use super::Replay;
+use crate::archive::found;
+use crate::erasure::{self, Grace};
+use crate::erasure_queue::{ErasureId, Request};
+use crate::{holds, retention};
+
+/// The ledger has no free text about a user.
+const SUSPENSION_REASON: &str = "the reason was lost in a restore from a backup";
+
+#[boxed_async]
+impl Replay<'_> {
+    pub(super) async fn apply(&self, entry: &Entry) -> Result<(), Refusal> {
+        let (&Self { shared, tenant }, ts_ms) = (self, entry.ts_ms);
+        match entry.decision.clone() {
+            Decision::Erasure { erasure_id, target, delay_ms } => {
+                let erasure_id = erasure_id.parse()?;
+                let request = Request { erasure_id, target, requested_ms: ts_ms, delay_ms };
+                Grace::new(shared, tenant).repeat_request(request).await
+            }
+            Decision::Cancellation { erasure_id } => {
+                Grace::new(shared, tenant).repeat_cancellation(&erasure_id.parse()?, ts_ms).await
+            }
+            Decision::Hold { id, name, is_confidential, scope } => {
+                let placement = holds::Placement { id, name, is_confidential, scope };
+                Box::pin(holds::repeat_placement(shared, tenant, placement, ts_ms)).await
+            }
+            Decision::Release { id } => Box::pin(holds::repeat_release(shared, tenant, &id)).await,
+            Decision::Retention { policy } => {
+                Box::pin(retention::repeat(shared, tenant, policy, ts_ms)).await
+            }
+            Decision::Suspension { user, until_ms } => self.suspend(&user, ts_ms, until_ms).await,
+            Decision::Reinstatement { user } => match self.suspension_of(&user).await? {
+                Some(it) if it.ts_ms <= ts_ms => self.suspensions().lift(&it.user_id).await,
+                Some(_) | None => Ok(()),
+            },
+            Decision::Revocation(_) => self.delegate("hooks", None, entry).await,
+            Decision::DeviceRemoval { user, .. } => match self.resolve(&user).await? {
+                Some(user) => self.delegate("push", Some(self.actor(user)), entry).await,
+                None => Ok(()),
+            },
+            Decision::Conversation { id, by, action } => {
+                self.change_conversation(id, entry.position, &by, action).await
+            }
+        }
+    }
+
+    /// Returns a person's id, unless the backup has no trace of them.
+    pub(super) async fn resolve(&self, person: &Person) -> Result<Option<UserId>, Refusal> {
+        erasure::user_of(self.shared, self.tenant, person.stream).await
+    }
+
+    pub(super) async fn is_erased(&self, person: &Person) -> Result<bool, Refusal> {
+        let id = ErasureId::User(person.subject.clone());
+        Grace::new(self.shared, self.tenant).has_started(&id).await
+    }
+
+    pub(super) fn actor(&self, user: UserId) -> Actor {
+        Actor { tenant: self.tenant.clone(), user, device: None }
+    }
+
+    async fn suspend(
+        &self,
+        user: &Person,
+        ts_ms: u64,
+        until_ms: Option<u64>,
+    ) -> Result<(), Refusal> {
+        let user_id = match self.suspension_of(user).await? {
+            Some(known) if known.ts_ms >= ts_ms => return Ok(()),
+            Some(known) => Some(known.user_id),
+            None if self.is_erased(user).await? => return Ok(()),
+            None => self.resolve(user).await?,
+        };
+        let user_id = user_id.unwrap_or_else(|| Suspension::placeholder(&user.subject));
+        let (reason, by) = (SUSPENSION_REASON.to_owned(), UserId::erased());
+        self.suspensions().suspend(&Suspension { user_id, reason, by, ts_ms, until_ms }).await
+    }
+
+    async fn suspension_of(&self, user: &Person) -> Result<Option<Suspension>, Refusal> {
+        let mut all = self.suspensions().list(0).await?.into_iter();
+        Ok(all.find(|it| Suspension::subject_of(self.tenant, &it.user_id) == user.subject))
+    }
+
+    fn suspensions(&self) -> Suspensions {
+        Suspensions::new(&self.shared.context, self.tenant)
+    }
+
+    /// Passes an entry to the service that recorded it. Returns `not_found` if that is disabled.
+    async fn delegate(
+        &self,
+        name: &str,
+        actor: Option<Actor>,
+        entry: &Entry,
+    ) -> Result<(), Refusal> {
+        let caller = actor.map(|actor| Caller { actor, roles: Vec::new() });
+        let head =
+            CallHead { caller, ..CallHead::new(name, REPEAT_OPERATION, self.tenant.clone()) };
+        let body = serde_json::to_vec(entry).expect("plain data in memory always serializes");
+        let outcome = self.shared.context.call(head, service::body(body)).await.map(drop);
+        if found(outcome.clone())?.is_none() {
+            self.shared.context.require_disabled(name, self.tenant, None).await?;
+        }
+        outcome
+    }
+}

@@ -1,0 +1,70 @@
+//! The progress of a tenant's [replay](crate::replay). Jobs that destroy data wait for it, because a
+//! restored store may lack the hold, cancellation or policy that forbids their work.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use wire::TenantId;
+use wire::command::Refusal;
+
+use crate::Shared;
+
+pub(crate) const TABLE: &str = "restore";
+pub(crate) const KEY: &str = "progress";
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// The time of the last restore whose replay is complete.
+    pub(crate) restored_ms: u64,
+    /// Present from the start of a replay to its end.
+    pub(crate) lease: Option<Lease>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Lease {
+    pub(crate) node: String,
+    pub(crate) until_ms: u64,
+}
+
+impl Progress {
+    pub(crate) async fn load(shared: &Shared, tenant: &TenantId) -> Result<Self, Refusal> {
+        Ok(shared.context.table(tenant, TABLE).get(KEY).await?.unwrap_or_default())
+    }
+}
+
+/// The tenants for which this node's ledger may have a restore that is not replayed yet.
+#[derive(Default)]
+pub(crate) struct Unchecked(watch::Sender<HashSet<TenantId>>);
+
+impl Unchecked {
+    pub(crate) fn extend(&self, tenants: Vec<TenantId>) {
+        self.0.send_modify(|all| all.extend(tenants));
+    }
+
+    pub(crate) fn all(&self) -> HashSet<TenantId> {
+        self.0.borrow().clone()
+    }
+
+    pub(crate) fn remove(&self, tenant: &TenantId) {
+        self.0.send_if_modified(|all| all.remove(tenant));
+    }
+}
+
+/// Waits until every restore in this node's ledger is replayed.
+pub(crate) async fn checked(shared: &Shared, tenant: &TenantId) {
+    _ = shared.restores.0.subscribe().wait_for(|all| !all.contains(tenant)).await;
+}
+
+/// Like [`checked`], and also waits for a replay that only another node's ledger has caused.
+#[boxed_async]
+pub(crate) async fn replayed(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    checked(shared, tenant).await;
+    while Progress::load(shared, tenant).await?.lease.is_some() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}

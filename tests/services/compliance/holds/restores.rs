@@ -1,0 +1,231 @@
+//! A restore repeats the decisions that followed its backup, even if every region was lost.
+
+use hearth_stories::erasure::{request, show};
+use hearth_stories::mesh::{assert_fails, small_world};
+use hearth_stories::user::text;
+use tempfile::TempDir;
+
+use super::*;
+use crate::compliance::grace::{mesh_with_grace, path};
+
+const SUSPENSIONS: &str = "/v1/moderation/suspensions";
+
+struct Backups(TempDir);
+
+impl Backups {
+    fn of(mesh: &Mesh) -> Self {
+        let backups = Self(tempfile::tempdir().unwrap());
+        mesh.run_ok(&["backup", "create", "--to", &backups.url()]);
+        backups
+    }
+
+    fn url(&self) -> String {
+        format!("file://{}", self.0.path().display())
+    }
+
+    /// Replaces the whole data directory, and returns the counts that are printed for a zone.
+    fn restore(&self, mesh: &Mesh, zone: &str) -> Value {
+        fs::remove_dir_all(mesh.dir()).unwrap();
+        let output = mesh.run_ok(&["backup", "restore", "--from", &self.url(), "--json"]);
+        let mut zones = output.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        zones.find(|it| it["zone"] == zone).unwrap()["repeated"].take()
+    }
+
+    /// Waits for a mirrored entry of the zone `eu` that contains a text, and returns its file.
+    async fn until_mirrored(&self, text: &str) -> PathBuf {
+        eventually(&format!("{text} in the mirror"), || async {
+            let files = fs::read_dir(self.0.path().join("eu/ledger/decisions.z1/demo")).ok()?;
+            let files = files.map(|file| file.unwrap().path());
+            let mut entries = files.filter(|it| it.extension().is_some_and(|it| it == "entry"));
+            entries.find(|file| fs::read_to_string(file).is_ok_and(|it| it.contains(text)))
+        })
+        .await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_repeats_a_hold_between_the_deletions_and_erasures_around_it() {
+    let mut mesh = Mesh::in_world(&small_world());
+    let [ann, bob, admin, officer] = people(&mesh);
+    let group = bob.group(&["ann"]).await;
+    ann.send(&group, "evidence").await;
+    let (early, late) = (bob.send(&group, "early").await, bob.send(&group, "late").await);
+    let backups = Backups::of(&mesh);
+    bob.unsend(&group, early).await;
+    let hold = officer.start_job("legal_hold", json!({"name": "case", "user_ids": ["ann"]})).await;
+    let placed = officer.until_job(&hold, "active").await;
+    bob.unsend(&group, late).await;
+    let erasure = admin.start_job("erasure", json!({"user_id": "ann"})).await;
+    admin.until_job(&erasure, "hidden").await;
+
+    mesh.kill_9();
+    let repeated = backups.restore(&mesh, "global");
+    mesh.start();
+    assert_eq!(officer.get(&hold).await, placed);
+    for seq in 1..=3 {
+        assert_eq!(bob.message(&group, seq).await["deleted"], true);
+    }
+    assert_eq!(admin.get(&erasure).await["kept"], json!(["audit", "legal_hold"]));
+    assert_eq!(copy_of(&officer, &hold).await.texts(&group), ["evidence", "late"]);
+    assert_eq!(repeated, json!({"erasures": 1, "holds": 1, "message_deletions": 2}));
+    officer.until_audit_count("mesh.restore", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_restore_repeats_cancellations_and_policies_and_restarts_every_grace_period() {
+    let mut mesh = mesh_with_grace(3_600);
+    let [ann, bob, admin, officer] = people(&mesh);
+    let hold = officer.start_job("legal_hold", json!({"name": "old", "user_ids": ["ann"]})).await;
+    let cancelled = request(&admin, json!({"user_id": "ann"})).await;
+    let earlier = request(&admin, json!({"user_id": "cat"})).await;
+    admin.request_ok("PUT", "/v1/retention", json!({"keep_s": 1})).await;
+    let backups = Backups::of(&mesh);
+    admin.delete(&path(&cancelled)).await;
+    officer.delete(&hold).await;
+    let policy = admin.request_ok("PUT", "/v1/retention", json!({"keep_s": 500})).await;
+    let later = request(&admin, json!({"user_id": "bob"})).await;
+
+    mesh.kill_9();
+    let counts = json!({
+        "erasures": 1, "cancellations": 1, "holds": 0, "releases": 1, "retention_policies": 1
+    });
+    assert_eq!(backups.restore(&mesh, "eu"), counts);
+    // This backup is newer than the decisions, but no node has repeated them yet.
+    Backups::of(&mesh).restore(&mesh, "eu");
+    mesh.start();
+    assert_eq!(bob.code("GET", "/v1/inbox", Value::Null).await, "erased");
+    ann.get("/v1/inbox").await;
+    assert_eq!(show(&admin, &cancelled).await["state"], "cancelled");
+    assert_eq!(officer.code("GET", &hold, Value::Null).await, "not_found");
+    let restored = admin.get("/v1/retention").await;
+    assert_eq!(restored["keep_s"], 500);
+    assert!(restored["effective_ms"].as_u64() > policy["effective_ms"].as_u64());
+    for erasure in [&earlier, &later] {
+        let restored = show(&admin, erasure).await;
+        assert_eq!(restored["requested_ms"], erasure["requested_ms"]);
+        assert!(restored["effective_ms"].as_u64() > later["effective_ms"].as_u64());
+    }
+    admin.delete(&path(&later)).await;
+
+    // A restart repeats nothing.
+    let pending = show(&admin, &earlier).await;
+    mesh.kill_9();
+    mesh.start();
+    bob.get("/v1/inbox").await;
+    assert_eq!(show(&admin, &earlier).await, pending);
+    officer.until_audit_count("mesh.restore", 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_restore_repeats_suspensions_bans_blocks_and_revocations() {
+    let mut mesh = Mesh::for_load("one-region");
+    let ada = User::with_roles(&mesh, "demo", "zq-ada", &["tenant_admin", "moderator"]);
+    let names = ["zq-banned", "zq-removed", "zq-muted", "zq-back", "zq-spammer", "zq-new"];
+    let [banned, removed, muted, back, spammer, new] =
+        names.map(|it| User::new(&mesh, EU, "demo", it));
+    let group = ada.group(&names[..5]).await;
+    let (link, direct) = (ada.invite(&group).await, ada.direct("zq-removed").await);
+    let (hooks, bans) =
+        (format!("/v1/conversations/{group}/hooks"), format!("/v1/groups/{group}/bans"));
+    let hook = ada.request_ok("POST", &hooks, json!({})).await;
+    let bot = ada.request_ok("POST", "/v1/bots", json!({})).await;
+    let subscription = json!({"url": "http://127.0.0.1:9/zq-", "events": ["user.erased"]});
+    let subscription = ada.request_ok("POST", "/v1/subscriptions", subscription).await;
+    ada.register("zq-phone", json!({"provider": "fcm", "token": "zq-token"})).await;
+    let reason = json!({"reason": "zq-reason"});
+    ada.request_ok("PUT", &format!("{SUSPENSIONS}/zq-back"), reason.clone()).await;
+    let backups = Backups::of(&mesh);
+    // The second backup has both changes, so the removal must not be repeated.
+    ada.change_members(&group, json!({"remove": ["zq-back"]})).await;
+    ada.change_members(&group, json!({"add": ["zq-back"], "roles": {"zq-muted": "admin"}})).await;
+    mesh.run_ok(&["backup", "create", "--to", &backups.url()]);
+
+    let change = json!({"remove": ["zq-removed"], "roles": {"zq-muted": "member"}});
+    ada.change_members(&group, change).await;
+    for (path, body) in [
+        (format!("{bans}/zq-banned"), json!({"kind": "ban"})),
+        (format!("{bans}/zq-muted"), json!({"kind": "mute"})),
+        (format!("{SUSPENSIONS}/zq-spammer"), reason.clone()),
+        (format!("{SUSPENSIONS}/zq-new"), reason),
+        ("/v1/blocks/zq-removed".to_owned(), Value::Null),
+    ] {
+        ada.request_ok("PUT", &path, body).await;
+    }
+    for path in [
+        format!("/v1/groups/{group}/invites"),
+        format!("{SUSPENSIONS}/zq-back"),
+        format!("{hooks}/{}", text(&hook["hook_id"])),
+        format!("/v1/bots/{}", text(&bot["user_id"])),
+        format!("/v1/subscriptions/{}", text(&subscription["subscription_id"])),
+        "/v1/devices/zq-phone".to_owned(),
+    ] {
+        ada.delete(&path).await;
+    }
+    backups.until_mirrored("revoke_invite").await;
+    backups.until_mirrored("block").await;
+    markers::assert_absent(&mesh.dir().join(EU).join("ledger"), &["zq-"], "suspension");
+
+    for _ in 0..2 {
+        mesh.kill_9();
+        let repeated = backups.restore(&mesh, "eu");
+        mesh.start();
+        for user in [&spammer, &new] {
+            assert_eq!(user.code("GET", "/v1/inbox", Value::Null).await, "forbidden");
+        }
+        back.send(&group, "still a member").await;
+        assert_eq!(banned.try_send(&group).await, "not_a_member");
+        assert_eq!(
+            ada.try_change_members(&group, json!({"add": ["zq-banned"]})).await,
+            "forbidden"
+        );
+        assert_eq!(removed.try_send(&group).await, "not_a_member");
+        assert_eq!(removed.join(&link).await, "not_found");
+        assert_eq!(removed.try_send(&direct).await, "blocked");
+        assert_eq!(muted.try_send(&group).await, "forbidden");
+        assert_eq!(muted.code("GET", &bans, Value::Null).await, "forbidden");
+        for list in [hooks.as_str(), "/v1/bots", "/v1/subscriptions", "/v1/devices"] {
+            assert_eq!(ada.get(list).await[id_of(list)], json!([]), "{list}");
+        }
+        let counts = json!({
+            "erasures": 0, "holds": 0, "suspensions": 2, "reinstatements": 1, "bans": 1, "mutes": 1,
+            "removals": 1, "role_changes": 1, "blocks": 1, "invite_revocations": 1,
+            "hook_revocations": 1, "bot_revocations": 1, "subscription_revocations": 1,
+            "device_removals": 1,
+        });
+        assert_eq!(repeated, counts);
+    }
+    ada.delete(&format!("{SUSPENSIONS}/zq-new")).await;
+    eventually("the end of a suspension by subject", || async {
+        (new.status("GET", "/v1/inbox", Value::Null).await == 200).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_failed_copy_to_the_mirror_is_retried_and_a_damaged_one_is_detected() {
+    let mut mesh = Mesh::for_load("one-region");
+    let [_, _, admin, _] = people(&mesh);
+    let backups = Backups::of(&mesh);
+    let mirror = backups.0.path().join("eu/ledger");
+    let repair = obstruct(&mirror);
+    let erasure = admin.start_job("erasure", json!({"user_id": "ann"})).await;
+    admin.until_job(&erasure, "hidden").await;
+    admin.request_ok("PUT", "/v1/retention", json!({"keep_s": 500})).await;
+    mesh.stop();
+    repair();
+    mesh.start();
+    let entry = mirror.join(format!("demo/{}.json", id_of(&erasure)));
+    eventually("the erasure in the mirror", || async { entry.exists().then_some(()) }).await;
+    let policy = backups.until_mirrored("keep_s").await;
+    mesh.stop();
+
+    let verify = ["backup", "verify", "--from", &backups.url()];
+    mesh.run_ok(&verify);
+    fs::write(&policy, fs::read_to_string(&policy).unwrap().replace(":500", ":5")).unwrap();
+    assert_fails(mesh.command(&verify), "is damaged").await;
+    mesh.run_ok(&["backup", "create", "--to", &backups.url()]);
+    mesh.run_ok(&verify);
+}
