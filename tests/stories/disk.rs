@@ -195,9 +195,15 @@ async fn fast_writers_cannot_overrun_the_reserve_and_history_stays_readable() {
             loop {
                 let id = format!("{writer}-{sent}");
                 let message = json!({"conversation_id": group, "client_msg_id": id, "body": body});
-                let response = http::post(&base, "/v1/messages", &token, message).await;
-                if response.status != 201 {
-                    assert!(response.body.to_string().contains("is full"), "{}", response.body);
+                // Other failures, such as load shedding, are retried.
+                let is_full = eventually("an acknowledgement or a full disk", || async {
+                    let response = http::post(&base, "/v1/messages", &token, message.clone()).await;
+                    let text = response.body.to_string();
+                    assert!(!text.contains("cannot be written"), "{text}");
+                    let is_full = text.contains("is full");
+                    (is_full || response.status < 300).then_some(is_full)
+                });
+                if is_full.await {
                     return sent;
                 }
                 sent += 1;
@@ -206,7 +212,8 @@ async fn fast_writers_cannot_overrun_the_reserve_and_history_stays_readable() {
         let sent = futures_util::future::join_all((0..64).map(send_until_refused)).await;
         let sent: usize = sent.into_iter().sum();
         assert!(sent > 0);
-        assert_eq!(http::history(&base, &group, &token).await.len(), sent);
+        // The refusal of a retry does not mean that the first attempt failed.
+        assert!(http::history(&base, &group, &token).await.len() >= sent);
         for status in statuses(&mesh) {
             assert_ne!(status["store"]["state"], "failed", "{status}");
         }

@@ -120,3 +120,16 @@ async fn an_accepted_loss_keeps_the_readable_messages_and_counts_the_others() {
     mesh.purge("eu");
     assert!(mesh.regions_containing(" of ann").is_empty(), "the gap does not stop an erasure");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_copy_of_the_only_region_is_refused() {
+    let mut mesh = Mesh::up_with(&["--world", "one-region"]);
+    mesh.kill_9();
+    let (region, older) = (mesh.dir().join(EU), tempfile::tempdir().unwrap());
+    copy(&region, older.path());
+    mesh.start();
+    User::new(&mesh, EU, "demo", "ann").group(&[]).await;
+    mesh.kill_9();
+    copy(older.path(), &region);
+    assert_fails(mesh.command(&["up"]), "is an older copy").await;
+}

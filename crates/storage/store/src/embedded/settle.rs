@@ -92,7 +92,7 @@ impl LossyZone<'_> {
     /// Reads the lease, and adds the terms that it has lost but the rows and marks still show.
     async fn read_terms(&self, shard: ShardId) -> Result<ShardLog, StoreError> {
         let lease = self.store.lease(shard).await?;
-        let first = self.store.trimmed(shard).await?.unwrap_or_default();
+        let first = self.store.trimmed(shard).await?;
         let sealed = lease.starts.last().map_or(Epoch(0), |(epoch, _)| epoch);
         let mut log = ShardLog { lease, sealed, first, end: first };
         let mut pages = Pages { store: &*self.store, shard, next: Some(first) };

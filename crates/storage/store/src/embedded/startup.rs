@@ -103,7 +103,10 @@ impl<'a> Startup<'a> {
         let holders = |zone| marks.iter().filter(|mark| mark.zones.contains(&zone)).count();
         let losses: Vec<_> = rebuilds.iter().map(|it| it.lost_zones(&sources, holders)).collect();
         let lossy = || rebuilds.iter().zip(&losses).filter(|(_, lost)| !lost.is_empty());
-        let refused = lossy().find(|(it, _)| !is_restore && !accepted.contains(&it.replica.region));
+        // With one region, a single mistaken copy would look the same.
+        let is_deliberate = is_restore && rebuilds.len() > 1;
+        let refused =
+            lossy().find(|(it, _)| !is_deliberate && !accepted.contains(&it.replica.region));
         if let Some((rebuild, lost)) = refused {
             let regions: Vec<_> = lossy().map(|(it, _)| it.replica.name).collect();
             return Err(rebuild.refusal(lost, &regions));
