@@ -13,6 +13,9 @@ use wire::RegionId;
 
 use crate::world::{Region, RegionState, Tenant, World, Zone};
 
+/// Precedes the tenant in the name of an issuer's section.
+const OF_TENANT: &str = " of tenant ";
+
 /// The random ID that a mesh gets at its first start. A restore keeps it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeshId(pub u64);
@@ -86,7 +89,9 @@ impl Founding {
         for (kind, stored) in &self.sections {
             let new = &new[kind];
             for (name, keys) in stored {
-                if let Some(new_keys) = new.get(name) {
+                let replacement =
+                    || replacing_issuer(name, stored, new).filter(|_| *kind == Kind::Issuer);
+                if let Some(new_keys) = new.get(name).or_else(replacement) {
                     let changes = changes(keys, new_keys);
                     differences.extend(changes.map(|change| format!("{kind} {name}: {change}")));
                 } else if *kind != Kind::Issuer {
@@ -130,6 +135,19 @@ impl Founding {
     pub fn checksum(&self) -> u64 {
         crate::world::digest(self)
     }
+}
+
+/// Returns an issuer that was added to the tenant of a removed one. It usually serves the same users
+/// under another URL or other required claims.
+fn replacing_issuer<'a>(
+    removed: &str,
+    stored: &BTreeMap<String, Keys>,
+    new: &'a BTreeMap<String, Keys>,
+) -> Option<&'a Keys> {
+    let of_tenant = &removed[removed.find(OF_TENANT)?..];
+    let added =
+        new.iter().filter(|(name, _)| name.ends_with(of_tenant) && !stored.contains_key(*name));
+    added.map(|(_, keys)| keys).min_by_key(|keys| **keys != stored[removed])
 }
 
 fn changes(stored: &Keys, new: &Keys) -> impl Iterator<Item = String> {
@@ -203,7 +221,7 @@ fn tenant_sections(world: &World, tenants: &[Tenant]) -> Sections {
             // A tenant can list one URL several times, with different required claims.
             let claims = Some(&provider.require).filter(|claims| !claims.is_empty());
             let claims = claims.map(|claims| format!(" for {claims:?}")).unwrap_or_default();
-            issuers.insert(format!("{}{claims} of tenant {}", provider.issuer, tenant.id), keys);
+            issuers.insert(format!("{}{claims}{OF_TENANT}{}", provider.issuer, tenant.id), keys);
         }
     }
     Sections::from([(Kind::Tenant, zones), (Kind::Issuer, issuers)])
@@ -309,6 +327,11 @@ mod tests {
         };
         let (record, without) = (founded().extended(&with("sub")), World::default_world());
         assert!(record.check(&with("email")).is_err());
+        for claim in ["sub", "email"] {
+            let mut moved = with(claim);
+            moved.tenants[0].providers[0].issuer = "https://moved".into();
+            assert_eq!(record.check(&moved).is_ok(), claim == "sub");
+        }
         assert_eq!(record.check(&without), Ok(()));
         assert_eq!(record.extended(&without).check(&with("email")), Ok(()));
     }

@@ -85,6 +85,7 @@ const EDITS: &[(Effect, &str, &[&str])] = &[
             "e2ee = 'required'",
             "retention_grace_s = 1",
             "sweep_s = 60",
+            "erasure_grace_s = 60",
             "sends_per_second = 1",
             "sends_burst = 1",
             "tenant_sends_per_second = 1",

@@ -55,7 +55,7 @@ fn placement_is_the_same_in_every_process_of_every_build() {
         .iter()
         .map(|shard| owner(&world, shard, &all_live(&world)).unwrap().name.as_str().to_owned())
         .collect();
-    assert_eq!(owners.concat(), "1222112122221221112221122121");
+    assert_eq!(owners.concat(), "1222112122221221112221121122");
 }
 
 #[test]

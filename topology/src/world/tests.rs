@@ -45,7 +45,7 @@ fn the_six_region_world_has_two_disjoint_zones() {
 }
 
 #[test]
-fn shards_exist_only_for_durability_classes_that_the_zone_offers() {
+fn shards_exist_only_for_the_classes_that_the_zone_uses() {
     let world = World::default_world();
     // global: 3 homes x 2 classes x 4; eu: 1 home x 1 class x 4.
     assert_eq!(world.all_shards().len(), 28);
@@ -57,9 +57,8 @@ fn shards_exist_only_for_durability_classes_that_the_zone_offers() {
     foreign.n = 4;
     assert!(!world.has_shard(&foreign));
     let eu = world.zone_by_name("eu").unwrap();
-    let no_quorum =
-        ShardId { zone: eu.id, home: eu.regions[0], durability: Durability::MultiRegion, n: 0 };
-    assert!(!world.has_shard(&no_quorum));
+    let unused = ShardId { zone: eu.id, home: eu.regions[0], durability: Durability::Region, n: 0 };
+    assert!(!world.has_shard(&unused));
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn compare(copies: &[StoredCopy], world: &World) -> anyhow::Result<Option<Foundi
     if let Some((other_place, other)) = intact.iter().find(|(_, it)| it.mesh_id != newest.mesh_id) {
         bail!(
             "the data of another mesh is mixed in: {place} has mesh ID {}, but {other_place} has \
-             {}. Put the original data back",
+             {}. Move the foreign data out of the data directory or the prefix",
             newest.mesh_id,
             other.mesh_id
         );
@@ -74,7 +74,7 @@ pub(crate) fn of_backups<'a>(
 }
 
 /// Fails if the target of a restore belongs to another mesh than the backup.
-fn ensure_same_mesh(target: &Founding, backup: &Founding) -> anyhow::Result<()> {
+pub(crate) fn ensure_same_mesh(target: &Founding, backup: &Founding) -> anyhow::Result<()> {
     ensure!(
         target.mesh_id == backup.mesh_id,
         "the target is not empty: it has mesh ID {}, but the backup has {}. Use new keyspaces, \

@@ -42,7 +42,7 @@ pub use fork::read_mirror;
 pub use manifest::{Backup, Manifest, Settings, Summary, list};
 pub use prune::prune;
 pub use repository::{Location, Repository};
-pub use restore::{Repeated, restore};
+pub use restore::{Repeated, needs_restore, restore};
 pub use segment::Check;
 pub use zone::{Place, ZoneAccess};
 

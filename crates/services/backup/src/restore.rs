@@ -23,17 +23,7 @@ pub type Repeated = BTreeMap<String, compliance::decisions::Counts>;
 /// Fails before writing anything if a zone is not empty or does not match its backup. After a later
 /// error or a cancellation, nodes refuse to start until the restore has been repeated.
 pub async fn restore(zones: &[(ZoneAccess, &Backup)], era: Option<u8>) -> anyhow::Result<Repeated> {
-    let mut pending = Vec::new();
-    for (zone, backup) in zones {
-        let (state, context) = (backup.state().await?, || format!("zone {}", zone.zone.name));
-        check_match(zone, backup, &state).with_context(context)?;
-        match status::restore_phase(zone, backup).await? {
-            None => check_empty(zone).await.with_context(context)?,
-            Some(Phase::Started) => {}
-            Some(Phase::Finished) => continue,
-        }
-        pending.push((zone, *backup, state));
-    }
+    let pending = pending_zones(zones).await?;
     let mut forks = Vec::new();
     for (zone, backup, _) in &pending {
         forks.push(Box::pin(fork::prepare(zone, backup, era)).await?);
@@ -54,6 +44,31 @@ pub async fn restore(zones: &[(ZoneAccess, &Backup)], era: Option<u8>) -> anyhow
         })?;
     }
     Ok(repeated)
+}
+
+/// Performs the checks of [`restore`] without writing. Returns whether it would restore any zone.
+///
+/// # Errors
+/// Fails if a zone is not empty or does not match its backup.
+pub async fn needs_restore(zones: &[(ZoneAccess, &Backup)]) -> anyhow::Result<bool> {
+    Ok(!pending_zones(zones).await?.is_empty())
+}
+
+async fn pending_zones<'a>(
+    zones: &'a [(ZoneAccess, &'a Backup)],
+) -> anyhow::Result<Vec<(&'a ZoneAccess, &'a Backup, State)>> {
+    let mut pending = Vec::new();
+    for (zone, backup) in zones {
+        let (state, context) = (backup.state().await?, || format!("zone {}", zone.zone.name));
+        check_match(zone, backup, &state).with_context(context)?;
+        match status::restore_phase(zone, backup).await? {
+            None => check_empty(zone).await.with_context(context)?,
+            Some(Phase::Started) => {}
+            Some(Phase::Finished) => continue,
+        }
+        pending.push((zone, *backup, state));
+    }
+    Ok(pending)
 }
 
 fn check_match(zone: &ZoneAccess, backup: &Backup, state: &State) -> anyhow::Result<()> {

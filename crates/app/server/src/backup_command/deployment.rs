@@ -68,10 +68,12 @@ impl Deployment {
             ))
             .await?;
         }
+        if let Some(target) = self.record().check().await? {
+            founding::ensure_same_mesh(&target, &founding)?;
+        }
         if self.cluster.store().await.is_err() {
             Box::pin(self.cluster.schema().apply()).await?;
         }
-        let founding = self.record().save(Some(&founding)).await?;
         let mut zones = Vec::new();
         for backup in backups {
             zones.push((
@@ -79,12 +81,12 @@ impl Deployment {
                 backup,
             ));
         }
-        let repeated = Box::pin(backup::restore(&zones, era)).await?;
         ensure!(
-            !repeated.is_empty(),
+            Box::pin(backup::needs_restore(&zones)).await?,
             "the target is not empty: this backup was already restored to it"
         );
-        Ok(repeated)
+        self.record().save(Some(&founding)).await?;
+        Box::pin(backup::restore(&zones, era)).await
     }
 
     fn record(&self) -> ClusterRecord<'_> {
