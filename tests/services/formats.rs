@@ -177,7 +177,7 @@ async fn a_bucket_of_an_older_format_is_rejected_and_left_untouched() {
     let path = |name| dir.path().join(name).display().to_string();
     let (services, backups) = (path("services.toml"), format!("file://{}", path("backups")));
     fs::write(&services, with_egress(&compliance)).unwrap();
-    mesh.run_ok(&["backup", "create", "--to", &backups]);
+    mesh.run_ok(&["backup", "create", "--to", &backups, "--services", "/dev/null"]);
     for command in [
         &["up"][..],
         &["backup", "create", "--to", &backups],

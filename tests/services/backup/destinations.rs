@@ -90,8 +90,9 @@ async fn verification_detects_the_loss_of_what_followed_the_backup() {
         assert_fails(backups.command(&mesh, "verify"), "is missing").await;
         fs::rename(backups.path("aside"), backups.path(lost)).unwrap();
     }
-    let marker = fs::read_to_string(backups.path("eras/1")).unwrap();
-    fs::write(backups.path("eras/1"), format!("1{marker}")).unwrap();
+    // A restore of the embedded store skips two eras.
+    let marker = fs::read_to_string(backups.path("eras/3")).unwrap();
+    fs::write(backups.path("eras/3"), format!("1{marker}")).unwrap();
     assert_fails(backups.command(&mesh, "verify"), "is damaged").await;
     notes(backups.command(&mesh, "create"));
     notes(backups.command(&mesh, "verify"));

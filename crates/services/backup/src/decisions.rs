@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::bail;
 use bytes::Bytes;
 use compliance::decisions::{Area, Counts, OVERLAP_MS, RestoreMarker, is_intact, key, time_of};
-use compliance::ledger_mirror;
+use compliance::ledger_mirror::{self, SPARES};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
 use objects::{Path, Storage};
@@ -18,6 +18,9 @@ use crate::repository::Repository;
 use crate::zone::ZoneAccess;
 
 const LEDGER: &str = "ledger";
+/// No decision leaves a ledger for this long after a restore, because the first backup precedes the
+/// start of the nodes, which may need decisions that are older than any remaining backup.
+const REPLAY_WITHIN_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 const CONCURRENT_REQUESTS_MAX: usize = 32;
 
 /// The intact objects that were found anywhere, by key.
@@ -33,6 +36,11 @@ pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> any
     let backups = manifest::list(repository).await?.into_iter().map(|it| it.created_ms);
     let oldest_ms = backups.fold(unix_ms().saturating_sub(kept_ms), u64::min);
     let is_expired = |key: &String| !is_needed(key, oldest_ms);
+    for key in spare_keys(repository).await? {
+        if is_expired(&key) {
+            repository.delete(&format!("{SPARES}/{key}")).await?;
+        }
+    }
     let mut mirrored = BTreeSet::from_iter(repository.list(LEDGER).await?);
     mirrored.retain(|key| time_of(key).is_some());
     for key in &mirrored {
@@ -45,9 +53,15 @@ pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> any
     recent.read_mirror(repository, unix_ms()).await?;
     mirrored.retain(|key| !recent.damaged.contains(key));
     for ledger in &zone.ledgers {
-        for key in list(ledger, zone.zone.id).await? {
+        let keys = list(ledger, zone.zone.id).await?;
+        let restored_ms = keys.iter().filter(|key| is_marker(key)).filter_map(|key| time_of(key));
+        let may_be_replaying =
+            restored_ms.max().is_some_and(|ms| unix_ms() < ms + REPLAY_WITHIN_MS);
+        for key in keys {
             if is_expired(&key) {
-                ledger.delete(&Path::parse(&key)?).await?;
+                if !may_be_replaying {
+                    ledger.delete(&Path::parse(&key)?).await?;
+                }
             } else if !mirrored.contains(&key) {
                 let content = get(ledger, &key).await?;
                 if is_intact(&key, &content) {
@@ -159,7 +173,9 @@ impl Decisions {
     }
 
     async fn read_mirror(&mut self, repository: &Repository, backup_ms: u64) -> anyhow::Result<()> {
-        let mut keys = repository.list(LEDGER).await?;
+        // An entry that has only its spare counts as damaged.
+        let mut keys = spare_keys(repository).await?;
+        keys.extend(repository.list(LEDGER).await?);
         keys.retain(|key| is_needed(key, backup_ms) && !self.objects.contains_key(key));
         let get = |key: String| async move { repository.get(&key).await.map(|it| (key, it)) };
         let mut reads = stream::iter(keys).map(get).buffer_unordered(CONCURRENT_REQUESTS_MAX);
@@ -182,8 +198,8 @@ impl Decisions {
         let backup_ms = backup.manifest().created_ms;
         if let Some(key) = self.damaged.iter().find(|key| is_needed(key, backup_ms)) {
             bail!(
-                "{} is damaged: copy it from a region's ledger, or delete it here and in the \
-                 ledgers to give up its decisions",
+                "{} is damaged or missing: copy it from {SPARES}/ or a region's ledger, or delete \
+                 all its copies to give up its decisions",
                 backup.repository.describe(key)
             );
         }
@@ -193,8 +209,18 @@ impl Decisions {
 
 /// Returns whether a key is that of a restore marker, or of decisions that a backup may lack.
 fn is_needed(key: &str, backup_ms: u64) -> bool {
-    let is_marker = key.starts_with("ledger/restores.");
-    time_of(key).is_some_and(|ts_ms| is_marker || ts_ms >= backup_ms.saturating_sub(OVERLAP_MS))
+    time_of(key)
+        .is_some_and(|ts_ms| is_marker(key) || ts_ms >= backup_ms.saturating_sub(OVERLAP_MS))
+}
+
+fn is_marker(key: &str) -> bool {
+    key.starts_with("ledger/restores.")
+}
+
+/// Returns the keys of the decisions that have a spare.
+async fn spare_keys(repository: &Repository) -> anyhow::Result<BTreeSet<String>> {
+    let keys = repository.list_spared().await?;
+    Ok(keys.into_iter().filter(|key| time_of(key).is_some()).collect())
 }
 
 fn under<'a>(objects: &'a BTreeMap<String, Bytes>, directory: &str) -> Vec<&'a Bytes> {

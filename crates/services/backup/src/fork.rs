@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use compliance::backup_owner::Identity;
-use compliance::ledger_mirror::{self, SPARES};
 use compliance::decisions::Counts;
+use compliance::ledger_mirror::{self, SPARES};
 use conversation::restore::next_era;
 use object_store::ObjectStoreExt as _;
 use objects::Path;
@@ -78,8 +78,7 @@ async fn repair_from_spares(repository: &Repository) -> anyhow::Result<()> {
 
 /// Returns the keys of the objects that have a spare.
 async fn spare_keys(repository: &Repository) -> anyhow::Result<Vec<String>> {
-    let spares = repository.list(SPARES).await?;
-    let keys = spares.into_iter().map(|mut spare| spare.split_off(SPARES.len() + 1));
+    let keys = repository.list_spared().await?.into_iter();
     Ok(keys.filter(|key| is_entry_key(key) || era_of(key).is_some()).collect())
 }
 

@@ -14,6 +14,7 @@ use std::str::FromStr;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::Bytes;
 use compliance::backup_owner::Claim;
+use compliance::ledger_mirror::SPARES;
 use futures_util::TryStreamExt as _;
 use object_store::{Error, ObjectStoreExt as _, PutMode};
 use objects::{Path, Storage};
@@ -168,6 +169,12 @@ impl Repository {
             Err(Error::AlreadyExists { .. }) => Ok(false),
             Err(error) => Err(anyhow!("cannot write {}: {error}", self.describe(key))),
         }
+    }
+
+    /// Returns the keys of the objects that have a spare, whether or not they still exist.
+    pub(crate) async fn list_spared(&self) -> anyhow::Result<Vec<String>> {
+        let spares = self.list(SPARES).await?;
+        Ok(spares.into_iter().map(|mut spare| spare.split_off(SPARES.len() + 1)).collect())
     }
 
     /// Returns the keys of all objects under a directory, including its name.

@@ -164,8 +164,8 @@ impl Decision {
     }
 }
 
-/// Records a decision that a service has applied. Call it before responding. Repeating the call
-/// with the same arguments has no effect.
+/// Records a service's decision. Call it before responding, and before a deletion whose retry would
+/// find nothing to record. Repeating the call with the same arguments has no effect.
 #[boxed_async]
 pub async fn record(
     context: &ServiceContext,

@@ -31,6 +31,7 @@ use crate::{Shared, history, holds, retention};
 const LEASE_MS: u64 = 30_000;
 /// Both the interval and the timeout of a renewal. The rest of the lease covers requests in flight.
 const RENEWAL: Duration = Duration::from_secs(7);
+const HOLD_WARNING_INTERVAL: Duration = Duration::from_secs(30);
 const CONCURRENCY: usize = 32;
 /// The time for which edges and services cache the suspensions.
 const SUSPENSION_LAG: Duration = Duration::from_secs(3);
@@ -181,7 +182,12 @@ impl Replay<'_> {
                 lanes.entry(lane).or_default().push(entry.clone());
             }
             let changes_conversations = lanes.keys().any(Option::is_some);
+            let mut warned_at = tokio::time::Instant::now();
             while changes_conversations && holds::is_placing(shared, tenant).await? {
+                if warned_at.elapsed() > HOLD_WARNING_INTERVAL {
+                    tracing::warn!(%tenant, "a restored tenant waits for a legal hold; check that its media service runs");
+                    warned_at = tokio::time::Instant::now();
+                }
                 sleep(POLL_INTERVAL).await;
             }
             let lanes: Vec<_> = lanes.into_values().map(|lane| self.apply_lane(lane)).collect();

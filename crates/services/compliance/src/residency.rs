@@ -14,6 +14,7 @@ use wire::command::Refusal;
 use wire::service::REPORT_REFUSALS;
 use wire::{ErrorCode, NodeId, TenantId, ZoneId};
 
+use crate::decisions::Area;
 use crate::{Shared, archive};
 
 #[derive(Deserialize)]
@@ -58,6 +59,8 @@ pub fn find_in_folder(
     areas.retain(|area| *area != media && *area != search);
     areas.extend(children(&media)?);
     areas.extend(ledger_parent.map(|parent| parent.join("ledger")));
+    let decisions = [Area::Decisions, Area::Restores].map(|area| area.of_zone(zone));
+    areas.extend(decisions.map(|area| ledger_parent.unwrap_or(dir).join(area)));
     let objects = areas.iter().flat_map(|area| key_names(tenant).map(|name| area.join(name)));
     let indexes = children(&search)?.into_iter().map(|node| node.join(format!("z{}", zone.0)));
     let mut found = Vec::new();
@@ -101,7 +104,12 @@ pub async fn find_in_bucket(
     let Some(bucket) = opened.into_values().next() else { return Ok(Vec::new()) };
     let (objects, mut found) = (&bucket.unchecked().objects, Vec::new());
     let root = objects.list_with_delimiter(None).await.map_err(objects::failed)?;
-    for area in root.common_prefixes {
+    let zones = context.world.zones.iter();
+    let decisions =
+        zones.flat_map(|it| [Area::Decisions, Area::Restores].map(|area| area.of_zone(it.id)));
+    let mut areas = root.common_prefixes;
+    areas.extend(decisions.map(objects::Path::from));
+    for area in areas {
         let listed = objects.list_with_delimiter(Some(&area)).await;
         let prefixes = listed.map_err(objects::failed)?.common_prefixes;
         for tenant in tenants {

@@ -42,6 +42,7 @@ struct Schedule {
     previous: Option<Policy>,
     effective_ms: u64,
     /// When `policy` was last requested.
+    #[serde(default)]
     requested_ms: u64,
     /// Stored together with the policy, so that a crash cannot lose an audit entry.
     unaudited: Vec<Unaudited>,

@@ -86,9 +86,9 @@ pub(crate) async fn delete(
     let bot = bot.ok_or_else(|| not_found("bot"))?;
     let was_listed = is_bot_listed(context, &admin.tenant, &bot).await?;
     if was_listed {
+        record(context, &admin.tenant, Revocation::Bot(Subject::of(&admin.tenant, &bot))).await?;
         bot_table(context, &admin.tenant).delete(bot.as_str()).await?;
         audit(context, &admin, "bot.delete", json!({"user_id": bot})).await;
-        record(context, &admin.tenant, Revocation::Bot(Subject::of(&admin.tenant, &bot))).await?;
     }
     // Do this even if the bot was not listed: an earlier request may have failed between the two
     // steps.

@@ -152,13 +152,15 @@ impl Incoming {
     pub(crate) async fn delete(&self, call: Call) -> Result<Reply, Refusal> {
         let (actor, id) = (call.actor()?, call.path(1)?);
         let conversation = self.require_admin(&actor, call.path(0)?).await?;
+        if self.hooks(&actor.tenant, conversation).await?.iter().any(|hook| hook.id == id) {
+            let revocation = Revocation::Hook { conversation, id: id.to_owned() };
+            record(&self.context, &actor.tenant, revocation).await?;
+        }
         if !self.revoke(&actor.tenant, conversation, id).await? {
             return Err(not_found("hook"));
         }
         let detail = json!({"conversation_id": conversation, "hook_id": id});
         audit(&self.context, &actor, "hook.delete", detail).await;
-        let revocation = Revocation::Hook { conversation, id: id.to_owned() };
-        record(&self.context, &actor.tenant, revocation).await?;
         Ok(Reply::empty())
     }
 

@@ -148,7 +148,7 @@ impl Api<'_> {
             let message = "this tenant does not allow users to erase their own accounts";
             return Err(Refusal::new(ErrorCode::Forbidden, message));
         }
-        Ok(Reply::json(202, &self.accept(self.user_job(user.clone())?, user).await?))
+        self.accept(self.user_job(user.clone())?, user, None).await
     }
 
     async fn create(&self, mut call: Call) -> Result<Reply, Refusal> {
@@ -166,7 +166,7 @@ impl Api<'_> {
         };
         let named = job.user.iter().cloned().collect();
         let unknown_user_ids = unknown_users::find(self.shared, self.tenant, named).await;
-        Ok(Reply::json(202, &Erasure { unknown_user_ids, ..self.accept(job, by).await? }))
+        self.accept(job, by, unknown_user_ids).await
     }
 
     fn user_job(&self, user: UserId) -> Result<Job, Refusal> {
@@ -203,15 +203,22 @@ impl Api<'_> {
     }
 
     /// Queues the job before any other write, so that it completes an interrupted request.
-    async fn accept(&self, job: Job, by: UserId) -> Result<Erasure, Refusal> {
+    async fn accept(
+        &self,
+        job: Job,
+        by: UserId,
+        unknown_user_ids: Option<Vec<UserId>>,
+    ) -> Result<Reply, Refusal> {
+        let accepted =
+            |erasure: Erasure| Reply::json(202, &Erasure { unknown_user_ids, ..erasure });
         let (shared, tenant, id) = (self.shared, self.tenant, job.request.erasure_id.clone());
         let job = Job { by: Some(by), ..job };
         if Grace::new(shared, tenant).schedule(&job).await? {
             let erasure = self.find(&id).await?.ok_or_else(not_found)?;
-            return Ok(Reply::json(202, &erasure).header(ERASED_HEADER, "reload"));
+            return Ok(accepted(erasure).header(ERASED_HEADER, "reload"));
         }
         if let Some(record) = self.records().get(&id).await?.filter(|it| it.hidden_ms.is_some()) {
-            return self.view(&id, record).await;
+            return self.view(&id, record).await.map(accepted);
         }
         let job = Queue::new(shared, tenant).add(job).await?;
         let record = job::announce(shared, tenant, &job).await?;
@@ -221,7 +228,7 @@ impl Api<'_> {
         {
             return Err(failed.into());
         }
-        self.view(&id, record).await
+        self.view(&id, record).await.map(accepted)
     }
 
     async fn show(&self, call: Call) -> Result<Reply, Refusal> {

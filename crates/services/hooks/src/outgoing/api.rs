@@ -169,9 +169,9 @@ impl Outgoing {
         let (tenant, subscription) = self.lookup(call).await?;
         let detail = json!({"subscription_id": subscription.id});
         let revocation = Revocation::Subscription { id: subscription.id.clone() };
+        record(&self.context, &tenant, revocation).await?;
         self.remove(&tenant, &[subscription]).await?;
         audit(&self.context, &actor, "subscription.delete", detail).await;
-        record(&self.context, &tenant, revocation).await?;
         Ok(Reply::empty())
     }
 
