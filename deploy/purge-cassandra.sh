@@ -37,7 +37,7 @@ on() { # SERVER COMMAND
 on_any() { # COMMAND
     local server
     for server in "${servers[@]}"; do
-        if on "$server" "$1"; then return; fi
+        if on "$server" "$1"; then return 0; fi
     done
     return 1
 }
@@ -55,8 +55,10 @@ replicas() { # SERVER
     on "$1" "nodetool status $keyspace" | awk '
         /^Datacenter:/ { datacenter = $2 }
         /^[UD?][NLJM] / {
-            servers[datacenter] = servers[datacenter] $1 " " $(NF - 1) "\n"
-            if ($(NF - 2) !~ /^0[.,]0%$/) is_used[datacenter]
+            # The columns depend on num_tokens, but the host ID always follows the ownership.
+            for (id = 3; id < NF && length($id) != 36; id++) continue
+            servers[datacenter] = servers[datacenter] $1 " " $id "\n"
+            if ($(id - 1) !~ /^0[.,]0%$/) is_used[datacenter]
         }
         END { for (datacenter in is_used) printf "%s", servers[datacenter] }' | sort
 }

@@ -18,8 +18,9 @@ use wire::{ConversationId, Durability, ShardId, ZoneId};
 
 use super::handle::Handle;
 use super::routing::{self, Routing};
-use super::scan::{self, Range};
+use super::scan::Range;
 use super::schema::keyspaces;
+use super::statements::token_scan;
 use super::{OpenError, Scylla};
 
 /// The tables and their partition keys. Backups refer to a table by its index.
@@ -121,7 +122,7 @@ impl ZoneTables {
         for (table, partition) in TABLES {
             let (columns, condition) = (partition.join(", "), partition.join(" = ? AND "));
             let selected = format!("writetime(value), ttl(value), value, {columns}, kind, key");
-            let scan = scan::statement(&selected, &format!("{z}.{table}"), &columns);
+            let scan = token_scan(&selected, &format!("{z}.{table}"), &columns);
             let write = format!(
                 "UPDATE {z}.{table} USING TIMESTAMP ? AND TTL ? SET value = ? \
                  WHERE {condition} = ? AND kind = ? AND key = ?"

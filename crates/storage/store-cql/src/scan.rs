@@ -49,12 +49,6 @@ pub(super) struct Page {
     pub(super) rest: Option<Range>,
 }
 
-/// Returns the text of a statement for [`Handle::scan_page`].
-pub(super) fn statement(columns: &str, table: &str, partition_key: &str) -> String {
-    let token = format!("token({partition_key})");
-    format!("SELECT {columns}, {token} FROM {table} WHERE {token} >= ? AND {token} <= ?")
-}
-
 impl Range {
     /// Returns the tokens above `token`, if there are any. No partition has the token `i64::MIN`.
     pub(super) fn after(token: i64) -> Option<Self> {

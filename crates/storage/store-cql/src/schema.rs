@@ -430,14 +430,13 @@ mod tests {
     }
 
     #[test]
-    fn only_the_log_drops_its_tombstones_early() {
-        for (dialect, option) in [
-            (SCYLLA, "tombstone_gc = {'mode': 'immediate'}"),
-            (Dialect::Cassandra, "gc_grace_seconds = 10800"),
-        ] {
+    fn the_log_keeps_its_tombstones_as_long_as_the_projections() {
+        for dialect in [SCYLLA, Dialect::Cassandra] {
             for statement in steps(&options(), dialect, ZoneId(1)).remove(0).statements {
-                let is_log = statement.contains(" z_1.shard_log");
-                assert_eq!(statement.contains(option), is_log, "{statement}");
+                let has_deletions =
+                    [".shard_log", ".row_by_"].iter().any(|it| statement.contains(it));
+                let has_grace = statement.contains("gc_grace_seconds = 1296000");
+                assert_eq!(has_grace, has_deletions, "{statement}");
             }
         }
     }

@@ -5,8 +5,8 @@ use scylla::errors::PrepareError;
 use scylla::statement::prepared::PreparedStatement;
 use wire::ZoneId;
 
+use super::ScyllaOptions;
 use super::schema::keyspaces;
-use super::{ScyllaOptions, scan};
 
 /// Page sizes in rows, chosen by the maximum row size so that a page is at most a few MiB.
 const LARGE_ROWS: i32 = 64;
@@ -17,6 +17,12 @@ const SMALL_ROWS: i32 = 1_000;
 const SHARD: &str = "home = ? AND class = ? AND n = ?";
 const PARTS_OF_SENDER: &str = "conv = ? AND sender = ? AND part IN ? AND kind = ? LIMIT ?";
 const PLACES_OF_SEND: &str = "conv = ? AND sender IN ? AND part IN ? AND kind = ? AND key = ?";
+
+/// Returns the text of a scan, which binds the first and last token and selects the token last.
+pub(super) fn token_scan(columns: &str, table: &str, partition_key: &str) -> String {
+    let token = format!("token({partition_key})");
+    format!("SELECT {columns}, {token} FROM {table} WHERE {token} >= ? AND {token} <= ?")
+}
 
 /// The prepared statements of one zone. Writes bind the timestamp first, then the value, then the
 /// key.
@@ -142,7 +148,7 @@ impl Statements {
             keys_of_sender: get("row_by_sender", "key", PARTS_OF_SENDER).await?,
             row_of_sender: get("row_by_sender", "sender, part, writetime(value), value", PLACES_OF_SEND)
                 .await?,
-            scan: prepare(scan::statement("DISTINCT conv", &format!("{z}.row_by_conversation"), "conv")).await?,
+            scan: prepare(token_scan("DISTINCT conv", &format!("{z}.row_by_conversation"), "conv")).await?,
         })
     }
 }
