@@ -1,7 +1,9 @@
 //! Legal holds and takeouts.
 
+mod deployed;
 mod erasures;
 mod object_lock;
+mod operator;
 mod outages;
 mod restores;
 mod takeouts;

@@ -1,0 +1,329 @@
+//! A randomised operator. Each seed is a sequence of backups, restores, edits of the world, damaged
+//! and replaced folders, holds, retention, erasures, purges and region kills. After every step, the
+//! mesh is compared with a model of what must exist and what must be gone.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use hearth_stories::erasure::{request, until_state};
+use hearth_stories::mesh::{assert_fails, small_world};
+use hearth_stories::user::text;
+use rand::SeedableRng as _;
+use rand::rngs::SmallRng;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use tempfile::TempDir;
+
+use super::*;
+
+const USERS: [&str; 3] = ["zq-ann", "zq-bob", "zq-cem"];
+/// The regions whose data all exists elsewhere too.
+const REPLACEABLE: [&str; 2] = ["us-east", "ap-south"];
+/// The name of every group, which shows that a search of the files works.
+const CONTROL: &str = "zq-control";
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Backup,
+    Restore,
+    ChangeDurability,
+    MoveTenant,
+    RollBackFolder,
+    DeleteFolder,
+    FlipBit,
+    Hold,
+    Expire,
+    Erase,
+    Purge,
+    KillRegion,
+}
+
+/// A seed shuffles these steps.
+const STEPS: [Step; 15] = [
+    Step::Backup,
+    Step::Restore,
+    Step::Restore,
+    Step::ChangeDurability,
+    Step::MoveTenant,
+    Step::RollBackFolder,
+    Step::DeleteFolder,
+    Step::FlipBit,
+    Step::Hold,
+    Step::Hold,
+    Step::Expire,
+    Step::Erase,
+    Step::Erase,
+    Step::Purge,
+    Step::KillRegion,
+];
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Message {
+    conversation: String,
+    sender: &'static str,
+    body: String,
+}
+
+#[derive(Default)]
+struct Model {
+    /// The histories must have exactly these messages.
+    visible: BTreeSet<Message>,
+    /// The messages that were sent before the last backup.
+    backed_up: BTreeSet<Message>,
+    /// Every message that was acknowledged, by its conversation, `seq` and `epoch`.
+    issued: BTreeMap<String, Message>,
+    /// The messages that each hold must keep, by its path.
+    holds: BTreeMap<String, BTreeSet<Message>>,
+    held_users: BTreeSet<&'static str>,
+    /// The erasure of each erased user.
+    erased: BTreeMap<&'static str, Value>,
+    /// The groups whose messages expire after a second. They get no new ones.
+    expiring: BTreeSet<String>,
+}
+
+struct Operator {
+    rng: SmallRng,
+    mesh: Mesh,
+    /// Holds the backups, and early copies of the regions' folders.
+    shelf: TempDir,
+    /// Each user's group and direct conversation with the officer.
+    conversations: BTreeMap<&'static str, [String; 2]>,
+    model: Model,
+}
+
+impl Operator {
+    async fn new(seed: u64) -> Self {
+        let keys = "[[tenant]]\nretention_grace_s = 0\nsweep_s = 1\n";
+        let mut operator = Self {
+            rng: SmallRng::seed_from_u64(seed),
+            mesh: Mesh::in_world(&small_world().replacen("[[tenant]]\n", keys, 1)),
+            shelf: tempfile::tempdir().unwrap(),
+            conversations: BTreeMap::new(),
+            model: Model::default(),
+        };
+        let officer = operator.officer();
+        for user in USERS {
+            let group = officer.create_group(json!({"name": CONTROL, "members": [user]})).await;
+            operator.conversations.insert(user, [group, officer.direct(user).await]);
+        }
+        operator.send().await;
+        operator.mesh.stop();
+        operator.copy_folders();
+        operator.mesh.start();
+        operator.back_up();
+        operator
+    }
+
+    fn officer(&self) -> User {
+        User::with_roles(&self.mesh, "demo", "olga", &["tenant_admin", "compliance"])
+    }
+
+    fn remaining_users(&self) -> Vec<&'static str> {
+        USERS.into_iter().filter(|user| !self.model.erased.contains_key(user)).collect()
+    }
+
+    async fn send(&mut self) {
+        for sender in self.remaining_users() {
+            let (user, model) = (User::new(&self.mesh, EU, "demo", sender), &mut self.model);
+            for id in self.conversations[sender].iter().filter(|id| !model.expiring.contains(*id)) {
+                let body = format!("text-of-{sender}-{}", model.issued.len());
+                let ack = user.send_fields(id, json!({"body": body})).await;
+                let position = format!("{id} {} {}", ack["seq"], ack["epoch"]);
+                let message = Message { conversation: id.clone(), sender, body };
+                assert_eq!(model.issued.insert(position, message.clone()), None, "reused: {ack}");
+                model.visible.insert(message);
+            }
+        }
+    }
+
+    async fn perform(&mut self, step: Step) {
+        let user = *self.remaining_users().choose(&mut self.rng).unwrap();
+        let region = *REPLACEABLE.choose(&mut self.rng).unwrap();
+        println!("{step:?} ({user}, {region})");
+        match step {
+            Step::Backup => self.back_up(),
+            Step::Restore => self.restore(),
+            Step::ChangeDurability => {
+                self.edit_world("durability = \"multi-region\"", "durability = \"region\"");
+                self.mesh.start();
+            }
+            Step::MoveTenant => {
+                let original = self.edit_world("zone = \"eu\"", "zone = \"global\"");
+                assert_fails(self.mesh.command(&["up"]), "`zone`").await;
+                fs::write(self.mesh.dir().join("world.toml"), original).unwrap();
+                self.mesh.start();
+            }
+            Step::RollBackFolder => {
+                let old = self.shelf.path().join(region);
+                self.damage(region, |folder| replace(&old, folder)).await;
+            }
+            Step::DeleteFolder => self.damage(region, |it| fs::remove_dir_all(it).unwrap()).await,
+            Step::FlipBit => {
+                let mut rng = SmallRng::from_rng(&mut self.rng);
+                self.damage(region, |folder| flip_bit(folder, &mut rng)).await;
+            }
+            Step::Hold => self.hold(user).await,
+            Step::Expire => {
+                let group = &self.conversations[user][0];
+                let policy = json!({"keep_s": null, "conversations": {group: 1}});
+                self.officer().request_ok("PUT", "/v1/retention", policy).await;
+                self.model.visible.retain(|message| message.conversation != *group);
+                self.model.expiring.insert(group.clone());
+            }
+            Step::Erase => {
+                let officer = self.officer();
+                let erasure = request(&officer, json!({"user_id": user})).await;
+                until_state(&officer, &erasure, "hidden").await;
+                self.model.visible.retain(|message| message.sender != user);
+                self.model.erased.insert(user, erasure);
+            }
+            Step::Purge => self.purge().await,
+            Step::KillRegion => {
+                self.mesh.run_ok(&["region", "kill", region]);
+                self.send().await;
+                self.mesh.run_ok(&["region", "restore", region]);
+            }
+        }
+    }
+
+    fn backups(&self) -> String {
+        format!("file://{}/backups", self.shelf.path().display())
+    }
+
+    fn back_up(&mut self) {
+        self.mesh.run_ok(&["backup", "create", "--to", &self.backups()]);
+        self.model.backed_up = self.model.issued.values().cloned().collect();
+    }
+
+    /// Loses every region, restores the last backup, and takes its destination over.
+    fn restore(&mut self) {
+        self.mesh.kill_9();
+        fs::remove_dir_all(self.mesh.dir()).unwrap();
+        self.mesh.run_ok(&["backup", "restore", "--from", &self.backups()]);
+        self.copy_folders();
+        self.mesh.start();
+        let Model { visible, holds, backed_up, .. } = &mut self.model;
+        for messages in holds.values_mut().chain([visible]) {
+            messages.retain(|message| backed_up.contains(message));
+        }
+        self.back_up();
+    }
+
+    fn copy_folders(&self) {
+        for region in REPLACEABLE {
+            replace(&self.mesh.dir().join(region), &self.shelf.path().join(region));
+        }
+    }
+
+    /// Kills the mesh and edits its world. Returns the original text.
+    fn edit_world(&mut self, from: &str, to: &str) -> String {
+        self.mesh.kill_9();
+        let file = self.mesh.dir().join("world.toml");
+        let original = fs::read_to_string(&file).unwrap();
+        assert!(original.contains(from));
+        fs::write(file, original.replacen(from, to, 1)).unwrap();
+        original
+    }
+
+    async fn damage(&mut self, region: &str, damage: impl FnOnce(&Path)) {
+        // This also replaces the copies of holds that were lost with an earlier folder.
+        self.purge().await;
+        self.mesh.stop();
+        damage(&self.mesh.dir().join(region));
+        self.mesh.start();
+    }
+
+    async fn hold(&mut self, user: &'static str) {
+        let officer = self.officer();
+        let hold =
+            officer.start_job("legal_hold", json!({"name": "case", "user_ids": [user]})).await;
+        officer.until_job(&hold, "active").await;
+        let evidence = self.model.visible.iter().filter(|message| message.sender == user);
+        self.model.holds.insert(hold, evidence.cloned().collect());
+        self.model.held_users.insert(user);
+    }
+
+    async fn purge(&self) {
+        self.mesh.purge("global");
+        for (user, erasure) in &self.model.erased {
+            until_state(&self.officer(), erasure, "purged").await;
+            if !self.model.held_users.contains(user) {
+                markers::assert_absent(self.mesh.dir(), &[user], CONTROL);
+            }
+        }
+    }
+
+    async fn check(&self) {
+        let (officer, model) = (self.officer(), &self.model);
+        for (user, ids) in &self.conversations {
+            if model.erased.contains_key(user) {
+                let erased = User::new(&self.mesh, EU, "demo", user);
+                assert_eq!(erased.code("GET", "/v1/inbox", Value::Null).await, "erased");
+                let group = officer.get(&format!("/v1/groups/{}", ids[0])).await;
+                assert_eq!(group["member_count"], 1, "{group}");
+            }
+            for id in ids {
+                officer.until_joined(id).await;
+                if model.expiring.contains(id) {
+                    let is_empty = || async { bodies(&officer, id).await.is_empty().then_some(()) };
+                    eventually("the messages to expire", is_empty).await;
+                }
+                let expected = model.visible.iter().filter(|it| it.conversation == *id);
+                let expected: BTreeSet<_> = expected.map(|it| it.body.clone()).collect();
+                assert_eq!(bodies(&officer, id).await, expected);
+            }
+        }
+    }
+
+    async fn check_holds(&self) {
+        let officer = self.officer();
+        for (hold, evidence) in &self.model.holds {
+            let copy = copy_of(&officer, hold).await;
+            for Message { conversation, body, .. } in evidence {
+                assert!(copy.texts(conversation).contains(body), "{hold} lacks {body}");
+            }
+        }
+    }
+}
+
+async fn bodies(reader: &User, conversation: &str) -> BTreeSet<String> {
+    let messages = reader.history(conversation, 0).await;
+    let bodies = messages.iter().filter(|it| it["body"].is_string()).map(|it| text(&it["body"]));
+    bodies.filter(|body| !body.is_empty()).collect()
+}
+
+fn replace(source: &Path, target: &Path) {
+    if target.exists() {
+        fs::remove_dir_all(target).unwrap();
+    }
+    assert!(Command::new("cp").arg("-a").args([source, target]).status().unwrap().success());
+}
+
+/// Damages a file of the region's database that holds rows.
+fn flip_bit(folder: &Path, rng: &mut SmallRng) {
+    let mut files = markers::find(folder, &[CONTROL]).remove(CONTROL).unwrap();
+    files.retain(|file| !file.starts_with(folder.join("services")));
+    files.sort();
+    let file = files.choose(rng).unwrap();
+    let mut bytes = fs::read(file).unwrap();
+    let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
+    bytes[*used.choose(rng).unwrap()] ^= 1;
+    fs::write(file, bytes).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: operator"]
+async fn random_operations_keep_what_must_exist_and_remove_what_must_be_gone() {
+    let count = std::env::var("HEARTH_OPERATOR_SEEDS").map_or(5, |it| it.parse().unwrap());
+    for seed in (hearth_stories::seed()..).take(count) {
+        println!("HEARTH_SEED={seed}");
+        let (mut operator, mut steps) = (Box::pin(Operator::new(seed)).await, STEPS);
+        steps.shuffle(&mut operator.rng);
+        for step in steps {
+            Box::pin(operator.perform(step)).await;
+            operator.check().await;
+            operator.send().await;
+        }
+        operator.check_holds().await;
+        operator.purge().await;
+    }
+}
