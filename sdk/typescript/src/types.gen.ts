@@ -1521,7 +1521,8 @@ export interface paths {
         get: operations["readErasure"];
         put?: never;
         post?: never;
-        delete?: never;
+        /** Cancel an erasure before its `effective_ms` (tenant admins) */
+        delete: operations["cancelErasure"];
         options?: never;
         head?: never;
         patch?: never;
@@ -2680,6 +2681,7 @@ export interface components {
          *         "conversations": 3,
          *         "messages": 120
          *       },
+         *       "effective_ms": 1767484800000,
          *       "erasure_id": "ers_5d0c7e3a91b24f68a7c1e09b3d4f6a82",
          *       "kept": [
          *         "audit"
@@ -2697,6 +2699,8 @@ export interface components {
             /** @description The erased conversation. */
             conversation_id?: components["schemas"]["ConversationId"];
             counts: components["schemas"]["ErasureCounts"];
+            /** @description When its grace period ends, in Unix milliseconds. Until then it can be cancelled. */
+            effective_ms: number;
             erasure_id: string;
             /** @description When it became `hidden`, in Unix milliseconds. */
             hidden_ms?: number;
@@ -2709,6 +2713,8 @@ export interface components {
             state: components["schemas"]["ErasureState"];
             /** @description The pseudonym of the erased user. */
             subject?: string;
+            /** @description The named ids of which the tenant has no trace. Only in the response to `POST`, and absent if an outage prevented the check. */
+            unknown_user_ids?: string[];
             /** @description The regions that delay the next state. */
             waiting_for: string[];
         };
@@ -2741,7 +2747,7 @@ export interface components {
          * @description `hidden` means that the API no longer returns the data, and `purged` that no region stores it.
          * @enum {string}
          */
-        ErasureState: "pending" | "hidden" | "purged";
+        ErasureState: "pending" | "hidden" | "purged" | "cancelled";
         /**
          * @description The caller's own profile and private settings. Also the payload of `user.updated` for the user's own sessions.
          * @example {
@@ -4345,6 +4351,8 @@ export interface components {
             state: components["schemas"]["LegalHoldState"];
             /** @description The subjects of the named users. Their ids are not stored. */
             subjects: string[];
+            /** @description The named ids of which the tenant has no trace. Only in the response to `POST`, and absent if an outage prevented the check. */
+            unknown_user_ids?: string[];
         };
         /**
          * @description A hold is `placing` until it has copied the existing content.
@@ -4387,6 +4395,8 @@ export interface components {
             kept_until_ms?: number;
             state: components["schemas"]["TakeoutState"];
             takeout_id: string;
+            /** @description The named ids of which the tenant has no trace. Only in the response to `POST`, and absent if an outage prevented the check. */
+            unknown_user_ids?: string[];
             /** @description Downloads the ZIP archive without a token. Present once the takeout is ready. */
             url?: string;
         };
@@ -5262,6 +5272,10 @@ export interface components {
             after_ver?: {
                 [key: string]: number;
             };
+            /** @description The `epoch` of the message or change at each position. A position that a failover or a restore has abandoned gets `sync.reset`. */
+            epochs?: {
+                [key: string]: number;
+            };
         };
         /**
          * @description Payload of `resume`.
@@ -5279,6 +5293,10 @@ export interface components {
             };
             /** @description The last `ver` that the client has in each conversation that is not in `after`. */
             after_ver?: {
+                [key: string]: number;
+            };
+            /** @description The `epoch` of the message or change at each position. A position that a failover or a restore has abandoned gets `sync.reset`. */
+            epochs?: {
                 [key: string]: number;
             };
             /** @description The `resume` ticket from the earlier session's `hello`. Valid once, for 24 hours. */
@@ -8071,6 +8089,26 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["Erasure"];
                 };
+            };
+        };
+    };
+    cancelErasure: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The erasure is cancelled. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
         };
     };

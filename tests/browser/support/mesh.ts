@@ -28,7 +28,7 @@ export class Mesh {
   /** `world` is the content of a world file. By default the mesh has three regions. */
   static async up({ world }: { world?: string } = {}): Promise<Mesh> {
     const directory = await mkdtemp(join(tmpdir(), "hearth-"));
-    const command = ["up", "--json", "--data", join(directory, "data")];
+    const command = ["up", "--json", "--dev-login", "--data", join(directory, "data")];
     if (world) {
       await writeFile(join(directory, "world.toml"), world);
       command.push("--world", join(directory, "world.toml"));

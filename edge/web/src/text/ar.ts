@@ -447,6 +447,7 @@ export const ar = {
   erasureTargets: { user_id: "مستخدم", conversation_id: "مجموعة أو قناة" },
   targetId: "المعرّف",
   userId: "معرّف المستخدم",
+  unknownUsers: (ids) => `لا توجد بيانات لـ ${ids}. أدخل معرّفات المستخدمين وليس أسماءهم.`,
   waitingFor: (regions) => `في انتظار ${regions}`,
   evidence: "تنزيل الإثبات",
   retentionHint:

@@ -425,6 +425,7 @@ export const de = {
   erasureTargets: { user_id: "Konto", conversation_id: "Gruppe oder Kanal" },
   targetId: "ID",
   userId: "Konto-ID",
+  unknownUsers: (ids) => `Keine Daten zu ${ids} gefunden. Gib Konto-IDs ein, keine Namen.`,
   waitingFor: (regions) => `wartet auf ${regions}`,
   evidence: "Nachweis herunterladen",
   retentionHint:

@@ -418,6 +418,7 @@ export const en = {
   erasureTargets: { user_id: "User", conversation_id: "Group or channel" },
   targetId: "ID",
   userId: "User ID",
+  unknownUsers: (ids: string) => `No data was found for ${ids}. Enter user IDs, not names.`,
   waitingFor: (regions: string) => `waiting for ${regions}`,
   evidence: "Download evidence",
   retentionHint:

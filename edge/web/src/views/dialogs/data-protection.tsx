@@ -47,10 +47,17 @@ export function DataProtection() {
   );
 }
 
+/** Warns that a request named ids of which the tenant has no trace. */
+function UnknownUsers({ ids }: { ids?: string[] | null }) {
+  return ids?.length ? <p role="alert">{t.unknownUsers(ids.join(", "))}</p> : null;
+}
+
 function Erasures() {
+  const [unknown, setUnknown] = useState<string[] | null>();
   const [requests, setRequests] = useState(0);
   const erase = async ({ target = "", id = "" }: Record<string, string>) => {
-    await http.post("/v1/erasures", { body: { [target]: id.trim() } });
+    const erasure = await http.post("/v1/erasures", { body: { [target]: id.trim() } });
+    setUnknown(erasure.unknown_user_ids);
     setRequests(requests + 1);
   };
   return (
@@ -60,17 +67,22 @@ function Erasures() {
         <Field label={t.targetId} name="id" autocapitalize="none" required />
         <Confirmation />
       </Form>
+      <UnknownUsers ids={unknown} />
       <ErasurePage />
     </div>
   );
 }
 
 function ErasurePage(query: { cursor?: string }) {
-  const { data, status } = useFetch(
+  const { data, status, reload } = useFetch(
     () => http.get("/v1/erasures", { query }),
     ({ erasures }) => erasures.some(({ state }) => state === "pending"),
   );
   if (!data) return status;
+  const isInGrace = ({ state, requested_ms, effective_ms }: (typeof data.erasures)[number]) =>
+    state === "pending" && effective_ms > Math.max(requested_ms, Date.now());
+  const cancel = (id: string) =>
+    toastOnError(http.delete("/v1/erasures/{id}", { path: { id } }).then(reload));
   return (
     <>
       {data.erasures.map((erasure) => (
@@ -80,9 +92,15 @@ function ErasurePage(query: { cursor?: string }) {
           facts={[
             t.protectionStates[erasure.state],
             formatDate(erasure.requested_ms),
+            isInGrace(erasure) && t.effectiveFrom(formatDate(erasure.effective_ms)),
             erasure.waiting_for.length > 0 && t.waitingFor(erasure.waiting_for.join(", ")),
           ]}
         >
+          {isInGrace(erasure) && (
+            <button type="button" class="chip" onClick={() => cancel(erasure.erasure_id)}>
+              {t.cancel}
+            </button>
+          )}
           {erasure.state === "purged" && (
             <a
               class="chip"
@@ -104,15 +122,19 @@ function ErasurePage(query: { cursor?: string }) {
 }
 
 function Takeouts() {
-  const [id, setId] = useState<string>();
+  const [takeout, setTakeout] = useState<{
+    takeout_id: string;
+    unknown_user_ids?: string[] | null;
+  }>();
   const request = async ({ user_id = "" }: Record<string, string>) =>
-    setId((await http.post("/v1/takeouts", { body: { user_id: user_id.trim() } })).takeout_id);
+    setTakeout(await http.post("/v1/takeouts", { body: { user_id: user_id.trim() } }));
   return (
     <>
       <Form action={t.createArchive} onSubmit={request}>
         <Field label={t.userId} name="user_id" autocapitalize="none" required />
       </Form>
-      {id && <Takeout key={id} id={id} />}
+      <UnknownUsers ids={takeout?.unknown_user_ids} />
+      {takeout && <Takeout key={takeout.takeout_id} id={takeout.takeout_id} />}
     </>
   );
 }
@@ -152,10 +174,11 @@ function Holds() {
     () => http.get("/v1/legal-holds"),
     ({ legal_holds }) => legal_holds.some(({ state }) => state === "placing"),
   );
+  const [unknown, setUnknown] = useState<string[] | null>();
   const [confidential, setConfidential] = useState(false);
   const [takeout, setTakeout] = useState<string>();
   if (!data) return status;
-  const place = ({ name = "", users = "", conversations = "" }: Record<string, string>) => {
+  const place = async ({ name = "", users = "", conversations = "" }: Record<string, string>) => {
     const split = (ids: string) => ids.split(",").flatMap((id) => id.trim() || []);
     const body = {
       name,
@@ -163,7 +186,8 @@ function Holds() {
       user_ids: split(users),
       conversation_ids: split(conversations),
     };
-    return http.post("/v1/legal-holds", { body }).then(reload);
+    setUnknown((await http.post("/v1/legal-holds", { body })).unknown_user_ids);
+    return reload();
   };
   const archive = async (legal_hold_id: string) =>
     setTakeout((await http.post("/v1/takeouts", { body: { legal_hold_id } })).takeout_id);
@@ -179,6 +203,7 @@ function Holds() {
         <Field label={t.holdConversations} name="conversations" autocapitalize="none" />
         <Switch label={t.confidential} on={confidential} onChange={setConfidential} />
       </Form>
+      <UnknownUsers ids={unknown} />
       {data.legal_holds.map(({ legal_hold_id: id, name, state }) => (
         <Row key={id} title={name} facts={[t.protectionStates[state]]}>
           <button type="button" class="chip" onClick={() => toastOnError(archive(id))}>
