@@ -863,6 +863,7 @@ components:
       properties:
         after: {"type": "object", "description": "The last `seq` that the client has in each conversation, or 0 for none.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}, "maxProperties": 1000}
         after_ver: {"type": "object", "description": "The last `ver` that the client has in each conversation that is not in `after`.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}}
+        epochs: {"type": "object", "description": "The `epoch` of the message or change at each position. A position that a failover or a restore has abandoned gets `sync.reset`.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}}
         ticket: {"type": "string", "description": "The `resume` ticket from the earlier session's `hello`. Valid once, for 24 hours."}
       examples:
         - {"after": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 40}, "ticket": "eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl"}
@@ -883,6 +884,7 @@ components:
       properties:
         after: {"type": "object", "description": "The last `seq` that the client has in each conversation, or 0 for none.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}, "maxProperties": 1000}
         after_ver: {"type": "object", "description": "The last `ver` that the client has in each conversation that is not in `after`.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}}
+        epochs: {"type": "object", "description": "The `epoch` of the message or change at each position. A position that a failover or a restore has abandoned gets `sync.reset`.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}}
       examples:
         - {"after": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 40}}
     SyncResetPayload:

@@ -3141,11 +3141,12 @@ components:
     Erasure:
       type: "object"
       description: "The erasure of a user or a conversation."
-      required: ["erasure_id", "state", "requested_ms", "waiting_for", "counts", "kept", "attestations"]
+      required: ["erasure_id", "state", "requested_ms", "effective_ms", "waiting_for", "counts", "kept", "attestations"]
       properties:
         attestations: {"type": "array", "items": {"$ref": "#/components/schemas/Attestation"}}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The erased conversation."}
         counts: {"$ref": "#/components/schemas/ErasureCounts"}
+        effective_ms: {"type": "integer", "description": "When its grace period ends, in Unix milliseconds. Until then it can be cancelled.", "minimum": 0}
         erasure_id: {"type": "string"}
         hidden_ms: {"type": "integer", "description": "When it became `hidden`, in Unix milliseconds.", "minimum": 0}
         kept: {"type": "array", "description": "Data retained by design: `audit`, `reports` or `legal_hold`.", "items": {"type": "string"}}
@@ -3153,9 +3154,10 @@ components:
         requested_ms: {"type": "integer", "description": "When the erasure was first requested, in Unix milliseconds.", "minimum": 0}
         state: {"$ref": "#/components/schemas/ErasureState"}
         subject: {"type": "string", "description": "The pseudonym of the erased user."}
+        unknown_user_ids: {"type": "array", "description": "The named ids of which the tenant has no trace. Only in the response to `POST`, and absent if an outage prevented the check.", "items": {"type": "string"}}
         waiting_for: {"type": "array", "description": "The regions that delay the next state.", "items": {"type": "string"}}
       examples:
-        - {"attestations": [], "counts": {"conversations": 3, "messages": 120}, "erasure_id": "ers_5d0c7e3a91b24f68a7c1e09b3d4f6a82", "kept": ["audit"], "requested_ms": 1767225600000, "state": "pending", "subject": "5d0c7e3a91b24f68a7c1e09b3d4f6a82", "waiting_for": ["ap-south"]}
+        - {"attestations": [], "counts": {"conversations": 3, "messages": 120}, "effective_ms": 1767484800000, "erasure_id": "ers_5d0c7e3a91b24f68a7c1e09b3d4f6a82", "kept": ["audit"], "requested_ms": 1767225600000, "state": "pending", "subject": "5d0c7e3a91b24f68a7c1e09b3d4f6a82", "waiting_for": ["ap-south"]}
     ErasureCounts:
       type: "object"
       description: "The extent of an erasure. The numbers are final once it is `hidden`."
@@ -3177,7 +3179,7 @@ components:
     ErasureState:
       type: "string"
       description: "`hidden` means that the API no longer returns the data, and `purged` that no region stores it."
-      enum: ["pending", "hidden", "purged"]
+      enum: ["pending", "hidden", "purged", "cancelled"]
     ErrorCode:
       type: "string"
       description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation, or a user being added to a group, has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation.\n- `erased`: The user has been erased, and the user id can never be used again.\n- `mls_stale_epoch`: The commit or ciphertext was made for an MLS epoch that the group is not in.\n- `mls_client_mismatch`: The devices in the MLS group would not match the members of the conversation.\n- `mls_lost`: The commit or ciphertext was acknowledged, but its MLS epoch was lost with a region."
@@ -3383,6 +3385,7 @@ components:
         placed_ms: {"type": "integer", "description": "When the hold was requested, in Unix milliseconds.", "minimum": 0}
         state: {"$ref": "#/components/schemas/LegalHoldState"}
         subjects: {"type": "array", "description": "The subjects of the named users. Their ids are not stored.", "items": {"type": "string"}}
+        unknown_user_ids: {"type": "array", "description": "The named ids of which the tenant has no trace. Only in the response to `POST`, and absent if an outage prevented the check.", "items": {"type": "string"}}
       examples:
         - {"confidential": false, "conversation_ids": [], "legal_hold_id": "lgh_5d0c7e3a91b24f68a7c1e09b3d4f6a82", "name": "Case 7", "placed_ms": 1767225600000, "state": "active", "subjects": ["5d0c7e3a91b24f68a7c1e09b3d4f6a82"]}
     LegalHoldState:
@@ -4114,6 +4117,7 @@ components:
         kept_until_ms: {"type": "integer", "description": "When the archive is deleted, in Unix milliseconds.", "minimum": 0}
         state: {"$ref": "#/components/schemas/TakeoutState"}
         takeout_id: {"type": "string"}
+        unknown_user_ids: {"type": "array", "description": "The named ids of which the tenant has no trace. Only in the response to `POST`, and absent if an outage prevented the check.", "items": {"type": "string"}}
         url: {"type": "string", "description": "Downloads the ZIP archive without a token. Present once the takeout is ready."}
       examples:
         - {"state": "running", "takeout_id": "tko_5d0c7e3a91b24f68a7c1e09b3d4f6a82"}
