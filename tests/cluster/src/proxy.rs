@@ -42,7 +42,7 @@ pub struct Proxy(Arc<Shared>);
 
 struct Shared {
     server: SocketAddr,
-    round_trip: Duration,
+    round_trip: Mutex<Duration>,
     state: Mutex<State>,
     released: Condvar,
 }
@@ -64,7 +64,7 @@ impl Proxy {
     pub fn start(server: SocketAddr, round_trip: Duration) -> Self {
         let listener = TcpListener::bind((server.ip(), PORT)).expect("the proxy's port is free");
         let (state, released) = Default::default();
-        let shared = Arc::new(Shared { server, round_trip, state, released });
+        let shared = Arc::new(Shared { server, round_trip: round_trip.into(), state, released });
         let proxy = Self(Arc::clone(&shared));
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -91,6 +91,11 @@ impl Proxy {
     pub fn reset(&self) {
         let mut state = self.0.state.lock();
         (state.counts, state.warnings) = Default::default();
+    }
+
+    /// Changes the emulated round trip between regions.
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        *self.0.round_trip.lock() = round_trip;
     }
 
     /// While set, requests that cross regions are counted but not forwarded. The counts then show
@@ -149,7 +154,8 @@ impl Shared {
         server: &Mutex<&TcpStream>,
     ) -> io::Result<()> {
         for (received, frame) in requests {
-            thread::sleep((self.round_trip * round_trips).saturating_sub(received.elapsed()));
+            let delay = *self.round_trip.lock() * round_trips;
+            thread::sleep(delay.saturating_sub(received.elapsed()));
             self.released.wait_while(&mut self.state.lock(), |it| it.is_holding && round_trips > 0);
             server.lock().write_all(&frame.0)?;
         }

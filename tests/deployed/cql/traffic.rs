@@ -29,7 +29,8 @@ const MEMBERS: u32 = 5;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: cassandra"]
 async fn messages_take_few_requests_and_a_distant_quorum_few_round_trips() {
-    let start = || Deployment::behind_proxy(Duration::from_millis(190));
+    // The zone has one region, so its quorum is local.
+    let start = || Deployment::behind_proxy(Duration::ZERO);
     let Some((deployment, proxy)) = tokio::task::spawn_blocking(start).await.unwrap() else {
         return;
     };
@@ -37,6 +38,7 @@ async fn messages_take_few_requests_and_a_distant_quorum_few_round_trips() {
     messages_take_few_requests(&deployment, &proxy).await;
     deployment.nodes.iter().for_each(|node| node.kill());
 
+    proxy.set_round_trip(Duration::from_millis(190));
     let mut options = options(&deployment.cluster, RegionId(1), deployment.prefix());
     let address = SocketAddr::new(deployment.hosts.store(1), proxy::PORT);
     options.contact_points = vec![address.to_string()];
