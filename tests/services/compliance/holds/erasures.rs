@@ -97,13 +97,13 @@ async fn a_takeout_that_finishes_after_its_users_erasure_request_deletes_its_arc
     }
     let takeout = admin.start_job("takeout", json!({"user_id": "ann"})).await;
     let objects = folder(&mesh, EU, &takeout);
-    unblock_reader(&pipes[0]).await;
+    let _first = unblock_reader(&pipes[0]).await;
     let failures = counter(&mesh.admin(EU), TAKEOUT_FAILURES).await;
 
     let erasure = admin.start_job("erasure", json!({"user_id": "ann"})).await;
     until_increased(&mesh, ERASURE_FAILURES, 1).await;
     markers::assert_present(&objects, &["by ann"]);
-    unblock_reader(&pipes[1]).await;
+    let _second = unblock_reader(&pipes[1]).await;
 
     until_gone(&objects).await;
     assert_eq!(counter(&mesh.admin(EU), TAKEOUT_FAILURES).await, failures, "the build failed");
@@ -113,10 +113,11 @@ async fn a_takeout_that_finishes_after_its_users_erasure_request_deletes_its_arc
     admin.until_job(&erasure, "hidden").await;
 }
 
-/// Waits until a named pipe has a reader, which then sees an empty file.
-async fn unblock_reader(pipe: &Path) {
+/// Waits until a named pipe has a reader, which then sees an empty file. So do later readers, while
+/// the result is open.
+async fn unblock_reader(pipe: &Path) -> std::os::fd::OwnedFd {
     eventually("a reader of the pipe", || async {
-        fcntl::open(pipe, OFlag::O_WRONLY | OFlag::O_NONBLOCK, Mode::empty()).ok().map(drop)
+        fcntl::open(pipe, OFlag::O_WRONLY | OFlag::O_NONBLOCK, Mode::empty()).ok()
     })
-    .await;
+    .await
 }
