@@ -103,6 +103,8 @@ async fn an_accepted_loss_keeps_the_readable_messages_and_counts_the_others() {
             mesh.purge("eu");
         }
     }
+    // This read waits for the projections, so the later messages are stored twice.
+    assert_eq!(history(&ann, &group).await.len(), 20);
     mesh.kill_9();
     damage(&mesh, "message 5 of ann");
     damage(&mesh, "message 15 of ann");
