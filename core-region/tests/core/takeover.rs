@@ -93,7 +93,7 @@ async fn a_new_owner_stops_dedupe_lookups_for_new_sends_and_still_detects_retrie
 
 #[tokio::test(start_paused = true)]
 async fn a_shard_is_handed_over_and_back_without_errors() {
-    // Of these shards, only the third is placed on the second core.
+    // Placement assigns only the third shard to the second core.
     let mut harness = Harness::empty(&ONE.replace("shards = 2", "shards = 3"));
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
     harness.add(&first);

@@ -23,7 +23,7 @@ const CORRECTABLE_BYTES_MAX: usize = 40 * 1024;
 const COMMIT_KEYSPACE: u64 = Table::ALL.len() as u64 + 1;
 const ALL_ZONES: RangeInclusive<ZoneId> = ZoneId(0)..=ZoneId(u16::MAX);
 
-/// What a database still contains.
+/// The readable contents of a database.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     /// The journals, with all intact batches counted as their commits.

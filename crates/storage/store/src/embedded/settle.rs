@@ -26,7 +26,7 @@ const PAGE_ROWS: usize = 256;
 /// Maximum number of conversations that a report names.
 const NAMED_MAX: usize = 20;
 
-/// What is left of a zone after an accepted loss.
+/// The remaining data of a zone after an accepted loss.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settlement {
     /// The zone's new era.
@@ -165,7 +165,7 @@ impl LossyZone<'_> {
     }
 }
 
-/// What is left of a shard's log.
+/// The remaining part of a shard's log.
 struct ShardLog {
     lease: Lease,
     /// The last sealed epoch in the stored lease.
