@@ -88,7 +88,7 @@ async fn a_member_receives_events_from_being_added_until_being_removed() {
     let conversation = group(&near, &ann, "tea", &[]).await;
     let mut ann_socket = Socket::session(&near, &ann).await;
     ann_socket.send_message(&conversation, "1", "to myself").await.unwrap();
-    ann_socket.next_of("message.ack").await;
+    let first_ack = ann_socket.next_of("message.ack").await;
 
     assert_eq!(
         change_members(&near, &conversation, &ann, json!({"add": ["bob"]})).await.status,
@@ -100,11 +100,17 @@ async fn a_member_receives_events_from_being_added_until_being_removed() {
     assert_eq!(json!({"role": payload["role"], "joined_seq": payload["joined_seq"]}), membership);
     let updated = ann_socket.next_of("conversation.updated").await;
     let added = json!([{"user_id": "bob", "role": "member"}]);
-    let expected = json!({"ver": 3, "epoch": 1, "by": "ann", "added": added, "member_count": 2});
+    let epoch = &updated["payload"]["epoch"];
+    let expected =
+        json!({"ver": 3, "epoch": epoch, "by": "ann", "added": added, "member_count": 2});
     assert_eq!(updated["payload"], expected, "the event contains only the fields that changed");
     ann_socket.send_message(&conversation, "2", "welcome").await.unwrap();
     let received = bob_socket.next_of("message.new").await;
     assert_eq!((&received["payload"]["seq"], &received["payload"]["ver"]), (&json!(2), &json!(4)));
+    // A takeover may raise the epoch at any time.
+    let epochs =
+        [&first_ack, &updated, &received].map(|it| it["payload"]["epoch"].as_u64().unwrap());
+    assert!(epochs[0] >= 1 && epochs.is_sorted(), "{epochs:?}");
 
     assert_eq!(
         change_members(&near, &conversation, &ann, json!({"remove": ["bob"]})).await.status,
