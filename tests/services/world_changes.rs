@@ -179,6 +179,25 @@ async fn each_edit_by_itself_is_refused_or_keeps_all_data_in_cassandra() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: world"]
+async fn a_core_with_a_mistyped_prefix_exits_even_after_its_schema_is_applied() {
+    let deployment = Deployment::with_services("");
+    deployment.until_healthy().await;
+    let core = deployment.node("us-east/core/1");
+    core.stop();
+    let config = fs::read_to_string(core.config()).unwrap();
+    let (config, _services) = config.split_once("[services]").unwrap();
+    fs::write(core.config(), config.replace("prefix = \"", "prefix = \"x")).unwrap();
+    let command = |args: &[&str]| {
+        let mut command = deployment.command(2);
+        command.args(args).arg("--config").arg(core.config());
+        command
+    };
+    assert!(command(&["admin", "schema", "apply"]).status().unwrap().success());
+    assert_fails(command(&["core"]), "[store] `prefix`").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_zone_grows_from_one_region_to_three_and_then_survives_the_loss_of_the_first() {
     let first = load_world("one-region").replace("[[zone]]\n", "[[zone]]\nshards = 1\n");
     let mut mesh = Mesh::in_world(&first);

@@ -25,7 +25,7 @@ impl World {
         records.extend(self.regions.iter().chain(&self.retired).map(region_record));
         records.extend(self.tenants.iter().map(tenant_record));
         records.sort_unstable();
-        WorldDigests { digest: digest(&records), founding }
+        WorldDigests { digest: digest(&records), founding, mesh_id: None }
     }
 }
 

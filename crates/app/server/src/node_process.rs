@@ -82,6 +82,10 @@ use crate::traces::Exporter;
 /// Shutdown timeout for monitoring tasks, the admin listener and the runtime.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A node exits if a core rejects its mesh ID this soon after its start. Later, it only refuses the
+/// link, so that a misconfigured node cannot stop a running mesh.
+const JOIN_PERIOD: Duration = Duration::from_secs(10);
+
 // The arguments of all roles. A doc comment would become the description of their commands.
 #[derive(clap::Args, Debug)]
 struct NodeArgs {
@@ -224,8 +228,14 @@ async fn run_process(role: Role) -> anyhow::Result<()> {
         () = stop_signal(&mut signals) => return Ok(()),
     }
     watcher.start(&process);
+    let (mesh, started) = (&process.node()?.mesh, tokio::time::Instant::now());
     loop {
-        match signals.next().await {
+        let rejected = tokio::time::timeout_at(started + JOIN_PERIOD, mesh.rejected_as_foreign());
+        let signal = tokio::select! {
+            signal = signals.next() => signal,
+            Ok(reason) = rejected, if started.elapsed() < JOIN_PERIOD => bail!("{reason}"),
+        };
+        match signal {
             Signal::Stop => break,
             Signal::Reload => {
                 let process = process.clone();
@@ -346,6 +356,10 @@ impl Process {
         shared.admission.lock().clone_from(&mesh.admission);
         shared.expiries.set_mesh(mesh.identity.expires_at());
         mesh.world = context.world.digests();
+        mesh.world.mesh_id = match &component {
+            ComponentPlan::Core(plan) | ComponentPlan::Worker(plan) => Some(plan.mesh_id.0),
+            ComponentPlan::Edge(_) => None,
+        };
         mesh.advertise = (advertised.port() != 0).then_some(advertised);
         let node = Node::start(Plan { world: Arc::clone(&context.world), mesh, component }).await?;
         let follow = peers::refresh(node.mesh.clone(), net, bind, shared.addresses.subscribe());

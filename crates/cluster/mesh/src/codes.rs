@@ -19,6 +19,8 @@ pub(crate) const STALE_INCARNATION: VarInt = VarInt::from_u32(6);
 pub(crate) const WORLD_MISMATCH: VarInt = VarInt::from_u32(7);
 /// The link was rejected because the node's clock is at least a day ahead.
 pub(crate) const CLOCK: VarInt = VarInt::from_u32(8);
+/// The link was rejected because the node's store belongs to another mesh.
+pub(crate) const FOREIGN: VarInt = VarInt::from_u32(9);
 /// The stream was rejected because a queue is full.
 pub(crate) const BUSY: VarInt = VarInt::from_u32(16);
 /// The stream was reset because of a malformed frame or header.
@@ -34,7 +36,8 @@ pub(crate) const ABORTED: VarInt = VarInt::from_u32(20);
 
 /// Returns whether a link that was closed with `code` needs an operator's attention.
 pub(crate) fn is_refusal(code: VarInt) -> bool {
-    [ID_MISMATCH, PROTOCOL, NOT_ADMITTED, STALE_INCARNATION, WORLD_MISMATCH, CLOCK].contains(&code)
+    [ID_MISMATCH, PROTOCOL, NOT_ADMITTED, STALE_INCARNATION, WORLD_MISMATCH, CLOCK, FOREIGN]
+        .contains(&code)
 }
 
 /// Returns a human-readable description of `code`.
@@ -48,6 +51,7 @@ pub(crate) fn name(code: VarInt) -> String {
         STALE_INCARNATION => "a newer incarnation of the node is connected".to_owned(),
         WORLD_MISMATCH => "the worlds have different founding values".to_owned(),
         CLOCK => "the node's clock is too far ahead".to_owned(),
+        FOREIGN => "the stores have different mesh IDs".to_owned(),
         PROTOCOL => "protocol violation".to_owned(),
         BUSY => "busy: a queue is full".to_owned(),
         MALFORMED => "malformed".to_owned(),

@@ -12,8 +12,8 @@ use std::time::Duration;
 use quinn::{ClientConfig, Connection, ConnectionError, TransportErrorCode};
 use tasks::Backoff;
 use tokio::time::{Instant, timeout};
-use wire::NodeId;
 use wire::stream::{Hello, StreamHeader};
+use wire::{NodeId, NodeRole};
 
 use crate::admission::NotAdmitted;
 use crate::channel::Channel;
@@ -213,9 +213,11 @@ async fn connect(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError>
     match connection.close_reason() {
         // The peer's close reason is more informative than the stream error.
         Some(ConnectionError::ApplicationClosed(close)) if result.is_err() => {
+            let reason = String::from_utf8_lossy(&close.reason).into_owned();
             if close.error_code == codes::STALE_INCARNATION {
-                ctx.peer_feedback
-                    .on_superseded(String::from_utf8_lossy(&close.reason).into_owned());
+                ctx.peer_feedback.on_superseded(reason);
+            } else if close.error_code == codes::FOREIGN && peer.role == NodeRole::Core {
+                ctx.peer_feedback.on_foreign(reason);
             }
             Err(ConnectionError::ApplicationClosed(close).into())
         }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use quinn::{Connection, VarInt};
 use wire::codec::CodecError;
 use wire::stream::{HEADER_BYTES_MAX, Hello, Notice, StreamHeader, WorldDigests};
-use wire::{NodeId, NodePattern, ZoneId};
+use wire::{NodeId, NodePattern, NodeRole, ZoneId};
 
 use crate::channel::Channel;
 use crate::codes;
@@ -23,6 +23,11 @@ pub(crate) enum HandshakeError {
     Misdirected { target: NodeId, actual: NodeId },
     #[error("{0}")]
     World(#[from] WorldMismatch),
+    #[error(
+        "{node} has mesh ID {found}, but {other} has {expected}: give all cores and \
+         workers the same [store] `prefix`, and `contact_points` of the same cluster"
+    )]
+    Foreign { node: NodeId, found: u64, other: NodeId, expected: u64 },
     #[error("the clock of {node} is more than a day ahead of this node's: synchronize both clocks")]
     Clock { node: NodeId },
     #[error(
@@ -63,6 +68,24 @@ pub(crate) fn check_worlds(
     match local.founding.iter().find(differs) {
         Some((zone, _)) => Err(WorldMismatch { node: "the peer".to_owned(), zone: *zone }),
         None => Ok(()),
+    }
+}
+
+/// Checks that a peer uses the same store as this node. An edge has no store, so it compares the
+/// peer with the cores that it is linked to.
+fn check_mesh_id(ctx: &NodeContext, hello: &Hello) -> Result<(), HandshakeError> {
+    let Some(found) = hello.world.mesh_id else { return Ok(()) };
+    let own = ctx.world.borrow().mesh_id.map(|id| (ctx.node.clone(), id));
+    let known = own.or_else(|| {
+        let links = ctx.peers.links();
+        let mut cores = links.iter().filter(|it| it.peer.role == NodeRole::Core && it.is_healthy());
+        cores.find_map(|link| Some((link.peer.clone(), link.world().mesh_id?)))
+    });
+    match known {
+        Some((other, expected)) if expected != found => {
+            Err(HandshakeError::Foreign { node: hello.node.clone(), found, other, expected })
+        }
+        _ => Ok(()),
     }
 }
 
@@ -128,6 +151,7 @@ fn validate_hello(
         let mismatch = WorldMismatch { node: verified.to_string(), ..mismatch };
         (HandshakeError::World(mismatch), codes::WORLD_MISMATCH)
     })?;
+    check_mesh_id(ctx, hello).map_err(|error| (error, codes::FOREIGN))?;
     if hello.incarnation > incarnation::max_accepted() {
         return Err((HandshakeError::Clock { node: verified.clone() }, codes::CLOCK));
     }

@@ -146,13 +146,38 @@ async fn an_untrusted_certificate_is_a_refusal_but_a_shutdown_is_not() {
 }
 
 #[tokio::test]
+async fn a_core_with_another_store_is_rejected_by_cores_and_by_their_edges() {
+    let ca = MeshCa::create().unwrap();
+    let start = |name, mesh_id| {
+        let mut options = options(&ca, name);
+        options.world.mesh_id = mesh_id;
+        Mesh::start(options).unwrap()
+    };
+    let (core, edge) = (start("r1/core/1", Some(1)), start("r1/edge/1", None));
+    core.set_world(WorldDigests::default());
+    let stray = start("r2/core/1", Some(2));
+    let dial = async |from: &Mesh, to: &Mesh| {
+        from.ctx().peers.add_static(to.node(), to.ctx().addr);
+        crate::dial::dial(from.ctx(), to.node()).await
+    };
+    dial(&edge, &core).await.unwrap();
+    for (from, to) in [(&edge, &stray), (&stray, &edge), (&stray, &core)] {
+        let error = dial(from, to).await.unwrap_err();
+        assert!(error.is_refusal() && error.to_string().contains("[store]"), "{error}");
+    }
+    let reason = timeout(DEADLINE, stray.rejected_as_foreign()).await.unwrap();
+    assert!(reason.contains("r1/core/1"), "{reason}");
+}
+
+#[tokio::test]
 async fn a_node_with_a_mismatched_world_or_clock_is_rejected_with_a_reason() {
     let ca = MeshCa::create().unwrap();
     let mut options = options(&ca, "r1/core/1");
-    options.world = WorldDigests { digest: 1, founding: vec![(ZoneId(1), 7), (ZoneId(2), 8)] };
+    let founding = vec![(ZoneId(1), 7), (ZoneId(2), 8)];
+    options.world = WorldDigests { digest: 1, founding, mesh_id: None };
     let mesh = Mesh::start(options).unwrap();
     let rogue = Rogue::connect(&ca, "r2/core/7", &mesh).await.unwrap();
-    let world = WorldDigests { digest: 1, founding: vec![(ZoneId(2), 9)] };
+    let world = WorldDigests { digest: 1, founding: vec![(ZoneId(2), 9)], mesh_id: None };
     let hello = wire::stream::Hello { world, ..rogue.hello(&node("r2/core/7")) };
     let _control = rogue.send_hello(hello).await;
     let (code, reason) = close_reason(&rogue).await;

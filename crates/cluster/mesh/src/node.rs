@@ -269,9 +269,16 @@ impl Mesh {
         self.ctx().admission().edge_pools.contains(&self.node().region)
     }
 
-    /// Updates this node's world and notifies the peers.
-    pub fn set_world(&self, world: WorldDigests) {
+    /// Updates this node's world and notifies the peers. The mesh ID does not change.
+    pub fn set_world(&self, mut world: WorldDigests) {
+        world.mesh_id = self.ctx().world.borrow().mesh_id;
         self.ctx().world.send_if_modified(|now| std::mem::replace(now, world.clone()) != world);
+    }
+
+    /// Waits until a core has rejected this node because their stores have different mesh IDs, and
+    /// returns its reason. Cancel safe.
+    pub async fn rejected_as_foreign(&self) -> String {
+        self.ctx().peer_feedback.foreign_reason().await
     }
 
     /// Returns the world that this node announces to peers.

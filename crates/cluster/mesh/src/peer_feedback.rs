@@ -1,10 +1,11 @@
-//! Records feedback from peers about this node: that they consider it dead, or that a newer
-//! incarnation of it is running.
+//! Records feedback from peers about this node: that they consider it dead, that a newer
+//! incarnation of it is running, or that it belongs to another mesh.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::SetOnce;
 use tokio::time::Instant;
 use wire::NodeId;
 
@@ -15,6 +16,7 @@ const FEEDBACK_TTL: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(crate) struct PeerFeedback {
     state: Mutex<FeedbackState>,
+    foreign: SetOnce<String>,
 }
 
 #[derive(Debug, Default)]
@@ -32,6 +34,15 @@ impl PeerFeedback {
     /// Records that a peer rejected this node because a newer incarnation of it is connected.
     pub(crate) fn on_superseded(&self, reason: String) {
         self.state.lock().superseded = Some((Instant::now(), reason));
+    }
+
+    /// Records that a core rejected this node's mesh ID. Only the first reason is kept.
+    pub(crate) fn on_foreign(&self, reason: String) {
+        let _ = self.foreign.set(reason);
+    }
+
+    pub(crate) async fn foreign_reason(&self) -> String {
+        self.foreign.wait().await.clone()
     }
 
     /// Returns the peers that have recently declared this node dead.

@@ -59,7 +59,8 @@ fn hello() -> Hello {
 }
 
 fn world() -> WorldDigests {
-    WorldDigests { digest: 0x1234_5678_9abc_def0, founding: vec![(ZoneId(1), 5), (ZoneId(2), 6)] }
+    let founding = vec![(ZoneId(1), 5), (ZoneId(2), 6)];
+    WorldDigests { digest: 0x1234_5678_9abc_def0, founding, mesh_id: Some(7) }
 }
 
 fn notices() -> Vec<(&'static str, Notice)> {
