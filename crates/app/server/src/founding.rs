@@ -15,6 +15,16 @@ struct StoredCopy {
     text: String,
 }
 
+/// Warns about zones that are less available than either of their regions alone.
+pub(crate) fn warn_of_two_region_zones(world: &World) {
+    for zone in world.zones.iter().filter(|zone| zone.regions.len() == 2) {
+        tracing::warn!(
+            zone = %zone.name,
+            "a zone of two regions stops when either is lost: add a third region"
+        );
+    }
+}
+
 /// Returns the record of a new mesh.
 fn found(world: &World) -> anyhow::Result<Founding> {
     let id = getrandom::u64().map_err(|error| anyhow!("cannot generate a mesh ID: {error}"))?;

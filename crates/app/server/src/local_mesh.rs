@@ -144,6 +144,7 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     let (world, founding) = data.world(options.world.as_deref())?;
     admin::telemetry::name_regions(&world);
     crate::authority::warn_without_system_roots();
+    crate::founding::warn_of_two_region_zones(&world);
     crate::gauges::declare(&world, &world.nodes());
     let world_dir =
         options.world.as_deref().and_then(Path::parent).unwrap_or(data.dir()).to_owned();

@@ -221,6 +221,7 @@ async fn run_process(role: Role) -> anyhow::Result<()> {
     let admin = process.start_admin().await?;
     admin::telemetry::name_regions(&context.world);
     crate::authority::warn_without_system_roots();
+    crate::founding::warn_of_two_region_zones(&context.world);
     let (tasks, shared) = (&process.shared.tasks, Arc::clone(&process.shared));
     tasks.spawn_until_stop("expiry", async move { shared.expiries.log_expired().await });
     tokio::select! {
