@@ -6,7 +6,8 @@
 //! are used as ids should differ in their first character.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use memchr::memmem;
@@ -28,13 +29,9 @@ pub fn find(dir: &Path, markers: &[&str]) -> BTreeMap<String, Vec<PathBuf>> {
             let entries = unless_deleted(std::fs::read_dir(&path)).into_iter().flatten();
             pending.extend(entries.filter_map(unless_deleted).map(|entry| entry.path()));
         } else if path.is_file()
-            && let Some(mut bytes) = unless_deleted(std::fs::read(&path))
+            && let Some(bytes) = unless_deleted(read_used(&path))
         {
             contents.extend(sstable_data(&path, &bytes));
-            // Journals are preallocated, and mostly consist of zeros.
-            while bytes.ends_with(&[0; 8192]) {
-                bytes.truncate(bytes.len() - 4096);
-            }
             let blocks = memmem::find_iter(&bytes, BLOCK_MAGIC);
             contents.extend(blocks.filter_map(|at| fjall_block(&bytes[at..])));
             contents.push(bytes);
@@ -49,6 +46,24 @@ pub fn find(dir: &Path, markers: &[&str]) -> BTreeMap<String, Vec<PathBuf>> {
         }
     }
     found
+}
+
+/// Reads a file without most of its trailing zeros, of which a preallocated journal mostly consists.
+///
+/// # Errors
+/// Fails if the file cannot be read.
+pub fn read_used(path: &Path) -> std::io::Result<Vec<u8>> {
+    const STEP: u64 = 16 << 10;
+    let file = std::fs::File::open(path)?;
+    let (mut end, mut tail) = (file.metadata()?.len(), [0; 16 << 10]);
+    while end >= STEP && file.read_exact_at(&mut tail, end - STEP).is_ok() && tail == [0; 16 << 10]
+    {
+        end -= STEP;
+    }
+    // The last record may itself end with zeros.
+    let mut bytes = Vec::new();
+    file.take(end + STEP).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Asserts that every marker occurs below `dir`.

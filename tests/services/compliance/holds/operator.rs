@@ -3,6 +3,7 @@
 //! mesh is compared with a model of what must exist and what must be gone.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::FileExt as _;
 use std::process::Command;
 
 use hearth_stories::erasure::{request, until_state};
@@ -304,10 +305,12 @@ fn flip_bit(folder: &Path, rng: &mut SmallRng) {
     files.retain(|file| !file.starts_with(folder.join("services")));
     files.sort();
     let file = files.choose(rng).unwrap();
-    let mut bytes = fs::read(file).unwrap();
+    let bytes = markers::read_used(file).unwrap();
     let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
-    bytes[*used.choose(rng).unwrap()] ^= 1;
-    fs::write(file, bytes).unwrap();
+    let at = *used.choose(rng).unwrap();
+    println!("flipping byte {at} of {}", file.display());
+    let file = fs::OpenOptions::new().write(true).open(file).unwrap();
+    file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
