@@ -4,13 +4,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use conversation::projection::{StampedRow, project};
+use conversation::scrub::RowQuery;
 use futures_util::{StreamExt as _, stream};
-use store::{Bulk, StoreError};
+use scylla::client::session::Session;
+use store::{Bulk, Store, StoreError};
 use store_cql::{Scylla, ScyllaOptions};
 use test_cluster::{Cluster, Hosts, Reaper};
-use wire::{ConversationId, Durability, RegionId, ZoneId};
+use wire::{ConversationId, Durability, Epoch, Position, RegionId, Slot, UserId, ZoneId};
 
-use super::requests::group;
+use super::requests::{frame, group};
 use super::{options, session};
 
 const TOMBSTONES_MAX: u32 = 200;
@@ -83,8 +86,44 @@ async fn scans_cross_tombstones_and_report_the_servers_error() {
     ids.sort();
     assert!(end.is_none() && ids.into_iter().eq((0..CONVERSATIONS).map(conversation)));
 
+    Box::pin(an_erasure_leaves_no_row_that_names_a_fast_sender(&*store, session)).await;
+
     // No token range divides a partition.
     stream::iter(0..2 * TOMBSTONES_MAX).for_each_concurrent(16, |n| delete(0, rows + n)).await;
     let error = export(&*bulk).await.unwrap_err().to_string();
     assert!(error.contains(table) && error.contains("READ_TOO_MANY_TOMBSTONES"), "{error}");
+}
+
+async fn remove(store: &dyn Store, rows: Vec<StampedRow>) {
+    let stamp = Position { epoch: Epoch(2), slot: Slot(0) };
+    let removal = |row: StampedRow| StampedRow { id: row.id, stamp, value: Default::default() };
+    store.project(group(0).shard, rows.into_iter().map(removal).collect()).await.unwrap();
+}
+
+/// A scrub finds the rows of requests that a failover has discarded only by listing them.
+async fn an_erasure_leaves_no_row_that_names_a_fast_sender(store: &dyn Store, session: &Session) {
+    let (id, ann) = (group(60), UserId::new("ann").unwrap());
+    store.project(id.shard, project(&frame(id, 1..=1_200))).await.unwrap();
+    assert_eq!(store.client_msg_ids(id, &ann, 4_096).await, Ok(None));
+    for seq in (1..1_200).step_by(23) {
+        let request = wire::ClientMsgId::new(format!("m-{seq}")).unwrap();
+        assert_eq!(store.dedupe(id, &ann, &request).await.unwrap().unwrap().seq, seq);
+    }
+    remove(store, store.raw_rows(&RowQuery::Sends(id, ann)).await.unwrap()).await;
+
+    let query = "SELECT sender, key FROM scan_z_1.row_by_sender \
+                 WHERE token(conv, sender, part) >= ? AND token(conv, sender, part) <= ?";
+    let query = session.prepare(query).await.unwrap();
+    let mut left = 0;
+    // Each range has fewer tombstones than the threshold.
+    for first in (-128..128_i64).map(|n| n << 56) {
+        let rows = session.execute_unpaged(&query, (first, first + ((1 << 56) - 1))).await.unwrap();
+        let rows = rows.into_rows_result().unwrap();
+        for row in rows.rows::<(String, Vec<u8>)>().unwrap() {
+            let (sender, key) = row.unwrap();
+            assert!(!sender.contains("ann") && !key.starts_with(b"m-"), "{sender}");
+            left += 1;
+        }
+    }
+    assert!(left > 0, "no row has overflowed");
 }

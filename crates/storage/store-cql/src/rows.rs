@@ -26,7 +26,7 @@ use super::batch::{Writes, merge_small};
 use super::handle::{Handle, limit_value};
 use super::routing::Routing;
 use super::scan::Range;
-use super::senders::{OVERFLOW_PART, PARTS, overflow_name, part_of};
+use super::senders::{OVERFLOW_KEY, OVERFLOW_PART, PARTS, overflow_name, part_of};
 use super::statements::{RowStatements, Statements};
 
 /// Number of concurrent requests of one projection.
@@ -115,7 +115,7 @@ impl Handle {
                 if overflows || is_removal {
                     let name = CqlValue::Text(overflow_name(sender, &key));
                     let place = vec![blob(*id), name, CqlValue::TinyInt(OVERFLOW_PART)];
-                    full.push(row(value.clone(), place, key.clone()));
+                    full.push(row(value.clone(), place, OVERFLOW_KEY.to_vec()));
                 }
                 if overflows {
                     if !marked.insert((*id, sender.clone())) {
@@ -200,7 +200,7 @@ impl Handle {
             CqlValue::List(names),
             CqlValue::List(parts),
             kind_value(kind),
-            CqlValue::Blob(key),
+            CqlValue::List(vec![CqlValue::Blob(key), CqlValue::Blob(OVERFLOW_KEY.to_vec())]),
         ];
         let statement = self.bind(&statements.row_of_sender, &values)?;
         let mut found: Vec<(String, i8, i64, Vec<u8>)> =
@@ -327,20 +327,19 @@ impl Rows for Handle {
         kind: Kind,
         sender: &Partition,
         limit: usize,
-    ) -> Result<Option<Vec<Vec<u8>>>, StoreError> {
-        let Partition::Sender(id, sender) = sender else { return Ok(None) };
+    ) -> Result<Vec<Vec<u8>>, StoreError> {
+        let Partition::Sender(id, user) = sender else { return Ok(Vec::new()) };
         let (routing, statements) = self.row_routing(id.shard)?;
         let values = vec![
             blob(*id),
-            CqlValue::Text(sender.to_string()),
+            CqlValue::Text(user.to_string()),
             CqlValue::List((0..PARTS).map(CqlValue::TinyInt).collect()),
             kind_value(kind),
             CqlValue::Int(limit_value(limit)),
         ];
         let statement = self.bind(&statements.keys_of_sender, &values)?;
         let found: Vec<(Vec<u8>,)> = self.scylla.rows(&routing, statement, limit).await?;
-        let keys: Vec<Vec<u8>> = found.into_iter().map(|(key,)| key).collect();
-        Ok((!keys.iter().any(|key| *key == DedupeRow::OVERFLOW_MARKER)).then_some(keys))
+        Ok(found.into_iter().map(|(key,)| key).collect())
     }
 
     /// Scans in token order, which is unrelated to key order. If two conversations share a token

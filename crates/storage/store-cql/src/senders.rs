@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use ring::digest::{SHA256, digest};
 use tokio::time::Instant;
 use wire::{ConversationId, UserId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -19,6 +20,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 pub(super) const PARTS: i8 = 16;
 /// The `part` of the partitions that hold a single row.
 pub(super) const OVERFLOW_PART: i8 = -1;
+/// The `key` of that row. No `client_msg_id` contains this byte.
+pub(super) const OVERFLOW_KEY: [u8; 1] = [0xfe];
 
 /// Three regions may each project a single-region shard, and together they stay below the 200,000
 /// rows at which ScyllaDB rejects writes.
@@ -33,9 +36,12 @@ pub(super) fn part_of(key: &[u8]) -> i8 {
     i8::try_from(xxh3_64(key) % u64::from(PARTS.unsigned_abs())).expect("the remainder fits")
 }
 
-/// Returns the `sender` column of a row's own partition. Keys contain no colon.
+/// Returns the `sender` column of a row's own partition. It is a hash, because no erasure can find
+/// the row of a request that a failover has discarded. Keys contain no colon.
 pub(super) fn overflow_name(sender: &UserId, key: &[u8]) -> String {
-    format!("{}:{sender}", String::from_utf8_lossy(key))
+    let hash = digest(&SHA256, &[key, b":".as_slice(), sender.as_str().as_bytes()].concat());
+    let half = hash.as_ref().first_chunk().expect("a digest has 32 bytes");
+    format!("{:032x}", u128::from_be_bytes(*half))
 }
 
 /// Counts the rows that this process has written to each shared partition in the current window.

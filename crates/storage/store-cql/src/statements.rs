@@ -16,7 +16,7 @@ const SMALL_ROWS: i32 = 1_000;
 /// The `WHERE` clause that selects a shard.
 const SHARD: &str = "home = ? AND class = ? AND n = ?";
 const PARTS_OF_SENDER: &str = "conv = ? AND sender = ? AND part IN ? AND kind = ? LIMIT ?";
-const PLACES_OF_SEND: &str = "conv = ? AND sender IN ? AND part IN ? AND kind = ? AND key = ?";
+const PLACES_OF_SEND: &str = "conv = ? AND sender IN ? AND part IN ? AND kind = ? AND key IN ?";
 
 /// Returns the text of a scan, which binds the first and last token and selects the token last.
 pub(super) fn token_scan(columns: &str, table: &str, partition_key: &str) -> String {

@@ -217,7 +217,7 @@ impl Rows for EncryptedRows {
         kind: Kind,
         sender: &Partition,
         limit: usize,
-    ) -> Result<Option<Vec<Vec<u8>>>, StoreError> {
+    ) -> Result<Vec<Vec<u8>>, StoreError> {
         self.below.keys(kind, sender, limit).await
     }
 

@@ -320,7 +320,9 @@ impl<S: Rows> Projections for S {
     ) -> Result<Option<Vec<ClientMsgId>>, StoreError> {
         let partition = Partition::Sender(id, sender.clone());
         let keys = self.keys(Kind::Dedupe, &partition, limit.saturating_add(1)).await?;
-        let Some(keys) = keys else { return Ok(None) };
+        if keys.iter().any(|key| *key == DedupeRow::OVERFLOW_MARKER) {
+            return Ok(None);
+        }
         let read = |key: &Vec<u8>| {
             let id = std::str::from_utf8(key).ok().and_then(|text| ClientMsgId::new(text).ok());
             id.ok_or_else(|| decode_error(self, Kind::Dedupe))

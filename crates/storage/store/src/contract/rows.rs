@@ -68,13 +68,14 @@ pub trait Rows: Send + Sync + 'static {
     ) -> Result<Vec<Bytes>, StoreError>;
 
     /// Returns at most `limit` clustering keys of a kind in a [`Partition::Sender`], in any order.
-    /// Returns `None` if the store cannot list them.
+    /// The key `DedupeRow::OVERFLOW_MARKER` represents rows that the store cannot list, and which
+    /// must contain neither the sender nor their key.
     async fn keys(
         &self,
         kind: Kind,
         sender: &Partition,
         limit: usize,
-    ) -> Result<Option<Vec<Vec<u8>>>, StoreError>;
+    ) -> Result<Vec<Vec<u8>>, StoreError>;
 
     /// Returns at most `limit` conversations of the shard's zone, in a store-specific order.
     async fn scan(

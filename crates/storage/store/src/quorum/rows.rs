@@ -173,13 +173,13 @@ impl<R: Replicas> Rows for Coordinator<R> {
         kind: Kind,
         sender: &Partition,
         limit: usize,
-    ) -> Result<Option<Vec<Vec<u8>>>, StoreError> {
+    ) -> Result<Vec<Vec<u8>>, StoreError> {
         let quorum = self.quorum(sender.conversation().shard)?;
         let from = prefix(kind, sender);
         let (start, to) = (from.len(), after_prefix(&from));
         let scan = Scan { table: Table::Projection, from, to, limit };
         let found = self.read_cells(&quorum, &scan).await?;
-        Ok(Some(found.iter().map(|(key, _)| key[start..].to_vec()).collect()))
+        Ok(found.iter().map(|(key, _)| key[start..].to_vec()).collect())
     }
 
     async fn scan(

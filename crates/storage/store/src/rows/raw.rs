@@ -1,7 +1,7 @@
 //! Reads undecoded rows with their ids, for scrubs.
 
 use bytes::Bytes;
-use conversation::projection::{ClusteringKey, DedupeRow, Kind, Partition, RowId, StampedRow};
+use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow};
 use conversation::scrub::{PAGE_ROWS, RowQuery};
 use wire::Position;
 
@@ -39,8 +39,6 @@ pub(super) async fn read(
         RowQuery::Sends(id, user) => {
             let (kind, partition) = (Kind::Dedupe, Partition::Sender(*id, user.clone()));
             let keys = rows.keys(kind, &partition, ROWS_MAX).await?;
-            // The marker's partition key names the user, so it has to be removed too.
-            let keys = keys.unwrap_or_else(|| vec![DedupeRow::OVERFLOW_MARKER.to_vec()]);
             let keys = keys.into_iter().map(|key| ClusteringKey::Encoded(key.into()));
             let ids = keys.map(|key| RowId { partition: partition.clone(), kind, key });
             Ok(ids.map(|id| row(id, Bytes::new())).collect())

@@ -80,12 +80,7 @@ impl Rows for Counted {
         Ok(Vec::new())
     }
 
-    async fn keys(
-        &self,
-        _: Kind,
-        _: &Partition,
-        _: usize,
-    ) -> Result<Option<Vec<Vec<u8>>>, StoreError> {
+    async fn keys(&self, _: Kind, _: &Partition, _: usize) -> Result<Vec<Vec<u8>>, StoreError> {
         Err(StoreError::Closed)
     }
 
