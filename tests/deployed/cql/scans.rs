@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use conversation::projection::{StampedRow, project};
+use conversation::projection::{ClusteringKey, Kind, StampedRow, project};
 use conversation::scrub::RowQuery;
 use futures_util::{StreamExt as _, stream};
 use scylla::client::session::Session;
@@ -80,18 +80,59 @@ async fn scans_cross_tombstones_and_report_the_servers_error() {
     .await;
 
     assert_eq!(export(&*bulk).await.unwrap().len(), rows as usize);
+    assert!(conversations(&*store).await.into_iter().eq((0..CONVERSATIONS).map(conversation)));
+
+    // No token range divides a partition. The tombstones follow the rows of the first conversation,
+    // and precede the row of the last.
+    stream::iter(0..2 * TOMBSTONES_MAX).for_each_concurrent(16, |n| delete(0, rows + n)).await;
+    stream::iter(0..2 * TOMBSTONES_MAX)
+        .for_each_concurrent(16, |n| delete(CONVERSATIONS - 1, n))
+        .await;
+    assert_eq!(export(&*bulk).await.unwrap().len(), rows as usize);
+    assert!(conversations(&*store).await.into_iter().eq((0..CONVERSATIONS).map(conversation)));
+    Box::pin(an_erasure_leaves_no_row_that_names_a_fast_sender(&*store, session)).await;
+    Box::pin(reads_of_one_partition_cross_its_tombstones(&*store)).await;
+
+    // The progress marks are never deleted, so they are not read in slices.
+    let shard = group(0).shard;
+    let mark = "home = 1 AND class = 1 AND n = ? AND kind = 2 AND id = ?";
+    let delete = format!("DELETE FROM scan_z_1.shard_mark WHERE {mark}");
+    let delete = session.prepare(delete).await.unwrap();
+    for n in 0..=TOMBSTONES_MAX {
+        session.execute_unpaged(&delete, (i32::from(shard.n), n.to_string())).await.unwrap();
+    }
+    let error = store.cursors(shard).await.unwrap_err().to_string();
+    assert!(error.contains("shard_mark") && error.contains("READ_TOO_MANY_TOMBSTONES"), "{error}");
+}
+
+/// Returns the sorted conversations of a scan that has two pages.
+async fn conversations(store: &dyn Store) -> Vec<ConversationId> {
     let (mut ids, next) = store.zone_conversations(group(0).shard, None).await.unwrap();
     let (others, end) = store.zone_conversations(group(0).shard, next).await.unwrap();
+    assert_eq!(end, None);
     ids.extend(others);
     ids.sort();
-    assert!(end.is_none() && ids.into_iter().eq((0..CONVERSATIONS).map(conversation)));
+    ids
+}
 
-    Box::pin(an_erasure_leaves_no_row_that_names_a_fast_sender(&*store, session)).await;
-
-    // No token range divides a partition.
-    stream::iter(0..2 * TOMBSTONES_MAX).for_each_concurrent(16, |n| delete(0, rows + n)).await;
-    let error = export(&*bulk).await.unwrap_err().to_string();
-    assert!(error.contains(table) && error.contains("READ_TOO_MANY_TOMBSTONES"), "{error}");
+async fn reads_of_one_partition_cross_its_tombstones(store: &dyn Store) {
+    let (id, ann) = (group(61), UserId::new("ann").unwrap());
+    let rows = project(&frame(id, 1..=11));
+    store.project(id.shard, rows.clone()).await.unwrap();
+    // A sender has 16 partitions.
+    for (kind, count) in [(Kind::Message, 400), (Kind::Member, 400), (Kind::Dedupe, 4_000)] {
+        let like = rows.iter().find(|row| row.id.kind == kind).unwrap();
+        let numbered = |n: u64| {
+            let mut row = like.clone();
+            row.id.key = ClusteringKey::Number(100 + n);
+            row
+        };
+        remove(store, (0..count).map(numbered).collect()).await;
+    }
+    assert_eq!(store.messages(id, 3, 2_000).await.unwrap().len(), 8);
+    assert_eq!(store.raw_rows(&RowQuery::State(id, Kind::Member)).await.unwrap().len(), 2);
+    assert!(store.conversation(id).await.unwrap().is_some());
+    assert_eq!(store.client_msg_ids(id, &ann, 4_096).await.unwrap().unwrap().len(), 10);
 }
 
 async fn remove(store: &dyn Store, rows: Vec<StampedRow>) {

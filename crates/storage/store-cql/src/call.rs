@@ -96,6 +96,19 @@ pub(super) fn is_read_failure(error: &ExecutionError) -> bool {
     )
 }
 
+/// Returns whether Cassandra aborted a read at `tombstone_failure_threshold`. In version 4 of the
+/// protocol, only the message has the reason.
+pub(super) fn has_too_many_tombstones(error: &ExecutionError) -> bool {
+    is_read_failure(error) && error.to_string().contains("READ_TOO_MANY_TOMBSTONES")
+}
+
+/// Returns an error with the statement's table and the server's message.
+pub(super) fn read_failed(statement: &PreparedStatement, error: &ExecutionError) -> StoreError {
+    let keyspace = statement.get_keyspace_name().unwrap_or_default();
+    let table = statement.get_table_name().unwrap_or_default();
+    StoreError::ScanFailed { detail: format!("{keyspace}.{table}: {error}") }
+}
+
 /// Like [`classify`], for a request that the driver may have sent twice through speculative
 /// execution. The driver reports only one of the errors.
 fn classify_speculative(started: Instant, error: &ExecutionError) -> Failure {
@@ -180,8 +193,8 @@ impl Scylla {
     /// size.
     ///
     /// # Errors
-    /// Returns [`StoreError::Unavailable`], or [`StoreError::Corrupt`] if the rows do not have the
-    /// expected column types.
+    /// Returns [`StoreError::Unavailable`], [`StoreError::ScanFailed`] if the replicas aborted the
+    /// read, or [`StoreError::Corrupt`] if the rows do not have the expected column types.
     pub(super) async fn rows<R>(
         &self,
         routing: &Routing,
@@ -236,9 +249,13 @@ impl Scylla {
             };
             let failure = classify(&error);
             tracing::debug!(%error, ?failure, attempt, "read attempt failed");
+            if has_too_many_tombstones(&error) {
+                return Err(read_failed(bound.prepared(), &error));
+            }
             if attempt == ATTEMPTS_MAX || started.elapsed() >= RETRY_TIMEOUT {
                 if is_read_failure(&error) {
                     tracing::warn!(%error, "the replicas are reachable, but failed a read");
+                    return Err(read_failed(bound.prepared(), &error));
                 }
                 return Err(unavailable(
                     routing,

@@ -387,7 +387,9 @@ pub(super) async fn retry_read<'a, T>(
     let started = Instant::now();
     loop {
         match read().await {
-            Err(StoreError::Unavailable { .. }) if started.elapsed() < RESOLVE_TIMEOUT => {
+            Err(StoreError::Unavailable { .. } | StoreError::ScanFailed { .. })
+                if started.elapsed() < RESOLVE_TIMEOUT =>
+            {
                 back_off().await
             }
             result => return result,

@@ -20,6 +20,7 @@
 //! | `rows` | statements for projection rows |
 //! | `senders` | bounds the size of the partitions that hold deduplication rows |
 //! | `scan` | reads whole tables by token range |
+//! | `slices` | reads a partition that has more tombstones than one query may cross |
 //! | `bulk` | exports and imports, for backups |
 //! | `handle` | the implementation of the contract |
 //!
@@ -62,6 +63,7 @@ mod routing;
 mod rows;
 mod scan;
 mod senders;
+mod slices;
 mod speculation;
 mod stamp;
 mod statements;

@@ -17,8 +17,7 @@ use conversation::projection::{ClusteringKey, DedupeRow, Kind, Partition, RowId,
 use futures_util::stream::{self, StreamExt};
 use scylla::statement::bound::BoundStatement;
 use scylla::value::CqlValue;
-use store::contract::Rows;
-use store::contract::StoreError;
+use store::contract::{ROWS_MAX, Rows, StoreError};
 use tokio::time::Instant;
 use wire::{ConversationId, RegionId, ShardId, UserId};
 
@@ -27,6 +26,7 @@ use super::handle::{Handle, limit_value};
 use super::routing::Routing;
 use super::scan::Range;
 use super::senders::{OVERFLOW_KEY, OVERFLOW_PART, PARTS, overflow_name, part_of};
+use super::slices::{END_KEY, Slices};
 use super::statements::{RowStatements, Statements};
 
 /// Number of concurrent requests of one projection.
@@ -222,10 +222,36 @@ impl Handle {
         let (routing, statements) = self.row_routing(bucket.conversation().shard)?;
         let mut values = self.partition_values(bucket, 0)?;
         values.push(kind_value(kind));
-        values.extend(keys.map(CqlValue::Blob));
+        values.extend(keys.clone().map(CqlValue::Blob));
         values.push(CqlValue::Int(limit_value(limit)));
         let statement = self.bind(&statements.key_range, &values)?;
-        self.scylla.rows(&routing, statement, limit).await
+        let found = self.scylla.rows(&routing, statement, limit).await;
+        let Err(StoreError::ScanFailed { .. }) = found else { return found };
+        let slices = Slices::between(kind.code(), &keys[0], &keys[1]);
+        Box::pin(self.read_in_slices(bucket, 0, slices, limit.min(ROWS_MAX))).await
+    }
+
+    /// Reads keys and values after a single query has failed, usually because of tombstones.
+    async fn read_in_slices(
+        &self,
+        partition: &Partition,
+        part: i8,
+        mut slices: Slices,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, StoreError> {
+        let (routing, statements) = self.row_routing(partition.conversation().shard)?;
+        let select = &statements.for_layout(partition).partition;
+        let values = self.partition_values(partition, part)?;
+        let mut found = Vec::new();
+        while found.len() < limit && !slices.is_finished() {
+            for row in self.read_slice(&routing, select, &values, &mut slices).await? {
+                let mut blobs = row.columns.into_iter().flatten().filter_map(CqlValue::into_blob);
+                let pair = blobs.next().zip(blobs.next());
+                found.push(pair.ok_or_else(|| self.corrupt("a row is malformed".into()))?);
+            }
+        }
+        found.truncate(limit);
+        Ok(found)
     }
 }
 
@@ -288,9 +314,18 @@ impl Rows for Handle {
         kinds: &[Kind],
     ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
         let (routing, statements) = self.row_routing(id.shard)?;
-        let kinds = CqlValue::List(kinds.iter().copied().map(kind_value).collect());
-        let statement = self.bind(&statements.rows_by_kind, &vec![blob(id), kinds])?;
-        self.rows_with_kinds(&routing, statement).await
+        let codes = CqlValue::List(kinds.iter().copied().map(kind_value).collect());
+        let statement = self.bind(&statements.rows_by_kind, &vec![blob(id), codes])?;
+        let found = self.rows_with_kinds(&routing, statement).await;
+        let Err(StoreError::ScanFailed { .. }) = found else { return found };
+        let partition = Partition::Conversation(id);
+        let mut found = Vec::new();
+        for &kind in kinds {
+            let slices = Slices::between(kind.code(), &[], &END_KEY);
+            let rows = Box::pin(self.read_in_slices(&partition, 0, slices, usize::MAX)).await?;
+            found.extend(rows.into_iter().map(|(_, value)| (kind, Bytes::from(value))));
+        }
+        Ok(found)
     }
 
     async fn range_by_number(
@@ -338,8 +373,18 @@ impl Rows for Handle {
             CqlValue::Int(limit_value(limit)),
         ];
         let statement = self.bind(&statements.keys_of_sender, &values)?;
-        let found: Vec<(Vec<u8>,)> = self.scylla.rows(&routing, statement, limit).await?;
-        Ok(found.into_iter().map(|(key,)| key).collect())
+        match self.scylla.rows::<(Vec<u8>,)>(&routing, statement, limit).await {
+            Err(StoreError::ScanFailed { .. }) => {}
+            found => return Ok(found?.into_iter().map(|(key,)| key).collect()),
+        }
+        let mut keys = Vec::new();
+        for part in 0..PARTS {
+            let slices = Slices::between(kind.code(), &[], &END_KEY);
+            let remaining = limit.min(ROWS_MAX) - keys.len();
+            let rows = Box::pin(self.read_in_slices(sender, part, slices, remaining)).await?;
+            keys.extend(rows.into_iter().map(|(key, _)| key));
+        }
+        Ok(keys)
     }
 
     /// Scans in token order, which is unrelated to key order. If two conversations share a token

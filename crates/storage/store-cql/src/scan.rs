@@ -2,19 +2,19 @@
 //!
 //! A page ends after a number of live rows, so it may cross any number of tombstones, and Cassandra
 //! aborts it after `tombstone_failure_threshold`. A query therefore covers only a window of tokens,
-//! which shrinks after a failure and grows after a success.
+//! which shrinks after a failure and grows after a success. A single token that still fails is
+//! read in [slices](super::slices).
 
-use scylla::errors::ExecutionError;
-use scylla::response::query_result::QueryResult;
 use scylla::response::{PagingState, PagingStateResponse};
 use scylla::statement::prepared::PreparedStatement;
 use scylla::value::{CqlValue, Row};
 use serde::{Deserialize, Serialize};
 use store::contract::StoreError;
 
-use super::call::{Failure, classify, is_read_failure};
+use super::call::{Failure, classify, has_too_many_tombstones, is_read_failure, read_failed};
 use super::handle::Handle;
 use super::routing::Routing;
+use super::slices::Slices;
 
 /// A failure costs the server far more than an empty window, so windows shrink faster than they grow.
 const SHRINK_DIVISOR: u64 = 8;
@@ -33,6 +33,8 @@ pub(super) struct Range {
     width: u64,
     /// Present if a part of the window has been read.
     progress: Option<Progress>,
+    /// Present if the window is a single token that is read in slices.
+    slices: Option<Slices>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -63,7 +65,7 @@ impl Range {
     }
 
     fn new(first: i64, last: i64) -> Self {
-        Self { first, last, width: last.abs_diff(first), progress: None }
+        Self { first, last, width: last.abs_diff(first), progress: None, slices: None }
     }
 
     fn window_end(&self) -> i64 {
@@ -78,13 +80,19 @@ impl Range {
     fn shrink(&mut self) {
         let first = self.position();
         let width = self.window_end().abs_diff(first) / SHRINK_DIVISOR;
-        *self = Self { first, last: self.last, width, progress: None };
+        *self = Self { first, last: self.last, width, progress: None, slices: None };
     }
 
     fn next_window(self) -> Option<Self> {
         let end = self.window_end();
         let width = self.width.saturating_add(self.width / GROWTH_DIVISOR + 1);
-        (end < self.last).then(|| Self { first: end + 1, last: self.last, width, progress: None })
+        (end < self.last).then(|| Self {
+            first: end + 1,
+            last: self.last,
+            width,
+            progress: None,
+            slices: None,
+        })
     }
 }
 
@@ -96,6 +104,21 @@ impl Handle {
         statement: &PreparedStatement,
         mut range: Range,
     ) -> Result<Page, StoreError> {
+        if let Some(mut slices) = range.slices.take() {
+            // A query for distinct partitions cannot restrict their rows.
+            let select = statement.get_statement().replace("DISTINCT ", "");
+            let tokens = [range.first; 2].map(CqlValue::BigInt);
+            let mut rows = self.read_slice(routing, &select, &tokens, &mut slices).await?;
+            for row in &mut rows {
+                row.columns.pop();
+            }
+            let rest = if slices.is_finished() {
+                range.next_window()
+            } else {
+                Some(Range { slices: Some(slices), ..range })
+            };
+            return Ok(Page { rows, rest });
+        }
         let _permit = self.scylla.admission.acquire(routing).await?;
         let mut timeouts = 0;
         loop {
@@ -107,25 +130,27 @@ impl Handle {
             let request = self.scylla.session.execute_bound_single_page(&bound, state);
             let error = match Box::pin(request).await {
                 Ok((result, next)) => {
-                    let page = decode(result, next, range);
+                    let page = decode(self.untyped_rows(result)?, next, range);
                     return page.ok_or_else(|| self.corrupt("a scanned page is malformed".into()));
                 }
                 Err(error) => error,
             };
             tracing::debug!(%error, range.first, range.width, "scan attempt failed");
+            if range.width == 0 && has_too_many_tombstones(&error) {
+                range.slices = Some(Slices::all());
+                return Ok(Page { rows: Vec::new(), rest: Some(range) });
+            }
             timeouts += u32::from(!is_read_failure(&error));
             let is_rejected = matches!(classify(&error), Failure::NotApplied { .. });
             if is_rejected || timeouts > TIMEOUTS_MAX || range.width == 0 {
-                return Err(failed(statement, &range, &error));
+                return Err(read_failed(statement, &error));
             }
             range.shrink();
         }
     }
 }
 
-fn decode(result: QueryResult, next: PagingStateResponse, range: Range) -> Option<Page> {
-    let result = result.into_rows_result().ok()?;
-    let mut rows: Vec<Row> = result.rows::<Row>().ok()?.collect::<Result<_, _>>().ok()?;
+fn decode(mut rows: Vec<Row>, next: PagingStateResponse, range: Range) -> Option<Page> {
     let mut token = range.position();
     for row in &mut rows {
         let CqlValue::BigInt(of_row) = row.columns.pop()?? else { return None };
@@ -139,12 +164,4 @@ fn decode(result: QueryResult, next: PagingStateResponse, range: Range) -> Optio
         PagingStateResponse::NoMorePages => range.next_window(),
     };
     Some(Page { rows, rest })
-}
-
-fn failed(statement: &PreparedStatement, range: &Range, error: &ExecutionError) -> StoreError {
-    let keyspace = statement.get_keyspace_name().unwrap_or_default();
-    let table = statement.get_table_name().unwrap_or_default();
-    let hint = if is_read_failure(error) { "; see docs/guides/database.md#tombstones" } else { "" };
-    let token = range.position();
-    StoreError::ScanFailed { detail: format!("{keyspace}.{table} at token {token}: {error}{hint}") }
 }

@@ -61,6 +61,8 @@ pub(super) struct RowStatements {
     pub(super) row: PreparedStatement,
     /// Selects a list of rows from one partition.
     pub(super) rows: PreparedStatement,
+    /// Selects the keys and values of one partition, for a read in slices.
+    pub(super) partition: String,
 }
 
 impl RowStatements {
@@ -81,6 +83,7 @@ impl RowStatements {
             remove: session.prepare(remove).await?,
             row: session.prepare(format!("SELECT value FROM {table} WHERE {key}")).await?,
             rows,
+            partition: format!("SELECT key, value FROM {table} WHERE {partition}"),
         })
     }
 }

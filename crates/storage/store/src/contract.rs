@@ -116,9 +116,9 @@ pub enum StoreError {
         /// Description of the corruption.
         detail: String,
     },
-    /// The servers failed a scan or did not finish it in time. It can be repeated from the same
-    /// cursor.
-    #[error("the database failed a scan: {detail}")]
+    /// The servers failed a read, or did not finish a scan in time. It can be repeated from the
+    /// same cursor.
+    #[error("the database failed a read: {detail}")]
     ScanFailed {
         /// The table, and the error of the server or the driver.
         detail: String,
