@@ -5,7 +5,6 @@ use std::sync::Arc;
 use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::shard::Lease;
-use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use scylla::errors::PrepareError;
 use scylla::statement::Consistency;
@@ -32,8 +31,6 @@ const TABLES: [(&str, &[&str]); 3] = [
 /// A row has its timestamp, TTL and value, then the partition key, and then `kind` and `key`.
 const PARTITION_START: usize = 3;
 const ROWS_PER_PAGE: i32 = 512;
-/// One page of an export has a page of each of this many token ranges.
-const CONCURRENT_RANGES: u64 = 8;
 const BATCH_BYTES: usize = 32 * 1024;
 const CONCURRENT_BATCHES_MAX: usize = 16;
 
@@ -82,7 +79,7 @@ struct Cursor {
 
 impl Cursor {
     fn start_of(table: u8) -> Self {
-        Self { table, ranges: Range::split_ring(CONCURRENT_RANGES) }
+        Self { table, ranges: Range::split_ring(0) }
     }
 }
 
@@ -202,17 +199,13 @@ impl Bulk for ZoneTables {
         };
         let routing = self.routing(durability)?;
         let statement = &self.table(table)?[0];
-        let read = |range| self.handle.scan_page(&routing, statement, range);
-        let pages = try_join_all(ranges.into_iter().map(read)).await?;
-        let (mut rows, mut ranges) = (Vec::new(), Vec::new());
-        for page in pages {
-            ranges.extend(page.rest);
-            for row in page.rows {
-                let (class, columns) = decode(row).ok_or_else(|| self.malformed())?;
-                if class == durability {
-                    rows = postcard::to_extend(&(table, columns), rows)
-                        .expect("plain data in memory always serializes");
-                }
+        let (found, ranges) = self.handle.scan_pages(&routing, statement, ranges).await?;
+        let mut rows = Vec::new();
+        for row in found {
+            let (class, columns) = decode(row).ok_or_else(|| self.malformed())?;
+            if class == durability {
+                rows = postcard::to_extend(&(table, columns), rows)
+                    .expect("plain data in memory always serializes");
             }
         }
         let next = if ranges.is_empty() {

@@ -24,7 +24,7 @@ use wire::{ConversationId, RegionId, ShardId, UserId};
 use super::batch::{Writes, merge_small};
 use super::handle::{Handle, limit_value};
 use super::routing::Routing;
-use super::scan::Range;
+use super::scan::{RANGES, Range, rank};
 use super::senders::{OVERFLOW_KEY, OVERFLOW_PART, PARTS, overflow_name, part_of};
 use super::slices::{END_KEY, Slices};
 use super::statements::{RowStatements, Statements};
@@ -387,8 +387,7 @@ impl Rows for Handle {
         Ok(keys)
     }
 
-    /// Scans in token order, which is unrelated to key order. If two conversations share a token
-    /// (probability 2^-64), one may be skipped.
+    /// Scans in the order of [`rank`].
     async fn scan(
         &self,
         shard: ShardId,
@@ -396,25 +395,31 @@ impl Rows for Handle {
         limit: usize,
     ) -> Result<Vec<ConversationId>, StoreError> {
         let (routing, statements) = self.row_routing(shard)?;
-        let mut rest = match after {
-            Some(after) => Range::after(self.token_of(statements, after)?),
-            None => Range::after(i64::MIN),
-        };
+        let ranked = |id| self.token_of(statements, id).map(|token| (rank(token), id));
+        let after = after.map(ranked).transpose()?;
         let mut statement = statements.scan.clone();
         // This allows speculative execution, which avoids a coordinator that does not respond.
         statement.set_is_idempotent(true);
-        let mut ids = Vec::new();
-        while let Some(range) = rest.filter(|_| ids.len() < limit) {
-            let page = self.scan_page(&routing, &statement, range).await?;
-            for row in page.rows {
+        // With a quarter more than its share, a range rarely needs a second page.
+        statement.set_page_size(limit_value(limit / RANGES * 5 / 4 + 1));
+        let mut ranges = Range::split_ring(after.map_or(0, |(rank, _)| rank));
+        let mut found = BTreeSet::new();
+        while !ranges.is_empty() {
+            let (rows, unread) = self.scan_pages(&routing, &statement, ranges).await?;
+            for row in rows {
                 let key = row.columns.first().and_then(|column| column.as_ref()?.as_blob());
                 let id = key.and_then(|key| ConversationId::from_bytes(key).ok());
-                ids.push(id.ok_or_else(|| self.corrupt("malformed conversation key".into()))?);
+                let id = id.ok_or_else(|| self.corrupt("malformed conversation key".into()))?;
+                let entry = ranked(id)?;
+                if Some(entry) > after {
+                    found.insert(entry);
+                }
             }
-            ids.dedup();
-            rest = page.rest;
+            // A range that has passed the end of the result can add nothing to it.
+            let end = found.iter().nth(limit).map_or(u64::MAX, |(rank, _)| *rank);
+            ranges = unread;
+            ranges.retain(|range| rank(range.position()) <= end);
         }
-        ids.truncate(limit);
-        Ok(ids)
+        Ok(found.into_iter().take(limit).map(|(_, id)| id).collect())
     }
 }

@@ -5,6 +5,7 @@
 //! which shrinks after a failure and grows after a success. A single token that still fails is
 //! read in [slices](super::slices).
 
+use futures_util::future::try_join_all;
 use scylla::response::{PagingState, PagingStateResponse};
 use scylla::statement::prepared::PreparedStatement;
 use scylla::value::{CqlValue, Row};
@@ -16,6 +17,9 @@ use super::handle::Handle;
 use super::routing::Routing;
 use super::slices::Slices;
 
+/// The number of ranges into which a scan divides the tokens, and which it reads concurrently.
+pub(super) const RANGES: usize = 1 << RANGE_BITS;
+const RANGE_BITS: u32 = 3;
 /// A failure costs the server far more than an empty window, so windows shrink faster than they grow.
 const SHRINK_DIVISOR: u64 = 8;
 const GROWTH_DIVISOR: u64 = 4;
@@ -44,24 +48,28 @@ struct Progress {
     token: i64,
 }
 
-pub(super) struct Page {
+struct Page {
     /// The rows in token order, without their tokens. After a failure, the rows of the previous
     /// page's last partition are repeated.
-    pub(super) rows: Vec<Row>,
-    pub(super) rest: Option<Range>,
+    rows: Vec<Row>,
+    rest: Option<Range>,
+}
+
+/// Orders tokens by their offset within their range, and then by range. Concurrent ranges advance
+/// in about this order, so one rank can resume all of them. No partition has the token `i64::MIN`.
+pub(super) fn rank(token: i64) -> u64 {
+    token.abs_diff(i64::MIN + 1).rotate_left(RANGE_BITS)
 }
 
 impl Range {
-    /// Returns the tokens above `token`, if there are any. No partition has the token `i64::MIN`.
-    pub(super) fn after(token: i64) -> Option<Self> {
-        token.checked_add(1).map(|first| Self::new(first, i64::MAX))
-    }
-
-    /// Divides all tokens into ranges that can be read concurrently.
-    pub(super) fn split_ring(count: u64) -> Vec<Self> {
-        let step = u64::MAX.div_ceil(count);
-        let boundary = |n: u64| i64::MIN.saturating_add_unsigned(step.saturating_mul(n));
-        (0..count).map(|n| Self::new(boundary(n) + 1, boundary(n + 1))).collect()
+    /// Returns ranges that include all tokens of this [`rank`] or above.
+    pub(super) fn split_ring(from_rank: u64) -> Vec<Self> {
+        let range = |n: u64| {
+            let start = (i64::MIN + 1).saturating_add_unsigned(n.rotate_right(RANGE_BITS));
+            let token = |rank: u64| start.saturating_add_unsigned(rank >> RANGE_BITS);
+            Self::new(token(from_rank), token(u64::MAX))
+        };
+        (0..RANGES as u64).map(range).collect()
     }
 
     fn new(first: i64, last: i64) -> Self {
@@ -72,7 +80,8 @@ impl Range {
         self.first.saturating_add_unsigned(self.width).min(self.last)
     }
 
-    fn position(&self) -> i64 {
+    /// Returns the token before which the range has been read.
+    pub(super) fn position(&self) -> i64 {
         self.progress.as_ref().map_or(self.first, |progress| progress.token)
     }
 
@@ -97,8 +106,26 @@ impl Range {
 }
 
 impl Handle {
+    /// Reads the next page of each range concurrently. Returns their rows, which may repeat earlier
+    /// ones, and the unread ranges.
+    pub(super) async fn scan_pages(
+        &self,
+        routing: &Routing,
+        statement: &PreparedStatement,
+        ranges: Vec<Range>,
+    ) -> Result<(Vec<Row>, Vec<Range>), StoreError> {
+        let read = |range| self.scan_page(routing, statement, range);
+        let pages = try_join_all(ranges.into_iter().map(read)).await?;
+        let (mut rows, mut unread) = (Vec::new(), Vec::new());
+        for page in pages {
+            rows.extend(page.rows);
+            unread.extend(page.rest);
+        }
+        Ok((rows, unread))
+    }
+
     /// Reads the next page of a range, which may be empty even if more rows follow.
-    pub(super) async fn scan_page(
+    async fn scan_page(
         &self,
         routing: &Routing,
         statement: &PreparedStatement,
@@ -164,4 +191,21 @@ fn decode(mut rows: Vec<Row>, next: PagingStateResponse, range: Range) -> Option
         PagingStateResponse::NoMorePages => range.next_window(),
     };
     Some(Page { rows, rest })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_resumed_scan_has_each_token_of_a_later_rank_in_one_range() {
+        let tokens = [i64::MIN + 1, -(1 << 61), -77, -1, 0, 1, 2, 1 << 60, (1 << 61) + 1, i64::MAX];
+        for after in tokens {
+            let ranges = Range::split_ring(rank(after));
+            for token in tokens.into_iter().filter(|token| rank(*token) >= rank(after)) {
+                let containing = ranges.iter().filter(|it| (it.first..=it.last).contains(&token));
+                assert_eq!(containing.count(), 1, "{token} after {after}");
+            }
+        }
+    }
 }
