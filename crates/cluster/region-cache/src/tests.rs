@@ -185,6 +185,42 @@ async fn a_purge_rewrites_the_snapshot_that_a_replica_received() {
     assert_eq!(files(), [1, 1]);
     state.purge(&|user| user.tenant.as_str() == "berlin").await.unwrap();
     assert_eq!(files(), [0, 1]);
+
+    let with_replicas = |count| {
+        let options = RedisOptions { replicas: Some(count), ..options_for(&primary) };
+        Redis::new(REGION, ZONE, options).unwrap()
+    };
+    with_replicas(1).purge(&|_| false).await.unwrap();
+    assert_eq!(replica.cli(&["replicaof", "no", "one"]).trim(), "OK");
+    primary.wait_until("the replica is disconnected", |primary| {
+        primary.cli(&["info", "replication"]).contains("connected_slaves:0")
+    });
+    let promoted = Redis::new(REGION, ZONE, options_for(&replica)).unwrap();
+    for state in [state, with_replicas(1), promoted] {
+        let error = state.purge(&|_| true).await.unwrap_err().0;
+        assert!(error.contains("[redis] replicas"), "{error}");
+    }
+    with_replicas(0).purge(&|_| true).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "ci: redis"]
+async fn a_purge_rewrites_files_that_the_server_does_not_use() {
+    let Some(server) = Server::start() else { return };
+    let state = Redis::new(REGION, ZONE, options_for(&server)).unwrap();
+    state.register(&[session("berlin")]).await.unwrap();
+    let dir = server.cli(&["config", "get", "dir"]).lines().nth(1).unwrap().to_owned();
+    std::fs::write(format!("{dir}/dump.rdb"), "berlin").unwrap();
+    for (key, value) in [("rdbcompression", "no"), ("appendonly", "yes")] {
+        assert_eq!(server.cli(&["config", "set", key, value]).trim(), "OK");
+    }
+    server.wait_until("the log is written", |server| {
+        server.cli(&["info", "persistence"]).contains("aof_rewrite_in_progress:0")
+    });
+    assert_eq!(server.cli(&["config", "set", "appendonly", "no"]).trim(), "OK");
+    assert_eq!(files_containing(&server, "berlin"), 2);
+    state.purge(&|_| true).await.unwrap();
+    assert_eq!(files_containing(&server, "berlin"), 0);
 }
 
 #[test]

@@ -259,6 +259,9 @@ section! {
         zones: BTreeMap<String, Vec<String>> = default("{}"),
         /// Whether the servers run Redis Cluster.
         cluster: bool = default("false"),
+        /// For each zone whose server has replicas, their number. A purge fails unless it finds
+        /// exactly that many. Not used with `cluster`.
+        replicas: BTreeMap<String, u64> = default("{}"),
         /// User to log in as. Defaults to the Redis default user.
         user: Option<String> = optional(r#""hearth""#),
         /// File with the user's password. If unset, the edge does not authenticate. The file must

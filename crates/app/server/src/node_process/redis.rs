@@ -31,6 +31,9 @@ pub(super) fn servers(
     region: RegionId,
 ) -> anyhow::Result<BTreeMap<ZoneId, RedisOptions>> {
     let options = options(config).context("[redis]")?;
+    if let Some(zone) = config.replicas.keys().find(|zone| !config.zones.contains_key(*zone)) {
+        bail!("[redis] replicas: {zone:?} is not in `zones`");
+    }
     let mut servers = BTreeMap::new();
     for (zone, addresses) in &config.zones {
         let id = validate_zone(world, region, zone, addresses).context("[redis] zones")?;
@@ -42,7 +45,8 @@ pub(super) fn servers(
             );
         }
         let (name, addresses) = (zone.clone(), addresses.clone());
-        servers.insert(id, RedisOptions { name, servers: addresses, ..options.clone() });
+        let replicas = config.replicas.get(zone).copied();
+        servers.insert(id, RedisOptions { name, servers: addresses, replicas, ..options.clone() });
     }
     Ok(servers)
 }
@@ -69,7 +73,16 @@ fn validate_zone(
 }
 
 fn options(config: &RedisSection) -> anyhow::Result<RedisOptions> {
-    let RedisSection { zones: _, cluster, user, password_file, tls_ca, tls_cert, tls_key } = config;
+    let RedisSection {
+        zones: _,
+        replicas: _,
+        cluster,
+        user,
+        password_file,
+        tls_ca,
+        tls_cert,
+        tls_key,
+    } = config;
     let password = password_file.as_deref().map(|file| read_secret(file, "password_file"));
     let password = password.transpose()?.map(|password| password.trim_end().to_owned());
     let tls = match tls_ca {

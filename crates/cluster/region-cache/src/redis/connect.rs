@@ -29,6 +29,8 @@ pub struct RedisOptions {
     pub servers: Vec<String>,
     /// Whether the servers form a Redis Cluster.
     pub is_cluster: bool,
+    /// The number of replicas that a purge of a single server must find.
+    pub replicas: Option<u64>,
     /// User name, or `None` for the default user.
     pub user: Option<String>,
     /// The user's password.
@@ -39,7 +41,7 @@ pub struct RedisOptions {
 
 impl fmt::Debug for RedisOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, servers, is_cluster, user, password: _, tls } = self;
+        let Self { name, servers, is_cluster, replicas: _, user, password: _, tls } = self;
         let is_tls = tls.is_some();
         write!(f, "{name}: {servers:?}, cluster: {is_cluster}, user: {user:?}, tls: {is_tls}")
     }
@@ -90,7 +92,8 @@ impl Connector {
             // there is no default until one is installed.
             _ = rustls::crypto::ring::default_provider().install_default();
         }
-        let RedisOptions { name: _, servers, is_cluster, user, password, tls } = options;
+        let RedisOptions { name: _, servers, is_cluster, replicas: _, user, password, tls } =
+            options;
         let info = |server: &String| address(server, tls.is_some());
         let servers = servers.iter().map(info).collect::<Result<Vec<_>, _>>()?;
         let certificates = tls.map(certificates);

@@ -2,7 +2,8 @@
 //!
 //! An erased user is known only by a hash of their id, so the keys must be scanned. A deleted key
 //! stays in the append-only file and the snapshot until the server rewrites them. Deletions are
-//! replicated but rewrites are not, so each replica is contacted directly.
+//! replicated but rewrites are not, so each replica is contacted directly, and the purge fails if
+//! one may be disconnected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,11 +25,14 @@ struct Server<'a> {
 }
 
 pub(super) async fn run(redis: &Redis, users: UserFilter<'_>) -> Result<(), Unavailable> {
+    let mut purged_servers = 0;
     for slot in slot_per_primary(redis).await? {
         let server = Server { redis, slot };
         server.delete_keys(users).await?;
         server.rewrite_files(false).await?;
         let info = server.replication().await?;
+        check_former_replicas(redis, &info)?;
+        purged_servers += 1;
         let mut pending = replicas(&info)?;
         while let Some(address) = pending.pop() {
             let failed = |Unavailable(error): Unavailable| {
@@ -36,9 +40,41 @@ pub(super) async fn run(redis: &Redis, users: UserFilter<'_>) -> Result<(), Unav
             };
             let purged = Box::pin(purge_replica(redis, &address, offset(&info))).await;
             pending.extend(purged.map_err(failed)?);
+            purged_servers += 1;
         }
     }
-    Ok(())
+    check_server_count(redis, purged_servers).await
+}
+
+async fn check_server_count(redis: &Redis, purged: u64) -> Result<(), Unavailable> {
+    let (expected, hint) = if redis.options.is_cluster {
+        let info: InfoDict = Server { redis, slot: 0 }.query(cmd("CLUSTER").arg("INFO")).await?;
+        (count(&info, "cluster_known_nodes"), "run CLUSTER FORGET")
+    } else {
+        (redis.options.replicas.map_or(purged, |replicas| replicas + 1), "correct [redis] replicas")
+    };
+    if purged == expected {
+        return Ok(());
+    }
+    Err(Unavailable(format!(
+        "the purge found {purged} Redis servers instead of {expected}: reconnect each missing \
+         one, or delete its files and {hint}"
+    )))
+}
+
+/// Outside a cluster, a server forgets a replica that disconnects. Unless their number is
+/// configured, a promotion or a surplus synchronization therefore suggests a missing server.
+fn check_former_replicas(primary: &Redis, info: &InfoDict) -> Result<(), Unavailable> {
+    let is_primary = info.get::<String>("role").as_deref() == Some("master");
+    let was_promoted = is_primary && is_positive(info, "second_repl_offset");
+    let synchronized = count(info, "sync_full") + count(info, "sync_partial_ok");
+    let is_counted = primary.options.is_cluster || primary.options.replicas.is_some();
+    if is_counted || !was_promoted && synchronized <= count(info, "connected_slaves") {
+        return Ok(());
+    }
+    Err(Unavailable(
+        "a Redis replica may be disconnected: set [redis] replicas to their number".to_owned(),
+    ))
 }
 
 /// Rewrites a replica's files once it has reached the primary's offset. Returns its own replicas.
@@ -57,6 +93,7 @@ async fn purge_replica(
         let is_linked = info.get::<String>("master_link_status").as_deref() == Some("up");
         if is_linked && offset(&info) >= primary_offset {
             server.rewrite_files(true).await?;
+            check_former_replicas(primary, &info)?;
             return replicas(&info);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -74,8 +111,8 @@ fn replicas(info: &InfoDict) -> Result<Vec<String>, Unavailable> {
         let field = |name: &str| line.split(',').find_map(|it| it.strip_prefix(name));
         Some(format!("{}:{}", field("ip=")?, field("port=")?))
     };
-    let count: u64 = info.get("connected_slaves").unwrap_or(0);
-    let addresses: Option<Vec<String>> = (0..count).map(address).collect();
+    let addresses: Option<Vec<String>> =
+        (0..count(info, "connected_slaves")).map(address).collect();
     addresses.ok_or_else(|| Unavailable("a replica has not announced its address".to_owned()))
 }
 
@@ -102,8 +139,23 @@ fn parse<T: FromRedisValue>(value: Value) -> Result<T, Unavailable> {
     T::from_redis_value(value).map_err(|error| Unavailable(error.to_string()))
 }
 
+/// Returns 0 for a field that is missing or negative.
+fn count(info: &InfoDict, field: &str) -> u64 {
+    info.get(field).unwrap_or(0)
+}
+
 fn is_positive(info: &InfoDict, field: &str) -> bool {
-    info.get::<u64>(field).is_some_and(|value| value > 0)
+    count(info, field) > 0
+}
+
+/// Returns whether the server has loaded or saved a snapshot that had any keys.
+fn has_used_snapshot(info: &InfoDict) -> bool {
+    let counters = ["rdb_saves", "rdb_last_load_keys_loaded", "rdb_last_load_keys_expired"];
+    // CONFIG RESETSTAT does not reset the time of the last save, which is initially the start.
+    let now = count(info, "server_time_usec") / 1_000_000;
+    let started = now.saturating_sub(count(info, "uptime_in_seconds"));
+    counters.iter().any(|field| is_positive(info, field))
+        || count(info, "rdb_last_save_time") > started + 1
 }
 
 impl Server<'_> {
@@ -139,18 +191,17 @@ impl Server<'_> {
     }
 
     async fn replication(&self) -> Result<InfoDict, Unavailable> {
-        self.query(cmd("INFO").arg("replication")).await
+        self.query(cmd("INFO").arg("replication").arg("stats")).await
     }
 
-    /// Rewrites the files that exist. A server without persistence writes nothing.
+    /// Rewrites the files that may exist. A server without persistence writes nothing.
     async fn rewrite_files(&self, is_replica: bool) -> Result<(), Unavailable> {
         // A rewrite that is already running may have started before the keys were deleted.
         let info = self.wait_until_idle().await?;
-        let has_log = is_positive(&info, "aof_enabled");
-        // A primary loads its append-only file if it has one. A replica stores and loads the
-        // snapshot of a full synchronization, even without persistence.
-        let has_snapshot = is_positive(&info, "rdb_saves")
-            || ((is_replica || !has_log) && is_positive(&info, "rdb_last_load_keys_loaded"));
+        let has_log = is_positive(&info, "aof_enabled") || is_positive(&info, "aof_rewrites");
+        // A server with an append-only file ignores a snapshot at startup, so it cannot report one.
+        // A replica stores the snapshot of a full synchronization, even without persistence.
+        let has_snapshot = has_log || is_replica || has_used_snapshot(&info);
         for (exists, command, status) in [
             (has_log, "BGREWRITEAOF", "aof_last_bgrewrite_status"),
             (has_snapshot, "BGSAVE", "rdb_last_bgsave_status"),
@@ -158,7 +209,7 @@ impl Server<'_> {
             if exists {
                 self.query::<()>(&cmd(command)).await?;
                 if self.wait_until_idle().await?.get::<String>(status).as_deref() != Some("ok") {
-                    return Err(Unavailable(format!("{command} failed")));
+                    return Err(Unavailable(format!("{command} failed: `dir` must be writable")));
                 }
             }
         }
@@ -167,7 +218,7 @@ impl Server<'_> {
 
     async fn wait_until_idle(&self) -> Result<InfoDict, Unavailable> {
         loop {
-            let info = self.query(cmd("INFO").arg("persistence")).await?;
+            let info = self.query(cmd("INFO").arg("persistence").arg("server")).await?;
             let busy =
                 ["aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress"];
             if !busy.iter().any(|field| is_positive(&info, field)) {
