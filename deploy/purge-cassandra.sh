@@ -81,7 +81,9 @@ restore_grace_periods() {
 }
 
 # On CQL this exits with 1, and prints commands only if every other step has succeeded.
-mapfile -t commands < <(purge | grep -E '^(nodetool|cqlsh) ')
+output=$(purge) || true
+run=$(sed -n 's/^#.* --run //p' <<<"$output")
+mapfile -t commands < <(grep -E '^(nodetool|cqlsh) ' <<<"$output")
 [ ${#commands[@]} != 0 ] || fail "the purge did not reach the compaction"
 keyspace=$(printf '%s\n' "${commands[@]}" | sed -n 's/^nodetool compact //p')
 
@@ -115,6 +117,5 @@ for server in "${servers[@]}"; do
     wait_for accepts_clients "$server"
 done
 
-# A repeated confirmation could start another purge and attest that one, so there is one attempt.
 wait_for sees_exactly_the_servers "${servers[0]}"
-purge --compacted
+purge --compacted --run "$run"

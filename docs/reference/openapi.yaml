@@ -2287,7 +2287,8 @@ paths:
         - { name: operation, in: path, required: true, schema: { type: string } }
         - { name: zone, in: query, schema: { type: string } }
         - { name: id, in: query, description: Identifies a purge. Repeat the request with the same value until it has a result., schema: { type: string } }
-        - { name: compacted, in: query, description: Confirms that the commands of the last purge were run., schema: { type: boolean } }
+        - { name: compacted, in: query, description: Confirms that the commands of a purge were run., schema: { type: boolean } }
+        - { name: run, in: query, description: The purge that `compacted` confirms., schema: { type: integer } }
       responses:
         "200":
           description: The result of the operation, or `null` while a purge is running.

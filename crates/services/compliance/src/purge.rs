@@ -8,6 +8,7 @@ mod last_success;
 mod logs;
 mod run;
 mod schedule;
+mod uncompacted;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -48,6 +49,8 @@ struct AdminRequest {
     id: String,
     #[serde(default)]
     compacted: bool,
+    /// The run whose compaction is confirmed.
+    run: Option<u64>,
 }
 
 pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
@@ -74,7 +77,7 @@ pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, 
 fn start_or_find(
     shared: &Arc<Shared>,
     zone: ZoneId,
-    AdminRequest { id, compacted }: AdminRequest,
+    AdminRequest { id, compacted, run }: AdminRequest,
 ) -> Result<PendingReport, Refusal> {
     let (mut requests, key) = (shared.purges.requests.lock(), (zone, id));
     if let Some((_, report)) = requests.iter().find(|(known, _)| *known == key) {
@@ -92,7 +95,13 @@ fn start_or_find(
     shared.context.tasks.spawn_until_stop("purge", async move {
         let _running = owned.purges.running.lock().await;
         let Some(zone) = owned.context.world.zone(zone) else { return };
-        done.send_replace(Some(Box::pin(Run::new(&owned, zone).on_demand(compacted)).await));
+        let purge = Run::new(&owned, zone);
+        let report = if compacted {
+            Box::pin(purge.confirm(run)).await
+        } else {
+            Box::pin(purge.on_demand()).await
+        };
+        done.send_replace(Some(report));
     });
     Ok(report)
 }

@@ -29,7 +29,12 @@ eval "$2"
 "#;
 
 /// Returns whether the script succeeded. Commands that start with `failing` fail.
-async fn run_script(deployment: &Deployment, servers: &[&str], failing: &str) -> bool {
+async fn run_script(
+    deployment: &Deployment,
+    servers: &[&str],
+    failing: &str,
+    mut after_compaction: impl AsyncFnMut(),
+) -> bool {
     let (dir, cluster) = (tempfile::tempdir().unwrap(), &deployment.cluster);
     fs::write(dir.path().join("on-server"), ON_SERVER).unwrap();
     let mut script =
@@ -54,6 +59,9 @@ async fn run_script(deployment: &Deployment, servers: &[&str], failing: &str) ->
                 cluster.wait_ready();
             }
             _ => panic!("unknown command: {request}"),
+        }
+        if request.starts_with("nodetool compact") {
+            after_compaction().await;
         }
         fs::write(dir.path().join("response"), response).unwrap();
         fs::remove_file(dir.path().join("request")).unwrap();
@@ -82,13 +90,29 @@ async fn the_purge_script_attests_an_erasure_only_after_every_step_has_succeeded
     markers::assert_present(files, &[TEXT]);
     let first_start = http::counter(&core.admin(), METRIC).await;
 
-    assert!(!run_script(&deployment, &["db", "db"], "nothing").await);
-    assert!(!run_script(&deployment, &["db"], "nodetool flush").await);
+    assert!(!run_script(&deployment, &["db", "db"], "nothing", async || ()).await);
+    assert!(!run_script(&deployment, &["db"], "nodetool flush", async || ()).await);
     succeeds(&["admin", "schema", "check"]);
     assert_eq!(erasure::show(&admin, &request).await["state"], "hidden");
     assert_eq!(http::counter(&core.admin(), METRIC).await, first_start);
 
-    assert!(run_script(&deployment, &["db"], "nothing").await);
+    let purge = ["admin", "purge", "--zone", ZONE, "--compacted"];
+    let mut late = json!(null);
+    let purge_again = async || {
+        late = erasure::request(&admin, json!({"user_id": "late"})).await;
+        erasure::until_state(&admin, &late, "hidden").await;
+        let (report, _) = deployment.admin_command(core, &purge[..4]).await;
+        assert!(report["commands"][0].is_string(), "{report}");
+        assert!(
+            !deployment.admin_command(core, &purge).await.1,
+            "it is unclear which run is meant"
+        );
+    };
+    assert!(Box::pin(run_script(&deployment, &["db"], "nothing", purge_again)).await);
+    for _ in 0..2 {
+        assert!(!deployment.admin_command(core, &purge).await.1, "nothing is left to confirm");
+    }
+    assert_eq!(erasure::show(&admin, &late).await["state"], "hidden");
     erasure::until_state(&admin, &request, "purged").await;
     markers::assert_absent(files, &[TEXT, USER], ADMIN);
     assert!(http::counter(&core.admin(), METRIC).await > first_start);

@@ -9,13 +9,11 @@ use wire::command::Refusal;
 
 use crate::{Shared, erasure, signing};
 
-/// The tenant's table of batches that wait for the operator to compact the database.
-const UNCOMPACTED: &str = "uncompacted";
 /// Small enough for a region to attest within one call.
 const BATCH_MAX: usize = 32;
 
 /// Erasures of one tenant that were hidden before a purge began.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Batch {
     pub(super) ids: Vec<String>,
 }
@@ -36,35 +34,6 @@ pub(super) async fn hidden(shared: &Shared, tenants: &[TenantId]) -> Result<Batc
         }
     }
     Ok(batches)
-}
-
-pub(super) async fn save_uncompacted(shared: &Shared, batches: &Batches) -> Result<(), Refusal> {
-    for (n, (tenant, batch)) in batches.iter().enumerate() {
-        shared.context.table(tenant, UNCOMPACTED).put(&n.to_string(), batch).await?;
-    }
-    Ok(())
-}
-
-pub(super) async fn uncompacted(shared: &Shared, tenants: &[TenantId]) -> Result<Batches, Refusal> {
-    let mut batches = Vec::new();
-    for tenant in tenants {
-        let saved = shared.context.table(tenant, UNCOMPACTED).list("").await?;
-        batches.extend(saved.into_iter().map(|(_, batch)| (tenant.clone(), batch)));
-    }
-    Ok(batches)
-}
-
-pub(super) async fn clear_uncompacted(
-    shared: &Shared,
-    tenants: &[TenantId],
-) -> Result<(), Refusal> {
-    for tenant in tenants {
-        let table = shared.context.table(tenant, UNCOMPACTED);
-        for (key, _) in table.list::<Batch>("").await? {
-            table.delete(&key).await?;
-        }
-    }
-    Ok(())
 }
 
 /// Signs and stores this region's attestations for those erasures of a batch that lack one.

@@ -14,32 +14,13 @@ use crate::Shared;
 use crate::backup_owner::status_shard;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
-/// The slots of these marks are in seconds since the Unix epoch.
+/// The slot of this mark is in seconds since the Unix epoch.
 const COMPLETE: &str = "last-purge";
-const UNCOMPACTED: &str = "last-uncompacted-purge";
-
-/// The end of a run without problems.
-pub(super) enum Outcome {
-    Complete {
-        started_ms: u64,
-    },
-    /// The operator has yet to compact the database.
-    Uncompacted {
-        started_ms: u64,
-    },
-    /// The operator has completed the last uncompacted run.
-    Compacted,
-}
 
 /// Records a run. A failure is only logged, because it makes the purge look older than it is.
-pub(super) async fn record(shared: &Shared, zone: &Zone, outcome: Outcome) {
+pub(super) async fn record(shared: &Shared, zone: &Zone, started_ms: u64) {
     let recorded = async {
-        let (name, seconds) = match outcome {
-            Outcome::Complete { started_ms } => (COMPLETE, started_ms / 1000),
-            Outcome::Uncompacted { started_ms } => (UNCOMPACTED, started_ms / 1000),
-            Outcome::Compacted => (COMPLETE, read(shared, zone, UNCOMPACTED).await?.unwrap_or(0)),
-        };
-        write(shared, zone, name, seconds).await?;
+        write(shared, zone, started_ms / 1000).await?;
         publish(shared, zone).await
     };
     if let Err(error) = recorded.await {
@@ -60,23 +41,24 @@ pub(super) async fn watch(shared: Arc<Shared>, zone: Zone) {
 }
 
 async fn publish(shared: &Shared, zone: &Zone) -> Result<(), StoreError> {
-    let recorded = read(shared, zone, COMPLETE).await?;
+    let recorded = read(shared, zone).await?;
     // The first period of a zone begins with its first start.
     let seconds = recorded.unwrap_or(unix_ms() / 1000);
     if recorded.is_none() {
-        write(shared, zone, COMPLETE, seconds).await?;
+        write(shared, zone, seconds).await?;
     }
     metrics::gauge!("hearth_purge_last_success_timestamp_seconds", "zone" => zone.name.clone())
         .set(seconds as f64);
     Ok(())
 }
 
-async fn read(shared: &Shared, zone: &Zone, name: &str) -> Result<Option<u64>, StoreError> {
-    let mark = shared.context.store.mark(status_shard(zone), &Mark::Consumer(name.into())).await?;
+async fn read(shared: &Shared, zone: &Zone) -> Result<Option<u64>, StoreError> {
+    let mark =
+        shared.context.store.mark(status_shard(zone), &Mark::Consumer(COMPLETE.into())).await?;
     Ok(mark.map(|at| at.slot.0))
 }
 
-async fn write(shared: &Shared, zone: &Zone, name: &str, seconds: u64) -> Result<(), StoreError> {
+async fn write(shared: &Shared, zone: &Zone, seconds: u64) -> Result<(), StoreError> {
     let at = Position { epoch: Epoch(0), slot: Slot(seconds) };
-    shared.context.store.write_mark(status_shard(zone), &Mark::Consumer(name.into()), at).await
+    shared.context.store.write_mark(status_shard(zone), &Mark::Consumer(COMPLETE.into()), at).await
 }

@@ -29,9 +29,8 @@ use wire::command::Refusal;
 use wire::{ErrorCode, RegionId, TenantId};
 
 use super::attestation::{self, Batches};
-use super::last_success::{self, Outcome};
 use super::logs::{Keep, Logs};
-use super::{call_in, tenants};
+use super::{call_in, last_success, tenants, uncompacted};
 use crate::{Shared, scrubber};
 
 /// Time after which a step is no longer retried.
@@ -81,27 +80,41 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Purges everything that is hidden. With `is_compacted`, completes an earlier run that
-    /// returned commands instead, if there is one.
-    pub(super) async fn on_demand(mut self, is_compacted: bool) -> Report {
+    /// Purges everything that is hidden. If that needs the operator's commands, saves the run.
+    pub(super) async fn on_demand(mut self) -> Report {
         let (shared, tenants) = (self.shared, &self.tenants.clone());
         self.contact_regions().await;
-        if is_compacted {
-            let saved = self.step("attesting", || attestation::uncompacted(shared, tenants)).await;
-            if !saved.is_empty() {
-                self.attest(&saved).await;
-                if self.problems.is_empty() {
-                    self.step("attesting", || attestation::clear_uncompacted(shared, tenants))
-                        .await;
-                }
-                self.record(Outcome::Compacted).await;
+        let hidden = Box::pin(self.purge(Keep::Nothing)).await;
+        if !self.commands.is_empty() && self.problems.is_empty() {
+            let id = self.started_ms;
+            self.step("saving the purge", || uncompacted::save(shared, tenants, id, &hidden)).await;
+            self.commands
+                .push(format!("# Repeat `hearth admin purge` with --compacted --run {id}"));
+        }
+        self.report()
+    }
+
+    /// Completes an earlier run whose commands the operator has executed.
+    pub(super) async fn confirm(mut self, id: Option<u64>) -> Report {
+        let (shared, tenants) = (self.shared, &self.tenants.clone());
+        self.contact_regions().await;
+        let runs = self.step("attesting", || uncompacted::list(shared, tenants)).await;
+        if runs.is_empty() && id.is_none() {
+            // The embedded store needs no compaction, so this is an ordinary purge there.
+            Box::pin(self.purge(Keep::Nothing)).await;
+            if self.commands.is_empty() {
                 return self.report();
             }
         }
-        let hidden = Box::pin(self.purge(Keep::Nothing)).await;
-        if !self.commands.is_empty() && self.problems.is_empty() {
-            self.step("saving the purge", || attestation::save_uncompacted(shared, &hidden)).await;
-            self.record(Outcome::Uncompacted { started_ms: self.started_ms }).await;
+        match uncompacted::select(&runs, id) {
+            Ok(id) => {
+                self.attest(&runs[&id]).await;
+                if self.problems.is_empty() {
+                    self.step("attesting", || uncompacted::clear(shared, tenants, id)).await;
+                }
+                self.record(id).await;
+            }
+            Err(reason) => self.fail("attesting", reason),
         }
         self.report()
     }
@@ -134,14 +147,14 @@ impl<'a> Run<'a> {
         self.in_all_regions("purge.indexes", self.retries()).await;
         self.attest(&hidden).await;
         if self.clean.len() == self.zone.regions.len() {
-            self.record(Outcome::Complete { started_ms: self.started_ms }).await;
+            self.record(self.started_ms).await;
         }
         hidden
     }
 
-    async fn record(&self, outcome: Outcome) {
+    async fn record(&self, started_ms: u64) {
         if self.problems.is_empty() {
-            Box::pin(last_success::record(self.shared, self.zone, outcome)).await;
+            Box::pin(last_success::record(self.shared, self.zone, started_ms)).await;
         }
     }
 

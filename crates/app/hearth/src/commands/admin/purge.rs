@@ -18,9 +18,13 @@ pub(crate) struct Options {
     /// Name of the zone
     #[arg(long)]
     zone: String,
-    /// Confirm that you have run the database commands that the last purge printed
+    /// Confirm that you have run the database commands that a purge printed
     #[arg(long)]
     compacted: bool,
+    /// The purge to confirm, from the last line of its commands. Needed if another has run since
+    /// the last confirmation
+    #[arg(long, value_name = "ID", requires = "compacted")]
+    run: Option<u64>,
     #[command(flatten)]
     core: AdminEndpoint,
     /// Print the result as JSON
@@ -35,8 +39,9 @@ pub(crate) struct Options {
 /// # Errors
 /// Fails unless every region of the zone is purged.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
-    let Options { zone, compacted, core, json, data } = options;
-    let query = format!("id={}&compacted={compacted}", tasks::clock::unix_time().as_nanos());
+    let Options { zone, compacted, run, core, json, data } = options;
+    let run = run.map(|id| format!("&run={id}")).unwrap_or_default();
+    let query = format!("id={}&compacted={compacted}{run}", tasks::clock::unix_time().as_nanos());
     let mut status: PurgeStatus = loop {
         // The reply is `null` while the purge is running.
         if let Some(status) = core.compliance(&data, Some(&zone), "purge", &query).await? {

@@ -1,0 +1,87 @@
+//! The runs that wait for the operator to compact the database.
+//!
+//! A compaction covers only the erasures of the run that printed its commands, so each run is saved
+//! separately. Its ID is its start in milliseconds since the Unix epoch.
+
+use std::collections::BTreeMap;
+
+use wire::TenantId;
+use wire::command::Refusal;
+
+use super::attestation::{Batch, Batches};
+use crate::Shared;
+
+/// The tenant's table of batches, with keys of the form `RUN/N`.
+const TABLE: &str = "uncompacted";
+/// A further run replaces the second oldest. The oldest stays, so that a confirmation without an
+/// ID can be compared with it.
+const RUNS_MAX: usize = 8;
+
+pub(super) type Runs = BTreeMap<u64, Batches>;
+
+pub(super) async fn list(shared: &Shared, tenants: &[TenantId]) -> Result<Runs, Refusal> {
+    let mut runs = Runs::new();
+    for tenant in tenants {
+        for (key, batch) in shared.context.table(tenant, TABLE).list::<Batch>("").await? {
+            if let Some(id) = key.split_once('/').and_then(|(id, _)| id.parse::<u64>().ok()) {
+                runs.entry(id).or_default().push((tenant.clone(), batch));
+            }
+        }
+    }
+    Ok(runs)
+}
+
+pub(super) async fn save(
+    shared: &Shared,
+    tenants: &[TenantId],
+    id: u64,
+    batches: &Batches,
+) -> Result<(), Refusal> {
+    let ids: Vec<u64> = list(shared, tenants).await?.into_keys().collect();
+    if ids.len() >= RUNS_MAX && !ids.contains(&id) {
+        delete(shared, tenants, ids[1]).await?;
+    }
+    for (n, (tenant, batch)) in batches.iter().enumerate() {
+        shared.context.table(tenant, TABLE).put(&format!("{id}/{n}"), batch).await?;
+    }
+    Ok(())
+}
+
+/// Returns the ID of the run that a confirmation refers to.
+pub(super) fn select(runs: &Runs, id: Option<u64>) -> Result<u64, &'static str> {
+    match (id, runs.first_key_value()) {
+        (Some(id), _) if runs.contains_key(&id) => Ok(id),
+        (Some(_), _) | (None, None) => {
+            Err("no such purge awaits a compaction: start another without --compacted")
+        }
+        (None, Some((&id, oldest))) if runs.values().all(|run| run == oldest) => Ok(id),
+        (None, Some(_)) => {
+            Err("several purges await a compaction: add the --run from the commands that you ran")
+        }
+    }
+}
+
+/// Deletes all runs, because the commands of the confirmed one have reset the grace periods that
+/// the others need. That one is the last, so a repeated confirmation cannot select another.
+pub(super) async fn clear(
+    shared: &Shared,
+    tenants: &[TenantId],
+    confirmed: u64,
+) -> Result<(), Refusal> {
+    for id in list(shared, tenants).await?.into_keys() {
+        if id != confirmed {
+            delete(shared, tenants, id).await?;
+        }
+    }
+    delete(shared, tenants, confirmed).await
+}
+
+async fn delete(shared: &Shared, tenants: &[TenantId], id: u64) -> Result<(), Refusal> {
+    for tenant in tenants {
+        let table = shared.context.table(tenant, TABLE);
+        for (key, _) in table.list::<Batch>(&format!("{id}/")).await? {
+            table.delete(&key).await?;
+        }
+    }
+    Ok(())
+}
