@@ -9,12 +9,14 @@ use wire::{Epoch, Position, RegionId, ShardId, Slot};
 
 use super::ScyllaOptions;
 use super::handle::{DELETED, Handle, TRIMMED, shard_key};
-use super::schema::{keyspaces, row_table_graces};
+use super::schema::{PURGE_COMMENT, keyspaces, row_table_graces};
 
 const ROWS_PER_READ: usize = 256;
 /// Added to the timestamp of a trim's tombstone, so that it also covers a late write by a
 /// stalled voter. The servers keep the tombstone for at most this long.
 const TOMBSTONE_LEAD: Duration = Duration::from_secs(31 * 24 * 60 * 60);
+/// Part of ScyllaDB's REST API. The setting applies to the whole cluster.
+const TABLET_BALANCING: &str = "http://127.0.0.1:10000/storage_service/tablets/balancing";
 
 impl Handle {
     /// Writes one range tombstone for each chunk that still has rows before the slot.
@@ -58,8 +60,14 @@ impl Handle {
     ) -> Result<PurgeOutcome, StoreError> {
         self.statements(request.zone)?;
         let options = &self.scylla.options;
-        let mut outcome =
-            PurgeOutcome { commands: commands(options, request), ..Default::default() };
+        let schema = self.scylla.schema();
+        let is_scylladb = Box::pin(schema.is_scylladb())
+            .await
+            .map_err(|error| StoreError::ScanFailed { detail: error.to_string() })?;
+        let mut outcome = PurgeOutcome {
+            commands: commands(options, request, is_scylladb),
+            ..Default::default()
+        };
         for &region in options.zone(request.zone).unwrap_or_default() {
             for log in &request.logs {
                 if let Err(error) = self.delete_void_rows(log, region).await {
@@ -93,28 +101,43 @@ impl Handle {
     }
 }
 
-fn commands(options: &ScyllaOptions, request: &Purge) -> Vec<String> {
+fn commands(options: &ScyllaOptions, request: &Purge, is_scylladb: bool) -> Vec<String> {
     let (_, z) = keyspaces(options, request.zone);
     let tables = row_table_graces(options, request.zone);
-    let alter = |table: &str, seconds: &str| {
-        format!("cqlsh -e \"ALTER TABLE {z}.{table} WITH gc_grace_seconds = {seconds}\"")
+    let alter = |table: &str, seconds: &str, comment: &str| {
+        let settings = format!("gc_grace_seconds = {seconds} AND comment = '{comment}'");
+        format!("cqlsh -e \"ALTER TABLE {z}.{table} WITH {settings}\"")
     };
+    let balancing =
+        |is_enabled: bool| format!("curl -fsS -X POST '{TABLET_BALANCING}?enabled={is_enabled}'");
     // Later tombstones keep their grace period, because the repair may have missed them.
     let age = format!("$(( $(date +%s) - {} ))", request.now_ms / 1000);
-    let mut lines = vec![
-        "# On every server of the zone: spread the deletions to all replicas.".to_owned(),
-        format!("nodetool repair -full {z}"),
-        format!("# On ScyllaDB that skips tablets, so also run once: nodetool cluster repair {z}"),
+    let mut lines = if is_scylladb {
+        vec![
+            "# Once: spread the deletions to all replicas.".to_owned(),
+            format!("nodetool cluster repair {z}"),
+            "# Once: keep uncompacted tablets from moving to a compacted server.".to_owned(),
+            balancing(false),
+        ]
+    } else {
+        vec![
+            "# On every server of the zone: spread the deletions to all replicas.".to_owned(),
+            format!("nodetool repair -full {z}"),
+        ]
+    };
+    lines.push(
         "# Once: let compaction drop the tombstones, whose keys contain user ids.".to_owned(),
-    ];
-    lines.extend(tables.iter().map(|(table, _)| alter(table, &age)));
+    );
+    lines.extend(tables.iter().map(|(table, _)| alter(table, &age, PURGE_COMMENT)));
     lines.extend([
         "# On every server: rewrite the files.".to_owned(),
-        format!("nodetool flush {z}"),
+        // ScyllaDB keeps a tombstone while any keyspace holds on to an older commit log segment.
+        if is_scylladb { "nodetool flush".to_owned() } else { format!("nodetool flush {z}") },
         format!("nodetool compact {z}"),
-        "# Once: restore the grace periods. Cores do not start until then.".to_owned(),
+        "# Once, even after a failure: restore the settings.".to_owned(),
     ]);
-    lines.extend(tables.iter().map(|(table, seconds)| alter(table, &seconds.to_string())));
+    lines.extend(tables.iter().map(|(table, seconds)| alter(table, &seconds.to_string(), "")));
+    lines.extend(is_scylladb.then(|| balancing(true)));
     lines.push(
         "# Drain and restart one server at a time, which discards its commit log.".to_owned(),
     );

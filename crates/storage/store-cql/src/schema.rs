@@ -28,8 +28,8 @@ use wire::ZoneId;
 use self::migrations::{MIGRATIONS, NEWEST, REQUIRED};
 pub use self::region_change::RegionChange;
 use self::servers::Dialect;
-pub(super) use self::tables::row_table_graces;
 use self::tables::{ExistingTable, TABLES};
+pub(super) use self::tables::{PURGE_COMMENT, row_table_graces};
 pub use super::issue::SchemaIssue;
 use super::{ScyllaOptions, datacenters};
 
@@ -239,7 +239,7 @@ impl Schema<'_> {
         for keyspace in [&ctl, &z] {
             let query = format!(
                 "SELECT table_name, speculative_retry, default_time_to_live, gc_grace_seconds, \
-                 extensions FROM system_schema.tables WHERE keyspace_name = '{keyspace}'"
+                 comment, extensions FROM system_schema.tables WHERE keyspace_name = '{keyspace}'"
             );
             for table in self.read::<ExistingTable>(&query).await? {
                 existing.insert(format!("{keyspace}.{}", table.table_name), table);

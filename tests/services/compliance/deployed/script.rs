@@ -1,4 +1,4 @@
-//! Runs `deploy/purge-cassandra.sh` against one server.
+//! Runs `deploy/purge-cql.sh` against one server.
 
 use std::fs;
 use std::process::Command;
@@ -37,8 +37,7 @@ async fn run_script(
 ) -> bool {
     let (dir, cluster) = (tempfile::tempdir().unwrap(), &deployment.cluster);
     fs::write(dir.path().join("on-server"), ON_SERVER).unwrap();
-    let mut script =
-        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/purge-cassandra.sh"));
+    let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/purge-cql.sh"));
     script.arg(ZONE).args(servers).current_dir(&dir).env("HEARTH", hearth());
     script.envs([("ON_SERVER", "bash on-server"), ("FAILING", failing)]);
     script.env("ADMIN_URL", deployment.nodes[0].admin());
@@ -99,6 +98,10 @@ async fn the_purge_script_attests_an_erasure_only_after_every_step_has_succeeded
     let purge = ["admin", "purge", "--zone", ZONE, "--compacted"];
     let mut late = json!(null);
     let purge_again = async || {
+        // The grace periods are still lowered.
+        core.stop();
+        core.start();
+        deployment.until_healthy().await;
         late = erasure::request(&admin, json!({"user_id": "late"})).await;
         erasure::until_state(&admin, &late, "hidden").await;
         let (report, _) = deployment.admin_command(core, &purge[..4]).await;

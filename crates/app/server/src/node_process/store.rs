@@ -202,7 +202,10 @@ async fn try_to_open(
     let record = ClusterRecord { cluster: &connection, world, region: options.region };
     record.check().await.map_err(OpenFailure::of_founding)?;
     if config.store.check {
-        let issues = connection.schema().check().await?;
+        let mut issues = connection.schema().check().await?;
+        for issue in issues.extract_if(.., |issue| issue.is_caused_by_purge()) {
+            tracing::warn!(%issue, "starting during a purge");
+        }
         if !issues.is_empty() {
             return Err(OpenFailure::Permanent(anyhow!(
                 "the store check failed: {}",

@@ -38,10 +38,14 @@ impl Settings {
 impl Schema<'_> {
     /// Detects ScyllaDB by one of its system tables. The shard information that it sends on a new
     /// connection is not reliable, because `enable_shard_aware_drivers` can turn it off.
-    pub(super) async fn dialect(&self) -> Result<Dialect, SchemaError> {
+    pub(crate) async fn is_scylladb(&self) -> Result<bool, SchemaError> {
         let query = "SELECT table_name FROM system_schema.tables \
                      WHERE keyspace_name = 'system_schema' AND table_name = 'scylla_tables'";
-        if self.read::<(String,)>(query).await?.is_empty() {
+        Ok(!self.read::<(String,)>(query).await?.is_empty())
+    }
+
+    pub(super) async fn dialect(&self) -> Result<Dialect, SchemaError> {
+        if !self.is_scylladb().await? {
             return Ok(Dialect::Cassandra);
         }
         let tablets_enforced =

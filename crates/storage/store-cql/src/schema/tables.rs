@@ -7,6 +7,10 @@ use wire::ZoneId;
 
 use super::{Dialect, SchemaIssue, keyspaces};
 use crate::ScyllaOptions;
+use crate::issue::PURGING;
+
+/// The comment of a table whose `gc_grace_seconds` a purge has lowered.
+pub(crate) const PURGE_COMMENT: &str = "purging";
 
 /// Reads query an additional replica after this time. It is fixed because a percentile would rise
 /// with the latency of a dead replica.
@@ -106,7 +110,12 @@ impl Table {
             report("drops removals after a repair".to_owned(), GC_AFTER_GRACE.to_owned());
         }
         let grace = actual.gc_grace_seconds.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
-        if self.keeps_removals() && grace <= log_secs(options, zone) {
+        if self.keeps_removals() && actual.comment.as_deref() == Some(PURGE_COMMENT) {
+            report(
+                format!("has gc_grace_seconds = {grace} {PURGING}"),
+                format!("{} AND comment = ''", removal_option(options, zone)),
+            );
+        } else if self.keeps_removals() && grace <= log_secs(options, zone) {
             report(
                 format!("has gc_grace_seconds = {grace}, which does not exceed `log_days`"),
                 removal_option(options, zone),
@@ -123,6 +132,7 @@ pub(super) struct ExistingTable {
     speculative_retry: Option<String>,
     default_time_to_live: Option<i32>,
     gc_grace_seconds: Option<i32>,
+    comment: Option<String>,
     extensions: Option<BTreeMap<String, Vec<u8>>>,
 }
 
@@ -255,6 +265,7 @@ mod tests {
             table.check("rows", &actual, &options, Dialect::Cassandra, ZoneId(1))
         };
         assert_eq!(check(14)[0].hint, "ALTER TABLE rows WITH gc_grace_seconds = 1296000");
+        assert!(!check(14)[0].is_caused_by_purge());
         assert_eq!(check(15), []);
     }
 

@@ -1,19 +1,21 @@
 #!/usr/bin/env bash
-# Purges a zone on Cassandra: runs `hearth admin purge` and the commands that it prints, restarts
-# the servers one at a time, and confirms the compaction. See docs/guides/database.md#purging.
+# Purges a zone on Cassandra or ScyllaDB: runs `hearth admin purge` and the commands that it prints,
+# restarts the servers one at a time, and confirms the compaction. See docs/guides/database.md#purging.
 #
-#   purge-cassandra.sh ZONE SERVER...
+#   purge-cql.sh ZONE SERVER...
 #
 #   ADMIN_URL       the admin endpoint of a core in the zone
 #   TOKEN_FILE      the file with its admin token
 #   HEARTH          the program [hearth]
 #   ON_SERVER       called with a server and a shell command to run there [ssh -o BatchMode=yes]
-#   RESTART         restarts Cassandra on a server [sudo systemctl restart cassandra]
+#   RESTART         restarts a server [sudo systemctl restart cassandra, or scylla-server]
+#   CONTAINER       the database's container in Kubernetes. If set, each SERVER is a pod, given as
+#                   NAMESPACE/POD or NAMESPACE/POD/CONTEXT, and kubectl replaces ON_SERVER and RESTART
 #   WAIT_SECONDS    the time that a server may need to restart [900]
 set -euo pipefail
 
 fail() {
-    echo "purge-cassandra: $*" >&2
+    echo "purge-cql: $*" >&2
     exit 1
 }
 
@@ -29,9 +31,27 @@ purge() {
     "${HEARTH:-hearth}" admin purge --zone "$zone" --admin "$ADMIN_URL" --token-file "$TOKEN_FILE" "$@"
 }
 
+kubectl_on() { # SERVER VERB ARGUMENT...
+    local namespace pod context
+    IFS=/ read -r namespace pod context <<<"$1"
+    kubectl "$2" ${context:+--context "$context"} --namespace "$namespace" "pod/$pod" "${@:3}"
+}
+
 on() { # SERVER COMMAND
     echo "$1: $2" >&2
-    "${remote[@]}" "$1" "$2" </dev/null
+    if [ -n "${CONTAINER:-}" ]; then
+        kubectl_on "$1" exec --container "$CONTAINER" -- sh -c "$2"
+    else
+        "${remote[@]}" "$1" "$2" </dev/null
+    fi
+}
+
+restart() { # SERVER
+    if [ -n "${CONTAINER:-}" ]; then
+        kubectl_on "$1" delete --wait=false
+    else
+        on "$1" "${RESTART:-sudo systemctl restart $unit}"
+    fi
 }
 
 on_any() { # COMMAND
@@ -52,9 +72,9 @@ wait_for() { # COMMAND...
 
 # Prints the state and host ID of each server in the datacenters that replicate the keyspace.
 replicas() { # SERVER
-    on "$1" "nodetool status $keyspace" | awk '
+    on "$1" "$status" | awk '
         /^Datacenter:/ { datacenter = $2 }
-        /^[UD?][NLJM] / {
+        /^[UDX?][NLJM] / {
             # The columns depend on num_tokens, but the host ID always follows the ownership.
             for (id = 3; id < NF && length($id) != 36; id++) continue
             servers[datacenter] = servers[datacenter] $1 " " $id "\n"
@@ -71,11 +91,11 @@ accepts_clients() { # SERVER
     [ "$(on "$1" 'nodetool statusbinary' | tail -n 1)" = running ]
 }
 
-restore_grace_periods() {
+restore_settings() {
     local command
     for command in "${commands[@]}"; do
-        if [[ $command =~ gc_grace_seconds\ =\ [0-9] ]]; then
-            on_any "$command" || echo "purge-cassandra: no core can start until you run: $command" >&2
+        if [[ $command =~ gc_grace_seconds\ =\ [0-9]|enabled=true ]]; then
+            on_any "$command" || echo "purge-cql: you must still run: $command" >&2
         fi
     done
 }
@@ -83,23 +103,29 @@ restore_grace_periods() {
 # On CQL this exits with 1, and prints commands only if every other step has succeeded.
 output=$(purge) || true
 run=$(sed -n 's/^#.* --run //p' <<<"$output")
-mapfile -t commands < <(grep -E '^(nodetool|cqlsh) ' <<<"$output")
+mapfile -t commands < <(grep -E '^(nodetool|cqlsh|curl) ' <<<"$output")
 [ ${#commands[@]} != 0 ] || fail "the purge did not reach the compaction"
 keyspace=$(printf '%s\n' "${commands[@]}" | sed -n 's/^nodetool compact //p')
+if [[ $output == *'nodetool cluster'* ]]; then
+    # With tablets, ownership is reported only for a table.
+    unit=scylla-server status="nodetool status $keyspace shard_log"
+else
+    unit=cassandra status="nodetool status $keyspace"
+fi
 
 # A server that is left out would keep the data that the attestations declare purged.
 ids=()
 for server in "${servers[@]}"; do
-    on "$server" '! command -v scylla' || fail "$server is unreachable, or runs ScyllaDB"
-    ids+=("$(on "$server" 'nodetool info' | awk '$1 == "ID" { print $3 }')")
+    info=$(on "$server" 'nodetool info') || fail "$server is unreachable"
+    ids+=("$(awk '$1 == "ID" { print $3 }' <<<"$info")")
 done
 expected=$(printf 'UN %s\n' "${ids[@]}" | sort)
 sees_exactly_the_servers "${servers[0]}" ||
-    fail "name each server of $keyspace once, and start those that are down; see nodetool status $keyspace"
+    fail "name each server of $keyspace once, and start those that are down; see $status"
 
-trap restore_grace_periods EXIT
+trap restore_settings EXIT
 for command in "${commands[@]}"; do
-    if [[ $command == cqlsh* ]]; then
+    if [[ $command =~ ^(cqlsh|curl|nodetool\ cluster) ]]; then
         on_any "$command" || fail "no server could run: $command"
     else
         for server in "${servers[@]}"; do
@@ -113,7 +139,7 @@ trap - EXIT
 for server in "${servers[@]}"; do
     wait_for sees_exactly_the_servers "$server"
     on "$server" 'nodetool drain' || fail "$server may be partly drained: restart it"
-    on "$server" "${RESTART:-sudo systemctl restart cassandra}" || fail "$server is drained: restart it"
+    restart "$server" || fail "$server is drained: restart it"
     wait_for accepts_clients "$server"
 done
 
