@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use service::decisions::{self, Decision};
 use service::{Call, Reply, bad_request};
 use tasks::clock::unix_ms;
 use topology::World;
@@ -128,15 +127,14 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
 
 async fn release(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
     let (actor, id) = (call.actor()?, call.path(0)?);
-    let action = Action { name: "legal_hold.release".into(), by: actor.user, ts_ms: unix_ms() };
+    let action = Action { name: ledger::RELEASE_ACTION.into(), by: actor.user, ts_ms: unix_ms() };
     let release = |hold: Option<Hold>| {
         let mut hold = hold.filter(|it| it.phase != Phase::Released).ok_or_else(not_found)?;
         hold.unaudited.push(action.clone());
         Ok(Some(Hold { name: String::new(), phase: Phase::Released, ..hold }))
     };
     table(shared, &actor.tenant).update(&key(id), release).await?;
-    let decision = Decision::Release { id: id.to_owned() };
-    decisions::record(&shared.context, &actor.tenant, action.ts_ms, decision).await?;
+    ledger::record_release(shared, &actor.tenant, id, action.ts_ms).await?;
     Ok(Reply::empty())
 }
 

@@ -51,6 +51,10 @@ async fn advance(
         Box::pin(ledger::record(shared, tenant, &hold)).await?;
     }
     for action in &hold.unaudited {
+        if action.name == ledger::RELEASE_ACTION {
+            // Likewise for its release.
+            Box::pin(ledger::record_release(shared, tenant, id, action.ts_ms)).await?;
+        }
         Box::pin(write_audit(shared, tenant, id, action)).await?;
     }
     caches_expired.await;

@@ -8,6 +8,8 @@ use wire::command::Refusal;
 use super::{Hold, Phase, RELEASED_PREFIX, Scope, key, table};
 use crate::Shared;
 
+pub(super) const RELEASE_ACTION: &str = "legal_hold.release";
+
 /// The fields of [`Decision::Hold`].
 pub(crate) struct Placement {
     pub(crate) id: String,
@@ -24,6 +26,15 @@ pub(super) async fn record(shared: &Shared, tenant: &TenantId, hold: &Hold) -> R
     let name = if is_encrypted { id.clone() } else { name };
     let decision = Decision::Hold { id, name, is_confidential, scope };
     decisions::record(&shared.context, tenant, placed_ms, decision).await
+}
+
+pub(super) async fn record_release(
+    shared: &Shared,
+    tenant: &TenantId,
+    id: &str,
+    ts_ms: u64,
+) -> Result<(), Refusal> {
+    decisions::record(&shared.context, tenant, ts_ms, Decision::Release { id: id.to_owned() }).await
 }
 
 /// Places a hold again, unless the store has it or its release.
