@@ -29,6 +29,7 @@ use wire::{ErrorCode, RegionId, TenantId, ZoneId};
 
 pub(crate) use self::recorder::Recorder;
 use crate::archive::{collect, prefix};
+use crate::backup_owner::Identity;
 use crate::{Shared, ledger_mirror};
 
 /// Decisions from this long before a backup are examined too, because clocks differ and a backup
@@ -36,6 +37,7 @@ use crate::{Shared, ledger_mirror};
 pub const OVERLAP_MS: u64 = 300_000;
 const WRITE_OPERATION: &str = "decisions.write.admin";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+const IDENTITY_TIMEOUT: Duration = Duration::from_millis(1_500);
 const CONCURRENT_READS_MAX: usize = 32;
 /// Leaves most of the service's channels to other calls.
 const CONCURRENT_WRITES_MAX: usize = 8;
@@ -153,18 +155,26 @@ pub(crate) async fn write_everywhere(
 #[boxed_async]
 async fn write_local(shared: &Shared, tenant: &TenantId, content: Bytes) -> Result<(), Refusal> {
     let entries: Vec<Entry> = serde_json::from_slice(&content).map_err(bad_request)?;
-    let (zone, ledger) = (zone_of(shared, tenant)?.id, shared.ledgers.for_reading(tenant).await?);
+    let zone = zone_of(shared, tenant)?;
     // Without a backup, nothing can undo a decision, and nothing would ever delete its entry.
-    if !ledger_mirror::is_registered(&ledger, zone).await?
-        && ledger.list(&Area::Restores.of_tenant(zone, tenant)).await?.is_empty()
-    {
+    if !may_have_backup(shared, tenant, zone).await? {
         return Ok(());
     }
     let ts_ms = entries.iter().map(|entry| entry.ts_ms).max().unwrap_or_default();
-    let key = key(&Area::Decisions.of_tenant(zone, tenant), ts_ms, &content);
+    let key = key(&Area::Decisions.of_tenant(zone.id, tenant), ts_ms, &content);
     let ledger = shared.ledgers.of(tenant).await?;
     ledger.put(&key, content.clone()).await?;
     ledger_mirror::write(shared, tenant, &ledger, &key, content).await
+}
+
+/// Only the store can rule a backup out, because this ledger may be new, or unknown to the command.
+async fn may_have_backup(shared: &Shared, tenant: &TenantId, zone: &Zone) -> Result<bool, Refusal> {
+    let ledger = shared.ledgers.for_reading(tenant).await?;
+    if ledger_mirror::is_registered(&ledger, zone.id).await? {
+        return Ok(true);
+    }
+    let identity = Identity::read(&*shared.context.store, zone);
+    Ok(!matches!(tokio::time::timeout(IDENTITY_TIMEOUT, identity).await, Ok(Ok(None))))
 }
 
 /// Reads the objects of this region's ledger from a time on, oldest first.

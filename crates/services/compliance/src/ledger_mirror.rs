@@ -2,10 +2,11 @@
 //! survives the loss of every region. `hearth backup` registers its destination in the ledgers.
 //! Only the [owner](crate::backup_owner) of a destination writes to it.
 
+mod destinations;
 mod retries;
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
@@ -18,7 +19,8 @@ use tokio::time::timeout;
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, ZoneId};
 
-pub(crate) use self::retries::{Unmirrored, start};
+pub(crate) use self::destinations::Published;
+pub(crate) use self::retries::Unmirrored;
 use crate::archive::{Archive, prefix};
 use crate::backup_owner::{Claim, Identity};
 use crate::erasure_queue::Request;
@@ -28,10 +30,13 @@ use crate::{Shared, jobs};
 /// No manifest lists such an object yet, so only the copy reveals its loss.
 pub const SPARES: &str = "spares";
 
-/// Only the most recently used destinations are updated.
-const MIRRORS_MAX: usize = 16;
 /// Shorter than the timeout of the call that writes a region's ledger.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) fn start(shared: &Arc<Shared>) {
+    destinations::start(shared);
+    retries::start(shared);
+}
 
 /// Returns the directory of a tenant's entries, in a ledger and in a mirror.
 #[must_use]
@@ -116,14 +121,12 @@ async fn try_write(
     let Some(zone) = shared.context.world.zone_of(tenant) else {
         return Ok(());
     };
-    let copy = |(registration, identity): (Path, Identity)| async move {
-        let url = ledger.get(registration.as_ref()).await?.unwrap_or_default();
-        let url = String::from_utf8_lossy(&url).into_owned();
+    let copy = |(url, identity): (String, Identity)| async move {
         let written = write_to(shared, zone.id, identity, &url, key, entry.clone()).await;
         written.map_err(|error| failed(&format!("{url}: {error}")))
     };
     let copy_all = async {
-        let mut mirrors = ledger.storage.list(&registry(zone.id).into()).await?;
+        let mut mirrors = destinations::of(shared, ledger, zone).await?;
         if mirrors.is_empty() {
             return Ok(());
         }
@@ -132,10 +135,8 @@ async fn try_write(
             return Ok(());
         };
         let own = registration_prefix(zone.id, identity);
-        mirrors.retain(|it| it.location.as_ref().starts_with(&own));
-        mirrors.sort_by_key(|it| Reverse(it.last_modified));
-        let recent: Vec<_> =
-            mirrors.into_iter().take(MIRRORS_MAX).map(|it| (it.location, identity)).collect();
+        mirrors.retain(|it| it.key.starts_with(&own));
+        let recent: Vec<_> = mirrors.into_iter().map(|it| (it.url, identity)).collect();
         join_all(recent.into_iter().map(copy)).await.into_iter().collect::<Result<(), Refusal>>()
     };
     let copied = timeout(WRITE_TIMEOUT, Box::pin(copy_all)).await;

@@ -83,6 +83,7 @@ pub(crate) struct Shared {
     signer: signing::Signer,
     restores: restores::Unchecked,
     unmirrored: ledger_mirror::Unmirrored,
+    destinations: ledger_mirror::Published,
     ledger_writes: decisions::Writes,
 }
 
@@ -105,6 +106,7 @@ impl Shared {
             signer: signing::Signer::default(),
             restores: restores::Unchecked::default(),
             unmirrored: ledger_mirror::Unmirrored::default(),
+            destinations: ledger_mirror::Published::default(),
             ledger_writes: decisions::Writes::default(),
         })
     }

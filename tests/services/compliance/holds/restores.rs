@@ -229,3 +229,23 @@ async fn a_failed_copy_to_the_mirror_is_retried_and_a_damaged_one_is_detected() 
     mesh.run_ok(&["backup", "create", "--to", &backups.url()]);
     mesh.run_ok(&verify);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_region_that_has_lost_its_ledger_still_stores_and_mirrors_decisions() {
+    let mut mesh = Mesh::for_load("one-region");
+    let [_, _, admin, _] = people(&mesh);
+    let backups = Backups::of(&mesh);
+    let ledger = mesh.dir().join(EU).join("ledger");
+    // A starting node publishes the destination.
+    for (keep_s, is_lost) in [(500, false), (600, true)] {
+        mesh.stop();
+        if is_lost {
+            fs::remove_dir_all(&ledger).unwrap();
+        }
+        mesh.start();
+        admin.request_ok("PUT", "/v1/retention", json!({"keep_s": keep_s})).await;
+        assert!(ledger.join("decisions.z1/demo").exists());
+        backups.until_mirrored(&format!(r#""keep_s":{keep_s}"#)).await;
+    }
+}

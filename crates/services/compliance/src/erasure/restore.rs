@@ -26,6 +26,7 @@ use crate::{Shared, restores};
 
 const JOB_NAME: &str = "erasure-ledger";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const REFILL_INTERVAL: Duration = Duration::from_secs(3_600);
 const CONCURRENT_READS_MAX: usize = 32;
 
 /// Compares this region's ledger with the store. Edges withhold a tenant's data until its lost
@@ -64,9 +65,17 @@ async fn check(shared: Arc<Shared>, tenant: TenantId, permits: Arc<Semaphore>) {
     join(retry(&shared, JOB_NAME, &tenant, compare), caught_up).await;
     let tasks = shared.context.tasks.clone();
     tasks.spawn_until_stop("erasure ledger refill", async move {
-        let refill = || catch_up::refill_ledger(&shared, &tenant, &listing, &permits).boxed();
-        retry(&shared, JOB_NAME, &tenant, refill).await;
+        let refill = || refill(&shared, &tenant, &permits).boxed();
+        while retry(&shared, JOB_NAME, &tenant, refill).await.is_some() {
+            sleep(REFILL_INTERVAL).await;
+        }
     });
+}
+
+/// A ledger can also be lost while its nodes keep running.
+async fn refill(shared: &Shared, tenant: &TenantId, permits: &Semaphore) -> Result<(), Refusal> {
+    let listing = load_ledger(shared, tenant, permits).await?;
+    catch_up::refill_ledger(shared, tenant, &listing, permits).await
 }
 
 /// Makes the edges stop serving a tenant until its lost erasures are hidden again.

@@ -41,7 +41,7 @@ pub(super) async fn add(
     Ok(())
 }
 
-pub(crate) fn start(shared: &Arc<Shared>) {
+pub(super) fn start(shared: &Arc<Shared>) {
     shared.unmirrored.tenants.lock().extend(shared.local_tenants());
     shared.context.tasks.spawn_until_stop("ledger mirror", run(shared.clone()));
 }
