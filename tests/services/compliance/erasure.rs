@@ -375,7 +375,8 @@ async fn an_unreadable_ledger_fails_closed_and_a_lost_one_is_refilled() {
     mesh.purge("global");
     mesh.run_ok(&["region", "kill", AP]);
     let ledger = mesh.dir().join(AP).join("ledger");
-    let entry = ledger.join(format!("demo/{}.hidden", erasure["erasure_id"].as_str().unwrap()));
+    let name = format!("{}.{}", erasure["erasure_id"].as_str().unwrap(), erasure["effective_ms"]);
+    let entry = ledger.join(format!("demo/{name}.hidden"));
     let original = std::fs::read(&entry).unwrap();
     std::fs::remove_dir_all(&ledger).unwrap();
     std::fs::write(&ledger, "not a directory").unwrap();

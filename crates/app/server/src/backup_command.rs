@@ -7,13 +7,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use backup::{Backup, Check, CreateOptions, Location, Repository, Summary};
+use backup::{
+    Backup, Check, CreateOptions, Later, Location, Repository, RestoreOptions, Skip, Summary,
+};
 use clap::{Args, Subcommand};
+use compliance::decisions::Counts;
 use control_api::discovery::DataDir;
 use control_api::out;
 use http_body_util::BodyExt as _;
 use serde_json::json;
 use topology::World;
+use wire::TenantId;
 
 use self::deployment::Deployment;
 use crate::backup_zone::{BackupRequest, concise};
@@ -93,6 +97,13 @@ pub struct Restore {
     /// Restore a backup even though it is known to lack data
     #[arg(long)]
     allow_incomplete: bool,
+    /// Do not repeat the decisions since this time, except legal holds, for example after the theft
+    /// of a token: an RFC 3339 time, a Unix time or an age such as 2h
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    skip_decisions_since: Option<u64>,
+    /// Skip only the decisions of this tenant
+    #[arg(long, value_name = "NAME", requires = "skip_decisions_since")]
+    tenant: Option<String>,
 }
 
 #[derive(Args, Debug)]
@@ -241,7 +252,10 @@ async fn ensure_complete(backups: &[Backup]) -> anyhow::Result<()> {
 }
 
 async fn restore(options: Restore) -> anyhow::Result<()> {
-    let Restore { selection, mesh, era, allow_incomplete } = options;
+    let Restore { selection, mesh, era, allow_incomplete, skip_decisions_since, tenant } = options;
+    let tenant = tenant.map(TenantId::new).transpose().context("--tenant")?;
+    let skip = skip_decisions_since.map(|since_ms| Skip { since_ms, tenant });
+    let options = RestoreOptions { era, skip };
     let chosen = Box::pin(selection.open(Check::Checksums)).await?;
     if !allow_incomplete && let Err(error) = ensure_complete(&chosen).await {
         bail!(
@@ -256,18 +270,24 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
     }
     let repeated = if let Some(file) = &mesh.config {
         let deployment = Box::pin(Deployment::connect(file)).await?;
-        Box::pin(deployment.restore(&chosen, era)).await?
+        Box::pin(deployment.restore(&chosen, &options)).await?
     } else {
         let services = Services::read(mesh.services.as_deref())?;
-        Box::pin(backups::restore(&mesh.data.path()?, services, &chosen, era)).await?
+        Box::pin(backups::restore(&mesh.data.path()?, services, &chosen, &options)).await?
     };
     for backup in &chosen {
         let mut summary = backup.manifest().summary();
-        summary.repeated = repeated.get(&summary.zone).cloned().unwrap_or_default();
+        let later = repeated.get(&summary.zone).cloned().unwrap_or_default();
+        summary.repeated.clone_from(&later.repeated);
+        summary.warnings.extend(warnings_about(&later));
+        if skip_decisions_since.is_some_and(|since_ms| since_ms < summary.created_ms) {
+            let warning = "it is newer than --skip-decisions-since, and the decisions that it \
+                           contains stay in force: choose an older one with --backup";
+            summary.warnings.push(warning.to_owned());
+        }
         print("restored", &summary, selection.source.json)?;
         if !selection.source.json && !summary.repeated.is_empty() {
-            let counts = summary.repeated.iter().map(|(kind, count)| format!("{count} {kind}"));
-            let counts = Vec::from_iter(counts).join(", ").replace('_', " ");
+            let counts = describe(&summary.repeated);
             out::line(format!("  later decisions, repeated when the nodes start: {counts}"))?;
         }
     }
@@ -277,6 +297,37 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
          not do that in a drill",
     );
     Ok(())
+}
+
+/// Names the removed data that a restore makes visible again.
+fn warnings_about(Later { repeated, skipped, pending_again }: &Later) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if *pending_again > 0 {
+        warnings.push(format!(
+            "erasures that had taken effect and start their grace period again: {pending_again}. \
+             Until it ends, their messages are visible, and `hearth admin erasure cancel` keeps them"
+        ));
+    }
+    if repeated.contains_key("retention_policies") {
+        let warning = "a shortened retention period starts its grace period again. The messages \
+                       that it had removed are visible until then, and stay if it was lengthened";
+        warnings.push(warning.to_owned());
+    }
+    if !skipped.is_empty() {
+        warnings.push(format!("later decisions that are skipped: {}", describe(skipped)));
+    }
+    warnings
+}
+
+fn describe(counts: &Counts) -> String {
+    let counts = counts.iter().map(|(kind, count)| format!("{count} {kind}"));
+    Vec::from_iter(counts).join(", ").replace('_', " ")
+}
+
+fn parse_time(text: &str) -> Result<u64, String> {
+    let now_ms = tasks::clock::unix_ms();
+    let time_ms = compliance::parse_time(text, now_ms).map_err(|error| error.message)?;
+    if time_ms > now_ms { Err("this time is in the future".to_owned()) } else { Ok(time_ms) }
 }
 
 async fn prune(options: Prune) -> anyhow::Result<()> {

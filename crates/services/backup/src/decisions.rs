@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::bail;
 use bytes::Bytes;
-use compliance::decisions::{Area, Counts, OVERLAP_MS, RestoreMarker, is_intact, key, time_of};
+use compliance::decisions::{
+    Area, Counts, OVERLAP_MS, Reopened, RestoreMarker, is_intact, key, time_of,
+};
 use compliance::ledger_mirror::{self, SPARES};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
@@ -22,6 +24,23 @@ const LEDGER: &str = "ledger";
 /// start of the nodes, which may need decisions that are older than any remaining backup.
 const REPLAY_WITHIN_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 const CONCURRENT_REQUESTS_MAX: usize = 32;
+
+/// Selects decisions that a restore does not repeat, such as those made with a stolen token.
+#[derive(Clone, Debug)]
+pub struct Skip {
+    pub since_ms: u64,
+    /// `None` selects every tenant.
+    pub tenant: Option<TenantId>,
+}
+
+/// The numbers of the decisions that followed a backup.
+#[derive(Clone, Debug, Default)]
+pub struct Later {
+    pub repeated: Counts,
+    pub skipped: Counts,
+    /// The repeated erasures that had taken effect, and are pending again.
+    pub pending_again: u64,
+}
 
 /// The intact objects that were found anywhere, by key.
 #[derive(Default)]
@@ -117,19 +136,25 @@ impl Decisions {
         backup: &Backup,
         era: Era,
         erasures: &BTreeMap<String, Bytes>,
-    ) -> anyhow::Result<Counts> {
+        skip: Option<&Skip>,
+    ) -> anyhow::Result<Later> {
         let (id, backup_ms) = (zone.zone.id, backup.manifest().created_ms);
         // The marker must be the latest one, even if this machine's clock is behind.
         let times = self.objects.keys().filter_map(|key| time_of(key));
         let restored_ms = unix_ms().max(times.fold(backup_ms, u64::max) + 1);
-        let mut total = Counts::new();
+        let mut total = Later::default();
         for tenant in zone.world.current_tenants().into_iter().filter(|it| it.zone == id) {
-            let repeated = self.count(id, &tenant.id, backup_ms, erasures)?;
-            for (kind, count) in &repeated {
-                *total.entry(kind.clone()).or_default() += count;
-            }
-            let backup_id = backup.manifest().id.clone();
-            let marker = RestoreMarker { restored_ms, backup_id, backup_ms, era: era.0, repeated };
+            let skip = skip.filter(|it| it.tenant.as_ref().is_none_or(|only| *only == tenant.id));
+            let mut marker = RestoreMarker {
+                restored_ms,
+                backup_id: backup.manifest().id.clone(),
+                backup_ms,
+                era: era.0,
+                repeated: Counts::new(),
+                reopened: Vec::new(),
+                skipped_since_ms: skip.map(|it| it.since_ms),
+            };
+            self.plan(zone, &tenant.id, erasures, &mut marker, &mut total)?;
             let content = serde_json::to_vec(&marker)?;
             let key = key(&Area::Restores.of_tenant(id, &tenant.id), restored_ms, &content);
             self.objects.insert(key, content.into());
@@ -145,31 +170,53 @@ impl Decisions {
         Ok(total)
     }
 
-    /// Counts distinct decisions, because a retry or an earlier replay records them again.
-    fn count(
+    /// Completes a tenant's marker, and adds its decisions to `total`. It counts distinct ones,
+    /// because a retry or an earlier replay records them again.
+    fn plan(
         &self,
-        zone: ZoneId,
+        zone: &ZoneAccess,
         tenant: &TenantId,
-        backup_ms: u64,
         erasures: &BTreeMap<String, Bytes>,
-    ) -> anyhow::Result<Counts> {
+        marker: &mut RestoreMarker,
+        total: &mut Later,
+    ) -> anyhow::Result<()> {
+        let mut markers = vec![marker.clone()];
+        for content in under(&self.objects, &Area::Restores.of_tenant(zone.zone.id, tenant)) {
+            markers.push(serde_json::from_slice(content)?);
+        }
+        let has_grace = zone.world.tenancy(tenant).is_some_and(|it| it.erasure_grace_s > 0);
         let erased = under(erasures, &ledger_mirror::entries(tenant)).into_iter();
-        let erased = erased.filter_map(|content| ledger_mirror::erasure_of(content));
-        let erased = erased.filter(|(_, effective_ms)| *effective_ms > backup_ms);
-        let erased: BTreeSet<String> = erased.map(|(id, _)| id).collect();
-        let mut kinds = BTreeMap::from([("erasures", erased), ("holds", BTreeSet::new())]);
-        for content in under(&self.objects, &Area::Decisions.of_tenant(zone, tenant)) {
+        let erased = erased.filter_map(|content| Reopened::parse(content));
+        let mut erased: BTreeMap<_, _> = erased.map(|it| (it.effect(), it)).collect();
+        erased.retain(|(_, effective_ms), _| *effective_ms > marker.backup_ms);
+        let mut distinct = BTreeSet::new();
+        for ((id, _), erasure) in erased {
+            let is_skipped = markers.iter().any(|it| it.skips_time(erasure.requested_ms()));
+            let is_new = distinct.insert((is_skipped, "erasures", id));
+            total.pending_again += u64::from(is_new && has_grace && !is_skipped);
+            marker.reopened.extend((has_grace || is_skipped).then_some(erasure));
+        }
+        for content in under(&self.objects, &Area::Decisions.of_tenant(zone.zone.id, tenant)) {
             let entries: Vec<Entry> = serde_json::from_slice(content)?;
-            for Entry { decision, .. } in entries.iter().filter(|it| it.ts_ms > backup_ms) {
-                let identity = if let Decision::Erasure { erasure_id, .. } = decision {
+            for entry in entries.iter().filter(|it| it.ts_ms > marker.backup_ms) {
+                let identity = if let Decision::Erasure { erasure_id, .. } = &entry.decision {
                     erasure_id.clone()
                 } else {
-                    serde_json::to_string(decision)?
+                    serde_json::to_string(&entry.decision)?
                 };
-                kinds.entry(decision.kind()).or_default().insert(identity);
+                let is_skipped = markers.iter().any(|it| it.skips(entry));
+                distinct.insert((is_skipped, entry.decision.kind(), identity));
             }
         }
-        Ok(kinds.into_iter().map(|(kind, all)| (kind.to_owned(), all.len() as u64)).collect())
+        marker.repeated = ["erasures", "holds"].map(|kind| (kind.to_owned(), 0)).into();
+        for (is_skipped, kind, _) in distinct {
+            let counts = if is_skipped { &mut total.skipped } else { &mut marker.repeated };
+            *counts.entry(kind.to_owned()).or_default() += 1;
+        }
+        for (kind, count) in &marker.repeated {
+            *total.repeated.entry(kind.clone()).or_default() += count;
+        }
+        Ok(())
     }
 
     async fn read_mirror(&mut self, repository: &Repository, backup_ms: u64) -> anyhow::Result<()> {

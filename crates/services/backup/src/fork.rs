@@ -14,14 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use compliance::backup_owner::Identity;
-use compliance::decisions::Counts;
 use compliance::ledger_mirror::{self, SPARES};
 use conversation::restore::next_era;
 use object_store::ObjectStoreExt as _;
 use objects::Path;
 use wire::{Era, Restore};
 
-use crate::decisions::{self, Decisions};
+use crate::decisions::{self, Decisions, Later, Skip};
 use crate::manifest::{self, Backup};
 use crate::owner;
 use crate::repository::{Location, Repository};
@@ -128,11 +127,12 @@ pub(crate) async fn finish(
     zone: &ZoneAccess,
     backup: &Backup,
     fork: Fork,
-) -> anyhow::Result<Counts> {
+    skip: Option<&Skip>,
+) -> anyhow::Result<Later> {
     let Fork { restore, decisions, mut erasures } = fork;
     // A ledger that has survived may have entries that the mirror and the other regions lack.
     erasures.extend(unmirrored(zone, &backup.repository).await?);
-    let repeated = Box::pin(decisions.restore(zone, backup, restore.era, &erasures)).await?;
+    let repeated = Box::pin(decisions.restore(zone, backup, restore.era, &erasures, skip)).await?;
     // A pending erasure may have hidden its data already. Nodes withhold a tenant until every
     // erasure that their ledger lists as hidden is hidden again.
     for (key, entry) in erasures.clone() {

@@ -8,25 +8,40 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use wire::Durability;
 
+use crate::decisions::{Later, Skip};
 use crate::manifest::{Backup, State};
 use crate::status::{self, Phase};
 use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
 use crate::{files, fork, logs};
 
 /// For each restored zone, the numbers of the later decisions that its nodes will repeat.
-pub type Repeated = BTreeMap<String, compliance::decisions::Counts>;
+pub type Repeated = BTreeMap<String, Later>;
 
-/// Restores each zone from its backup. `era` is a lower bound for the new range of epochs.
+#[derive(Debug, Default)]
+pub struct RestoreOptions {
+    /// A lower bound for the new range of epochs.
+    pub era: Option<u8>,
+    pub skip: Option<Skip>,
+}
+
+/// Restores each zone from its backup.
 /// The result omits the zones that an earlier call has already restored.
 ///
 /// # Errors
 /// Fails before writing anything if a zone is not empty or does not match its backup. After a later
 /// error or a cancellation, nodes refuse to start until the restore has been repeated.
-pub async fn restore(zones: &[(ZoneAccess, &Backup)], era: Option<u8>) -> anyhow::Result<Repeated> {
+pub async fn restore(
+    zones: &[(ZoneAccess, &Backup)],
+    options: &RestoreOptions,
+) -> anyhow::Result<Repeated> {
+    if let Some(Skip { tenant: Some(tenant), .. }) = &options.skip {
+        let is_known = zones.iter().any(|(zone, _)| zone.world.tenancy(tenant).is_some());
+        ensure!(is_known, "--tenant: the world has no tenant {tenant}");
+    }
     let pending = pending_zones(zones).await?;
     let mut forks = Vec::new();
     for (zone, backup, _) in &pending {
-        forks.push(Box::pin(fork::prepare(zone, backup, era)).await?);
+        forks.push(Box::pin(fork::prepare(zone, backup, options.era)).await?);
     }
     for (zone, backup, _) in &pending {
         status::set_restore_phase(zone, backup, Phase::Started).await?;
@@ -35,7 +50,7 @@ pub async fn restore(zones: &[(ZoneAccess, &Backup)], era: Option<u8>) -> anyhow
     for ((zone, backup, state), fork) in pending.into_iter().zip(forks) {
         let restored = async {
             Box::pin(write(zone, backup, state)).await?;
-            let counts = Box::pin(fork::finish(zone, backup, fork)).await?;
+            let counts = Box::pin(fork::finish(zone, backup, fork, options.skip.as_ref())).await?;
             repeated.insert(zone.zone.name.clone(), counts);
             anyhow::Ok(status::set_restore_phase(zone, backup, Phase::Finished).await?)
         };

@@ -101,7 +101,9 @@ impl Site {
     /// Restores a backup into this site.
     async fn receive(self, backup: &Backup) -> (Self, anyhow::Result<bool>) {
         let zones = [(self.zone, backup)];
-        let result = Box::pin(restore(&zones, None)).await.map(|zones| !zones.is_empty());
+        let result = Box::pin(restore(&zones, &crate::RestoreOptions::default()))
+            .await
+            .map(|zones| !zones.is_empty());
         let [(zone, _)] = zones;
         (Self { zone, stores: self.stores, repository: self.repository, dir: self.dir }, result)
     }

@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use service::decisions::{Entry, RECORD_OPERATION};
+use service::decisions::{Decision, Entry, RECORD_OPERATION};
 use service::{Call, Reply, bad_request};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
@@ -30,6 +30,7 @@ use wire::{ErrorCode, RegionId, TenantId, ZoneId};
 pub(crate) use self::recorder::Recorder;
 use crate::archive::{collect, prefix};
 use crate::backup_owner::Identity;
+use crate::erasure_queue::Request;
 use crate::{Shared, ledger_mirror};
 
 /// Decisions from this long before a backup are examined too, because clocks differ and a backup
@@ -53,6 +54,48 @@ pub struct RestoreMarker {
     pub backup_ms: u64,
     pub era: u8,
     pub repeated: Counts,
+    /// The erasures that had taken effect, and that this restore has made pending again. Their
+    /// entries stay in the ledgers, but are void.
+    pub reopened: Vec<Reopened>,
+    /// The decisions from this time until the restore are never repeated.
+    pub skipped_since_ms: Option<u64>,
+}
+
+/// See [`RestoreMarker::reopened`].
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Reopened(pub(crate) Request);
+
+impl Reopened {
+    /// Parses the ledger entry of an erasure.
+    #[must_use]
+    pub fn parse(entry: &[u8]) -> Option<Self> {
+        serde_json::from_slice(entry).ok()
+    }
+
+    #[must_use]
+    pub fn requested_ms(&self) -> u64 {
+        self.0.requested_ms
+    }
+
+    /// Returns the id of the erasure, and the time at which it took effect.
+    #[must_use]
+    pub fn effect(&self) -> (String, u64) {
+        (self.0.erasure_id.to_string(), self.0.effective_ms())
+    }
+}
+
+impl RestoreMarker {
+    /// Returns whether the operator has rejected the decisions of this time.
+    #[must_use]
+    pub fn skips_time(&self, ts_ms: u64) -> bool {
+        self.skipped_since_ms.is_some_and(|since_ms| (since_ms..self.restored_ms).contains(&ts_ms))
+    }
+
+    /// A hold is never skipped, because it destroys nothing and its loss cannot be repaired.
+    #[must_use]
+    pub fn skips(&self, entry: &Entry) -> bool {
+        self.skips_time(entry.ts_ms) && !matches!(entry.decision, Decision::Hold { .. })
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

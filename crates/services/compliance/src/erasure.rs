@@ -43,6 +43,7 @@ pub(crate) use self::api::call;
 #[cfg(feature = "schema")]
 pub(crate) use self::api::{CreateErasure, ErasurePage};
 pub(crate) use self::grace::{Grace, JOB as GRACE_JOB};
+pub use self::operator::parse_time;
 use self::records::{Attested, Records};
 pub(crate) use self::restore::{requeue_lost, start, withhold};
 pub(crate) use self::runner::JOB;

@@ -69,13 +69,6 @@ pub fn is_intact(key: &str, bytes: &[u8]) -> bool {
     to_mirrored(key, bytes).as_deref() == Some(bytes)
 }
 
-/// Returns the id of an entry's erasure, and the time at which it took effect.
-#[must_use]
-pub fn erasure_of(bytes: &[u8]) -> Option<(String, u64)> {
-    let request = serde_json::from_slice::<Request>(bytes).ok()?;
-    Some((request.erasure_id.to_string(), request.effective_ms()))
-}
-
 /// Returns whether a backup of the zone has ever registered its destination in this ledger.
 pub(crate) async fn is_registered(ledger: &Archive, zone: ZoneId) -> Result<bool, Refusal> {
     Ok(!ledger.list(&registry(zone)).await?.is_empty())

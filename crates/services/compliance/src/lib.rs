@@ -35,6 +35,7 @@ use std::sync::Arc;
 use objects::Scope;
 use service::{Service, ServiceContext, StartError};
 
+pub use crate::erasure::parse_time;
 use crate::jobs::{Job, Scheduler};
 pub use crate::verify::{VerifyError, verify};
 

@@ -22,7 +22,7 @@ use wire::command::Refusal;
 use wire::{ErrorCode, TenantId};
 
 use crate::barrier::Blocked;
-use crate::decisions::{self, Area, Counts, OVERLAP_MS, RestoreMarker};
+use crate::decisions::{self, Area, Counts, OVERLAP_MS, Reopened, RestoreMarker};
 use crate::erasure::{self, Grace};
 use crate::jobs::retry;
 use crate::restores::{KEY, Lease, POLL_INTERVAL, Progress, TABLE};
@@ -60,9 +60,8 @@ impl Replay<'_> {
     async fn complete(&self, permits: &Semaphore) -> Result<(), Refusal> {
         let &Self { shared, tenant } = self;
         let permit = permits.acquire().await;
-        let mut markers =
-            decisions::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;
-        let Some(last) = markers.pop() else { return Ok(()) };
+        let markers = decisions::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;
+        let Some(last) = markers.last() else { return Ok(()) };
         if self.local_progress().await?.restored_ms >= last.restored_ms {
             return Ok(());
         }
@@ -78,12 +77,9 @@ impl Replay<'_> {
             }
             sleep(POLL_INTERVAL).await;
         };
-        // The backup may have been made after an earlier restore, but before its replay.
-        markers.retain(|it| done_ms < it.restored_ms && it.restored_ms <= last.backup_ms);
         let restored_ms = last.restored_ms;
-        markers.push(last);
         tokio::select! {
-            replayed = self.run(&markers) => replayed?,
+            replayed = self.run(&markers, last, done_ms) => replayed?,
             lost = self.renew(restored_ms) => return Err(lost),
         }
         shared.context.table(tenant, TABLE).put(KEY, &Progress { restored_ms, lease: None }).await
@@ -131,13 +127,26 @@ impl Replay<'_> {
         lease.node == self.shared.context.node.to_string()
     }
 
-    async fn run(&self, markers: &[RestoreMarker]) -> Result<(), Refusal> {
+    /// `done_ms` is the time of the last restore whose replay the store contains.
+    async fn run(
+        &self,
+        all: &[RestoreMarker],
+        last: &RestoreMarker,
+        done_ms: u64,
+    ) -> Result<(), Refusal> {
         let &Self { shared, tenant } = self;
+        // The backup may have been made after an earlier restore, but before its replay.
+        let mut markers = Vec::from_iter(all);
+        markers.retain(|it| done_ms < it.restored_ms && it.restored_ms <= last.backup_ms);
+        markers.push(last);
         let backup_ms = markers.iter().map(|it| it.backup_ms).min().unwrap_or_default();
-        let since_ms = backup_ms.saturating_sub(OVERLAP_MS);
+        // Repeating that replay would undo the changes that followed it.
+        let since_ms = backup_ms.saturating_sub(OVERLAP_MS).max(done_ms.min(backup_ms));
         let batches = decisions::read::<Vec<Entry>>(shared, tenant, Area::Decisions, since_ms);
         let mut entries = batches.await?.concat();
         entries.retain(|entry| entry.ts_ms >= since_ms);
+        entries.extend(self.reopened(all));
+        let mut entries = without_skipped(entries, all);
         entries.sort_by_key(|entry| (entry.ts_ms, entry.position));
 
         // These jobs wait for the replay. Queueing them keeps their data out of later holds.
@@ -146,13 +155,14 @@ impl Replay<'_> {
         let skipped = self.apply_all(&entries).await?;
         Grace::new(shared, tenant).restart().await?;
         for marker in markers {
-            let RestoreMarker { restored_ms, backup_id, backup_ms, era, repeated } = marker;
+            let RestoreMarker { restored_ms, backup_id, backup_ms, era, repeated, .. } = marker;
             let detail = json!({
                 "backup_id": backup_id,
                 "backup_ms": backup_ms,
                 "era": era,
                 "repeated": repeated,
                 "skipped": skipped,
+                "skipped_since_ms": marker.skipped_since_ms,
             });
             let action = "mesh.restore".to_owned();
             let entry = audit::Entry { ts_ms: *restored_ms, by: None, action, detail };
@@ -160,6 +170,18 @@ impl Replay<'_> {
         }
         tracing::info!(%tenant, ?skipped, "repeated the decisions that followed the backup");
         Ok(())
+    }
+
+    /// Returns new requests for the erasures whose ledger entries are void.
+    fn reopened(&self, markers: &[RestoreMarker]) -> Vec<Entry> {
+        let tenancy = self.shared.context.world.tenancy(self.tenant);
+        let delay_ms = tenancy.map_or(0, |it| u64::from(it.erasure_grace_s) * 1_000);
+        let entry = |Reopened(request): &Reopened| {
+            let (erasure_id, target) = (request.erasure_id.to_string(), request.target);
+            let decision = Decision::Erasure { erasure_id, target, delay_ms };
+            Entry { ts_ms: request.requested_ms, position: None, decision }
+        };
+        markers.iter().flat_map(|marker| &marker.reopened).map(entry).collect()
     }
 
     /// Applies the entries in order. Conversations are independent, so they proceed concurrently
@@ -222,6 +244,22 @@ impl Replay<'_> {
         }
         skipped
     }
+}
+
+/// Removes the entries that any restore has skipped. A skipped erasure is cancelled instead, so that
+/// the tenant can find it and request it again.
+fn without_skipped(entries: Vec<Entry>, markers: &[RestoreMarker]) -> Vec<Entry> {
+    let mut kept = Vec::new();
+    for entry in entries {
+        if !markers.iter().any(|marker| marker.skips(&entry)) {
+            kept.push(entry);
+        } else if let Decision::Erasure { erasure_id, .. } = &entry.decision {
+            let decision = Decision::Cancellation { erasure_id: erasure_id.clone() };
+            kept.push(Entry { ts_ms: entry.ts_ms + 1, position: None, decision });
+            kept.push(entry);
+        }
+    }
+    kept
 }
 
 fn is_same_run(a: &Entry, b: &Entry) -> bool {

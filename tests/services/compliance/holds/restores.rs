@@ -1,6 +1,6 @@
 //! A restore repeats the decisions that followed its backup, even if every region was lost.
 
-use hearth_stories::erasure::{request, show};
+use hearth_stories::erasure::{request, show, until_state};
 use hearth_stories::mesh::{assert_fails, small_world};
 use hearth_stories::user::text;
 use tempfile::TempDir;
@@ -217,7 +217,8 @@ async fn a_failed_copy_to_the_mirror_is_retried_and_a_damaged_one_is_detected() 
     mesh.stop();
     repair();
     mesh.start();
-    let entry = mirror.join(format!("demo/{}.json", id_of(&erasure)));
+    let effective_ms = admin.get(&erasure).await["effective_ms"].take();
+    let entry = mirror.join(format!("demo/{}.{effective_ms}.json", id_of(&erasure)));
     eventually("the erasure in the mirror", || async { entry.exists().then_some(()) }).await;
     let policy = backups.until_mirrored("keep_s").await;
     mesh.stop();
@@ -248,4 +249,80 @@ async fn a_region_that_has_lost_its_ledger_still_stores_and_mirrors_decisions() 
         assert!(ledger.join("decisions.z1/demo").exists());
         backups.until_mirrored(&format!(r#""keep_s":{keep_s}"#)).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn an_erasure_that_took_effect_after_the_backup_can_be_cancelled_after_a_restore() {
+    let mut mesh = mesh_with_grace(1);
+    let restore = |mesh: &mut Mesh, backups: &Backups, grace: &str| {
+        mesh.kill_9();
+        backups.restore(mesh, "eu");
+        let world = mesh.dir().join("world.toml");
+        let edited = fs::read_to_string(&world).unwrap().replace("grace_s = 1", grace);
+        fs::write(world, edited).unwrap();
+        mesh.start();
+    };
+    let [ann, bob, admin, _] = people(&mesh);
+    let group = bob.group(&["ann"]).await;
+    ann.send(&group, "kept").await;
+    let backups = Backups::of(&mesh);
+    let erasure = request(&admin, json!({"user_id": "ann"})).await;
+    until_state(&admin, &erasure, "hidden").await;
+    restore(&mut mesh, &backups, "grace_s = 1");
+    until_state(&admin, &erasure, "hidden").await;
+    assert_eq!(bob.message(&group, 1).await["deleted"], true);
+
+    restore(&mut mesh, &backups, "grace_s = 3600");
+    assert_eq!(ann.code("GET", "/v1/inbox", Value::Null).await, "erased");
+    assert_eq!(show(&admin, &erasure).await["state"], "pending");
+    mesh.run_ok(&["backup", "create", "--to", &backups.url()]);
+    admin.delete(&path(&erasure)).await;
+    // The mirror still has the entry of the erasure, which is older than the new backup.
+    restore(&mut mesh, &backups, "grace_s = 3600");
+    assert_eq!(ann.message(&group, 1).await["body"], "kept");
+    assert_eq!(show(&admin, &erasure).await["state"], "cancelled");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn skipped_decisions_stay_skipped_in_a_second_restore() {
+    let mut mesh = Mesh::for_load("one-region");
+    let [ann, bob, admin, officer] = people(&mesh);
+    let group = bob.group(&["ann"]).await;
+    let (early, late) = (bob.send(&group, "early").await, bob.send(&group, "late").await);
+    let hold = officer.start_job("legal_hold", json!({"name": "case", "user_ids": ["bob"]})).await;
+    officer.until_job(&hold, "active").await;
+    let backups = Backups::of(&mesh);
+    bob.unsend(&group, early).await;
+    backups.until_mirrored("delete").await;
+    let erasure = request(&admin, json!({"user_id": "ann"})).await;
+    bob.unsend(&group, late).await;
+    officer.delete(&hold).await;
+    until_state(&admin, &erasure, "hidden").await;
+
+    mesh.kill_9();
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    let skip = format!("--skip-decisions-since={}", erasure["requested_ms"]);
+    mesh.run_ok(&["backup", "restore", "--from", &backups.url(), &skip, "--tenant", "demo"]);
+    mesh.run_ok(&["backup", "create", "--to", &backups.url()]);
+    backups.restore(&mesh, "eu");
+    mesh.start();
+    assert_eq!(ann.message(&group, early).await["deleted"], true);
+    assert_eq!(ann.message(&group, late).await["body"], "late");
+    assert_eq!(officer.get(&hold).await["state"], "active");
+    assert_eq!(show(&admin, &erasure).await["state"], "cancelled");
+    let audited = format!(r#""skipped_since_ms":{}"#, erasure["requested_ms"]);
+    eventually("the audit entry", || async {
+        officer.get("/v1/audit").await.to_string().contains(&audited).then_some(())
+    })
+    .await;
+
+    // The void entry does not mask a new erasure of the same user.
+    mesh.run_ok(&["backup", "create", "--to", &backups.url()]);
+    request(&admin, json!({"user_id": "ann"})).await;
+    mesh.kill_9();
+    backups.restore(&mesh, "eu");
+    mesh.start();
+    assert_eq!(ann.code("GET", "/v1/inbox", Value::Null).await, "erased");
 }

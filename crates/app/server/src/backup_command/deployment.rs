@@ -52,7 +52,7 @@ impl Deployment {
     pub(super) async fn restore(
         &self,
         backups: &[Backup],
-        era: Option<u8>,
+        options: &backup::RestoreOptions,
     ) -> anyhow::Result<backup::Repeated> {
         let services = Services::read(self.config.services.file.as_deref())?;
         let founding = founding::of_backups(backups, &self.world)?;
@@ -86,7 +86,7 @@ impl Deployment {
             "the target is not empty: this backup was already restored to it"
         );
         self.record().save(Some(&founding)).await?;
-        Box::pin(backup::restore(&zones, era)).await
+        Box::pin(backup::restore(&zones, options)).await
     }
 
     fn record(&self) -> ClusterRecord<'_> {

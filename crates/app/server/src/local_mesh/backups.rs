@@ -201,7 +201,7 @@ pub(crate) async fn restore(
     dir: &Path,
     services: Services,
     backups: &[Backup],
-    era: Option<u8>,
+    options: &backup::RestoreOptions,
 ) -> anyhow::Result<backup::Repeated> {
     let mut backups: Vec<&Backup> = backups.iter().collect();
     backups.sort_by_key(|backup| backup.manifest().summary().created_ms);
@@ -242,7 +242,7 @@ pub(crate) async fn restore(
     for backup in backups {
         zones.push((target.zone(&backup.manifest().zone, Purpose::Restore).await?.0, backup));
     }
-    let repeated = Box::pin(backup::restore(&zones, era)).await?;
+    let repeated = Box::pin(backup::restore(&zones, options)).await?;
     target.store.close();
     for zone in &target.world.zones {
         if zones.iter().all(|(restored, _)| restored.zone.id != zone.id) {

@@ -1,16 +1,16 @@
 //! The ledger: a list of erasures in each region's object storage, which is never restored from a
-//! backup. `ledger/TENANT/ID.json` holds a request, and `ID.hidden` records its completion. Neither
-//! contains a user id.
+//! backup. `ledger/TENANT/ID.TIME.json` holds a request that took effect at that time, and
+//! `ID.TIME.hidden` records its completion. Neither contains a user id.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use service::{Call, Reply};
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId};
 
-use crate::archive::Archive;
 use crate::barrier::Blocked;
+use crate::decisions::{Area, Reopened, RestoreMarker};
 use crate::erasure_queue::{ErasureId, Request};
 use crate::ledger_mirror::{self, entries};
 use crate::{Shared, decisions};
@@ -18,6 +18,8 @@ use crate::{Shared, decisions};
 pub(super) const WRITE_OPERATION: &str = "erasure.write_ledger";
 
 pub(super) type Listing = BTreeMap<ErasureId, Milestone>;
+/// The latest milestone of each erasure, and its key.
+type Keys = BTreeMap<ErasureId, (Milestone, String)>;
 
 /// The progress of an erasure according to the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -27,6 +29,8 @@ pub(super) enum Milestone {
 }
 
 impl Milestone {
+    const ALL: [Self; 2] = [Self::Requested, Self::Hidden];
+
     fn extension(self) -> &'static str {
         match self {
             Self::Requested => ".json",
@@ -70,7 +74,7 @@ pub(super) async fn write_local(
 ) -> Result<(), Refusal> {
     let id = &request.erasure_id;
     shared.erasures.gate.add(tenant, id.subject());
-    let (archive, key) = (shared.ledgers.of(tenant).await?, key(tenant, id, milestone));
+    let (archive, key) = (shared.ledgers.of(tenant).await?, key(tenant, request, milestone));
     if archive.get(&key).await?.is_none() {
         archive.put(&key, to_json(request).into()).await?;
     }
@@ -79,32 +83,56 @@ pub(super) async fn write_local(
 
 /// Lists a tenant's erasures in this region's ledger.
 pub(super) async fn list(shared: &Shared, tenant: &TenantId) -> Result<Listing, Refusal> {
-    let keys = shared.ledgers.for_reading(tenant).await?.list(&entries(tenant)).await?;
+    let found = find(shared, tenant).await?;
+    Ok(found.into_iter().map(|(id, (milestone, _))| (id, milestone)).collect())
+}
+
+/// Reads the requests of some listed erasures.
+pub(super) async fn read(
+    shared: &Shared,
+    tenant: &TenantId,
+    wanted: &Listing,
+) -> Result<Vec<Request>, Refusal> {
+    let (ledger, mut requests) = (shared.ledgers.for_reading(tenant).await?, Vec::new());
+    let mut found = find(shared, tenant).await?;
+    found.retain(|id, _| wanted.contains_key(id));
+    for (_, key) in found.into_values() {
+        let bytes = ledger.get(&key).await?.unwrap_or_default();
+        let damaged =
+            |error| Refusal::new(ErrorCode::Internal, format!("{key} is damaged: {error}"));
+        requests.push(serde_json::from_slice::<Request>(&bytes).map_err(damaged)?);
+    }
+    Ok(requests)
+}
+
+/// Omits the entries that a restore has made void.
+async fn find(shared: &Shared, tenant: &TenantId) -> Result<Keys, Refusal> {
+    let mut keys = shared.ledgers.for_reading(tenant).await?.list(&entries(tenant)).await?;
+    if keys.is_empty() {
+        return Ok(Keys::new());
+    }
+    let markers = decisions::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;
+    let mut void = BTreeSet::new();
+    for Reopened(request) in markers.iter().flat_map(|marker| &marker.reopened) {
+        void.extend(Milestone::ALL.map(|milestone| key(tenant, request, milestone)));
+    }
+    keys.retain(|key| !void.contains(key));
     Ok(parse_keys(&keys))
 }
 
-pub(super) async fn read(
-    ledger: &Archive,
-    tenant: &TenantId,
-    id: &ErasureId,
-    milestone: Milestone,
-) -> Result<Request, Refusal> {
-    let key = key(tenant, id, milestone);
-    let bytes = ledger.get(&key).await?.unwrap_or_default();
-    serde_json::from_slice(&bytes)
-        .map_err(|error| Refusal::new(ErrorCode::Internal, format!("{key} is damaged: {error}")))
+fn key(tenant: &TenantId, request: &Request, milestone: Milestone) -> String {
+    let (id, effective_ms) = (&request.erasure_id, request.effective_ms());
+    format!("{}/{id}.{effective_ms}{}", entries(tenant), milestone.extension())
 }
 
-fn key(tenant: &TenantId, id: &ErasureId, milestone: Milestone) -> String {
-    format!("{}/{id}{}", entries(tenant), milestone.extension())
-}
-
-fn parse_keys(keys: &[String]) -> Listing {
-    let mut erasures = BTreeMap::new();
-    for milestone in [Milestone::Requested, Milestone::Hidden] {
-        let names = keys.iter().filter_map(|key| key.rsplit('/').next());
-        let ids = names.filter_map(|name| name.strip_suffix(milestone.extension())?.parse().ok());
-        erasures.extend(ids.map(|id: ErasureId| (id, milestone)));
+fn parse_keys(keys: &[String]) -> Keys {
+    let mut erasures = Keys::new();
+    for milestone in Milestone::ALL {
+        erasures.extend(keys.iter().filter_map(|key| {
+            let name = key.rsplit('/').next()?.strip_suffix(milestone.extension())?;
+            let id = name.rsplit_once('.')?.0.parse::<ErasureId>().ok()?;
+            Some((id, (milestone, key.clone())))
+        }));
     }
     erasures
 }
@@ -125,7 +153,13 @@ mod tests {
         let (world, tenant) = (World::default_world(), TenantId::new("demo").unwrap());
         let user = ErasureId::User(Subject::of(&tenant, &UserId::new("ann").unwrap()));
         let group = world.new_group_id(&tenant, RegionId(1), Durability::Region, [7; 16]);
-        let group = ErasureId::Conversation(group.unwrap());
+        let target = group.unwrap();
+        let [user, group] = [user, ErasureId::Conversation(target)].map(|erasure_id| Request {
+            erasure_id,
+            target,
+            requested_ms: 1,
+            delay_ms: 2,
+        });
         let keys = [
             key(&tenant, &user, Milestone::Hidden),
             key(&tenant, &user, Milestone::Requested),
@@ -133,7 +167,10 @@ mod tests {
             key(&tenant, &group, Milestone::Hidden) + "#1",
             "ledger/demo/notes.json".into(),
         ];
-        let expected = [(user, Milestone::Hidden), (group, Milestone::Requested)];
+        let expected = [
+            (user.erasure_id, (Milestone::Hidden, keys[0].clone())),
+            (group.erasure_id, (Milestone::Requested, keys[2].clone())),
+        ];
         assert_eq!(parse_keys(&keys), BTreeMap::from(expected));
     }
 }

@@ -123,7 +123,10 @@ fn tenants(shared: &Shared, only: Option<TenantId>) -> Vec<TenantId> {
 }
 
 /// Parses an RFC 3339 time, a Unix time or an age into Unix milliseconds.
-fn parse_time(text: &str, now_ms: u64) -> Result<u64, Refusal> {
+///
+/// # Errors
+/// `bad_request` for any other text.
+pub fn parse_time(text: &str, now_ms: u64) -> Result<u64, Refusal> {
     if let Ok(number) = text.parse::<u64>() {
         return Ok(if number < UNIX_MS_MIN { number * 1_000 } else { number });
     }
@@ -133,7 +136,7 @@ fn parse_time(text: &str, now_ms: u64) -> Result<u64, Refusal> {
     let age =
         text.parse::<Span>().and_then(|it| it.to_duration(SpanRelativeTo::days_are_24_hours()));
     let age = age.map(SignedDuration::unsigned_abs).map_err(|_| {
-        bad_request("--since: expected a time such as 2026-01-31T09:00:00Z, or an age such as 2h")
+        bad_request("expected a time such as 2026-01-31T09:00:00Z, or an age such as 2h")
     })?;
     Ok(now_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
 }

@@ -191,9 +191,7 @@ async fn requeue(shared: &Shared, tenant: &TenantId, entries: Listing) -> Result
     if entries.is_empty() {
         return Ok(());
     }
-    let archive = shared.ledgers.for_reading(tenant).await?;
-    for (id, milestone) in entries {
-        let request = ledger::read(&archive, tenant, &id, milestone).await?;
+    for request in Box::pin(ledger::read(shared, tenant, &entries)).await? {
         Queue::new(shared, tenant).add(Job::new(request)).await?;
     }
     Ok(())
