@@ -30,7 +30,7 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(6);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     pub ts_ms: u64,
-    /// The position of the change that a [`Decision::Conversation`] was derived from.
+    /// The position of the change that the decision was derived from, if any.
     pub position: Option<StreamPosition>,
     pub decision: Decision,
 }
@@ -58,6 +58,11 @@ pub enum Decision {
     },
     Retention {
         policy: Value,
+    },
+    /// The expiry of the messages before `first_seq`.
+    Expiry {
+        id: ConversationId,
+        first_seq: u64,
     },
     Suspension {
         user: Person,
@@ -143,6 +148,7 @@ impl Decision {
             Self::Hold { .. } => "holds",
             Self::Release { .. } => "releases",
             Self::Retention { .. } => "retention_policies",
+            Self::Expiry { .. } => "expiries",
             Self::Suspension { .. } => "suspensions",
             Self::Reinstatement { .. } => "reinstatements",
             Self::Revocation(Revocation::Bot(_)) => "bot_revocations",

@@ -185,7 +185,7 @@ impl Replay<'_> {
     }
 
     /// Applies the entries in order. Conversations are independent, so they proceed concurrently
-    /// from one hold to the next. Returns the numbers of the entries that were skipped.
+    /// from one hold or policy to the next. Returns the numbers of the skipped entries.
     async fn apply_all(&self, entries: &[Entry]) -> Result<Counts, Refusal> {
         let (&Self { shared, tenant }, mut skipped) = (self, Counts::new());
         if entries.is_empty() {
@@ -196,7 +196,9 @@ impl Replay<'_> {
         for run in entries.chunk_by(is_same_run) {
             let mut lanes = BTreeMap::<_, Vec<Entry>>::new();
             for entry in run {
-                let lane = if let Decision::Conversation { id, .. } = entry.decision {
+                let lane = if let Decision::Conversation { id, .. } | Decision::Expiry { id, .. } =
+                    entry.decision
+                {
                     Some(id)
                 } else {
                     None
@@ -263,7 +265,9 @@ fn without_skipped(entries: Vec<Entry>, markers: &[RestoreMarker]) -> Vec<Entry>
 }
 
 fn is_same_run(a: &Entry, b: &Entry) -> bool {
-    matches!(a.decision, Decision::Hold { .. }) == matches!(b.decision, Decision::Hold { .. })
+    let is_barrier =
+        |it: &Entry| matches!(it.decision, Decision::Hold { .. } | Decision::Retention { .. });
+    is_barrier(a) == is_barrier(b)
 }
 
 fn is_final(error: &Refusal) -> bool {

@@ -14,6 +14,7 @@ use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, UserId};
 
 use self::policy::Policy;
+pub(crate) use self::sweep::{Expiry, repeat_expiry};
 use crate::Shared;
 use crate::jobs::Job;
 

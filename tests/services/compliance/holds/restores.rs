@@ -1,7 +1,7 @@
 //! A restore repeats the decisions that followed its backup, even if every region was lost.
 
 use hearth_stories::erasure::{request, show, until_state};
-use hearth_stories::mesh::{assert_fails, small_world};
+use hearth_stories::mesh::{assert_fails, load_world, small_world};
 use hearth_stories::user::text;
 use tempfile::TempDir;
 
@@ -325,4 +325,28 @@ async fn skipped_decisions_stay_skipped_in_a_second_restore() {
     backups.restore(&mesh, "eu");
     mesh.start();
     assert_eq!(ann.code("GET", "/v1/inbox", Value::Null).await, "erased");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn expired_messages_stay_expired_although_the_policy_was_lengthened() {
+    let grace = "erasure_grace_s = 0\nretention_grace_s = 0\nsweep_s = 1";
+    let mut mesh = Mesh::in_world(&load_world("one-region").replace("erasure_grace_s = 0", grace));
+    let [ann, _, admin, _] = people(&mesh);
+    let (short, long) = (ann.group(&[]).await, ann.group(&[]).await);
+    ann.send(&short, "expired").await;
+    ann.send(&long, "kept").await;
+    let backups = Backups::of(&mesh);
+    admin.request_ok("PUT", "/v1/retention", json!({"conversations": {&short: 1}})).await;
+    backups.until_mirrored("expiry").await;
+    admin.request_ok("PUT", "/v1/retention", json!({"keep_s": null})).await;
+
+    mesh.kill_9();
+    assert_eq!(backups.restore(&mesh, "eu")["expiries"], 1);
+    mesh.start();
+    assert_eq!(
+        ann.get(&format!("/v1/conversations/{short}/messages")).await["messages"],
+        json!([])
+    );
+    assert_eq!(ann.message(&long, 1).await["body"], "kept");
 }

@@ -49,6 +49,8 @@ impl Consumer for Recorder {
         for change in &frame.changes {
             let (tenant, entries) = if let Some((tenant, entry)) = from_outbox(change) {
                 (tenant, vec![entry])
+            } else if let Some(decision) = without_author(change) {
+                (context.tenant_of(change).await?, vec![entry_of(change, decision)])
             } else if let Some(by) = decided_by(change) {
                 let tenant = context.tenant_of_chat(change.conversation).await?;
                 let entries = derive(&context.world, &tenant, by, change).unwrap_or_default();
@@ -83,6 +85,20 @@ impl Queue {
 fn from_outbox(change: &Change) -> Option<(TenantId, Entry)> {
     let stored = change.event.stored().filter(|stored| stored.table == OUTBOX_TABLE)?;
     Some((stored.tenant.clone(), serde_json::from_slice(stored.value.as_ref()?).ok()?))
+}
+
+fn entry_of(change: &Change, decision: Decision) -> Entry {
+    let position = Some(StreamPosition { epoch: change.epoch, ver: change.ver });
+    Entry { ts_ms: change.ts_ms, position, decision }
+}
+
+/// Returns the decision in a change that names no user.
+fn without_author(change: &Change) -> Option<Decision> {
+    let id = change.conversation;
+    if let Event::Expired(expired) = &change.event {
+        return Some(Decision::Expiry { id, first_seq: expired.first_seq });
+    }
+    None
 }
 
 /// Returns the author of a change that a restore must not undo.
@@ -148,10 +164,7 @@ fn derive(world: &World, tenant: &TenantId, by: &UserId, change: &Change) -> Opt
         }
     }
     let by = person(by)?;
-    let entry = |action| Entry {
-        ts_ms: change.ts_ms,
-        position: Some(StreamPosition { epoch: change.epoch, ver: change.ver }),
-        decision: Decision::Conversation { id: change.conversation, by: by.clone(), action },
-    };
+    let id = change.conversation;
+    let entry = |action| entry_of(change, Decision::Conversation { id, by: by.clone(), action });
     Some(actions.into_iter().map(entry).collect())
 }

@@ -37,6 +37,11 @@ impl Replay<'_> {
             Decision::Retention { policy } => {
                 Box::pin(retention::repeat(shared, tenant, policy, ts_ms)).await
             }
+            Decision::Expiry { id, first_seq } => {
+                let epoch = entry.position.unwrap_or_default().epoch;
+                let expiry = retention::Expiry { first_seq, epoch, ts_ms };
+                Box::pin(retention::repeat_expiry(shared, tenant, id, expiry)).await
+            }
             Decision::Suspension { user, until_ms } => self.suspend(&user, ts_ms, until_ms).await,
             Decision::Reinstatement { user } => match self.suspension_of(&user).await? {
                 Some(it) if it.ts_ms <= ts_ms => self.suspensions().lift(&it.user_id).await,

@@ -13,7 +13,7 @@ use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::change::Recorded;
 use wire::command::{Actor, Answer, MeshCommand, Query, Refusal};
-use wire::{ConversationId, Durability, ErrorCode, ShardId, TenantId, UserId};
+use wire::{ConversationId, Durability, Epoch, ErrorCode, ShardId, TenantId, UserId};
 
 use super::{Policy, Schedule};
 use crate::jobs::{self, Outcome};
@@ -55,7 +55,8 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     } else {
         zone_scan::conversations(&shared.context, tenancy.zone)
     };
-    let sweep = Sweep { shared, tenant, policy, unavailable: Mutex::default() };
+    let sweep =
+        Sweep { shared: &shared, tenant, policy, repeated: None, unavailable: Mutex::default() };
     let mut results = ids.map(|id| Box::pin(sweep.visit(id))).buffer_unordered(CONCURRENCY);
     let mut failure = None;
     while let Some(result) = results.next().await {
@@ -75,11 +76,38 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     Ok(Some(delay))
 }
 
-struct Sweep {
-    shared: Arc<Shared>,
+/// An expiry from the ledger, with the epoch and the time of its change.
+#[derive(Clone, Copy)]
+pub(crate) struct Expiry {
+    pub(crate) first_seq: u64,
+    pub(crate) epoch: Epoch,
+    pub(crate) ts_ms: u64,
+}
+
+/// Repeats an expiry after a restore, except where its policy is in a new grace period.
+pub(crate) async fn repeat_expiry(
+    shared: &Shared,
+    tenant: &TenantId,
+    id: ConversationId,
+    expiry: Expiry,
+) -> Result<(), Refusal> {
+    let policy = if super::grace_ms(shared, tenant)? == 0 {
+        // The expiry may have been committed just after a longer policy.
+        Policy { keep_s: Some(0), ..Policy::default() }
+    } else {
+        Schedule::load(shared, tenant).await?.in_force(unix_ms())
+    };
+    let (tenant, repeated) = (tenant.clone(), Some(expiry));
+    Sweep { shared, tenant, policy, repeated, unavailable: Mutex::default() }.visit(Ok(id)).await
+}
+
+struct Sweep<'a> {
+    shared: &'a Shared,
     tenant: TenantId,
     /// The policy that was in force at the start.
     policy: Policy,
+    /// Limits the sweep to the messages of an earlier expiry.
+    repeated: Option<Expiry>,
     /// The shards that have timed out. They are skipped, so that they cannot delay the others.
     unavailable: Mutex<HashSet<ShardId>>,
 }
@@ -95,7 +123,7 @@ struct Batch {
     is_full: bool,
 }
 
-impl Sweep {
+impl Sweep<'_> {
     async fn visit(&self, id: Result<ConversationId, Refusal>) -> Result<(), Refusal> {
         let (id, store) = (id?, &self.shared.context.store);
         if !id.kind.is_chat() || self.unavailable.lock().contains(&id.shard) {
@@ -144,7 +172,7 @@ impl Sweep {
             for change in page.map_err(unreadable)? {
                 // A row that has not arrived yet ends the batch too, because it may have files.
                 let message = change.event.message().filter(|it| it.seq == batch.end_seq);
-                let message = message.filter(|it| it.seq < floor || is_due(&self.policy, &change));
+                let message = message.filter(|it| it.seq < floor || self.covers(it.seq, &change));
                 let Some(message) = message else { return Ok(batch) };
                 let attachments = message.draft.attachments.iter();
                 batch.files.extend(attachments.map(|it| it.media_id.to_string()));
@@ -161,6 +189,14 @@ impl Sweep {
         }
     }
 
+    fn covers(&self, seq: u64, sent: &Recorded) -> bool {
+        let Some(Expiry { first_seq, epoch, ts_ms }) = self.repeated else {
+            return is_due(&self.policy, sent, unix_ms());
+        };
+        // A later era reuses the `seq` numbers.
+        seq < first_seq && sent.epoch <= epoch && is_due(&self.policy, sent, ts_ms)
+    }
+
     async fn expire(&self, id: ConversationId, batch: &Batch, floor: u64) -> Result<(), Refusal> {
         let Some(last) = &batch.last else { return Ok(()) };
         let Self { shared, tenant, .. } = self;
@@ -175,7 +211,8 @@ impl Sweep {
         if is_placing {
             return Err(postponed("a legal hold is being placed"));
         }
-        if batch.end_seq > floor && !is_due(&schedule.in_force(unix_ms()), last) {
+        let (now_ms, is_new) = (unix_ms(), batch.end_seq > floor && self.repeated.is_none());
+        if is_new && !is_due(&schedule.in_force(now_ms), last, now_ms) {
             return Err(postponed("the policy has changed"));
         }
         let entry = entries.first().filter(|entry| entry.seq() == Some(batch.end_seq - 1));
@@ -202,8 +239,8 @@ impl Sweep {
     }
 }
 
-fn is_due(policy: &Policy, sent: &Recorded) -> bool {
-    let age_ms = unix_ms().saturating_sub(sent.ts_ms);
+fn is_due(policy: &Policy, sent: &Recorded, now_ms: u64) -> bool {
+    let age_ms = now_ms.saturating_sub(sent.ts_ms);
     policy.period_of(sent.conversation).is_some_and(|keep_s| age_ms > keep_s * 1_000)
 }
 
