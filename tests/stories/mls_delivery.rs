@@ -336,3 +336,25 @@ async fn an_erased_user_is_in_no_handshake_or_key_package() {
     mesh.purge("global");
     markers::assert_absent(mesh.dir(), &[ERASED], "keptcontrol");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_repeats_the_deletion_of_a_device() {
+    let mut mesh = Mesh::for_load("one-region");
+    let [fay, hal] = ["fay", "hal"].map(|name| Device::new(&mesh, 0, name, "phone"));
+    hal.publish().await;
+    hal.put(json!({"key_packages": [], "last_resort": hal.key_package()})).await;
+    let (id, _) = fay.create(&["hal"]).await;
+    let backups = tempfile::tempdir().unwrap();
+    let url = backups.path().to_str().unwrap();
+    mesh.run_ok(&["backup", "create", "--to", url]);
+    hal.user.delete("/v1/devices/phone").await;
+    let spares = backups.path().join("eu/spares/ledger/decisions.z1");
+    eventually("the mirrored decision", || async { spares.exists().then_some(()) }).await;
+
+    mesh.stop();
+    std::fs::remove_dir_all(mesh.dir()).unwrap();
+    mesh.run_ok(&["backup", "restore", "--from", url]);
+    mesh.start();
+    assert_eq!(fay.events(&id, "mls.proposal").await[0]["user_id"], "hal");
+    assert!(fay.claim(&["hal"]).await.is_empty());
+}

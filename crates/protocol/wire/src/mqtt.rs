@@ -2,6 +2,9 @@
 
 /// The entry to which each connection writes its client ID, in order to end the previous one.
 pub const CLAIM_KEY: &str = "mqtt/claim";
+/// The entry to which an edge writes the ID of a device that its user has deleted, with its session.
+/// The compliance service reads it from the log, so that a restore repeats the whole deletion.
+pub const DELETED_DEVICE_KEY: &str = "mqtt/deleted-device";
 /// The common prefix of all [session keys](session_key).
 pub const SESSION_PREFIX: &str = "mqtt/session/";
 

@@ -11,8 +11,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shard_client::calls;
 use topology::World;
-use wire::change::{RestrictionKind, Role, StreamPosition};
+use wire::change::{
+    HistoryVisibility, JoinPolicy, PostPolicy, RestrictionKind, Role, StreamPosition,
+};
 use wire::command::Refusal;
+use wire::person::{PushPreview, ShowPresence};
 use wire::service::CallHead;
 use wire::{ConversationId, ErrorCode, InviteKey, Subject, TenantId, UserId};
 
@@ -77,6 +80,11 @@ pub enum Decision {
         user: Person,
         device: String,
     },
+    /// The deletion of a device's key packages, MLS leaves and MQTT session. `device` is a hash.
+    DeviceDeletion {
+        stream: ConversationId,
+        device: String,
+    },
     /// A change of a conversation or a user stream.
     Conversation {
         id: ConversationId,
@@ -102,6 +110,13 @@ pub enum Action {
         seq: u64,
         sent: StreamPosition,
     },
+    /// The new content is not recorded, so a restore can only remove the old one.
+    Edit {
+        seq: u64,
+        sent: StreamPosition,
+    },
+    SetForGroup(GroupSetting),
+    SetForUser(UserSetting),
     Remove {
         user: Person,
     },
@@ -121,6 +136,31 @@ pub enum Action {
     RevokeInvite {
         key: InviteKey,
     },
+}
+
+/// A change of a group that can be described without text.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GroupSetting {
+    NoTopic,
+    NoAvatar,
+    PostPolicy(PostPolicy),
+    JoinPolicy(JoinPolicy),
+    HistoryVisibility(HistoryVisibility),
+}
+
+/// A change of a profile that can be described without text.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UserSetting {
+    NoName,
+    NoAvatar,
+    NoStatus,
+    ReadReceipts(bool),
+    ShowLastSeen(bool),
+    PushPreview(PushPreview),
+    ShowPresence(ShowPresence),
+    EmailDigest(bool),
 }
 
 /// Names a user without their id, which a restored zone can read from the stream.
@@ -155,8 +195,11 @@ impl Decision {
             Self::Revocation(Revocation::Hook { .. }) => "hook_revocations",
             Self::Revocation(Revocation::Subscription { .. }) => "subscription_revocations",
             Self::DeviceRemoval { .. } => "device_removals",
+            Self::DeviceDeletion { .. } => "device_deletions",
             Self::Conversation { action, .. } => match action {
                 Action::Delete { .. } => "message_deletions",
+                Action::Edit { .. } => "edits",
+                Action::SetForGroup(_) | Action::SetForUser(_) => "settings",
                 Action::Remove { .. } => "removals",
                 Action::SetRole { .. } => "role_changes",
                 Action::Restrict { kind: Some(RestrictionKind::Ban), .. } => "bans",

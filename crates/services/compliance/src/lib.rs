@@ -126,6 +126,7 @@ const JOBS: &[Job] = &[
     audit::JOB,
     erasure::GRACE_JOB,
     erasure::JOB,
+    replay::JOB,
     retention::JOB,
     holds::JOB,
     takeout::JOB,

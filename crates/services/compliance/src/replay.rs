@@ -3,6 +3,8 @@
 //! Every step is idempotent, so an interrupted replay starts from the beginning.
 
 mod conversations;
+mod deferred;
+mod devices;
 mod steps;
 
 use std::collections::BTreeMap;
@@ -21,6 +23,7 @@ use tokio::time::{sleep, timeout};
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId};
 
+pub(crate) use self::deferred::JOB;
 use crate::barrier::Blocked;
 use crate::decisions::{self, Area, Counts, OVERLAP_MS, Reopened, RestoreMarker};
 use crate::erasure::{self, Grace};

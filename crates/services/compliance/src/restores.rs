@@ -2,18 +2,25 @@
 //! restored store may lack the hold, cancellation or policy that forbids their work.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use wire::TenantId;
+use wire::change::{Change, Event, UserEvent};
 use wire::command::Refusal;
+use wire::{ConversationId, ConversationKind, Era, TenantId};
 
-use crate::Shared;
+use crate::{Shared, jobs};
 
 pub(crate) const TABLE: &str = "restore";
 pub(crate) const KEY: &str = "progress";
+/// Holds the decisions about users whom the restored store does not know yet, as `STREAM/TOPIC`.
+pub(crate) const DEFERRED_TABLE: &str = "restore-deferred";
+/// The prefix of the keys in that table that list the streams whose users have appeared.
+pub(crate) const DUE_PREFIX: &str = "due/";
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -67,4 +74,40 @@ pub(crate) async fn replayed(shared: &Shared, tenant: &TenantId) -> Result<(), R
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
+}
+
+/// If a change may be the first trace of a user in a restored zone, returns a conversation that
+/// names their tenant.
+pub(crate) fn arrival(change: &Change) -> Option<ConversationId> {
+    if change.conversation.kind != ConversationKind::User || Era::of(change.epoch) == Era(0) {
+        return None;
+    }
+    if let Event::User(UserEvent::Joined(joined)) = &change.event {
+        return (change.ver == 1).then_some(joined.conversation);
+    }
+    matches!(change.event, Event::Created(_)).then_some(change.conversation)
+}
+
+/// Marks a user's deferred decisions as due. `known` is the result of [`arrival`].
+pub(crate) async fn on_arrival(
+    shared: Arc<Shared>,
+    stream: ConversationId,
+    known: ConversationId,
+) -> Result<(), Refusal> {
+    let tenant = shared.context.tenant_of_chat(known).await?;
+    jobs::retry(&shared, DEFERRED_TABLE, &tenant, || mark_due(&shared, &tenant, stream)).await;
+    Ok(())
+}
+
+#[boxed_async]
+pub(crate) async fn mark_due(
+    shared: &Shared,
+    tenant: &TenantId,
+    stream: ConversationId,
+) -> Result<(), Refusal> {
+    let table = shared.context.table(tenant, DEFERRED_TABLE);
+    if table.page::<IgnoredAny>(&format!("{stream}/"), None, 1).await?.is_empty() {
+        return Ok(());
+    }
+    table.put(&format!("{DUE_PREFIX}{stream}"), &stream).await
 }

@@ -165,6 +165,7 @@ async fn a_restore_repeats_suspensions_bans_blocks_and_revocations() {
     }
     backups.until_mirrored("revoke_invite").await;
     backups.until_mirrored("block").await;
+    backups.until_mirrored("device_deletion").await;
     markers::assert_absent(&mesh.dir().join(EU).join("ledger"), &["zq-"], "suspension");
 
     for _ in 0..2 {
@@ -192,7 +193,7 @@ async fn a_restore_repeats_suspensions_bans_blocks_and_revocations() {
             "erasures": 0, "holds": 0, "suspensions": 2, "reinstatements": 1, "bans": 1, "mutes": 1,
             "removals": 1, "role_changes": 1, "blocks": 1, "invite_revocations": 1,
             "hook_revocations": 1, "bot_revocations": 1, "subscription_revocations": 1,
-            "device_removals": 1,
+            "device_removals": 1, "device_deletions": 1,
         });
         assert_eq!(repeated, counts);
     }
@@ -349,4 +350,45 @@ async fn expired_messages_stay_expired_although_the_policy_was_lengthened() {
         json!([])
     );
     assert_eq!(ann.message(&long, 1).await["body"], "kept");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_repeats_edits_settings_and_the_bans_and_blocks_of_unknown_users() {
+    let mut mesh = Mesh::for_load("one-region");
+    let [ann, troll, new] =
+        ["zq-ann", "zq-troll", "zq-new"].map(|it| User::new(&mesh, EU, "demo", it));
+    let group = ann.group(&[]).await;
+    let (link, seq) = (ann.invite(&group).await, ann.send(&group, "zq-secret").await);
+    let backups = Backups::of(&mesh);
+    ann.edit(&group, seq, "zq-harmless").await;
+    let settings = format!("/v1/groups/{group}");
+    ann.request_ok("PATCH", &settings, json!({"history_visibility": "joined"})).await;
+    ann.request_ok("PUT", &format!("{settings}/bans/zq-troll"), json!({"kind": "ban"})).await;
+    ann.show_presence("nobody").await;
+    new.request_ok("PUT", "/v1/blocks/zq-troll", Value::Null).await;
+    for text in ["restrict", "nobody", "block"] {
+        backups.until_mirrored(text).await;
+    }
+    markers::assert_absent(&mesh.dir().join(EU).join("ledger"), &["zq-"], "edit");
+
+    mesh.kill_9();
+    let counts =
+        json!({"erasures": 0, "holds": 0, "edits": 1, "settings": 2, "bans": 1, "blocks": 1});
+    assert_eq!(backups.restore(&mesh, "eu"), counts);
+    mesh.start();
+    assert!(text(&ann.message(&group, seq).await["body"]).contains("lost in a restore"));
+    let changes = ann.get(&format!("/v1/conversations/{group}/changes?after_ver=0")).await;
+    assert!(!changes.to_string().contains("zq-secret"), "{changes}");
+    assert_eq!(ann.get("/v1/users/me").await["settings"]["show_presence"], "nobody");
+    new.join(&link).await;
+    assert_eq!(
+        new.get(&format!("/v1/conversations/{group}/messages")).await["messages"],
+        json!([])
+    );
+    troll.join(&link).await;
+    eventually("the ban and the block", || async {
+        let is_blocked = new.get("/v1/blocks").await["user_ids"] == json!(["zq-troll"]);
+        (is_blocked && troll.join(&link).await == "forbidden").then_some(())
+    })
+    .await;
 }

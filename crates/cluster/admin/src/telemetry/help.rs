@@ -49,7 +49,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_commit_changes", Histogram, Core, &[], "Changes per committed log frame"),
     ("hearth_commit_seconds", Histogram, Core, &[], "Time from appending a frame to its acknowledgement"),
     ("hearth_commits_total", Counter, Core, &[], "Frames committed to shard logs"),
-    ("hearth_compliance_job_failures_total", Counter, Core, &[("job", Fixed(&["audit", "decisions", "erasure-grace", "erasure-ledger", "erasure-queue", "legal-holds", "restore", "retention", "takeouts"]))], "Runs of a compliance job that failed and will be retried, by job"),
+    ("hearth_compliance_job_failures_total", Counter, Core, &[("job", Fixed(&["audit", "decisions", "erasure-grace", "erasure-ledger", "erasure-queue", "legal-holds", "restore", "restore-deferred", "retention", "takeouts"]))], "Runs of a compliance job that failed and will be retried, by job"),
     ("hearth_config_rejected", Gauge, All, &[], "Groups of watched files whose current content is rejected"),
     ("hearth_config_reloads_total", Counter, All, &[("outcome", Fixed(&["applied", "rejected"]))], "Reloads of configuration files and certificates"),
     ("hearth_consumer_failures_total", Counter, Core, &[("consumer", Fixed(CONSUMERS))], "Consumer failures; the consumer resumes from its cursor"),

@@ -6,14 +6,18 @@ use std::sync::Arc;
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
+use futures_util::TryFutureExt as _;
+use futures_util::future::{try_join, try_join_all};
 use parking_lot::Mutex;
 use service::decisions::{Action, Decision, Entry, OUTBOX_TABLE, Person};
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use topology::World;
-use wire::change::{Change, Event, Restriction, StreamPosition};
+use wire::change::{Change, Event, Restriction, StreamPosition, UserEvent};
+use wire::mqtt::DELETED_DEVICE_KEY;
 use wire::{ConversationKind, TenantId, UserId};
 
-use crate::{Shared, jobs};
+use super::{device_hash, settings};
+use crate::{Shared, jobs, restores};
 
 /// The consumer stops reading the log while this many entries are waiting to be written.
 const PENDING_MAX: usize = 1_024;
@@ -46,7 +50,15 @@ impl Consumer for Recorder {
         _: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
         let (queue, context, mut has_entries) = (&self.0, &self.0.shared.context, false);
+        let mut arrivals = Vec::new();
         for change in &frame.changes {
+            if let Some(known) = restores::arrival(change) {
+                arrivals.push(restores::on_arrival(
+                    queue.shared.clone(),
+                    change.conversation,
+                    known,
+                ));
+            }
             let (tenant, entries) = if let Some((tenant, entry)) = from_outbox(change) {
                 (tenant, vec![entry])
             } else if let Some(decision) = without_author(change) {
@@ -61,11 +73,12 @@ impl Consumer for Recorder {
             queue.pending.lock().entry(tenant).or_default().extend(entries);
             has_entries = true;
         }
-        if !has_entries {
+        if !has_entries && arrivals.is_empty() {
             return Ok(Done::Now);
         }
         let waiting: usize = queue.pending.lock().values().map(Vec::len).sum();
-        let flush = Box::pin(queue.clone().flush());
+        let flush = try_join(queue.clone().flush(), try_join_all(arrivals).err_into());
+        let flush = Box::pin(flush.map_ok(drop));
         if waiting < PENDING_MAX { Ok(Done::When(flush)) } else { flush.await.map(|()| Done::Now) }
     }
 }
@@ -98,13 +111,21 @@ fn without_author(change: &Change) -> Option<Decision> {
     if let Event::Expired(expired) = &change.event {
         return Some(Decision::Expiry { id, first_seq: expired.first_seq });
     }
-    None
+    let stored = change.event.stored().filter(|it| it.key == DELETED_DEVICE_KEY)?;
+    let device = device_hash(id, stored.value.as_deref()?);
+    Some(Decision::DeviceDeletion { stream: id, device })
 }
 
 /// Returns the author of a change that a restore must not undo.
 fn decided_by(change: &Change) -> Option<&UserId> {
     let by = match &change.event {
-        Event::Revised(it) => it.message.revision.as_ref().filter(|it| it.deleted).map(|it| &it.by),
+        Event::Revised(it) => it.message.revision.as_ref().map(|it| &it.by),
+        Event::SettingsChanged(it) => {
+            it.settings.iter().find_map(settings::of_group).map(|_| &it.by)
+        }
+        Event::User(UserEvent::ProfileChanged(it)) => {
+            (!settings::of_user(&it.requested).is_empty()).then_some(&it.by)
+        }
         Event::MembersChanged(it) => {
             let only_adds =
                 it.removed.is_empty() && it.roles.is_empty() && it.restriction.is_none();
@@ -119,7 +140,6 @@ fn decided_by(change: &Change) -> Option<&UserId> {
         | Event::MovedOut(_)
         | Event::MovedIn(_)
         | Event::Reacted(_)
-        | Event::SettingsChanged(_)
         | Event::Pinned(_)
         | Event::Scrubbed(_)
         | Event::Closed(_)
@@ -139,7 +159,18 @@ fn derive(world: &World, tenant: &TenantId, by: &UserId, change: &Change) -> Opt
     let mut actions = Vec::new();
     if let Event::Revised(revised) = &change.event {
         let sent = StreamPosition { epoch: revised.sent_epoch, ver: revised.sent_ver };
-        actions.push(Action::Delete { seq: revised.message.seq, sent });
+        let (seq, is_deleted) = (revised.message.seq, revised.message.is_deleted());
+        actions.push(if is_deleted {
+            Action::Delete { seq, sent }
+        } else {
+            Action::Edit { seq, sent }
+        });
+    } else if let Event::SettingsChanged(changed) = &change.event {
+        actions.extend(
+            changed.settings.iter().filter_map(settings::of_group).map(Action::SetForGroup),
+        );
+    } else if let Event::User(UserEvent::ProfileChanged(changed)) = &change.event {
+        actions.extend(settings::of_user(&changed.requested).into_iter().map(Action::SetForUser));
     } else if let Event::InvitesChanged(changed) = &change.event {
         let revoked = changed.invites.iter().filter(|invite| invite.revoked);
         actions.extend(revoked.map(|invite| Action::RevokeInvite { key: invite.key }));

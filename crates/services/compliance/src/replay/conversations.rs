@@ -1,36 +1,46 @@
 //! Repeats a change of a conversation with an ordinary command to its owner.
 
 use boxed_async::boxed_async;
-use service::decisions::{Action, Person};
+use service::decisions::{Action, Decision, Entry, Person};
 use tasks::clock::unix_ms;
 use wire::change::{Change, RestrictionKind, Role, StreamPosition};
-use wire::command::{Answer, MeshCommand, Query, Refusal, UserCommand};
+use wire::command::{Amendment, Answer, Draft, MeshCommand, Query, Refusal, UserCommand};
 use wire::{ClientMsgId, ConversationId, ErrorCode, UserId};
 
 use super::{Replay, is_final};
 use crate::archive::found;
+use crate::decisions::settings;
+
+const LOST_EDIT: &str = "[This message was edited. Its new text was lost in a restore.]";
 
 #[boxed_async]
 impl Replay<'_> {
-    pub(super) async fn change_conversation(
+    /// Returns whether the backup contains the change that an entry was derived from.
+    pub(super) async fn is_in_history(&self, entry: &Entry) -> Result<bool, Refusal> {
+        let (Decision::Conversation { id, .. } | Decision::DeviceDeletion { stream: id, .. }) =
+            entry.decision
+        else {
+            return Ok(false);
+        };
+        let Some(position) = entry.position else { return Ok(false) };
+        Ok(self.change_at(id, position).await?.is_some())
+    }
+
+    pub(super) async fn act(
         &self,
         id: ConversationId,
-        position: Option<StreamPosition>,
         by: &Person,
         action: Action,
     ) -> Result<(), Refusal> {
-        if let Some(position) = position
-            && self.change_at(id, position).await?.is_some()
-        {
-            return Ok(());
-        }
-        // A conversation, message or invite that the backup lacks needs no change.
-        found(self.act(id, by, action).await).map(drop)
-    }
-
-    async fn act(&self, id: ConversationId, by: &Person, action: Action) -> Result<(), Refusal> {
         match action {
             Action::Delete { seq, sent } => self.delete(id, by, seq, sent).await,
+            Action::Edit { seq, sent } => self.withdraw_text(id, by, seq, sent).await,
+            Action::SetForGroup(setting) => {
+                self.administer(id, by, settings::group_command(setting)).await
+            }
+            Action::SetForUser(setting) => {
+                self.send(id, self.require(by).await?, settings::user_command(setting)).await
+            }
             Action::Remove { user } => self.remove(id, by, &user).await,
             Action::SetRole { user, role } => {
                 let Some(user) = self.resolve(&user).await? else { return Ok(()) };
@@ -62,6 +72,28 @@ impl Replay<'_> {
         }
     }
 
+    /// Removes a text that its author has replaced, because it may have been a secret. The message
+    /// is deleted if it is encrypted or can no longer be edited.
+    async fn withdraw_text(
+        &self,
+        id: ConversationId,
+        by: &Person,
+        seq: u64,
+        sent: StreamPosition,
+    ) -> Result<(), Refusal> {
+        let change = self.change_at(id, sent).await?;
+        let Some(message) = change.as_ref().and_then(|it| it.event.message()) else {
+            return Ok(());
+        };
+        let client_msg_id = request_id();
+        let amendment = Amendment::Edit(Draft::text(client_msg_id.clone(), LOST_EDIT).into());
+        let command = UserCommand::Amend { client_msg_id, seq, amendment };
+        match self.send(id, message.sender.clone(), command).await {
+            Err(error) if is_final(&error) => self.delete(id, by, seq, sent).await,
+            outcome => outcome,
+        }
+    }
+
     async fn delete(
         &self,
         id: ConversationId,
@@ -76,9 +108,7 @@ impl Replay<'_> {
         }
         let by = if self.is_erased(by).await? { None } else { self.resolve(by).await? };
         let actor = self.actor(by.unwrap_or_else(UserId::erased));
-        let client_msg_id = format!("restore-{:016x}", rand::random::<u64>());
-        let client_msg_id = ClientMsgId::new(client_msg_id).expect("a short ASCII id is valid");
-        let command = MeshCommand::Remove { client_msg_id, seq };
+        let command = MeshCommand::Remove { client_msg_id: request_id(), seq };
         self.shared.context.command(id, actor, command).await.map(drop)
     }
 
@@ -131,7 +161,7 @@ impl Replay<'_> {
         }
     }
 
-    async fn send(
+    pub(super) async fn send(
         &self,
         id: ConversationId,
         by: UserId,
@@ -164,6 +194,11 @@ impl Replay<'_> {
     }
 }
 
-fn incomplete() -> Refusal {
+fn request_id() -> ClientMsgId {
+    let id = format!("restore-{:016x}", rand::random::<u64>());
+    ClientMsgId::new(id).expect("a short ASCII id is valid")
+}
+
+pub(super) fn incomplete() -> Refusal {
     Refusal::new(ErrorCode::HomeUnavailable, "the conversation cannot be read yet")
 }

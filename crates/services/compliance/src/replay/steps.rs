@@ -20,6 +20,9 @@ const SUSPENSION_REASON: &str = "the reason was lost in a restore from a backup"
 impl Replay<'_> {
     pub(super) async fn apply(&self, entry: &Entry) -> Result<(), Refusal> {
         let (&Self { shared, tenant }, ts_ms) = (self, entry.ts_ms);
+        if self.is_in_history(entry).await? || self.defer(entry).await? {
+            return Ok(());
+        }
         match entry.decision.clone() {
             Decision::Erasure { erasure_id, target, delay_ms } => {
                 let erasure_id = erasure_id.parse()?;
@@ -52,8 +55,12 @@ impl Replay<'_> {
                 Some(user) => self.delegate("push", Some(self.actor(user)), entry).await,
                 None => Ok(()),
             },
+            Decision::DeviceDeletion { stream, device } => {
+                self.delete_device(stream, &device).await
+            }
+            // A conversation, message or invite that the backup lacks needs no change.
             Decision::Conversation { id, by, action } => {
-                self.change_conversation(id, entry.position, &by, action).await
+                found(self.act(id, &by, action).await).map(drop)
             }
         }
     }

@@ -1,0 +1,56 @@
+//! Converts settings to and from their form in the ledger, which has no text.
+
+use service::decisions::{GroupSetting, UserSetting};
+use wire::change::Setting;
+use wire::command::UserCommand;
+use wire::person::ProfileChange;
+
+pub(super) fn of_group(setting: &Setting) -> Option<GroupSetting> {
+    match setting {
+        Setting::Topic(text) => text.is_empty().then_some(GroupSetting::NoTopic),
+        Setting::AvatarMediaId(id) => id.is_empty().then_some(GroupSetting::NoAvatar),
+        Setting::PostPolicy(it) => Some(GroupSetting::PostPolicy(*it)),
+        Setting::JoinPolicy(it) => Some(GroupSetting::JoinPolicy(*it)),
+        Setting::HistoryVisibility(it) => Some(GroupSetting::HistoryVisibility(*it)),
+        Setting::Name(_) | Setting::Unknown(_) => None,
+    }
+}
+
+pub(super) fn of_user(change: &ProfileChange) -> Vec<UserSetting> {
+    let all = [
+        (change.display_name.as_deref() == Some("")).then_some(UserSetting::NoName),
+        (change.avatar_media_id.as_deref() == Some("")).then_some(UserSetting::NoAvatar),
+        (change.status_text.as_deref() == Some("")).then_some(UserSetting::NoStatus),
+        change.read_receipts.map(UserSetting::ReadReceipts),
+        change.show_last_seen.map(UserSetting::ShowLastSeen),
+        change.push_preview.map(UserSetting::PushPreview),
+        change.show_presence.map(UserSetting::ShowPresence),
+        change.email_digest.map(UserSetting::EmailDigest),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+pub(crate) fn group_command(setting: GroupSetting) -> UserCommand {
+    UserCommand::ChangeSettings(vec![match setting {
+        GroupSetting::NoTopic => Setting::Topic("".into()),
+        GroupSetting::NoAvatar => Setting::AvatarMediaId("".into()),
+        GroupSetting::PostPolicy(it) => Setting::PostPolicy(it),
+        GroupSetting::JoinPolicy(it) => Setting::JoinPolicy(it),
+        GroupSetting::HistoryVisibility(it) => Setting::HistoryVisibility(it),
+    }])
+}
+
+pub(crate) fn user_command(setting: UserSetting) -> UserCommand {
+    let mut change = ProfileChange::default();
+    match setting {
+        UserSetting::NoName => change.display_name = Some("".into()),
+        UserSetting::NoAvatar => change.avatar_media_id = Some("".into()),
+        UserSetting::NoStatus => change.status_text = Some("".into()),
+        UserSetting::ReadReceipts(it) => change.read_receipts = Some(it),
+        UserSetting::ShowLastSeen(it) => change.show_last_seen = Some(it),
+        UserSetting::PushPreview(it) => change.push_preview = Some(it),
+        UserSetting::ShowPresence(it) => change.show_presence = Some(it),
+        UserSetting::EmailDigest(it) => change.email_digest = Some(it),
+    }
+    UserCommand::ChangeProfile(change)
+}
