@@ -358,7 +358,7 @@ fn check_mesh_command(
         }
         MeshCommand::Close => {
             check_tenant_zone(world, shard, actor)?;
-            id.kind.has_roles() || id.kind == ConversationKind::User
+            world.zone_table_id(shard.zone) != Some(*id)
         }
         // This changes nothing that a reader can see, so it needs no tenant.
         MeshCommand::Scrub { target: ScrubTarget::Superseded { .. }, .. } => true,

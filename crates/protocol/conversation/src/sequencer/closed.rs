@@ -9,7 +9,7 @@ use crate::moving::DecisionContext;
 use crate::people::Person;
 
 impl Conversation {
-    /// Returns whether this is an erased user's stream, or an erased group or channel.
+    /// Returns whether this conversation was erased, by itself or with its user or tenant.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.is_closed
@@ -46,8 +46,8 @@ impl Conversation {
         if self.is_closed {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
-        let is_group = self.id.kind.has_roles() && self.facts.is_some();
-        if !is_group && self.id.kind != ConversationKind::User {
+        // The other kinds have derived ids, and can hold data without having been created.
+        if self.id.kind.has_roles() && self.facts.is_none() {
             return Err(not_found());
         }
         Ok(self.commit(context, Event::Closed(Closed { tenant: actor.tenant.clone() })))
@@ -65,15 +65,18 @@ impl Conversation {
             MeshCommand::Close | MeshCommand::Scrub { .. } | MeshCommand::AcceptTransfer { .. } => {
                 None
             }
+            // An error would stall a log consumer, which also serves the other tenants.
+            MeshCommand::Write(_) if self.id.kind == ConversationKind::Registry => ignored,
             // Services delete the user's entries after the stream is closed.
             MeshCommand::Write(write) if write.value.is_none() => {
                 ignored.filter(|_| self.entry_since(&write.key).is_none())
             }
-            MeshCommand::NoteLeft { .. } | MeshCommand::NoteActive { .. } => ignored,
+            MeshCommand::NoteLeft { .. }
+            | MeshCommand::NoteActive { .. }
+            | MeshCommand::NoteBlocked { .. }
+            | MeshCommand::NoteListed { .. } => ignored,
             // The sender of a rejected `NoteJoined` has the user removed from that conversation.
             MeshCommand::NoteJoined { .. }
-            | MeshCommand::NoteBlocked { .. }
-            | MeshCommand::NoteListed { .. }
             | MeshCommand::Write(_)
             | MeshCommand::Post(_)
             | MeshCommand::Remove { .. }
