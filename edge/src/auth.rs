@@ -89,6 +89,18 @@ impl Auth {
         suspension_poll::check(self, tenant, user).await
     }
 
+    /// Returns whether an account may still place holds and read evidence although its tenant is
+    /// erased or awaits its erasure.
+    pub(crate) async fn is_officer(self: &Arc<Self>, claims: &Claims) -> bool {
+        let Actor { tenant, user, .. } = &actor_of(claims);
+        let has_role = claims.roles.iter().any(|it| it == "compliance" || it == "tenant_admin");
+        has_role
+            && !user.is_bot()
+            && self.erased.is_loaded(tenant)
+            && !self.erased.rejects_user(tenant, user)
+            && suspension_poll::check(self, tenant, user).await.is_ok()
+    }
+
     /// Reports the token's roles to the service that acts on them while the user is away.
     pub(crate) fn report_roles(&self, claims: &Claims) {
         self.roles.observe(&self.env, claims);

@@ -11,3 +11,4 @@ mod purge;
 mod residency;
 mod retention;
 mod services;
+mod tenant;

@@ -9,7 +9,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-use wire::RegionId;
+use wire::{RegionId, TenantId};
 
 use crate::world::{Region, RegionState, Tenant, World, Zone};
 
@@ -41,6 +41,8 @@ pub struct Founding {
     /// Increases with every change, so that an outdated copy can be recognised.
     pub revision: u64,
     sections: Sections,
+    /// The zone of each tenant whose erasure is purged. Only these tenants may leave the world.
+    erased: BTreeMap<String, String>,
 }
 
 /// The recorded keys of each section of the world file, by its kind and name.
@@ -94,18 +96,67 @@ impl Founding {
                 if let Some(new_keys) = new.get(name).or_else(replacement) {
                     let changes = changes(keys, new_keys);
                     differences.extend(changes.map(|change| format!("{kind} {name}: {change}")));
-                } else if *kind != Kind::Issuer {
+                } else if !self.may_remove(*kind, name) {
                     let added: Vec<_> = new.keys().filter(|it| !stored.contains_key(*it)).collect();
                     let new =
                         if added.is_empty() { "missing".into() } else { format!("{added:?}") };
+                    let hint = removal_hint(*kind, name);
                     differences.push(format!(
-                        "{kind} {name}: `name` was {name:?} and is now {new} (a {kind} cannot be \
-                         renamed or removed, so put it back)"
+                        "{kind} {name}: `name` was {name:?} and is now {new} ({hint})"
                     ));
                 }
             }
         }
+        for (name, zone) in &self.erased {
+            let new = new[&Kind::Tenant].get(name).map(|keys| &keys["zone"]);
+            if let Some(new) = new.filter(|new| **new != Value::exactly(zone)) {
+                differences.push(format!(
+                    "tenant {name}: `zone` was {zone:?} and is now {new} (the name of an erased \
+                     tenant cannot be used again)"
+                ));
+            }
+        }
         if differences.is_empty() { Ok(()) } else { Err(FoundingMismatch(differences)) }
+    }
+
+    fn may_remove(&self, kind: Kind, name: &str) -> bool {
+        match kind {
+            Kind::Region | Kind::Zone => false,
+            Kind::Tenant => self.erased.contains_key(name),
+            Kind::Issuer => true,
+        }
+    }
+
+    /// Allows the removal of a tenant whose erasure is purged.
+    pub fn mark_erased(&mut self, world: &World, tenant: &TenantId) {
+        let Some(zone) = world.zone_of(tenant) else { return };
+        let is_new = self.erased.insert(tenant.to_string(), zone.name.clone()).is_none();
+        self.revision += u64::from(is_new);
+    }
+
+    /// Allows the same removals of tenants as another record.
+    pub fn adopt_erasures(&mut self, other: &Self) {
+        self.erased.clone_from(&other.erased);
+    }
+
+    /// Returns the tenants that may have data in a zone.
+    #[must_use]
+    pub fn unerased_tenants(&self, zone: &str) -> Vec<&str> {
+        let (all, zone) = (self.sections.get(&Kind::Tenant), Value::exactly(zone));
+        let in_zone = all.into_iter().flatten().filter(|(_, keys)| keys.get("zone") == Some(&zone));
+        let names = in_zone.map(|(name, _)| name.as_str());
+        names.filter(|name| !self.erased.contains_key(*name)).collect()
+    }
+
+    /// Requires the tenants again whose data returns with an older backup of a zone.
+    pub fn restore_tenants(&mut self, backup: &Self, zone: &str) {
+        for name in backup.unerased_tenants(zone) {
+            if self.erased.remove(name).is_some() {
+                let keys = backup.sections[&Kind::Tenant][name].clone();
+                self.sections.entry(Kind::Tenant).or_default().insert(name.to_owned(), keys);
+                self.revision += 1;
+            }
+        }
     }
 
     /// Returns the record with the additions of a world that has passed [`Founding::check`].
@@ -117,7 +168,7 @@ impl Founding {
         let joining = world.regions.iter().find(|region| region.state == RegionState::Joining);
         let sections = sections(world, joining.filter(is_new).map(|region| region.id));
         let revision = self.revision + u64::from(sections != self.sections);
-        Self { mesh_id: self.mesh_id, revision, sections }
+        Self { mesh_id: self.mesh_id, revision, sections, erased: self.erased.clone() }
     }
 
     /// Returns the record without the tenants whose data the region may not store.
@@ -127,6 +178,7 @@ impl Founding {
         tenants.retain(|tenant| world.zones_of(region).any(|zone| zone.id == tenant.zone));
         let mut copy = self.clone();
         copy.sections.extend(tenant_sections(world, &tenants));
+        copy.erased.retain(|_, name| world.zones_of(region).any(|zone| zone.name == *name));
         copy
     }
 
@@ -159,6 +211,16 @@ fn changes(stored: &Keys, new: &Keys) -> impl Iterator<Item = String> {
         let new = new.map_or_else(|| "not".to_owned(), ToString::to_string);
         Some(format!("`{key}` was {stored} and is now {new} ({})", hint(key, stored)))
     })
+}
+
+fn removal_hint(kind: Kind, name: &str) -> String {
+    if kind != Kind::Tenant {
+        return format!("a {kind} cannot be renamed or removed, so put it back");
+    }
+    format!(
+        "a tenant cannot be renamed, and can be removed only once its erasure is purged, so put it \
+         back; to destroy its data, run `hearth admin tenant erase {name}` and `hearth admin purge`"
+    )
 }
 
 fn hint(key: &str, stored: &Value) -> String {
@@ -296,6 +358,25 @@ mod tests {
         assert_eq!((record.mesh_id, record.revision), (MeshId(7), 2));
         let error = record.check(&first).unwrap_err().to_string();
         assert!(error.contains("zone global: `shards` was 8 and is now 4"), "{error}");
+    }
+
+    #[test]
+    fn a_tenant_can_be_removed_only_while_no_data_of_it_exists() {
+        let (world, mut without) = (World::default_world(), World::default_world());
+        let (tenant, mut record) = (without.tenants.remove(1).id, founded());
+        let error = record.check(&without).unwrap_err().to_string();
+        assert!(error.contains("hearth admin tenant erase demo-eu"), "{error}");
+        record.mark_erased(&world, &tenant);
+        assert_eq!(record.check(&without), Ok(()));
+
+        let (mut record, mut moved) = (record.extended(&without), world.clone());
+        assert_eq!(record.check(&world), Ok(()), "a node may restart during the roll-out");
+        moved.tenants[1].zone = world.zones[0].id;
+        assert!(record.check(&moved).is_err());
+        record.restore_tenants(&founded(), "global");
+        assert_eq!(record.check(&without), Ok(()));
+        record.restore_tenants(&founded(), "eu");
+        assert!(record.check(&without).is_err());
     }
 
     #[test]

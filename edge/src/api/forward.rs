@@ -24,7 +24,9 @@ use crate::admission::pacing::RequestWeight;
 use crate::admission::requests::RequestPermits;
 use crate::auth::actor_of;
 use crate::extract;
-use crate::extract::authenticate::{AdmitsErased, authenticate, mark_authenticated};
+use crate::extract::authenticate::{
+    AdmitsErased, AdmitsOfficers, authenticate, mark_authenticated,
+};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -49,6 +51,7 @@ pub(super) struct Forward {
     is_send: bool,
     needs_devices: bool,
     own_erasure: Option<OwnErasure>,
+    officers: Option<AdmitsOfficers>,
     weight: RequestWeight,
     rewrite: Option<Rewrite>,
 }
@@ -69,6 +72,7 @@ pub(super) fn forward(service: &'static str, operation: &'static str) -> Forward
         is_send: false,
         needs_devices: false,
         own_erasure: None,
+        officers: None,
         weight: RequestWeight::SERVICE_CALL,
         rewrite: None,
     }
@@ -95,6 +99,11 @@ impl Forward {
     /// Paces calls more strictly, because each connects to an external server.
     pub(super) fn with_egress(self) -> Self {
         Self { weight: RequestWeight::EGRESS_CALL, ..self }
+    }
+
+    /// Admits the admins and compliance officers of an erased tenant.
+    pub(super) fn for_officers(self) -> Self {
+        Self { officers: Some(AdmitsOfficers), ..self }
     }
 
     /// Admits erased users, without their roles. The service shows them only their own erasure.
@@ -181,6 +190,9 @@ impl Forward {
         let Path(path) = path.map_err(|_| Refused::bad_request("invalid path parameter"))?;
         let (tenant, region, mut caller) = if self.has_token {
             parts.extensions.insert(self.weight);
+            if let Some(officers) = self.officers {
+                parts.extensions.insert(officers);
+            }
             if self.own_erasure.is_some() {
                 parts.extensions.insert(AdmitsErased);
             }
@@ -209,7 +221,7 @@ impl Forward {
         };
         let mut headers: Vec<_> = HEADERS.into_iter().filter_map(header).collect();
         if let Some(caller) = &mut caller
-            && shared.auth.erased.rejects(&tenant, &caller.actor.user)
+            && shared.auth.erased.rejects_user(&tenant, &caller.actor.user)
         {
             caller.roles.clear();
             headers.push((ERASED_HEADER.to_owned(), "1".to_owned()));

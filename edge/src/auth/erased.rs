@@ -1,9 +1,10 @@
 //! The erased users of each tenant. They are known only by [`Subject`], and the sets never shrink.
 //! Users whose erasure can still be cancelled are listed separately. They are only rejected.
+//! In both lists, the subject of the reserved id `all:` represents the whole tenant.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
@@ -28,6 +29,7 @@ pub(super) struct TenantErasures {
     pub(super) cursor: Mutex<Option<String>>,
     pub(super) status: watch::Sender<Status>,
     is_used: AtomicBool,
+    everyone: OnceLock<Subject>,
 }
 
 /// The users whose erasure is in its grace period.
@@ -54,20 +56,43 @@ fn number(subject: &Subject) -> u128 {
 }
 
 impl ErasedUsers {
+    /// Returns whether a user or their whole tenant is erased.
     pub(crate) fn contains(&self, tenant: &TenantId, user: &UserId) -> bool {
+        self.contains_user(tenant, user) || self.contains_tenant(tenant)
+    }
+
+    fn contains_tenant(&self, tenant: &TenantId) -> bool {
+        self.tenants.read().get(tenant).is_some_and(|erasures| {
+            let subjects = erasures.subjects.read();
+            !subjects.is_empty() && subjects.contains(&number(erasures.everyone(tenant)))
+        })
+    }
+
+    fn contains_user(&self, tenant: &TenantId, user: &UserId) -> bool {
         self.tenants.read().get(tenant).is_some_and(|erasures| {
             let subjects = erasures.subjects.read();
             !subjects.is_empty() && subjects.contains(&number(&Subject::of(tenant, user)))
         })
     }
 
-    /// Returns whether a user is erased, or will be when a grace period ends.
+    /// Returns whether a user or their whole tenant is erased, or will be when a grace period ends.
     pub(crate) fn rejects(&self, tenant: &TenantId, user: &UserId) -> bool {
+        self.rejects_user(tenant, user) || self.rejects_tenant(tenant)
+    }
+
+    pub(crate) fn rejects_tenant(&self, tenant: &TenantId) -> bool {
+        let is_pending = self.tenants.read().get(tenant).is_some_and(|erasures| {
+            erasures.pending.read().subjects.contains(erasures.everyone(tenant))
+        });
+        is_pending || self.contains_tenant(tenant)
+    }
+
+    pub(crate) fn rejects_user(&self, tenant: &TenantId, user: &UserId) -> bool {
         let is_pending = self.tenants.read().get(tenant).is_some_and(|erasures| {
             let subjects = &erasures.pending.read().subjects;
             !subjects.is_empty() && subjects.contains(&Subject::of(tenant, user))
         });
-        is_pending || self.contains(tenant, user)
+        is_pending || self.contains_user(tenant, user)
     }
 
     /// Replaces erased users with `erased:` where a command would write their ids into a history.
@@ -116,6 +141,10 @@ impl ErasedUsers {
 }
 
 impl TenantErasures {
+    fn everyone(&self, tenant: &TenantId) -> &Subject {
+        self.everyone.get_or_init(|| Subject::of(tenant, &UserId::everyone()))
+    }
+
     pub(super) fn status(&self) -> Status {
         *self.status.borrow()
     }

@@ -73,18 +73,23 @@ impl Auth {
         tenant: &TenantId,
         user: Option<&UserId>,
     ) -> Result<(), Refusal> {
-        let is_erased = || user.is_some_and(|user| self.erased.rejects(tenant, user));
+        let is_erased = || user.is_some_and(|user| self.erased.rejects_user(tenant, user));
         let list = self.erased.of(tenant);
         list.mark_used();
         if list.status() != Status::Current {
             let loaded = async {
                 self.start_polling_erasures(tenant, &list).await;
                 let is_decided = |status: &Status| {
-                    matches!(status, Status::Idle | Status::Current) || is_erased()
+                    matches!(status, Status::Idle | Status::Current)
+                        || is_erased()
+                        || self.erased.rejects_tenant(tenant)
                 };
                 _ = list.status.subscribe().wait_for(is_decided).await;
             };
             Box::pin(timeout(REQUEST_WAIT, loaded)).await.map_err(|_| unavailable())?;
+        }
+        if self.erased.rejects_tenant(tenant) {
+            return Err(Refusal::new(ErrorCode::Erased, "this tenant has been erased"));
         }
         if is_erased() { Err(erased()) } else { Ok(()) }
     }

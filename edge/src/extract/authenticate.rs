@@ -24,6 +24,10 @@ pub(crate) struct FromLoopback;
 #[derive(Clone, Copy)]
 pub(crate) struct AdmitsErased;
 
+/// Request extension: the route also serves the admins and compliance officers of an erased tenant.
+#[derive(Clone, Copy)]
+pub(crate) struct AdmitsOfficers;
+
 /// Request extension: the client address in the `X-Forwarded-For` header of a trusted proxy, or
 /// `None` if the header is malformed.
 #[derive(Clone, Copy)]
@@ -80,13 +84,21 @@ pub(crate) async fn authenticate_token(
     shared.admission.pace(&actor, Paced::Requests, weight).await;
     shared.admission.admit(&actor, endpoint, extensions)?;
     let admits_erased = extensions.get::<AdmitsErased>().is_some();
+    let admits_officers = extensions.get::<AdmitsOfficers>().is_some();
     let mut checked = shared.auth.check_account(&actor).await;
     if checked.is_ok() && matches!(endpoint, Endpoint::Api) {
         checked = shared.closed_streams.check(&actor).await;
     }
     match checked {
         Ok(()) => shared.auth.report_roles(&claims),
-        Err(refusal) if admits_erased && refusal.code == ErrorCode::Erased => {}
+        Err(refusal) if refusal.code == ErrorCode::Erased => {
+            let is_admitted = (admits_erased
+                && shared.auth.erased.rejects_user(&actor.tenant, &actor.user))
+                || (admits_officers && Box::pin(shared.auth.is_officer(&claims)).await);
+            if !is_admitted {
+                return Err(refusal.into());
+            }
+        }
         Err(refusal) => return Err(refusal.into()),
     }
     Ok(claims)

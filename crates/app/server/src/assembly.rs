@@ -45,6 +45,7 @@ pub(crate) enum ComponentPlan {
 /// The inputs for starting a core or a worker.
 pub(crate) struct CorePlan {
     pub(crate) mesh_id: topology::MeshId,
+    pub(crate) founding: Arc<dyn service::FoundingRecord>,
     /// The store, as accessed from the node's region.
     pub(crate) store: Arc<dyn Store>,
     pub(crate) limits: core_region::Limits,
@@ -93,9 +94,9 @@ impl Node {
         let (id, net) = (options.node.clone(), Arc::clone(&options.net));
         let mesh = Mesh::start(options)?;
         let (component, services) = match component {
-            ComponentPlan::Core(CorePlan { mesh_id, store, limits, services }) => {
+            ComponentPlan::Core(CorePlan { mesh_id, founding, store, limits, services }) => {
                 let (service_context, consumers) = services
-                    .start(world.clone(), mesh_id, mesh.clone(), store.clone(), net)
+                    .start(world.clone(), mesh_id, founding, mesh.clone(), store.clone(), net)
                     .await?;
                 let consumers = consumers.with(InboxNotifier::factory());
                 let options = CoreOptions::new(id.clone(), world, mesh.clone(), store, consumers);
@@ -104,9 +105,9 @@ impl Node {
                     Some(service_context),
                 )
             }
-            ComponentPlan::Worker(CorePlan { mesh_id, store, services, .. }) => {
+            ComponentPlan::Worker(CorePlan { mesh_id, founding, store, services, .. }) => {
                 let (service_context, consumers) =
-                    services.start(world, mesh_id, mesh.clone(), store, net).await?;
+                    services.start(world, mesh_id, founding, mesh.clone(), store, net).await?;
                 (
                     Component::Worker(Box::new(Worker::start(&service_context, &consumers))),
                     Some(service_context),

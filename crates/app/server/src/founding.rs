@@ -78,9 +78,15 @@ pub(crate) fn of_backups<'a>(
         place: format!("the backup of zone {}", backup.manifest().zone),
         text: encode(&backup.manifest().founding),
     };
-    let copies: Vec<_> = backups.into_iter().map(copy).collect();
+    let backups: Vec<_> = backups.into_iter().collect();
+    let copies: Vec<_> = backups.iter().copied().map(copy).collect();
     let record = compare(&copies, world).context("cannot restore the backup with this world")?;
-    Ok(record.context("there is no backup to restore")?.extended(world))
+    let mut record = record.context("there is no backup to restore")?;
+    for backup in backups {
+        record.restore_tenants(&backup.manifest().founding, &backup.manifest().zone);
+    }
+    record.check(world).context("a backup is older than the erasure of a tenant")?;
+    Ok(record.extended(world))
 }
 
 /// Fails if the target of a restore belongs to another mesh than the backup.

@@ -405,10 +405,15 @@ impl Process {
             Arc::clone(&shared.outages),
         );
         shared.tasks.spawn_until_stop("datacenters", datacenters);
+        let founding = Arc::new(crate::founding::cluster::Writer {
+            cluster: connection.clone(),
+            world: Arc::clone(&context.world),
+            region: context.node.region,
+        });
         if shared.store.set(connection).is_err() || shared.services.set(services.clone()).is_err() {
             bail!("the node was started twice");
         }
-        Ok(CorePlan { mesh_id, store, limits: config.limits.clone(), services })
+        Ok(CorePlan { mesh_id, founding, store, limits: config.limits.clone(), services })
     }
 
     fn edge_plan(&self, config: &EdgeConfig) -> anyhow::Result<EdgePlan> {

@@ -107,6 +107,7 @@ impl Services {
         self,
         world: Arc<World>,
         mesh_id: topology::MeshId,
+        founding: Arc<dyn service::FoundingRecord>,
         mesh: Mesh,
         store: Arc<dyn Store>,
         net: Arc<dyn Net>,
@@ -115,7 +116,7 @@ impl Services {
         let egress = Egress::new(self.egress.clone(), &config_dir, &world, net.clone())
             .context("[egress]")?;
         let dir = self.data_dir();
-        let context = ServiceContext::new(ServiceContextOptions {
+        let mut context = ServiceContext::new(ServiceContextOptions {
             world,
             mesh_id,
             mesh,
@@ -125,6 +126,7 @@ impl Services {
             dir,
             config_dir,
         });
+        context.founding = Some(founding);
         Box::pin(storage::check_at_startup(&self, &context)).await?;
         let (mut consumers, mut handlers) = (Consumers::new(), HashMap::new());
         for (name, start) in self.enabled() {

@@ -30,6 +30,15 @@ pub trait Handler: Send + Sync + 'static {
     /// Fails if anything may be left. The call is repeated, so it must be idempotent.
     async fn forget(&self, request: &Forget) -> Result<Forgotten, Refusal>;
 
+    /// Deletes an erased tenant's objects in this region. Its tables and conversations are already
+    /// empty, so services that keep only tables and derived data have nothing to delete.
+    ///
+    /// # Errors
+    /// Same as [`Handler::forget`].
+    async fn forget_tenant(&self, _tenant: &TenantId) -> Result<(), Refusal> {
+        Ok(())
+    }
+
     /// Removes the zone's hidden data from the service's storage in this region.
     ///
     /// # Errors

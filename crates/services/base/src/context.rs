@@ -32,6 +32,16 @@ use crate::table::Table;
 /// Maximum number of conversations whose tenant is cached.
 const TENANTS_MAX: usize = 65_536;
 
+/// Write access to the [founding record](topology::founding), which is kept outside the store.
+#[boxed_async]
+pub trait FoundingRecord: Send + Sync + 'static {
+    /// Durably allows the removal of a tenant from the world. Idempotent.
+    ///
+    /// # Errors
+    /// Returns the reason why the record could not be written.
+    async fn mark_erased(&self, tenant: &TenantId) -> Result<(), String>;
+}
+
 /// Arguments of [`ServiceContext::new`]. The fields are described on [`ServiceContext`].
 pub struct ServiceContextOptions {
     pub world: Arc<World>,
@@ -50,6 +60,8 @@ pub struct ServiceContext {
     pub world: Arc<World>,
     /// Storage outside the store is marked with this ID, so that no other mesh uses it.
     pub mesh_id: MeshId,
+    /// Absent in the simulator, whose world never loses a tenant.
+    pub founding: Option<Arc<dyn FoundingRecord>>,
     pub node: NodeId,
     pub store: Arc<dyn Store>,
     pub net: Arc<dyn Net>,
@@ -82,6 +94,7 @@ impl ServiceContext {
         Self {
             world,
             mesh_id,
+            founding: None,
             node,
             store,
             net,
@@ -253,9 +266,11 @@ impl ServiceContext {
     async fn read_tenant(&self, id: ConversationId) -> TenantId {
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
         loop {
-            let rows = self.store.conversation(id).await.ok().flatten();
-            if let Some(facts) = rows.and_then(|rows| rows.facts) {
-                return facts.tenant;
+            let rows = self.store.conversation(id).await.ok().flatten().unwrap_or_default();
+            // A direct conversation can be closed without having been created.
+            if let Some(tenant) = rows.facts.map(|it| it.tenant).or(rows.closed.map(|it| it.tenant))
+            {
+                return tenant;
             }
             backoff.pause().await;
         }

@@ -49,6 +49,7 @@ impl From<Unfinished> for Refusal {
 #[derive(Serialize, Deserialize)]
 enum Request {
     Forget(Forget),
+    ForgetTenant(TenantId),
     Purge(ZoneId),
     CopyFiles(ZoneId),
 }
@@ -70,6 +71,14 @@ impl ServiceContext {
         let (tenant, target, erasure_id) = (tenant.clone(), target.clone(), erasure_id.to_owned());
         let request = Request::Forget(Forget { tenant, zone: zone.id, target, erasure_id });
         self.call_all(&services, &request).await
+    }
+
+    /// Calls [`Handler::forget_tenant`] in every region of the tenant's zone. Idempotent.
+    pub async fn forget_tenant(&self, tenant: &TenantId) -> Result<(), Unfinished> {
+        let zone = self.world.zone_of(tenant).ok_or_else(|| bad_request("no such tenant"))?;
+        let nodes = Box::pin(Nodes::load(self, zone.id, &zone.regions)).await?;
+        let services = NAMES.map(|name| (name, nodes.covering(name, Scope::Region)));
+        self.call_all(&services, &Request::ForgetTenant(tenant.clone())).await.map(drop)
     }
 
     /// Purges this region's services, except for search. This deletes table entries, so it must
@@ -177,6 +186,9 @@ pub(crate) async fn serve(
     }
     let forgotten = match request {
         Request::Forget(request) => handler.forget(&request).await?,
+        Request::ForgetTenant(tenant) => {
+            handler.forget_tenant(&tenant).await.map(|()| Forgotten::default())?
+        }
         Request::Purge(zone) => handler.purge(zone).await.map(|()| Forgotten::default())?,
         Request::CopyFiles(zone) => {
             handler.copy_files(zone).await.map(|()| Forgotten::default())?
@@ -188,6 +200,7 @@ pub(crate) async fn serve(
 fn is_authorized(world: &World, node: &NodeId, request: &Request) -> bool {
     let zone = match request {
         Request::Forget(it) => world.zone_of(&it.tenant).filter(|zone| zone.id == it.zone),
+        Request::ForgetTenant(tenant) => world.zone_of(tenant),
         Request::Purge(zone) | Request::CopyFiles(zone) => world.zone(*zone),
     };
     node.role != NodeRole::Edge && zone.is_some_and(|zone| zone.regions.contains(&node.region))

@@ -53,7 +53,7 @@ pub use call::{Call, Forget, Forgotten, Handler, Reply, Target, bad_request};
 pub use consumer::{
     Consumer, ConsumerContext, ConsumerError, Consumers, Done, TailedFrame, follow,
 };
-pub use context::{ServiceContext, ServiceContextOptions};
+pub use context::{FoundingRecord, ServiceContext, ServiceContextOptions};
 pub use egress::{Egress, EgressError, UrlSource, retry_after};
 pub use forget::Unfinished;
 pub use shard_client::calls::{Body, CHUNK_BYTES, body};

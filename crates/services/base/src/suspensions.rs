@@ -54,6 +54,8 @@ impl Suspension {
 /// the conversations that await theirs.
 #[derive(Default)]
 pub struct Barred {
+    /// Whether the whole tenant awaits its erasure.
+    has_tenant: bool,
     users: HashSet<Subject>,
     conversations: HashSet<ConversationId>,
 }
@@ -63,19 +65,20 @@ impl Barred {
         let suspensions = Suspensions::new(context, tenant);
         let suspended = suspensions.list(tasks::clock::unix_ms());
         let (suspended, erasing) = tokio::try_join!(suspended, Targets::load(context, tenant))?;
-        let Targets { mut users, conversations } = erasing;
+        let Targets { has_tenant, mut users, conversations } = erasing;
         users.extend(suspended.iter().map(|it| Suspension::subject_of(tenant, &it.user_id)));
-        Ok(Self { users, conversations })
+        Ok(Self { has_tenant, users, conversations })
     }
 
     #[must_use]
     pub fn has_user(&self, tenant: &TenantId, user: &UserId) -> bool {
-        !self.users.is_empty() && self.users.contains(&Subject::of(tenant, user))
+        self.has_tenant
+            || (!self.users.is_empty() && self.users.contains(&Subject::of(tenant, user)))
     }
 
     #[must_use]
     pub fn has_conversation(&self, id: ConversationId) -> bool {
-        self.conversations.contains(&id)
+        self.has_tenant || self.conversations.contains(&id)
     }
 }
 

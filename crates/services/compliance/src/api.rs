@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use boxed_async::boxed_async;
 use service::{Call, Forget, Forgotten, Handler, Reply};
-use wire::ZoneId;
 use wire::command::Refusal;
+use wire::{TenantId, ZoneId};
 
-use crate::Shared;
+use crate::{Shared, archive};
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
 
@@ -32,6 +32,12 @@ impl Handler for Api {
     /// The erasure job handles this service's own state.
     async fn forget(&self, _: &Forget) -> Result<Forgotten, Refusal> {
         Ok(Forgotten::default())
+    }
+
+    async fn forget_tenant(&self, tenant: &TenantId) -> Result<(), Refusal> {
+        let objects = self.0.archives.of(tenant).await?;
+        objects.delete_under(&archive::prefix(archive::HOLDS, tenant)).await?;
+        objects.delete_under(&archive::prefix(archive::TAKEOUTS, tenant)).await
     }
 
     async fn copy_files(&self, zone: ZoneId) -> Result<(), Refusal> {

@@ -267,6 +267,26 @@ pub(crate) async fn forget(
         stored.redacted = true;
         is_actor || is_target
     };
+    rewrite(shared, tenant, &redact).await
+}
+
+/// Removes all user ids and details from the journal. The chain keeps the entries.
+pub(crate) async fn forget_everyone(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    let redact = |stored: &mut JournalEntry| {
+        let entry = &mut stored.entry;
+        let has_ids = !entry.is_restricted() && (entry.by.is_some() || entry.detail != json!({}));
+        (entry.by, entry.detail, stored.redacted) = (None, json!({}), true);
+        has_ids
+    };
+    rewrite(shared, tenant, &redact).await
+}
+
+/// Stores the changed form of each entry for which `redact` returns `true`.
+async fn rewrite(
+    shared: &Shared,
+    tenant: &TenantId,
+    redact: &(dyn Fn(&mut JournalEntry) -> bool + Sync),
+) -> Result<(), Refusal> {
     let (journal, mut after) = (Journal::new(&shared.context, tenant, JOURNAL), None);
     loop {
         let mut page = journal.page::<JournalEntry>(after.as_ref(), PAGE_MAX).await?;

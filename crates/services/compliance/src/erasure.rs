@@ -1,4 +1,4 @@
-//! Erasure of users and conversations.
+//! Erasure of users, conversations and tenants.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -10,6 +10,7 @@
 //! | [`gate`] | the list of erased users that edges poll |
 //! | [`runner`] | schedules the work in the [queue](crate::erasure_queue) |
 //! | [`job`], [`walk`] | the steps of an erasure, and its passes over conversations |
+//! | [`tenant`] | the steps that erase a whole tenant |
 //! | [`restore`] | repeats the erasures that the store has lost |
 //! | [`catch_up`] | handles the erasures that a starting region's ledger lacks |
 //!
@@ -26,6 +27,7 @@ mod records;
 mod restore;
 mod runner;
 mod scheduled;
+mod tenant;
 mod walk;
 
 use std::collections::BTreeSet;
@@ -47,6 +49,7 @@ pub use self::operator::parse_time;
 use self::records::{Attested, Records};
 pub(crate) use self::restore::{requeue_lost, start, withhold};
 pub(crate) use self::runner::JOB;
+pub(crate) use self::tenant::sweep_again as sweep_tenant_again;
 use crate::Shared;
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Queue};
@@ -89,7 +92,7 @@ pub(crate) async fn hidden(shared: &Shared, tenant: &TenantId) -> Result<Vec<Hid
         let Some(record) = records.get(&id).await? else { return Ok(None) };
         if let Some(purged_ms) = record.purged_ms {
             // The last call of `attest` was interrupted.
-            return records.retire(&id, purged_ms).await.map(|()| None);
+            return retire(shared, tenant, &id, purged_ms).await.map(|()| None);
         }
         let attested = record.attestations.iter().map(|it| it.region).collect();
         Ok(record.hidden_ms.map(|hidden_ms| Hidden { id, hidden_ms, attested }))
@@ -112,9 +115,21 @@ pub(crate) async fn attest(
     let attested = Attested { region, jws, purged_ms };
     let record = records.update(id, |record| record.attest(&attested, &zone.regions)).await?;
     match record.purged_ms {
-        Some(purged_ms) => records.retire(id, purged_ms).await,
+        Some(purged_ms) => retire(shared, tenant, id, purged_ms).await,
         None => Ok(()),
     }
+}
+
+async fn retire(
+    shared: &Shared,
+    tenant: &TenantId,
+    id: &ErasureId,
+    purged_ms: u64,
+) -> Result<(), Refusal> {
+    if id.is_tenant() {
+        tenant::allow_removal(shared, tenant).await?;
+    }
+    Records::new(shared, tenant).retire(id, purged_ms).await
 }
 
 /// Returns the user of a stream, if the store has any trace of them.

@@ -192,6 +192,18 @@ pub(crate) async fn is_erased(
     Ok(records.get::<IgnoredAny>(&id.to_string()).await?.is_some())
 }
 
+/// Returns whether the erasure of the whole tenant can no longer be cancelled.
+pub(crate) async fn is_tenant_erased(shared: &Shared, tenant: &TenantId) -> Result<bool, Refusal> {
+    let id = ErasureId::of_tenant(tenant);
+    // An erasure is in the next of these places before it leaves the previous one.
+    let schedule = shared.context.table(tenant, service::erasure_grace::TABLE);
+    let scheduled = Buckets::<serde_json::Value>::new(schedule).get(&id).await?;
+    let records = shared.context.table(tenant, &table_name(&id));
+    Ok(scheduled.is_some_and(|it| it["phase"] == "Due")
+        || Queue::new(shared, tenant).jobs.get(&id).await?.is_some()
+        || records.get::<IgnoredAny>(&id.to_string()).await?.is_some())
+}
+
 /// Returns the name of the table that holds an erasure's record.
 pub(crate) fn table_name(id: &ErasureId) -> String {
     format!("erasures/{}", id.partition(2))

@@ -181,6 +181,16 @@ pub(crate) async fn is_placing(shared: &Shared, tenant: &TenantId) -> Result<boo
     Ok(all(shared, tenant).await?.iter().any(Hold::is_placing))
 }
 
+/// Returns the ids of the holds that have not been released.
+pub(crate) async fn live_ids(shared: &Shared, tenant: &TenantId) -> Result<Vec<String>, Refusal> {
+    Ok(live(shared, tenant).await?.into_iter().map(|hold| hold.id).collect())
+}
+
+/// Returns whether the tenant has a hold, even one whose release has yet to be completed.
+pub(crate) async fn exist(shared: &Shared, tenant: &TenantId) -> Result<bool, Refusal> {
+    Ok(!all(shared, tenant).await?.is_empty())
+}
+
 /// Returns whether a hold has finished its first copy, or `not_found` if it was released.
 pub(crate) async fn is_active(
     shared: &Shared,

@@ -27,6 +27,7 @@ pub(crate) use self::deferred::JOB;
 use crate::barrier::Blocked;
 use crate::decisions::{self, Area, Counts, OVERLAP_MS, Reopened, RestoreMarker};
 use crate::erasure::{self, Grace};
+use crate::erasure_queue::ErasureId;
 use crate::jobs::retry;
 use crate::restores::{KEY, Lease, POLL_INTERVAL, Progress, TABLE};
 use crate::{Shared, history, holds, retention};
@@ -154,6 +155,12 @@ impl Replay<'_> {
 
         // These jobs wait for the replay. Queueing them keeps their data out of later holds.
         Box::pin(erasure::requeue_lost(shared, tenant)).await?;
+        if Grace::new(shared, tenant).has_started(&ErasureId::of_tenant(tenant)).await? {
+            // The other decisions concern only data that is about to be erased.
+            entries.retain(|it| {
+                matches!(it.decision, Decision::Erasure { .. } | Decision::Cancellation { .. })
+            });
+        }
         Box::pin(retention::restart_grace(shared, tenant, backup_ms)).await?;
         let skipped = self.apply_all(&entries).await?;
         Grace::new(shared, tenant).restart().await?;

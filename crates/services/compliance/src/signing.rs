@@ -142,7 +142,7 @@ pub(crate) async fn call(shared: &Shared, call: Call) -> Result<Reply, Refusal> 
 }
 
 /// Returns the tenant's key set. Regions that have signed nothing yet publish their key first.
-async fn keys(shared: &Shared, tenant: &TenantId) -> Result<AttestationKeys, Refusal> {
+pub(crate) async fn keys(shared: &Shared, tenant: &TenantId) -> Result<AttestationKeys, Refusal> {
     let context = &shared.context;
     let table = context.table(tenant, TABLE);
     let mut keys = table.list::<AttestationKey>("").await?;

@@ -62,6 +62,10 @@ impl Handler for Api {
         crate::forget::forget(&self.0, request).await.map(|()| Forgotten::default())
     }
 
+    async fn forget_tenant(&self, tenant: &wire::TenantId) -> Result<(), Refusal> {
+        crate::forget::forget_tenant(&self.0, tenant).await
+    }
+
     async fn copy_files(&self, zone: ZoneId) -> Result<(), Refusal> {
         for tenant in self.0.context.world.current_tenants() {
             if tenant.zone == zone {

@@ -1,18 +1,19 @@
-//! Removes the files of an erased user or conversation, and purges unused files. Each region
-//! handles the files that it stores.
+//! Removes the files of an erased user, conversation or tenant, and purges unused files. Each
+//! region handles the files that it stores.
 //!
 //! Records are indexed neither by owner nor by conversation, so an erasure reads all of them.
 
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::path::Path;
 use service::{Forget, legal_holds};
-use wire::ZoneId;
 use wire::command::Refusal;
+use wire::{TenantId, ZoneId};
 
 use crate::record::Record;
-use crate::shared::{File, Shared};
-use crate::storage::{COPIES, DUE_MARKERS, record_tables};
+use crate::shared::{File, Shared, not_found};
+use crate::storage::{AREAS, COPIES, DUE_MARKERS, record_tables};
 use crate::sweeper::{self, CONCURRENT_REVIEWS_MAX};
 use crate::{consumer, removal};
 
@@ -29,6 +30,15 @@ pub(crate) async fn forget(shared: &Arc<Shared>, request: &Forget) -> Result<(),
     wait_for_references(shared, request.zone).await?;
     let forget = |name| Box::pin(forget_in(shared, request, name));
     stream::iter(tables).map(Ok).try_for_each_concurrent(CONCURRENT_REVIEWS_MAX, forget).await
+}
+
+pub(crate) async fn forget_tenant(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    let zone = shared.context.world.zone_of(tenant).ok_or_else(not_found)?.id;
+    let Some(storage) = shared.existing_storage(zone).await? else { return Ok(()) };
+    for &area in AREAS {
+        storage.delete_under(&Path::from_iter([area, tenant.as_str()])).await?;
+    }
+    Ok(())
 }
 
 /// Removes every file that is no longer used. A recent upload that was never used is kept, because

@@ -6,6 +6,7 @@ mod erasure;
 mod keys;
 mod purge;
 mod residency;
+mod tenant;
 mod verify;
 
 use clap::{Subcommand, ValueEnum};
@@ -31,6 +32,8 @@ pub(crate) enum Command {
     Erasure(erasure::Command),
     Purge(purge::Options),
     Residency(residency::Options),
+    #[command(subcommand)]
+    Tenant(tenant::Command),
     Verify(verify::Options),
     /// Print a commented example of a configuration file
     #[command(
@@ -73,6 +76,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
         Command::Erasure(command) => control_api::runtime::block_on(erasure::run(command)),
         Command::Purge(options) => control_api::runtime::block_on(purge::run(options)),
         Command::Residency(options) => control_api::runtime::block_on(residency::run(options)),
+        Command::Tenant(command) => control_api::runtime::block_on(tenant::run(command)),
         Command::Verify(options) => verify::run(&options),
         Command::Config { kind } => Ok(out::line(example(kind).trim_end())?),
     }

@@ -3,13 +3,15 @@
 //!
 //! An error that may pass has a [`SchemaError`] as its cause.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use boxed_async::boxed_async;
 use store_cql::Scylla;
 use store_cql::schema::SchemaError;
 use topology::{Founding, World};
-use wire::{RegionId, ZoneId};
+use wire::{RegionId, TenantId, ZoneId};
 
 use super::{StoredCopy, compare, encode, ensure_same_mesh, found};
 
@@ -37,14 +39,28 @@ impl ClusterRecord<'_> {
     /// Like [`ClusterRecord::check`], and stores the world's additions. Without a record, it founds
     /// a new mesh, or continues the `restored` one.
     pub(crate) async fn save(&self, restored: Option<&Founding>) -> anyhow::Result<Founding> {
+        self.update(restored, None).await
+    }
+
+    async fn update(
+        &self,
+        restored: Option<&Founding>,
+        erased: Option<&TenantId>,
+    ) -> anyhow::Result<Founding> {
         for attempt in 1..=ATTEMPTS {
             let (copies, stored) = Box::pin(self.read()).await?;
-            let record = match stored.as_ref().or(restored) {
+            let mut record = match stored.as_ref().or(restored) {
                 Some(earlier) => earlier.extended(self.world),
                 None => found(self.world)?,
             };
             if let Some(restored) = restored {
                 ensure_same_mesh(&record, restored)?;
+                for zone in &self.world.zones {
+                    record.restore_tenants(restored, &zone.name);
+                }
+            }
+            if let Some(tenant) = erased {
+                record.mark_erased(self.world, tenant);
             }
             match Box::pin(self.write(&copies, stored.as_ref(), &record)).await {
                 Ok(true) => return Ok(record),
@@ -99,5 +115,21 @@ impl ClusterRecord<'_> {
 
     fn is_own(&self, zone: ZoneId) -> bool {
         self.world.zones_of(self.region).any(|own| own.id == zone)
+    }
+}
+
+/// Changes the record while a node runs.
+pub(crate) struct Writer {
+    pub(crate) cluster: Scylla,
+    pub(crate) world: Arc<World>,
+    pub(crate) region: RegionId,
+}
+
+#[boxed_async]
+impl service::FoundingRecord for Writer {
+    async fn mark_erased(&self, tenant: &TenantId) -> Result<(), String> {
+        let record =
+            ClusterRecord { cluster: &self.cluster, world: &self.world, region: self.region };
+        record.update(None, Some(tenant)).await.map(drop).map_err(|error| format!("{error:#}"))
     }
 }

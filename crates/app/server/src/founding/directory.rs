@@ -4,9 +4,13 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
+use boxed_async::boxed_async;
+use parking_lot::Mutex;
 use topology::{Founding, World};
+use wire::TenantId;
 
 use super::{StoredCopy, compare, encode, found};
 
@@ -59,6 +63,31 @@ pub(crate) fn save(dir: &Path, world: &World, record: &Founding) -> anyhow::Resu
         }
     }
     Ok(())
+}
+
+/// Changes the record while the mesh runs.
+#[derive(Clone)]
+pub(crate) struct Writer {
+    pub(crate) dir: PathBuf,
+    pub(crate) world: Arc<World>,
+}
+
+/// All nodes of a local mesh share the files.
+static WRITING: Mutex<()> = Mutex::new(());
+
+#[boxed_async]
+impl service::FoundingRecord for Writer {
+    async fn mark_erased(&self, tenant: &TenantId) -> Result<(), String> {
+        let (Self { dir, world }, tenant) = (self.clone(), tenant.clone());
+        let mark = move || {
+            let _writing = WRITING.lock();
+            let mut record = open(&dir, &world)?;
+            record.mark_erased(&world, &tenant);
+            save(&dir, &world, &record)
+        };
+        let marked = tokio::task::spawn_blocking(mark).await.map_err(|error| error.to_string())?;
+        marked.map_err(|error| format!("{error:#}"))
+    }
 }
 
 fn write(dir: &Path, record: &Founding) -> anyhow::Result<()> {

@@ -62,7 +62,8 @@ pub(super) async fn serve(
     let data = LocalData {
         dir: resources.data_dir.clone(),
         world: resources.world.clone(),
-        founding: resources.founding.clone(),
+        // A tenant may have been erased since the start.
+        founding: founding::directory::open(&resources.data_dir, &resources.world)?,
         store: resources.store.clone(),
         services: resources.services.clone().with_defaults(),
         _lock: None,
@@ -214,7 +215,9 @@ pub(crate) async fn restore(
         marker += &format!("{} {}\n", manifest.zone, manifest.id);
     }
     let world = settings.get(WORLD).context("the backup is of a deployment: use --config")?;
-    let world = World::parse(&String::from_utf8_lossy(world));
+    let text = with_removed_tenants(String::from_utf8_lossy(world).into_owned(), &backups);
+    let world = World::parse(&text);
+    settings.insert(WORLD.to_owned(), text.into_bytes().into());
     let world = Arc::new(world.map_err(|errors| anyhow::anyhow!("the backup's world: {errors}"))?);
     let founding = founding::of_backups(backups.iter().copied(), &world)?;
     for (name, content) in settings.iter().filter(|(name, _)| name.starts_with("keys/")) {
@@ -255,6 +258,24 @@ pub(crate) async fn restore(
     fs::remove_file(dir.join(RESTORE_MARKER))?;
     fs::File::open(dir)?.sync_all()?;
     Ok(repeated)
+}
+
+/// Adds the tenants that the newest backup's world lacks, but whose data is in an older backup of
+/// another zone. An erasure can be repeated only for a tenant of the world.
+fn with_removed_tenants(text: String, backups: &[&Backup]) -> String {
+    let Ok(world) = World::parse(&text) else { return text };
+    let mut sections = vec![text];
+    for manifest in backups.iter().map(|backup| backup.manifest()) {
+        let zone = &manifest.zone;
+        for name in manifest.founding.unerased_tenants(zone) {
+            if world.tenants.iter().all(|tenant| tenant.id.as_str() != name) {
+                sections.push(format!(
+                    "\n[[tenant]]\nname = {name:?}\nzone = {zone:?}\ndurability = \"region\"\n"
+                ));
+            }
+        }
+    }
+    sections.concat()
 }
 
 fn check_empty(dir: &Path, world: &World, marker: &str) -> anyhow::Result<()> {

@@ -166,6 +166,10 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
     let component = match id.role {
         NodeRole::Core => ComponentPlan::Core(CorePlan {
             mesh_id: resources.founding.mesh_id,
+            founding: Arc::new(crate::founding::directory::Writer {
+                dir: resources.data_dir.clone(),
+                world: Arc::clone(&resources.world),
+            }),
             store: resources.region_store(id.region),
             limits: resources.limits.core.clone(),
             services: resources.services(id),

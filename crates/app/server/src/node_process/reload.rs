@@ -160,8 +160,18 @@ impl Process {
         let file = context.common.who.world.display();
         let world = context.read_world()?;
         // An edge has no store. Its running world replaces the record.
-        let running = Founding::new(MeshId::default(), &context.world);
-        running.check(&world).with_context(|| file.to_string())?;
+        let mut running = Founding::new(MeshId::default(), &context.world);
+        let mut place = file.to_string();
+        if context.world.current_tenants().iter().any(|it| world.tenancy(&it.id).is_none()) {
+            if let Some(cluster) = self.shared.store.get() {
+                let record = ClusterRecord { cluster, world: &world, region: context.node.region };
+                let stored = Handle::current().block_on(record.check()).context(place.clone())?;
+                running.adopt_erasures(&stored.unwrap_or_default());
+            } else {
+                place.push_str(" (an edge must be restarted to remove an erased tenant)");
+            }
+        }
+        running.check(&world).context(place)?;
         if without_tenants(&world) != without_tenants(&context.world) {
             bail!(
                 "{file}: regions, zones and links cannot change while a node is running: \

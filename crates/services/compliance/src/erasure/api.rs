@@ -1,5 +1,7 @@
 //! `DELETE /v1/users/me` and the routes under `/v1/erasures`.
 
+mod tenant;
+
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
@@ -54,7 +56,7 @@ pub(crate) struct ErasurePage {
     next: Option<String>,
 }
 
-/// The erasure of a user or a conversation.
+/// The erasure of a user, a conversation or the whole tenant.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 struct Erasure {
@@ -65,6 +67,9 @@ struct Erasure {
     /// The erased conversation.
     #[serde(skip_serializing_if = "Option::is_none")]
     conversation_id: Option<ConversationId>,
+    /// The erased tenant, if the erasure covers all of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tenant: Option<String>,
     state: ErasureState,
     /// When the erasure was first requested, in Unix milliseconds.
     requested_ms: u64,
@@ -121,6 +126,8 @@ pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refu
         // These operations have no public route.
         "erasure.plan.admin" => operator::plan(shared, &call),
         "erasure.cancel.admin" => Box::pin(operator::cancel(shared, call)).await,
+        "erasure.tenant.admin" => Box::pin(tenant::erase(shared, call)).await,
+        "erasure.tenant_status.admin" => Box::pin(tenant::status(shared, call)).await,
         "erasure.poll" => gate::poll(shared, call).await,
         ledger::WRITE_OPERATION => Box::pin(ledger::serve_write(shared, call)).await,
         _ => Err(call.unsupported()),
@@ -245,7 +252,11 @@ impl Api<'_> {
 
     async fn cancel(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(&["tenant_admin"])?;
-        let (id, by) = (call.path(0)?.parse()?, call.actor()?.user);
+        let (id, by) = (call.path(0)?.parse::<ErasureId>()?, call.actor()?.user);
+        if id.is_tenant() {
+            let message = "only an operator can cancel the erasure of a tenant";
+            return Err(Refusal::new(ErrorCode::Forbidden, message));
+        }
         Grace::new(self.shared, self.tenant).cancel(&id, Some(by)).await?;
         Ok(Reply::empty().header(ERASED_HEADER, "reload"))
     }
@@ -329,6 +340,7 @@ impl Api<'_> {
             erasure_id: id.to_string(),
             subject: id.subject().map(|subject| subject.to_string()),
             conversation_id: id.conversation(),
+            tenant: id.is_tenant().then(|| self.tenant.to_string()),
             state,
             requested_ms: record.requested_ms,
             effective_ms: record.requested_ms + record.delay_ms,

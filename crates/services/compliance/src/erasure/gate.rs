@@ -194,7 +194,7 @@ impl Reader {
         loop {
             let mut page = records.page(after.as_ref(), ENTRIES_PER_READ).await?;
             let started = page.iter().filter(|(_, it)| it.step != Step::Scheduled);
-            shared.erasures.gate.add(tenant, started.filter_map(|(_, it)| it.id.subject()));
+            shared.erasures.gate.add(tenant, started.filter_map(|(_, it)| it.id.rejected()));
             let has_more = page.len() == usize::from(ENTRIES_PER_READ);
             let last = page.pop().filter(|(_, it)| has_more && it.ts_ms >= since_ms);
             let Some((last, _)) = last else { break };

@@ -18,13 +18,15 @@ use super::walk::Walk;
 use super::{READS_MAX, job};
 use crate::erasure_queue::{Buckets, ErasureId, Job, Queue, Request, not_found};
 use crate::jobs::{self, Outcome};
-use crate::{Shared, restores};
+use crate::{Shared, holds, restores};
 
 pub(crate) const JOB: jobs::Job =
     jobs::Job { table: TABLE, run: |shared, tenant| Box::pin(run(shared, tenant)) };
 
 /// Bounds the effect of a change of the wall clock.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
+/// Interval at which a tenant's overdue erasure checks the legal holds.
+const HOLD_POLL_MS: u64 = 2_000;
 
 /// Starts the erasures that are due, and completes interrupted requests and cancellations.
 async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
@@ -37,8 +39,10 @@ async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     let steps = stream::iter(all).map(|(_, scheduled)| grace.advance(Some(scheduled)));
     let results: Vec<_> = steps.buffer_unordered(READS_MAX).collect().await;
     let waiting = results.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let next_ms = waiting.iter().flatten().map(|it| it.request.effective_ms()).min();
-    Ok(next_ms.map(|ms| Duration::from_millis(ms.saturating_sub(unix_ms())).min(SLEEP_MAX)))
+    let left_ms =
+        waiting.iter().flatten().map(|it| it.request.effective_ms().checked_sub(unix_ms()));
+    let next_ms = left_ms.map(|ms| ms.unwrap_or(HOLD_POLL_MS)).min();
+    Ok(next_ms.map(|ms| Duration::from_millis(ms).min(SLEEP_MAX)))
 }
 
 pub(crate) struct Grace<'a> {
@@ -67,7 +71,8 @@ impl<'a> Grace<'a> {
             if self.advance(stored).await?.is_some() {
                 return Ok(true);
             }
-            if job.request.delay_ms == 0 || self.has_started(id).await? {
+            // A tenant's erasure always passes the schedule, where legal holds can stop it.
+            if (job.request.delay_ms == 0 && !id.is_tenant()) || self.has_started(id).await? {
                 return Ok(false);
             }
             let phase = Phase::Requested { by: job.by.clone() };
@@ -99,7 +104,8 @@ impl<'a> Grace<'a> {
             let ts_ms = unix_ms().max(stored.request.requested_ms + 1);
             let next = match stored.phase {
                 Phase::Requested { .. } | Phase::Cancelled { .. } => Some(stored),
-                Phase::Waiting if ts_ms < stored.request.effective_ms() => {
+                // A tenant's erasure may be overdue because of a legal hold.
+                Phase::Waiting if ts_ms < stored.request.effective_ms() || id.is_tenant() => {
                     self.enter(&stored, Some(Phase::Cancelled { by: by.clone(), ts_ms })).await?
                 }
                 Phase::Waiting | Phase::Due => return Err(too_late()),
@@ -184,12 +190,21 @@ impl<'a> Grace<'a> {
         Ok(is_queued || self.records.get(id).await?.is_some())
     }
 
+    /// Returns whether a legal hold stops an erasure. That of a tenant would destroy its copy.
+    #[boxed_async]
+    async fn is_held(&self, id: &ErasureId) -> Result<bool, Refusal> {
+        Ok(id.is_tenant()
+            && holds::exist(self.shared, self.tenant).await?
+            && !self.has_started(id).await?)
+    }
+
     /// Does all the work that an entry needs now. Returns it if it is then waiting.
     #[boxed_async]
     async fn advance(&self, entry: Option<Scheduled>) -> Result<Option<Scheduled>, Refusal> {
         let mut entry = entry;
         while let Some(scheduled) = entry {
             let (request, id) = (&scheduled.request, &scheduled.request.erasure_id);
+            let is_held = self.is_held(id).await?;
             let next = match scheduled.phase.clone() {
                 Phase::Requested { by } => {
                     self.announce(request, by).await?;
@@ -200,6 +215,7 @@ impl<'a> Grace<'a> {
                     Some(Phase::Waiting)
                 }
                 Phase::Waiting if unix_ms() < request.effective_ms() => return Ok(Some(scheduled)),
+                Phase::Waiting | Phase::Due if is_held => return Ok(Some(scheduled)),
                 Phase::Waiting => Some(Phase::Due),
                 Phase::Due => self.start(&scheduled).await.map(|()| None)?,
                 Phase::Cancelled { by, ts_ms } => {

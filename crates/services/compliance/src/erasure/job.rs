@@ -8,6 +8,8 @@
 //! | anonymize | calls the services; replaces the id in every conversation | calls the services |
 //! | clear | empties the stream, last because it lists the conversations | empties it |
 //! | report | marks the record as hidden | the same |
+//!
+//! The erasure of a [`tenant`] has its own steps between the first stage and the last.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +26,7 @@ use wire::{ConversationId, Subject, TenantId, UserId};
 use super::ledger::{self, Milestone};
 use super::records::{Record, Records, Step};
 use super::walk::{CONVERSATIONS_AT_ONCE, Walk};
-use super::zone_of;
+use super::{tenant, zone_of};
 use crate::barrier::{self, Blocked};
 use crate::erasure_queue::{Counts, ErasureId, Job, Progress, Queue, Request, Stage};
 use crate::{Shared, audit, holds, takeout};
@@ -128,6 +130,12 @@ impl Run<'_> {
         loop {
             let stage = match self.job.progress.stage {
                 Stage::Announce => Stage::Delete,
+                Stage::Delete if self.id.is_tenant() => {
+                    self.prepare_tenant().boxed().await.map(|()| Stage::Clear)?
+                }
+                Stage::Clear if self.id.is_tenant() => {
+                    tenant::clear(self.walk, 0, visited).await.map(|()| Stage::Report)?
+                }
                 Stage::Delete => self.delete(visited).boxed().await.map(|()| Stage::Anonymize)?,
                 Stage::Anonymize => self.anonymize().boxed().await.map(|()| Stage::Clear)?,
                 Stage::Clear => self.clear().boxed().await.map(|()| Stage::Report)?,
@@ -135,6 +143,15 @@ impl Run<'_> {
             };
             self.save(Progress { stage, after: None, ..self.job.progress }).await?;
         }
+    }
+
+    async fn prepare_tenant(&mut self) -> Result<(), Blocked> {
+        ledger::write(self.shared, self.tenant, &self.job.request, Milestone::Requested).await?;
+        let age_ms = unix_ms().saturating_sub(self.job.request.requested_ms);
+        sleep(Duration::from_millis(EDGE_POLL_MS.saturating_sub(age_ms))).await;
+        tenant::finish_other_erasures(self.walk).await?;
+        self.job.progress.counts = tenant::count(self.walk).await?;
+        Ok(())
     }
 
     async fn delete(&mut self, visited: &mut BTreeSet<ConversationId>) -> Result<(), Blocked> {

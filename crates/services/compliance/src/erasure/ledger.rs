@@ -73,7 +73,7 @@ pub(super) async fn write_local(
     milestone: Milestone,
 ) -> Result<(), Refusal> {
     let id = &request.erasure_id;
-    shared.erasures.gate.add(tenant, id.subject());
+    shared.erasures.gate.add(tenant, id.rejected());
     let (archive, key) = (shared.ledgers.of(tenant).await?, key(tenant, request, milestone));
     if archive.get(&key).await?.is_none() {
         archive.put(&key, to_json(request).into()).await?;

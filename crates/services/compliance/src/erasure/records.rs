@@ -182,6 +182,7 @@ impl<'a> Records<'a> {
         let detail = match id {
             ErasureId::User(subject) => json!({"erasure_id": id, "subject": subject}),
             ErasureId::Conversation(it) => json!({"erasure_id": id, "conversation_id": it}),
+            ErasureId::Tenant(_) => json!({"erasure_id": id, "tenant": self.tenant}),
         };
         let entry = audit::Entry { ts_ms, by, action: action.into(), detail };
         audit::append(self.context, self.tenant, &entry).await

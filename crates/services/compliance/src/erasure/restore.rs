@@ -52,7 +52,7 @@ async fn check(shared: Arc<Shared>, tenant: TenantId, permits: Arc<Semaphore>) {
     // A restore cannot be ruled out until the ledger is readable.
     let load = || load_ledger(&shared, &tenant, &permits).boxed();
     let Some(listing) = retry(&shared, JOB_NAME, &tenant, load).await else { return };
-    shared.erasures.gate.add(&tenant, listing.keys().filter_map(ErasureId::subject));
+    shared.erasures.gate.add(&tenant, listing.keys().filter_map(ErasureId::rejected));
     restores::checked(&shared, &tenant).await;
     if shared.erasures.gate.state(&tenant) == StoreState::Restored {
         retry(&shared, JOB_NAME, &tenant, || gate::refresh(&shared, &tenant).boxed()).await;

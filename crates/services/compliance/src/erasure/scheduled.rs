@@ -31,6 +31,7 @@ pub(super) enum Phase {
     },
     Waiting,
     /// The erasure is final, and is being moved to the queue.
+    /// [`is_tenant_erased`](crate::erasure_queue::is_tenant_erased) reads this name.
     Due,
     /// The cancellation has yet to be recorded. `by` is absent for an operator.
     Cancelled {
@@ -95,7 +96,7 @@ impl Pending {
         all.retain(|(_, scheduled)| !scheduled.is_cancelled());
         Self {
             ver,
-            subjects: all.iter().filter_map(|(id, _)| id.subject()).collect(),
+            subjects: all.iter().filter_map(|(id, _)| id.rejected()).collect(),
             conversations: all.iter().filter_map(|(id, _)| id.conversation()).collect(),
         }
     }

@@ -2,10 +2,10 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use service::erasure_grace::ID_PREFIX as PREFIX;
+use service::erasure_grace::{ID_PREFIX as PREFIX, TENANT_INFIX};
 use sha2::{Digest as _, Sha256};
 use wire::command::Refusal;
-use wire::{ConversationId, ErrorCode, Subject};
+use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
 /// The id of an erasure. It is derived from the target, so a repeated request has the same id even
 /// after a restore.
@@ -13,19 +13,37 @@ use wire::{ConversationId, ErrorCode, Subject};
 pub(crate) enum ErasureId {
     User(Subject),
     Conversation(ConversationId),
+    /// Has the subject of the reserved id `all:`, which differs for each tenant.
+    Tenant(Subject),
 }
 
 impl ErasureId {
+    pub(crate) fn of_tenant(tenant: &TenantId) -> Self {
+        Self::Tenant(Subject::of(tenant, &UserId::everyone()))
+    }
+
+    pub(crate) fn is_tenant(&self) -> bool {
+        matches!(self, Self::Tenant(_))
+    }
+
+    /// Returns the subject that edges must reject.
+    pub(crate) fn rejected(&self) -> Option<Subject> {
+        match self {
+            Self::User(subject) | Self::Tenant(subject) => Some(subject.clone()),
+            Self::Conversation(_) => None,
+        }
+    }
+
     pub(crate) fn subject(&self) -> Option<Subject> {
         match self {
             Self::User(subject) => Some(subject.clone()),
-            Self::Conversation(_) => None,
+            Self::Conversation(_) | Self::Tenant(_) => None,
         }
     }
 
     pub(crate) fn conversation(&self) -> Option<ConversationId> {
         match self {
-            Self::User(_) => None,
+            Self::User(_) | Self::Tenant(_) => None,
             Self::Conversation(id) => Some(*id),
         }
     }
@@ -43,6 +61,7 @@ impl fmt::Display for ErasureId {
         match self {
             Self::User(subject) => write!(f, "{PREFIX}{subject}"),
             Self::Conversation(id) => write!(f, "{PREFIX}{id}"),
+            Self::Tenant(subject) => write!(f, "{PREFIX}{TENANT_INFIX}{subject}"),
         }
     }
 }
@@ -52,6 +71,9 @@ impl FromStr for ErasureId {
 
     fn from_str(text: &str) -> Result<Self, Refusal> {
         let target = text.strip_prefix(PREFIX).ok_or_else(not_found)?;
+        if let Some(subject) = target.strip_prefix(TENANT_INFIX) {
+            return subject.parse().map(Self::Tenant).map_err(|_| not_found());
+        }
         let user = target.parse().ok().map(Self::User);
         user.or_else(|| target.parse().ok().map(Self::Conversation)).ok_or_else(not_found)
     }

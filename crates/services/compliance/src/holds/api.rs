@@ -12,7 +12,7 @@ use wire::ids::is_unprintable;
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
 use super::{Action, Hold, Phase, Scope, find, key, ledger, live, not_found, table, vault};
-use crate::{Shared, unknown_users};
+use crate::{Shared, erasure_queue, unknown_users};
 
 const IDS_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 255;
@@ -103,6 +103,7 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
     let (actor, request) = (call.actor()?, call.json::<PlaceLegalHold>().await?);
     let tenant = &actor.tenant;
     let scope = request.scope(&shared.context.world, tenant)?;
+    Box::pin(require_tenant(shared, tenant)).await?;
     if live(shared, tenant).await?.len() >= HOLDS_MAX {
         let message = format!("a tenant can have at most {HOLDS_MAX} legal holds");
         return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
@@ -119,10 +120,19 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
         unaudited: vec![Action { name: "legal_hold.place".into(), by: actor.user, ts_ms }],
     };
     table(shared, tenant).put(&key(&hold.id), &hold).await?;
+    // The erasure reads the holds after it has become due, so one of the two sees the other.
+    Box::pin(require_tenant(shared, tenant)).await?;
     ledger::record(shared, tenant, &hold).await?;
     let named = request.user_ids.iter().filter_map(|id| UserId::new(id).ok()).collect();
     let unknown_user_ids = unknown_users::find(shared, tenant, named).await;
     Ok(Reply::json(202, &LegalHold { unknown_user_ids, ..LegalHold::new(hold, &scope) }))
+}
+
+async fn require_tenant(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    if erasure_queue::is_tenant_erased(shared, tenant).await? {
+        return Err(Refusal::new(ErrorCode::Erased, "this tenant has been erased"));
+    }
+    Ok(())
 }
 
 async fn release(shared: &Shared, call: Call) -> Result<Reply, Refusal> {

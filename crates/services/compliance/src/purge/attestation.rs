@@ -25,6 +25,7 @@ pub(super) async fn hidden(shared: &Shared, tenants: &[TenantId]) -> Result<Batc
     let mut batches = Vec::new();
     for tenant in tenants {
         let hidden = erasure::hidden(shared, tenant).await?;
+        erasure::sweep_tenant_again(shared, tenant).await?;
         if hidden.is_empty() {
             batches.push((tenant.clone(), Batch::default()));
         }
@@ -61,6 +62,7 @@ pub(super) async fn sign(
         });
         match hidden.id.subject() {
             Some(subject) => claims["subject"] = json!(subject),
+            None if hidden.id.is_tenant() => {}
             None => claims["conversation_id"] = json!(hidden.id.conversation()),
         }
         erasure::attest(shared, tenant, &hidden.id, region, key.sign(&claims), purged_ms).await?;
