@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use wire::{Durability, Epoch, Era, RegionId, ZoneId};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const COPY_BYTES: u64 = 8192;
 const MAGIC: u64 = u64::from_be_bytes(*b"HEARTHW1");
@@ -191,12 +191,16 @@ impl HighWaterFile {
         out.extend_from_slice(&MAGIC.to_be_bytes());
         out.extend_from_slice(&u32::try_from(body.len()).unwrap_or(u32::MAX).to_be_bytes());
         out.extend_from_slice(&body);
-        out.extend_from_slice(&xxh3_64(&body).to_be_bytes());
+        out.extend_from_slice(&checksum(&body).to_be_bytes());
         if out.len() as u64 > COPY_BYTES {
             return Err(io::Error::other("too many zones for the high-water file"));
         }
         Ok(out)
     }
+}
+
+fn checksum(body: &[u8]) -> u64 {
+    xxh3_64_with_seed(body, wire::version::FORMAT.into())
 }
 
 /// Parses one copy. Returns `None` if it is corrupt.
@@ -205,7 +209,7 @@ pub(super) fn parse(copy: &[u8]) -> Option<HighWaterMark> {
     let (length, rest) = rest.split_first_chunk::<4>()?;
     let (body, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
     let sum = rest.first_chunk::<8>()?;
-    let intact = u64::from_be_bytes(*magic) == MAGIC && u64::from_be_bytes(*sum) == xxh3_64(body);
+    let intact = u64::from_be_bytes(*magic) == MAGIC && u64::from_be_bytes(*sum) == checksum(body);
     if intact { postcard::from_bytes(body).ok() } else { None }
 }
 

@@ -313,3 +313,14 @@ async fn marks_survive_a_close_and_a_copy_of_the_options_opens_the_same_store() 
     let second = Embedded::open(options(dir.path())).map(|_| ());
     assert!(matches!(second, Err(OpenError::InUse { .. })));
 }
+
+#[tokio::test]
+async fn a_changed_digit_of_the_format_file_is_corrected() {
+    let dir = create_filled(&[SOLE_REGION]).await;
+    let file = dir.path().join("one/format");
+    let original = std::fs::read(&file).unwrap();
+    flip_bits(&file, &wire::version::FORMAT.to_string(), 1);
+    let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
+    assert_eq!(slots(&embedded.store(RegionId(1)), SOLE_REGION).await.len(), 50);
+    assert_eq!(std::fs::read(file).unwrap(), original);
+}
