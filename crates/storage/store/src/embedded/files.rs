@@ -10,6 +10,8 @@ use super::generation;
 
 /// The name of the high-water file in a region's directory.
 pub(super) const HIGH_WATER: &str = "commits";
+/// The name of the file in a database that holds the high-water mark from when it was last opened.
+pub(super) const LABEL: &str = "label";
 
 #[derive(Clone, Debug)]
 pub(super) struct Files {

@@ -186,6 +186,11 @@ impl HighWaterFile {
 
     fn next_copy(&mut self) -> io::Result<Vec<u8>> {
         self.mark.turn += 1;
+        self.encode()
+    }
+
+    /// Returns one copy of the mark, as [`HighWaterFile::read`] expects it.
+    pub(super) fn encode(&self) -> io::Result<Vec<u8>> {
         let body = postcard::to_stdvec(&self.mark).expect("plain data in memory always serializes");
         let mut out = Vec::with_capacity(body.len() + 20);
         out.extend_from_slice(&MAGIC.to_be_bytes());

@@ -8,7 +8,7 @@ use std::io;
 
 use wire::RegionId;
 
-use super::files::Files;
+use super::files::{Files, LABEL};
 use super::highwater::{HighWaterFile, HighWaterMark, HighWaterRead};
 
 /// The records of what one replica should contain.
@@ -18,6 +18,8 @@ pub(super) struct Lineage {
     /// The mark in the region's directory.
     pub(super) own: Option<HighWaterMark>,
     pub(super) witness: Option<HighWaterMark>,
+    /// The mark inside the database.
+    pub(super) label: Option<HighWaterMark>,
     /// The last startup that this replica took part in, according to the other replicas.
     seen_boot: u64,
     /// The id of the store, according to all replicas.
@@ -32,7 +34,8 @@ impl Lineage {
         };
         let witness = found(HighWaterFile::read(&files.witness)?);
         let own = found(HighWaterFile::read(&files.highwater())?);
-        Ok(Self { region, own, witness, seen_boot: 0, store_id: None })
+        let label = HighWaterFile::read(&files.store().join(LABEL)).ok().and_then(found);
+        Ok(Self { region, own, witness, label, seen_boot: 0, store_id: None })
     }
 
     /// Adds what the replicas have recorded about each other.
@@ -51,12 +54,11 @@ impl Lineage {
         self.witness.as_ref().or(self.own.as_ref())
     }
 
-    /// Describes the origin of a directory that was never this replica's.
-    pub(super) fn foreign(&self) -> Option<String> {
-        let own = self.own.as_ref()?;
+    /// Describes the origin of the directory with this mark, if it was never this replica's.
+    pub(super) fn foreign(&self, own: &HighWaterMark) -> Option<String> {
         let (owner, expected) = (own.owner?, self.expected()?);
-        let store_id = self.store_id.or(expected.owner.map(|it| it.store_id));
-        if store_id != Some(owner.store_id) {
+        let store_id = self.store_id.unwrap_or(expected.owner?.store_id);
+        if store_id != owner.store_id {
             return Some("another mesh".to_owned());
         }
         if owner.region != self.region {

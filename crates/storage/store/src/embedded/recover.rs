@@ -70,9 +70,12 @@ impl Recovery<'_> {
                 supported: wire::version::FORMAT,
             });
         }
-        if let Some(origin) = lineage.foreign() {
-            let (name, dir) = (self.name.to_owned(), self.files.dir.clone());
-            return Err(OpenError::Foreign { name, dir, origin });
+        for (mark, dir) in
+            [(&lineage.own, self.files.dir.clone()), (&lineage.label, self.files.store())]
+        {
+            if let Some(origin) = mark.as_ref().and_then(|mark| lineage.foreign(mark)) {
+                return Err(OpenError::Foreign { name: self.name.to_owned(), dir, origin });
+            }
         }
         let mut found =
             assess(&self.files, lineage, self.verify).map_err(self.io("reading the files"))?;

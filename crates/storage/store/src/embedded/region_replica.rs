@@ -18,6 +18,7 @@ use wire::{RegionId, ZoneId};
 
 use super::committer::{Committer, FinalMark};
 use super::engine::{Closed, Engine};
+use super::files::LABEL;
 use super::health::{Disk, Reserve, Retry};
 use super::highwater::HighWaterMark;
 use super::queue::Completion;
@@ -92,6 +93,9 @@ impl RegionReplica {
         let Opened { engine, closed, highwater, last, .. } = opened;
         let file = highwater.identity()?;
         generation::remove_others(&self.dir)?;
+        let database = generation::path(&self.dir, generation::current(&self.dir)?);
+        // A database without a readable label is accepted, so a full disk need not stop the start.
+        _ = fs::write(database.join(LABEL), highwater.encode()?);
         migrations::run(&self.dir, &*engine, migrations::ALL)?;
         self.device.store(fs::metadata(&self.dir)?.dev(), Ordering::Release);
         let (committer, thread) =

@@ -79,9 +79,12 @@ async fn the_directory_of_another_region_mesh_or_copy_is_rejected() {
         (other.path().join("two"), "belongs to another mesh"),
         (twin.path().join("two"), "belongs to a copy of this mesh"),
     ] {
-        copy(&from, &dir.path().join("two"));
-        let refusal = refusal(dir.path());
-        assert!(refusal.contains(origin), "{refusal}");
+        let dir = copy_of(dir.path());
+        for (from, to) in [(from.join("store"), "two/store"), (from, "two")] {
+            copy(&from, &dir.path().join(to));
+            let refusal = refusal(dir.path());
+            assert!(refusal.contains(&format!("{to} {origin}")), "{refusal}");
+        }
     }
 }
 

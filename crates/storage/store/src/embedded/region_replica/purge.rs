@@ -81,6 +81,9 @@ impl Shared {
         let next = generation::current(dir).map_err(io_error)? + 1;
         let (engine, closed) =
             Engine::open(&generation::path(dir, next), recovery.sizes).map_err(damaged)?;
+        let label = |number| generation::path(dir, number).join(files::LABEL);
+        // The next start replaces a missing label.
+        _ = std::fs::copy(label(next - 1), label(next));
         let rewrite = Rewrite { shared: self, replica, target, copy: Arc::new(engine) };
         let switched = rewrite.copy_rows(filter).and_then(|()| rewrite.switch(next, &closed));
         drop(rewrite);
