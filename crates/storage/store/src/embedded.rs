@@ -26,8 +26,7 @@
 //! with its readable data (`salvage`) in a new era (`settle`).
 //!
 //! **Limitations.** All replicas share one machine and usually one disk, so the store only survives
-//! the failure of parts of the process and damage to some of its files. Damage to data written in
-//! the last second before a power failure may go undetected (see `highwater`).
+//! the failure of parts of the process and damage to some of its files.
 //!
 //! **Threads.** There is one commit thread per replica (`committer`) and one repair thread, in
 //! addition to fjall's threads. The store needs no async runtime, so a region's runtime may be

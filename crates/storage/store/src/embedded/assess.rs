@@ -105,6 +105,9 @@ pub(super) fn assess(files: &Files, lineage: &Lineage, tables: bool) -> io::Resu
         found.findings.push(Finding::HighWaterUnreadable { file: files.highwater() });
     }
     found.journals = journal::read_all(&store)?;
+    if found.high_water.may_be_stale() {
+        include_corrupt_tail(&found.journals, &mut found.high_water)?;
+    }
     found.loss = missing_commits(&found.journals, &found.high_water, found.is_unrecorded);
     // A copy is harmless if the replica has acknowledged nothing since.
     found.copied_in = lineage.copied_in().filter(|_| found.loss.is_some() || found.is_unrecorded);
@@ -123,6 +126,24 @@ pub(super) fn assess(files: &Files, lineage: &Lineage, tables: bool) -> io::Resu
         );
     }
     Ok(found)
+}
+
+/// Counts a commit as acknowledged if it was written completely and damaged afterwards.
+fn include_corrupt_tail(journals: &[Journal], mark: &mut HighWaterMark) -> io::Result<()> {
+    let mut intact = None;
+    for found in journals {
+        intact = found.commits.last().map(|commit| commit.number).or(intact);
+        if found.damage.is_some()
+            && !journal::is_torn(&std::fs::read(&found.path)?, found.valid_end)
+        {
+            let damaged = intact.unwrap_or(mark.synced) + 1;
+            if damaged > mark.synced {
+                mark.synced = damaged;
+                mark.last.values_mut().for_each(|last| *last = damaged);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Finds acknowledged commits that are missing from the journals, using the commit numbers. See

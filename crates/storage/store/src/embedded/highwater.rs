@@ -9,8 +9,8 @@
 //! The file is written after every synced commit, but is itself only fsynced about once per second
 //! and on close. After a process crash it is exact. After a power failure it is up to a second
 //! stale, but never ahead. Later commits in the journal compensate for a stale file, because each
-//! records the last commit synced before it. Only damage to the last second of writes before a
-//! power failure is undetectable.
+//! records the last commit synced before it. A damaged commit after those counts as acknowledged,
+//! unless an interrupted write explains the damage.
 //!
 //! The file holds two checksummed copies that are written alternately, so a torn write corrupts
 //! only one.
@@ -49,6 +49,8 @@ pub(super) struct HighWaterMark {
     pub(super) barrier: u64,
     /// True if the replica was shut down cleanly and had missed no replicated writes.
     pub(super) clean: bool,
+    /// The kernel's boot id when the replica was last started.
+    pub(super) kernel_boot: Option<String>,
     /// For each zone and durability, the last synced commit with data that this replica must not
     /// lose.
     pub(super) last: BTreeMap<(ZoneId, Durability), u64>,
@@ -74,7 +76,18 @@ pub(super) struct Owner {
     pub(super) run_id: u64,
 }
 
+/// Returns an id that changes when the machine restarts.
+pub(super) fn kernel_boot() -> Option<String> {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
+}
+
 impl HighWaterMark {
+    /// Returns whether later writes of the mark may have been lost in a power failure.
+    pub(super) fn may_be_stale(&self) -> bool {
+        let is_same_boot = self.kernel_boot.is_some() && self.kernel_boot == kernel_boot();
+        self.owner.is_some() && !self.clean && !is_same_boot
+    }
+
     /// Records that the data of all zones now depends on the last synced commit.
     pub(super) fn raise_barrier(&mut self) {
         self.barrier = self.synced;
@@ -157,10 +170,12 @@ impl HighWaterFile {
         keys: impl Iterator<Item = (ZoneId, Durability)>,
     ) -> io::Result<()> {
         self.mark.synced = synced;
+        let mut sync = self.synced_at.elapsed() >= SYNC_EVERY;
         for key in keys {
-            self.mark.last.insert(key, synced);
+            // Even a stale mark must list everything that a loss can affect.
+            sync |= self.mark.last.insert(key, synced).is_none();
         }
-        let (copy, sync) = (self.next_copy()?, self.synced_at.elapsed() >= SYNC_EVERY);
+        let copy = self.next_copy()?;
         // The witnesses share one disk, whose failure must not stop every replica. A stale witness
         // proves less, but is never wrong.
         let _ = self.write(&self.witness, &copy, sync);

@@ -24,6 +24,10 @@ const BATCH_HEAD: usize = 13;
 const ITEM_HEAD: usize = 21;
 const BATCH_END: usize = 13;
 const MAGIC: &[u8; 4] = b"FJL\x03";
+const SECTOR_BYTES: usize = 512;
+/// Longer than the runs of zeros in headers, keys and stamps.
+const UNWRITTEN_BYTES_MIN: usize = 32;
+const TRUNCATED: &str = "truncated batch";
 
 /// A key and value read from a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,6 +137,24 @@ pub(super) fn damaged_range(bytes: &[u8], valid_end: u64) -> Range<usize> {
     start..intact_batches_from(bytes, start).next().map_or(bytes.len(), |batch| batch.start)
 }
 
+/// Returns whether an interrupted write explains the damage at `valid_end`, as in etcd's WAL. Such a
+/// batch ends early, or has a sector that still ends with its preallocated zeros.
+pub(super) fn is_torn(bytes: &[u8], valid_end: u64) -> bool {
+    let bytes = without_zeros(bytes);
+    let start = usize::try_from(valid_end).unwrap_or(usize::MAX).min(bytes.len());
+    let record = bytes[start..].windows(KEY.len()).position(|it| it == KEY);
+    let trailer = KEY.len() + Commit::default().to_bytes().len() + BATCH_END;
+    let end = record.map_or(usize::MAX, |offset| start + offset + trailer);
+    if end > bytes.len() && batch(bytes, start).err() == Some(TRUNCATED) {
+        return true;
+    }
+    let last = end.saturating_add(SECTOR_BYTES - 1).min(bytes.len());
+    ((start + 1).next_multiple_of(SECTOR_BYTES)..=last).step_by(SECTOR_BYTES).any(|boundary| {
+        let from = (boundary - UNWRITTEN_BYTES_MIN).max(start);
+        from < end && bytes[from..boundary].iter().all(|&byte| byte == 0)
+    })
+}
+
 /// Returns whether the bytes are exactly one intact batch.
 pub(super) fn is_one_batch(bytes: &[u8]) -> bool {
     let end = bytes.len().saturating_sub(BATCH_END);
@@ -174,7 +196,7 @@ impl ItemRanges {
 }
 
 fn batch(bytes: &[u8], offset: usize) -> Result<Batch, &'static str> {
-    let head = bytes.get(offset..offset + BATCH_HEAD).ok_or("truncated batch header")?;
+    let head = bytes.get(offset..offset + BATCH_HEAD).ok_or(TRUNCATED)?;
     if head[0] != 1 {
         return Err("invalid batch header");
     }
@@ -188,7 +210,7 @@ fn batch(bytes: &[u8], offset: usize) -> Result<Batch, &'static str> {
         last = Some(ranges);
         end = after;
     }
-    let tail = bytes.get(end..end + BATCH_END).ok_or("missing batch trailer")?;
+    let tail = bytes.get(end..end + BATCH_END).ok_or(TRUNCATED)?;
     if tail[0] != 3 || &tail[9..] != MAGIC {
         return Err("missing batch trailer");
     }
@@ -204,7 +226,6 @@ fn batch(bytes: &[u8], offset: usize) -> Result<Batch, &'static str> {
 }
 
 fn item(bytes: &[u8], offset: usize) -> Result<(ItemRanges, usize), &'static str> {
-    const TRUNCATED: &str = "truncated item";
     let head = bytes.get(offset..offset + ITEM_HEAD).ok_or(TRUNCATED)?;
     if head[0] != 2 || head[1] > 4 || head[2] != 0 {
         return Err("invalid item header");
@@ -334,6 +355,29 @@ mod tests {
                 let remaining = 2 * (COMMITS as usize - journal.commits.len());
                 assert!(saved + 1 >= remaining, "byte {offset}: {saved} of {remaining}");
             }
+        }
+    }
+
+    #[test]
+    fn an_interrupted_write_is_distinguished_from_a_changed_byte() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = fs::read(write_journal(dir.path())).unwrap();
+        let used = without_zeros(&file);
+        let torn = |bytes: &[u8]| {
+            let journal = parse(PathBuf::new(), bytes);
+            journal.damage.map(|_| is_torn(bytes, journal.valid_end))
+        };
+        for offset in 0..used.len() {
+            assert_ne!(torn(&used[..offset]), Some(false), "cut at {offset}");
+            let mut bytes = used.to_vec();
+            bytes[offset] ^= 0x10;
+            assert_ne!(torn(&bytes), Some(true), "changed at {offset}");
+        }
+        let starts = intact_batches_from(used, 0).map(|batch| batch.start);
+        for offset in starts.chain((0..used.len()).step_by(SECTOR_BYTES)) {
+            let mut bytes = used.to_vec();
+            bytes[offset..(offset + 1).next_multiple_of(SECTOR_BYTES).min(used.len())].fill(0);
+            assert_ne!(torn(&bytes), Some(false), "unwritten from {offset}");
         }
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use wire::{Epoch, RegionId, ZoneId};
 
-use super::highwater::{HighWaterMark, Owner};
+use super::highwater::{HighWaterMark, Owner, kernel_boot};
 use super::lineage::Lineage;
 use super::rebuild::{self, Rebuild, Source};
 use super::recover::{OpenAttempt, Opened, Recovery};
@@ -119,15 +119,17 @@ impl<'a> Startup<'a> {
     }
 
     /// Copies each zone to its new replicas, and makes the replicas of a zone with a loss equal.
+    /// After a power failure, they are made equal too, because a torn commit may be a lost one.
     fn fill_zones(&mut self) -> Result<(), OpenError> {
         let unsettled = self.unsettled();
+        let has_lost_power = self.marks().any(HighWaterMark::may_be_stale);
         for index in 0..self.opened.len() {
             let mut sources = self.sources();
             let (replica, opened) = &mut self.opened[index];
             sources.retain(|source| source.region != replica.region);
             for &zone in &replica.zones {
                 let is_added = !opened.highwater.mark().zones.contains(&zone);
-                if is_added || unsettled.contains_key(&zone) {
+                if is_added || has_lost_power || unsettled.contains_key(&zone) {
                     let fetched = rebuild::fill(opened, zone, &sources);
                     let fetched = fetched.map_err(replica.io("copying a zone"))?;
                     if is_added && fetched > 0 {
@@ -149,6 +151,7 @@ impl<'a> Startup<'a> {
             let begin = |mark: &mut HighWaterMark| {
                 mark.owner = Some(Owner { store_id, region: replica.region, run_id });
                 mark.boot = boot;
+                mark.kernel_boot = kernel_boot();
                 mark.clean = false;
                 mark.zones.clone_from(&replica.zones);
             };
@@ -176,4 +179,55 @@ fn in_parallel<T: Send, R: Send>(
         let results = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
         results.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use bytes::Bytes;
+    use wire::{Durability, Position, ShardId, Slot};
+
+    use super::super::files::Files;
+    use super::super::highwater::HighWaterFile;
+    use super::super::{Embedded, EmbeddedOptions};
+    use super::*;
+
+    #[tokio::test]
+    async fn a_corrupt_commit_just_before_a_power_failure_is_corrected_or_reported() {
+        const FRAME: &[u8] = b"an acknowledged frame";
+        let (zone, home) = (ZoneId(1), RegionId(1));
+        let shard = ShardId { zone, home, durability: Durability::Region, n: 0 };
+        let at = |slot| Position { epoch: Epoch(1), slot: Slot(slot) };
+        for mask in [1, 0xff] {
+            let dir = tempfile::tempdir().unwrap();
+            let files = Files::new(dir.path(), home, "one");
+            let options = EmbeddedOptions::new(
+                dir.path(),
+                vec![(home, "one".into())],
+                vec![(zone, vec![home])],
+            );
+            let (embedded, _) = Embedded::open(options.clone()).unwrap();
+            embedded.store(home).append(shard, at(0), Bytes::from_static(b"first")).await.unwrap();
+            let mut stale = Lineage::read(home, &files).unwrap().mark().unwrap();
+            stale.kernel_boot = Some("earlier".into());
+            embedded.store(home).append(shard, at(1), Bytes::from_static(FRAME)).await.unwrap();
+            embedded.close();
+            HighWaterFile::open(&files.highwater(), &files.witness, stale).unwrap();
+            let journal = files.store().join("0.jnl");
+            let mut bytes = fs::read(&journal).unwrap();
+            let offset = bytes.windows(FRAME.len()).position(|it| it == FRAME).unwrap();
+            bytes[offset] ^= mask;
+            fs::write(journal, bytes).unwrap();
+
+            let opened = Embedded::open(options);
+            if mask == 1 {
+                let (embedded, _) = opened.unwrap();
+                let rows = embedded.store(home).read_log(shard, Slot(0), 9).await.unwrap();
+                assert_eq!(rows.len(), 2);
+            } else {
+                assert!(matches!(opened, Err(OpenError::Destroyed { .. })));
+            }
+        }
+    }
 }
