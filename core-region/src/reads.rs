@@ -18,6 +18,7 @@ use limits::{Capacity, Pool};
 use store::{Store, StoreError};
 use telemetry::queue;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use wire::change::Recorded;
 use wire::command::{Answer, InboxItem, MessageAnnotations, Refusal, View};
 use wire::limits::{HISTORY_PAGE_DEFAULT, HISTORY_PAGE_MAX, MESH_FRAME_BYTES};
@@ -220,7 +221,7 @@ impl Pages {
             Read::History { conversation, page, reader, head_seq, head_ver } => {
                 self.history(conversation, page, reader.as_ref(), (head_seq, head_ver)).await
             }
-            Read::Thread(thread) => self.thread(&thread).await,
+            Read::Thread(thread) => self.thread(*thread).await,
             Read::Reactors(read) => match self.reactors(&read).await {
                 Ok(outcome) => return outcome,
                 Err(error) => Err(error),
@@ -244,7 +245,27 @@ impl Pages {
         })
     }
 
+    /// Reads a page, or the next one that has a message if an accepted loss has left a gap. Clients
+    /// cannot continue after an empty page.
     async fn history(
+        &self,
+        conversation: ConversationId,
+        mut page: Page,
+        reader: Option<&UserId>,
+        (head_seq, head_ver): (u64, u64),
+    ) -> Result<Answer, StoreError> {
+        let deadline = Instant::now() + READ_TIMEOUT;
+        loop {
+            let answer = self.page(conversation, page, reader, (head_seq, head_ver)).await?;
+            if !is_gap(&answer) || Instant::now() >= deadline {
+                return Ok(answer);
+            }
+            page = page.next(head_seq);
+            tokio::task::yield_now().await;
+        }
+    }
+
+    async fn page(
         &self,
         conversation: ConversationId,
         page: Page,
@@ -273,6 +294,10 @@ impl Pages {
         let has_more = has_more || truncated;
         Ok(Answer::History { messages, head_seq, head_ver, has_more, notes, first_seq })
     }
+}
+
+fn is_gap(answer: &Answer) -> bool {
+    matches!(answer, Answer::History { messages, has_more: true, .. } if messages.is_empty())
 }
 
 /// Returns how many items with these encoded sizes fit into one response. The first always does, so
@@ -367,6 +392,14 @@ impl Page {
                 Self { from, to: end, has_more: from > first_seq, bounds, first_seq }
             }
         }
+    }
+
+    /// Returns the adjacent page in the paging direction.
+    fn next(self, head_seq: u64) -> Self {
+        let Bounds { before, limit, forwards, .. } = self.bounds;
+        let (before, after) =
+            if forwards { (before, Some(self.to)) } else { (Some(self.from), None) };
+        Self::new(before, after, limit as u16, (self.first_seq, head_seq))
     }
 
     /// Returns the seq of the oldest message, or `None` if the page is empty.

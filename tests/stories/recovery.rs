@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use hearth_stories::mesh::{Mesh, assert_fails, small_world};
+use conversation::projection::Kind;
+use hearth_stories::mesh::{Mesh, assert_fails, load_world, small_world, with_encryption};
 use hearth_stories::user::User;
 use hearth_stories::{erasure, http, markers};
 use serde_json::{Value, json};
@@ -114,6 +115,10 @@ async fn an_accepted_loss_keeps_the_readable_messages_and_counts_the_others() {
     assert_eq!(send(&ann, &group, "afterwards").await.0, 21);
     let seqs: Vec<_> = history(&ann, &group).await.iter().map(|it| it["seq"].clone()).collect();
     assert_eq!(seqs, (1..=21).filter(|seq| *seq != 5).collect::<Vec<u64>>());
+    for (query, seq) in [("after=4", 6), ("before=6", 4)] {
+        let page = ann.get(&format!("/v1/conversations/{group}/messages?limit=1&{query}")).await;
+        assert_eq!(page["messages"][0]["seq"], seq, "{page}");
+    }
     let printed = fs::read_to_string(log.path()).unwrap();
     let counts = format!("19 messages are kept, and 1 between them are lost; 1 in {group}");
     assert!(printed.contains(&counts), "{printed}");
@@ -134,4 +139,28 @@ async fn an_older_copy_of_the_only_region_is_refused() {
     mesh.kill_9();
     copy(older.path(), &region);
     assert_fails(mesh.command(&["up"]), "is an older copy").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_accepted_loss_recreates_a_head_and_the_key_record() {
+    let mut mesh = Mesh::in_world(&with_encryption(&load_world("one-region")));
+    let ann = User::new(&mesh, EU, "demo", "ann");
+    let group = ann.group(&[]).await;
+    send(&ann, &group, "kept").await;
+    mesh.purge(mesh.ready["tenants"][0]["zone"].as_str().unwrap());
+    mesh.stop();
+    let journal = mesh.dir().join(EU).join("store-1/0.jnl");
+    let mut bytes = markers::read_used(&journal).unwrap();
+    let id = group.parse::<wire::ConversationId>().unwrap().to_bytes();
+    let kinds = [Kind::Facts, Kind::Head, Kind::LastMessage, Kind::Member];
+    let keys = kinds.map(|kind| [&[kind.code()][..], &id[..]].concat());
+    for row in keys.into_iter().chain([b"wrapped_by".to_vec()]) {
+        let offset = bytes.windows(row.len()).position(|it| it == row).unwrap();
+        bytes[offset] ^= 0xff;
+    }
+    fs::write(journal, bytes).unwrap();
+
+    mesh.start_adding(&["--accept-loss", EU]);
+    assert_eq!(send(&ann, &group, "afterwards").await.0, 2);
+    assert_eq!(history(&ann, &group).await[0]["body"], "kept");
 }

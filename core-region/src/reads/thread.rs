@@ -8,7 +8,7 @@ use wire::command::{Answer, MessageAnnotations};
 use wire::limits::HISTORY_PAGE_MAX;
 use wire::{ConversationId, UserId};
 
-use super::{Bounds, Pages, READ_TIMEOUT, page_limit, truncate};
+use super::{Bounds, Pages, READ_TIMEOUT, is_gap, page_limit, truncate};
 use consumer::retry::retry_within;
 
 /// Initial number of seqs searched for replies, backward from the end of a page. The window grows
@@ -67,7 +67,19 @@ impl ThreadPage {
 }
 
 impl Pages {
-    pub(super) async fn thread(&self, thread: &ThreadPage) -> Result<Answer, StoreError> {
+    /// Reads a page, or the next one that has a message if all of its replies are lost.
+    pub(super) async fn thread(&self, mut thread: ThreadPage) -> Result<Answer, StoreError> {
+        loop {
+            let answer = self.next_replies(&mut thread).await?;
+            if !is_gap(&answer) {
+                return Ok(answer);
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Reads a page, and moves the bounds of `thread` past it.
+    async fn next_replies(&self, thread: &mut ThreadPage) -> Result<Answer, StoreError> {
         let ThreadPage { conversation, after, limit, first_seq, head_seq, head_ver, .. } = *thread;
         // Read one extra message to determine whether there are more.
         let mut seqs = match after {
@@ -78,6 +90,10 @@ impl Pages {
         let has_more = seqs.len() > limit;
         if has_more {
             seqs.remove(if after.is_some() { limit } else { 0 });
+            match after {
+                Some(_) => thread.after = seqs.last().copied(),
+                None => thread.end = seqs[0] - 1,
+            }
         }
         let messages = || self.store.messages_at(conversation, &seqs);
         let mut messages = retry_within(READ_TIMEOUT, messages).await?;

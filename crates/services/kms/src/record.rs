@@ -135,7 +135,7 @@ impl KeyStore {
         if is_used {
             return Err(self.rejected(
                 "the zone has data but no data key. Only a new zone can be encrypted: restore \
-                 encryption = \"off\" in the world file",
+                 encryption = \"off\" in the world file. If the key was lost, restore a backup",
             ));
         }
         let kms_keys = self.kms_keys(true).await?;

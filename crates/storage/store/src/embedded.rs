@@ -6,6 +6,7 @@
 //! DIR/<region>/store-N/   replaces `store` after a purge or a rebuild, as recorded in the file `generation`
 //! DIR/<region>/format     format version (`format`)
 //! DIR/<region>/commits    high-water file with the last synced commit (`highwater`)
+//! DIR/<region>/z<id>.keys copy of a zone's wrapped keys (`spare_keys`)
 //! DIR/<region>/damaged/   data that recovery truncated or moved aside, if any
 //! DIR/r<id>.witness       copy of `commits`, which reveals a deleted or replaced directory (`lineage`)
 //! ```
@@ -56,6 +57,7 @@ mod report;
 mod residency;
 mod salvage;
 mod settle;
+mod spare_keys;
 mod startup;
 mod tables;
 mod target;
@@ -260,7 +262,17 @@ impl Embedded {
         shards: &[ShardId],
     ) -> Result<Settlement, SettleError> {
         let regions = Arc::clone(self.shared.zones.get(&zone).ok_or(StoreError::Closed)?);
-        let lossy = LossyZone { zone, regions: &regions, store, bulk: self.bulk(regions[0], zone) };
+        let engine = self.shared.replica(regions[0]).and_then(|it| it.engine().ok());
+        let engine = engine.ok_or(StoreError::Closed)?;
+        let scan = tokio::task::spawn_blocking(move || settle::heads::scan(&engine, zone)).await;
+        let conversations = scan.ok().and_then(Result::ok).ok_or(StoreError::Unknown)?;
+        let lossy = LossyZone {
+            zone,
+            regions: &regions,
+            store,
+            conversations,
+            bulk: self.bulk(regions[0], zone),
+        };
         let highest = self.unsettled.get(&zone).copied().unwrap_or_default();
         let settlement = Box::pin(lossy.settle(shards, highest)).await?;
         let shared = Arc::clone(&self.shared);

@@ -182,8 +182,11 @@ impl<S: Rows> Projections for S {
             let (bucket, remaining) = (Partition::bucket(id, from), ROWS_MAX - out.len());
             let seqs = from..=end.min(to_seq);
             let found = self.range_by_number(Kind::Message, &bucket, seqs, remaining).await?;
-            // Seqs have no gaps above the floor, so nothing follows an empty bucket there.
-            if found.is_empty() && (to_seq <= end || self.first_seq(id).await? <= end) {
+            // Seqs have no gaps above the floor, so nothing follows an empty bucket there. A page of
+            // history is still read to its end, because an accepted loss does leave gaps.
+            let is_long = to_seq - from >= u64::from(wire::limits::HISTORY_PAGE_MAX);
+            if found.is_empty() && (to_seq <= end || (is_long && self.first_seq(id).await? <= end))
+            {
                 break;
             }
             for (_, value) in found {

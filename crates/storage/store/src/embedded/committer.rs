@@ -10,6 +10,7 @@
 //! next sync covers that batch.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -22,6 +23,7 @@ use super::engine::Engine;
 use super::highwater::{HighWaterFile, HighWaterMark};
 use super::linger::Linger;
 use super::queue::{Completion, Pending, Queue, Shutdown};
+use super::spare_keys;
 use super::target::{MarkEdit, Target};
 use crate::cell::{self, Table};
 use crate::quorum::{ReplicaError, Sync, Write};
@@ -49,6 +51,7 @@ impl Committer {
     /// [`Committer::abort`] or when the handle is dropped.
     pub(super) fn start(
         region: RegionId,
+        dir: PathBuf,
         engine: Arc<Engine>,
         highwater: HighWaterFile,
         last: Commit,
@@ -65,6 +68,7 @@ impl Committer {
         telemetry::queue::track("store_writes", &shared, |shared| shared.queue.usage());
         let target = Arc::new(Mutex::new(Target { engine, recording: None, edits: Vec::new() }));
         let thread = Thread {
+            dir,
             target: Arc::clone(&target),
             highwater,
             number: last.number,
@@ -128,6 +132,8 @@ impl Drop for Committer {
 }
 
 struct Thread {
+    /// The region's directory.
+    dir: PathBuf,
     target: Arc<Mutex<Target>>,
     highwater: HighWaterFile,
     /// Number of the last commit.
@@ -212,6 +218,9 @@ impl Thread {
             return Err(error);
         }
         target.write(batch, commit, to_disk).map_err(error_text)?;
+        for cell in batch.iter().flat_map(|pending| &pending.write.cells) {
+            spare_keys::save(&self.dir, &target.engine, cell).map_err(|error| error.to_string())?;
+        }
         drop(target);
         self.number = commit.number;
         if to_disk {

@@ -20,7 +20,7 @@ use super::engine::Engine;
 use super::files::remove_dir;
 use super::recover::{Opened, Recovery};
 use super::report::{Finding, OpenError};
-use super::{generation, merge, repair, salvage};
+use super::{generation, merge, repair, salvage, spare_keys};
 use crate::cell::{Cell, zone_of};
 use crate::quorum::ReplicaError;
 
@@ -155,6 +155,9 @@ impl<'a> Rebuild<'a> {
         let (engine, closed) = Engine::open(&path, *sizes).map_err(io::Error::other)?;
         let mut writer = DirectWriter { engine: &engine, number: first };
         let salvaged = self.copy_readable(&mut writer, sources)?;
+        let spare = |&zone: &ZoneId| spare_keys::read(&files.dir, zone);
+        let keys: Vec<Cell> = self.replica.zones.iter().filter_map(spare).collect();
+        writer.write(&keys, false).map_err(io_error)?;
         let zones = highwater.mark().zones.intersection(&self.replica.zones);
         let fetched = zones.map(|&zone| writer.fetch(zone, sources)).sum::<io::Result<u64>>()?;
         let last = writer.finish()?;

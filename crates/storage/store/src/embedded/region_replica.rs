@@ -98,8 +98,14 @@ impl RegionReplica {
         _ = fs::write(database.join(LABEL), highwater.encode()?);
         migrations::run(&self.dir, &*engine, migrations::ALL)?;
         self.device.store(fs::metadata(&self.dir)?.dev(), Ordering::Release);
-        let (committer, thread) =
-            Committer::start(self.region, Arc::clone(&engine), highwater, last, linger)?;
+        let (committer, thread) = Committer::start(
+            self.region,
+            self.dir.clone(),
+            Arc::clone(&engine),
+            highwater,
+            last,
+            linger,
+        )?;
         let thread = Mutex::new(Some(thread));
         let mut state = self.state.write();
         if matches!(&*state, State::Stopped(current, _) if expected(current)) {

@@ -6,13 +6,14 @@
 //! repeated.
 
 mod conversations;
+pub(super) mod heads;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use conversation::log::{LogFrame, LogRow};
-use conversation::projection::project_all;
+use conversation::projection::{StampedRow, project_all};
 use conversation::restore::next_era;
 use conversation::shard::{FenceMode, Lease};
 use wire::{
@@ -54,6 +55,7 @@ pub(super) struct LossyZone<'a> {
     pub(super) regions: &'a [RegionId],
     pub(super) store: Arc<dyn Store>,
     pub(super) bulk: Arc<dyn Bulk>,
+    pub(super) conversations: BTreeMap<ConversationId, heads::LastRows>,
 }
 
 impl LossyZone<'_> {
@@ -72,6 +74,9 @@ impl LossyZone<'_> {
         let highest = logs.values().map(|log| log.lease.epoch).fold(highest, Ord::max);
         let mut settlement =
             Settlement { era: self.start_era(highest).await?, ..Settlement::default() };
+        for (&id, last) in &self.conversations {
+            self.mend_head(id, *last).await?;
+        }
         self.mend_conversations(&mut logs, &mut settlement).await?;
         for (shard, log) in logs {
             self.release(shard, log).await?;
@@ -115,10 +120,14 @@ impl LossyZone<'_> {
                 log.skip_to(frame.slot);
                 log.end = frame.slot.next();
             }
-            let projected = project_all(&frames);
-            for store in self.quorums(shard) {
-                store.project(shard, projected.clone()).await?;
-            }
+            self.write(shard, &project_all(&frames)).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(&self, shard: ShardId, rows: &[StampedRow]) -> Result<(), StoreError> {
+        for store in self.quorums(shard) {
+            store.project(shard, rows.to_vec()).await?;
         }
         Ok(())
     }

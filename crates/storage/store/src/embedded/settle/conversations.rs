@@ -70,9 +70,7 @@ impl LossyZone<'_> {
             }
             let Some(content) = messages.replacement(&head, ver, at, entry) else { continue };
             let row = StampedRow::new(&ChangeRow { conversation: id, ver, at, content }, stamp);
-            for store in self.quorums(id.shard) {
-                store.project(id.shard, vec![row.clone()]).await?;
-            }
+            self.write(id.shard, &[row]).await?;
         }
         Ok(())
     }
