@@ -8,6 +8,7 @@ target=${CARGO_TARGET_DIR:-$PWD/target}
 tools=$PWD/target/tools
 export PATH=$tools/bin:$PATH
 # If this is unset, every test process runs cargo to locate the binary.
+export HEARTH_WITNESS_DIR=$target/witnesses
 export HEARTH_BIN=${HEARTH_BIN:-$target/debug/hearth}
 [ -z "${HEARTH_SEED:-}" ] || export PROPTEST_RNG_SEED=$HEARTH_SEED
 

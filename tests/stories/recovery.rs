@@ -164,3 +164,46 @@ async fn an_accepted_loss_recreates_a_head_and_the_key_record() {
     assert_eq!(send(&ann, &group, "afterwards").await.0, 2);
     assert_eq!(history(&ann, &group).await[0]["body"], "kept");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_data_directory_neither_reuses_epochs_nor_undoes_erasures() {
+    let (mut mesh, _log) = up();
+    let admin = User::with_roles(&mesh, "demo", "keeper", &["tenant_admin"]);
+    let (ann, group) = (User::new(&mesh, EU, "demo", "ann"), admin.group(&["ann"]).await);
+    let next_era = async || wire::Era::of(wire::Epoch(send(&admin, &group, "hello").await.1)).0;
+    let [older, latest] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    mesh.kill_9();
+    copy(mesh.dir(), older.path());
+    copy(older.path(), mesh.dir());
+    mesh.start();
+    assert_eq!(next_era().await, 0, "a current copy is no rollback");
+    let request = erasure::request(&admin, json!({"user_id": "ann"})).await;
+    erasure::until_state(&admin, &request, "hidden").await;
+    mesh.kill_9();
+    copy(mesh.dir(), latest.path());
+
+    for region in mesh.regions() {
+        copy(&older.path().join(&region), &mesh.dir().join(&region));
+    }
+    assert_fails(mesh.command(&["up"]), "would undo erasures").await;
+    copy(older.path(), mesh.dir());
+    for dir in [mesh.dir(), older.path()] {
+        let up = mesh.command(&["up", "--data", dir.to_str().unwrap()]);
+        assert_fails(up, "would undo erasures").await;
+    }
+    for ledger in mesh.regions().iter().map(|region| format!("{region}/ledger")) {
+        copy(&latest.path().join(&ledger), &mesh.dir().join(&ledger));
+    }
+    mesh.start();
+    assert_eq!(ann.code("GET", "/v1/inbox", Value::Null).await, "erased");
+    assert_eq!(next_era().await, 1);
+
+    mesh.kill_9();
+    copy(older.path(), mesh.dir());
+    mesh.start_adding(&[
+        "--accept-loss=eu-west",
+        "--accept-loss=us-east",
+        "--accept-loss=ap-south",
+    ]);
+    assert_eq!(next_era().await, 2);
+}

@@ -22,6 +22,7 @@ mod replica;
 mod residency;
 mod resources;
 mod scrape;
+mod witnesses;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -43,6 +43,16 @@ impl DataDir {
     }
 }
 
+/// The environment variable that overrides [`witness_dir`].
+pub const WITNESS_DIR: &str = "HEARTH_WITNESS_DIR";
+
+/// Returns the directory that records how far each data directory of this user has progressed.
+#[must_use]
+pub fn witness_dir() -> Option<PathBuf> {
+    let default = || Some(etcetera::choose_base_strategy().ok()?.state_dir()?.join("hearth"));
+    std::env::var_os(WITNESS_DIR).map(PathBuf::from).or_else(default)
+}
+
 /// The contents of `DATA/hearth.json`, which describe the running mesh.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LocalMesh {

@@ -123,6 +123,10 @@ impl Archives {
         Ok(Archive { storage: Arc::new(storage), lock, retention })
     }
 
+    pub(crate) fn has_bucket(&self, tenant: &TenantId) -> bool {
+        self.zone_of(tenant).is_ok_and(|zone| self.buckets.contains_key(&zone))
+    }
+
     fn zone_of(&self, tenant: &TenantId) -> Result<ZoneId, Refusal> {
         let zone = self.context.world.zone_of(tenant).map(|zone| zone.id);
         zone.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))

@@ -60,6 +60,8 @@ config::section! {
     internal {
         /// The directory that contains `ledger` if there is no bucket. Defaults to the services'.
         ledger_parent: Option<PathBuf> = None,
+        /// Directories that record the time of each erasure, which reveals an older copy of `ledger`.
+        erasure_witnesses: Vec<PathBuf> = Vec::new(),
     }
 }
 

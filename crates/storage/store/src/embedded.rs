@@ -135,6 +135,11 @@ pub struct EmbeddedOptions {
     /// Regions whose replicas may open even though they have lost acknowledged records. It applies
     /// only to [`Embedded::open`]; see [`OpenReport::unsettled`]. Default: none.
     pub accept_loss: Vec<RegionId>,
+    /// Directories outside `dir` whose witnesses reveal that all of it is an older copy. Only the
+    /// first is written. Default: none.
+    pub external_witnesses: Vec<PathBuf>,
+    /// Whether an older copy of all regions opens, as an accepted loss. Default: true.
+    pub accept_rollback: bool,
     /// Free space to keep on each replica's disk. Below it, new writes are rejected
     /// ([`Store::rejects_writes`]).
     pub reserve: Reserve,
@@ -158,6 +163,8 @@ impl EmbeddedOptions {
             memtable_bytes: 12 * 1024 * 1024,
             verify: true,
             accept_loss: Vec::new(),
+            external_witnesses: Vec::new(),
+            accept_rollback: true,
             reserve: Reserve::default(),
         }
     }
@@ -218,7 +225,7 @@ impl Embedded {
         let recovery = |(region, name)| recovery_of(&options, region, name);
         let regions = options.regions.iter().map(|(region, name)| (*region, name.as_str()));
         let recoveries: Vec<_> = regions.map(recovery).collect();
-        let startup = Startup::run(&recoveries, &options.accept_loss)?;
+        let startup = Startup::run(&recoveries, &options.accept_loss, options.accept_rollback)?;
         let unsettled = startup.unsettled();
         let mut report =
             OpenReport { regions: Vec::new(), unsettled: unsettled.keys().copied().collect() };
@@ -411,6 +418,7 @@ fn recovery_of<'a>(
         region,
         name,
         files: Files::new(&options.dir, region, name),
+        external: options.external_witnesses.iter().map(|it| files::witness(it, region)).collect(),
         zones: zones.map(|(zone, _)| *zone).collect(),
         sizes: Sizes { cache_bytes: options.cache_bytes, memtable_bytes: options.memtable_bytes },
         verify: options.verify,

@@ -20,6 +20,7 @@ use super::data::{Data, RESTORE_MARKER, create_private_dir};
 use super::external_files::ExternalFiles;
 use super::replica;
 use super::resources::{Resources, store_options};
+use super::witnesses::{self, WitnessedStore};
 use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
 use crate::founding;
 use crate::services::Services;
@@ -97,7 +98,7 @@ impl LocalData {
         founding: Founding,
         services: Services,
     ) -> anyhow::Result<Self> {
-        let (store, report) = Embedded::open(store_options(&data, &world))?;
+        let WitnessedStore { store, report, .. } = witnesses::open(store_options(&data, &world))?;
         super::print_recovery_findings(&report);
         ensure!(report.unsettled.is_empty(), "the store has lost data: run `hearth up` first");
         let dir = std::path::absolute(data.dir())?;

@@ -21,6 +21,7 @@ use wire::{NodeId, NodeRole, RegionId, ZoneId};
 
 use super::certificates::{self, Certificates};
 use super::data::{Data, Ports};
+use super::witnesses::{self, WitnessedStore};
 use crate::limits::UpLimits;
 use crate::services::Services;
 use crate::{assembly, authority};
@@ -115,7 +116,11 @@ impl Resources {
                 conditions.set_loss(a.0, b.0, loss);
             });
         }
-        let (store, report) = open_store(data, &world, settings)?;
+        let WitnessedStore { store, report, erasures } = open_store(data, &world, settings)?;
+        let mut services = settings.services.clone();
+        if let Some(compliance) = &mut services.compliance {
+            compliance.erasure_witnesses = erasures;
+        }
         let open_edges = Mutex::default();
         let regional = world.regions.iter().map(|region| (region.id, RegionCache::in_process()));
         let regional = regional.collect();
@@ -141,7 +146,7 @@ impl Resources {
             redis,
             wan,
             limits,
-            services: settings.services.clone(),
+            services,
             data_dir: std::path::absolute(data.dir())?,
         };
         Ok((resources, report))
@@ -253,7 +258,7 @@ fn open_store(
     data: &Data,
     world: &Arc<World>,
     settings: &ResourceOptions<'_>,
-) -> anyhow::Result<(Arc<Embedded>, OpenReport)> {
+) -> anyhow::Result<WitnessedStore> {
     let topology = Arc::clone(world);
     let mut options = store_options(data, world);
     options.reserve = settings.limits.reserve;
@@ -266,5 +271,5 @@ fn open_store(
     if settings.wan {
         options.delay = Some(Arc::new(move |a, b| topology.delay(a, b)));
     }
-    Ok(Embedded::open(options)?)
+    witnesses::open(options)
 }

@@ -64,6 +64,7 @@ impl TemporaryMesh {
         }
         let mut command = Child::command(common)?;
         command.args(["up", "--json", "--supervised"]).args(&flags).arg("--data").arg(dir.path());
+        command.env(control_api::discovery::WITNESS_DIR, dir.path());
         let (up, _ready) = Child::start(command).await.context("the mesh did not start")?;
         let description =
             format!("a temporary mesh (`hearth up {}`) without rate limits", flags.join(" "));

@@ -23,7 +23,7 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn new(data_dir: &Path, region: RegionId, name: &str) -> Self {
-        Self { dir: data_dir.join(name), witness: data_dir.join(format!("r{}.witness", region.0)) }
+        Self { dir: data_dir.join(name), witness: witness(data_dir, region) }
     }
 
     pub(super) fn store(&self) -> PathBuf {
@@ -46,6 +46,10 @@ impl Files {
         let mut paths = (0..u32::MAX).map(|n| self.damaged().join(format!("{n}-{name}")));
         Ok(paths.find(|path| !path.exists()).expect("no directory has that many entries"))
     }
+}
+
+pub(super) fn witness(dir: &Path, region: RegionId) -> PathBuf {
+    dir.join(format!("r{}.witness", region.0))
 }
 
 /// Creates a directory that only its owner can access.

@@ -351,6 +351,7 @@ impl Shared {
             mark.zones.clone_from(&recover.zones);
         });
         resumed.map_err(recover.io("starting"))?;
+        opened.highwater.add_external(recover.external.first()).map_err(recover.io("starting"))?;
         replica.behind.store(true, Ordering::Release);
         replica.start(opened, self.linger, expected).map_err(recover.io("starting"))
     }

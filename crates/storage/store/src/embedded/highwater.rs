@@ -17,13 +17,14 @@
 //!
 //! Every write also goes to the *witness*, an identical file outside the region's directory. It
 //! shows what the replica had acknowledged if that directory is deleted or replaced. It contains
-//! only counters and ids, and no data of any zone.
+//! only counters and ids, and no data of any zone. An *external witness* outside the data directory
+//! does the same for that whole directory. Commits never wait for its disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -100,6 +101,7 @@ impl HighWaterMark {
 pub(super) struct HighWaterFile {
     file: File,
     witness: File,
+    external: Option<File>,
     mark: HighWaterMark,
     synced_at: Instant,
 }
@@ -134,9 +136,13 @@ impl HighWaterFile {
 
     /// Opens or creates the file and its witness, and durably writes `mark` to them.
     pub(super) fn open(path: &Path, witness: &Path, mark: HighWaterMark) -> io::Result<Self> {
-        let open = |path| OpenOptions::new().write(true).create(true).truncate(false).open(path);
-        let mut this =
-            Self { file: open(path)?, witness: open(witness)?, mark, synced_at: Instant::now() };
+        let mut this = Self {
+            file: open(path)?,
+            witness: open(witness)?,
+            external: None,
+            mark,
+            synced_at: Instant::now(),
+        };
         // Replace both copies, because those of a replaced directory may have any turn.
         this.rewrite(|_| {})?;
         this.rewrite(|_| {})?;
@@ -144,6 +150,14 @@ impl HighWaterFile {
             File::open(dir)?.sync_all()?;
         }
         Ok(this)
+    }
+
+    /// Starts to keep an external witness. A failure to write it never stops the replica.
+    pub(super) fn add_external(&mut self, path: Option<&PathBuf>) -> io::Result<()> {
+        let Some(path) = path else { return Ok(()) };
+        self.external = open(path).ok();
+        self.rewrite(|_| {})?;
+        self.rewrite(|_| {})
     }
 
     pub(super) fn mark(&self) -> &HighWaterMark {
@@ -180,6 +194,7 @@ impl HighWaterFile {
         // proves less, but is never wrong.
         let _ = self.write(&self.witness, &copy, sync);
         self.write(&self.file, &copy, sync)?;
+        self.write_external(&copy, false);
         if sync {
             self.synced_at = Instant::now();
         }
@@ -191,7 +206,15 @@ impl HighWaterFile {
         change(&mut self.mark);
         let copy = self.next_copy()?;
         self.write(&self.witness, &copy, true)?;
-        self.write(&self.file, &copy, true)
+        self.write(&self.file, &copy, true)?;
+        self.write_external(&copy, true);
+        Ok(())
+    }
+
+    fn write_external(&self, copy: &[u8], sync: bool) {
+        if let Some(external) = &self.external {
+            _ = self.write(external, copy, sync);
+        }
     }
 
     fn write(&self, file: &File, copy: &[u8], sync: bool) -> io::Result<()> {
@@ -217,6 +240,10 @@ impl HighWaterFile {
         }
         Ok(out)
     }
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new().write(true).create(true).truncate(false).open(path)
 }
 
 fn checksum(body: &[u8]) -> u64 {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use wire::{RegionId, ZoneId};
@@ -35,6 +36,8 @@ pub(super) struct Recovery<'a> {
     pub(super) region: RegionId,
     pub(super) name: &'a str,
     pub(super) files: Files,
+    /// The external witnesses. Only the first is written.
+    pub(super) external: Vec<PathBuf>,
     /// The zones that contain this region.
     pub(super) zones: BTreeSet<ZoneId>,
     pub(super) sizes: Sizes,

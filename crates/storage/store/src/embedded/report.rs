@@ -156,6 +156,9 @@ pub enum OpenError {
         /// The names of all regions that have lost records.
         regions: Box<[String]>,
     },
+    /// All regions are older copies, and the options do not accept that.
+    #[error("the data directory is an older copy")]
+    RolledBack,
     /// A region's directory was never that of this replica.
     #[error(
         "region {name}: {} belongs to {origin}. Nothing was changed. Fix: move it away, and put \

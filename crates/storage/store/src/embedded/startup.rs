@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use wire::{Epoch, RegionId, ZoneId};
 
-use super::highwater::{HighWaterMark, Owner, kernel_boot};
+use super::highwater::{HighWaterFile, HighWaterMark, HighWaterRead, Owner, kernel_boot};
 use super::lineage::Lineage;
 use super::rebuild::{self, Rebuild, Source};
 use super::recover::{OpenAttempt, Opened, Recovery};
@@ -29,6 +29,7 @@ impl<'a> Startup<'a> {
     pub(super) fn run(
         replicas: &'a [Recovery<'a>],
         accepted: &[RegionId],
+        accept_rollback: bool,
     ) -> Result<Self, OpenError> {
         let mut lineages = replicas.iter().map(Recovery::lineage).collect::<Result<Vec<_>, _>>()?;
         Lineage::compare(&mut lineages);
@@ -47,10 +48,17 @@ impl<'a> Startup<'a> {
                 }
             }
         }
+        let mut external = external_marks(replicas, &marks);
+        if !external.iter().any(|witness| this.is_older_than(witness)) {
+            external.clear();
+        } else if !accept_rollback {
+            return Err(OpenError::RolledBack);
+        }
         for rebuild in rebuilds.extract_if(.., |it| it.is_self_sufficient()) {
             this.rebuild(rebuild, Vec::new())?;
         }
-        this.rebuild_all(rebuilds, &marks, accepted)?;
+        this.rebuild_all(rebuilds, &marks, accepted, accept_rollback)?;
+        external.iter().try_for_each(|witness| this.abandon(witness))?;
         this.fill_zones()?;
         this.record_run()?;
         this.opened.sort_by_key(|(it, _)| replicas.iter().position(|r| r.region == it.region));
@@ -66,6 +74,33 @@ impl<'a> Startup<'a> {
 
     fn marks(&self) -> impl Iterator<Item = &HighWaterMark> {
         self.opened.iter().map(|(_, opened)| opened.highwater.mark())
+    }
+
+    /// Returns whether an external witness has a run or a commit that the data directory lacks.
+    fn is_older_than(&self, witness: &HighWaterMark) -> bool {
+        let region = |mark: &HighWaterMark| mark.owner.map(|owner| owner.region);
+        let is_behind = |mark: &HighWaterMark| {
+            mark.synced < witness.synced
+                || (mark.boot == witness.boot && mark.owner != witness.owner)
+        };
+        witness.boot >= self.boot
+            || self.marks().filter(|mark| region(mark) == region(witness)).any(is_behind)
+    }
+
+    /// Gives up the history that a witness has seen. All zones continue above its epochs.
+    fn abandon(&mut self, witness: &HighWaterMark) -> Result<(), OpenError> {
+        self.boot = self.boot.max(witness.boot + 1);
+        for (replica, opened) in &mut self.opened {
+            let unsettle = |mark: &mut HighWaterMark| {
+                mark.unsettled.extend(&replica.zones);
+                for (&zone, &epoch) in &witness.epochs {
+                    let highest = mark.epochs.entry(zone).or_default();
+                    *highest = epoch.max(*highest);
+                }
+            };
+            opened.highwater.rewrite(unsettle).map_err(replica.io("starting"))?;
+        }
+        Ok(())
     }
 
     fn sources(&self) -> Vec<Source> {
@@ -92,6 +127,7 @@ impl<'a> Startup<'a> {
         mut rebuilds: Vec<Rebuild<'a>>,
         marks: &[HighWaterMark],
         accepted: &[RegionId],
+        accept_rollback: bool,
     ) -> Result<(), OpenError> {
         // Putting back every region from the same copy is a deliberate restore.
         let copies: BTreeSet<_> = rebuilds.iter().map(|it| it.assessment.copied_in).collect();
@@ -105,6 +141,9 @@ impl<'a> Startup<'a> {
         let lossy = || rebuilds.iter().zip(&losses).filter(|(_, lost)| !lost.is_empty());
         // With one region, a single mistaken copy would look the same.
         let is_deliberate = is_restore && rebuilds.len() > 1;
+        if is_deliberate && !accept_rollback {
+            return Err(OpenError::RolledBack);
+        }
         let refused =
             lossy().find(|(it, _)| !is_deliberate && !accepted.contains(&it.replica.region));
         if let Some((rebuild, lost)) = refused {
@@ -162,9 +201,25 @@ impl<'a> Startup<'a> {
         for (replica, opened) in &mut self.opened {
             let recorded = opened.highwater.rewrite(|mark| mark.peers.extend(&peers));
             recorded.map_err(replica.io("starting"))?;
+            let added = opened.highwater.add_external(replica.external.first());
+            added.map_err(replica.io("starting"))?;
         }
         Ok(())
     }
+}
+
+/// Returns the readable external witnesses of the store that has these marks.
+fn external_marks(replicas: &[Recovery<'_>], own: &[HighWaterMark]) -> Vec<HighWaterMark> {
+    let store_id = |mark: &HighWaterMark| mark.owner.map(|owner| owner.store_id);
+    let mut marks = Vec::new();
+    for path in replicas.iter().flat_map(|replica| &replica.external) {
+        if let Ok(HighWaterRead::Mark(mark)) = HighWaterFile::read(path)
+            && own.iter().find_map(store_id).is_none_or(|id| Some(id) == store_id(&mark))
+        {
+            marks.push(*mark);
+        }
+    }
+    marks
 }
 
 /// Runs `work` for all regions in parallel, because replaying a replica's journals on opening is
@@ -189,7 +244,6 @@ mod tests {
     use wire::{Durability, Position, ShardId, Slot};
 
     use super::super::files::Files;
-    use super::super::highwater::HighWaterFile;
     use super::super::{Embedded, EmbeddedOptions};
     use super::*;
 

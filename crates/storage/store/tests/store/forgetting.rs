@@ -168,3 +168,18 @@ async fn a_new_region_and_an_appended_one_receive_the_whole_zone() {
     }
     assert_eq!(embedded.tables_with_zone(RegionId(3), ZoneId(2)), Some(Vec::new()));
 }
+
+#[tokio::test]
+async fn an_external_witness_reveals_a_snapshot_of_the_same_run() {
+    let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut options = options(dir.path());
+    options.external_witnesses.push(outside.path().into());
+    let (embedded, _) = Embedded::open(options.clone()).unwrap();
+    let snapshot = copy_of(dir.path());
+    fill(&embedded, SOLE_REGION, 0..1).await;
+    embedded.close();
+    copy(snapshot.path(), dir.path());
+    assert!(Embedded::open(EmbeddedOptions { accept_rollback: false, ..options.clone() }).is_err());
+    drop(Embedded::open(options.clone()).unwrap());
+    assert_eq!(Embedded::open(options).unwrap().1.unsettled, [ZoneId(1), ZoneId(2)]);
+}
