@@ -359,8 +359,11 @@ async fn an_older_copy_of_one_region_does_not_undo_a_purge() {
     mesh.stop();
     std::fs::remove_dir_all(&region).unwrap();
     copy(&older.path().join("us-east"), mesh.dir());
+    // The sweeper removes the markers of posted files after a while.
+    std::fs::remove_dir_all(region.join("services/media/due")).unwrap();
 
     mesh.start();
+    markers::assert_absent(mesh.dir(), MARKERS, CONTROL);
     scenario.assert_hidden().await;
     assert_purged(&mesh, &scenario, &erasure).await;
 }

@@ -91,6 +91,13 @@ impl ServiceContext {
         Ok(())
     }
 
+    /// Returns the file that exists while the services directory is an older copy that has not been
+    /// purged again.
+    #[must_use]
+    pub fn older_copy_marker(&self) -> std::path::PathBuf {
+        self.dir.with_file_name(store::embedded::OLDER_COPY)
+    }
+
     /// Purges this region's search indexes. This may rebuild them, so the logs must be trimmed
     /// first.
     pub async fn purge_indexes(&self, zone: ZoneId) -> Result<(), Refusal> {

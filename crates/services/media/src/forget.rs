@@ -15,7 +15,7 @@ use crate::record::Record;
 use crate::shared::{File, Shared, not_found};
 use crate::storage::{AREAS, COPIES, DUE_MARKERS, record_tables};
 use crate::sweeper::{self, CONCURRENT_REVIEWS_MAX};
-use crate::{consumer, removal};
+use crate::{consumer, removal, repair};
 
 const PAGE_RECORDS: u16 = 500;
 
@@ -49,6 +49,13 @@ pub(crate) async fn purge(shared: &Arc<Shared>, zone: ZoneId) -> Result<(), Refu
     for tenant in shared.context.world.current_tenants() {
         if tenant.zone == zone {
             Box::pin(removal::review_deferred(shared, &tenant.id)).await?;
+            // The files that an older copy has brought back have no markers.
+            if shared.context.older_copy_marker().exists() {
+                for id in repair::stored_ids(shared, zone, &tenant.id).await? {
+                    let Ok(file) = shared.file(&tenant.id, &id.to_string()) else { continue };
+                    Box::pin(purge_file(file)).await?;
+                }
+            }
             sweeper::marked_files(shared, storage, &tenant.id, DUE_MARKERS, u64::MAX)
                 .try_for_each_concurrent(CONCURRENT_REVIEWS_MAX, |file| Box::pin(purge_file(file)))
                 .await?;

@@ -66,7 +66,7 @@ pub(crate) async fn list(shared: &Shared, call: Call) -> Result<Reply, Refusal> 
     Ok(Reply::stream(200, service::body(bytes)))
 }
 
-async fn stored_ids(
+pub(crate) async fn stored_ids(
     shared: &Shared,
     zone: ZoneId,
     tenant: &TenantId,

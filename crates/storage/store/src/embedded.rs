@@ -95,6 +95,7 @@ pub enum RegionState {
     Closed,
 }
 
+pub use self::files::OLDER_COPY;
 pub use self::format::check_format;
 pub use self::health::{Health, Reserve};
 pub use self::report::{Finding, OpenError, OpenReport, RegionReport};

@@ -372,7 +372,10 @@ impl Region {
     }
 
     pub(super) fn is_restoring(&self) -> bool {
-        self.inner().nodes.iter().any(|running| running.node.is_restoring())
+        let marker =
+            self.resources.data_dir.join(&self.info.name).join(store::embedded::OLDER_COPY);
+        (self.resources.services.compliance.is_some() && marker.exists())
+            || self.inner().nodes.iter().any(|running| running.node.is_restoring())
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {

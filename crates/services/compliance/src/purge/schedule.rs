@@ -32,6 +32,7 @@ pub(super) struct Status {
 /// Starts the schedules of this node's zones.
 pub(crate) fn start(shared: &Arc<Shared>) {
     let context = &shared.context;
+    context.tasks.spawn_until_stop("purge of an older copy", purge_older_copy(shared.clone()));
     for zone in context.world.zones_of(context.node.region) {
         context.tasks.spawn_until_stop("purge schedule", repeat(shared.clone(), zone.clone()));
         let watch = last_success::watch(shared.clone(), zone.clone());
@@ -42,6 +43,33 @@ pub(crate) fn start(shared: &Arc<Shared>) {
 pub(super) async fn status(shared: &Shared, zone: &Zone) -> Status {
     let text = tokio::fs::read_to_string(file(shared, zone)).await.unwrap_or_default();
     Status { node: shared.context.node.to_string(), last_ms: text.trim().parse().ok() }
+}
+
+/// Purges this region's files again whenever the store has found its directory to be an older copy.
+async fn purge_older_copy(shared: Arc<Shared>) {
+    let (context, marker) = (&shared.context, shared.context.older_copy_marker());
+    let mut backoff = Backoff::new(Duration::from_millis(250), CHECK_INTERVAL * 12);
+    loop {
+        if marker.exists() {
+            let zones: Vec<_> =
+                context.world.zones_of(context.node.region).map(|it| it.id).collect();
+            let mut result = Ok(());
+            for zone in zones {
+                if !tenants(&shared, zone).is_empty() {
+                    result = result.and(Box::pin(context.purge_services(zone)).await);
+                    result = result.and(Box::pin(context.purge_indexes(zone)).await);
+                }
+            }
+            if let Err(error) = result {
+                tracing::warn!(%error, "failed to purge the files of an older copy, retrying");
+                backoff.pause().await;
+                continue;
+            }
+            // Another core of the region may have been first.
+            _ = tokio::fs::remove_file(&marker).await;
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
 }
 
 async fn repeat(shared: Arc<Shared>, zone: Zone) {

@@ -12,6 +12,9 @@ use super::generation;
 pub(super) const HIGH_WATER: &str = "commits";
 /// The name of the file in a database that holds the high-water mark from when it was last opened.
 pub(super) const LABEL: &str = "label";
+/// The name of the file that marks a region's directory as an older copy. Its other files may have
+/// data that was purged since, and whoever purges them again deletes the marker.
+pub const OLDER_COPY: &str = "older-copy";
 
 #[derive(Clone, Debug)]
 pub(super) struct Files {

@@ -17,7 +17,7 @@ use wire::{Durability, RegionId, ZoneId};
 use super::assess::{Assessment, Loss, LossScope, missing_commits};
 use super::commit::Commit;
 use super::engine::Engine;
-use super::files::remove_dir;
+use super::files::{OLDER_COPY, remove_dir};
 use super::recover::{Opened, Recovery};
 use super::report::{Finding, OpenError};
 use super::{generation, merge, repair, salvage, spare_keys};
@@ -145,6 +145,9 @@ impl<'a> Rebuild<'a> {
         mark.last.extend(self.affected.iter().map(|&key| (key, first)));
         mark.unsettled.extend(&lost);
         mark.clean = false;
+        if self.is_stale && self.last_commit > 0 {
+            fs::write(files.dir.join(OLDER_COPY), "")?;
+        }
         let mut highwater = self.replica.open_highwater(mark)?;
 
         let (old, next) = (files.store(), generation::current(&files.dir)? + 1);
