@@ -11,6 +11,7 @@ mod uploads;
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
+use objects::verified::is_lost;
 use service::{Body, Call, Forget, Forgotten, Handler, Reply};
 use wire::ZoneId;
 use wire::command::Refusal;
@@ -112,7 +113,7 @@ async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
 async fn read(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let Ok(file) = shared.file(&call.head.tenant, call.path(0)?) else { return Ok(Reply::empty()) };
     match Box::pin(open(&file, call.head.caller)).await {
-        Err(refusal) if verified::is_lost(&refusal) => Ok(Reply::empty()),
+        Err(refusal) if is_lost(&refusal) => Ok(Reply::empty()),
         body => Ok(Reply::stream(200, body?)),
     }
 }

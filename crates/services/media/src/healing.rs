@@ -1,7 +1,7 @@
 //! Verifies this region's copy of a file, and replaces a damaged or missing one with intact blocks
 //! from any region.
 
-use futures_util::TryStreamExt as _;
+use objects::verified::drain;
 use wire::command::Refusal;
 
 use crate::inspect::disposition;
@@ -37,9 +37,7 @@ pub(crate) async fn heal(file: &File) -> Result<(), Refusal> {
 
 async fn verify(file: &File, content: &Content, variant: Variant) -> Result<(), Refusal> {
     let here = vec![file.shared.context.node.region];
-    let mut body = verified::read(file, content, variant, here).await?;
-    while body.try_next().await?.is_some() {}
-    Ok(())
+    drain(verified::read(file, content, variant, here).await?).await
 }
 
 async fn replace(

@@ -44,7 +44,7 @@ pub fn ready_file(entry: &Stored) -> serde_json::Result<Option<ReadyFile>> {
     });
     Ok(Some(ReadyFile {
         key: key(Variant::Full),
-        checksum: checksum(&content.sha256),
+        checksum: checksum(&content.checksums.sha256),
         thumbnail_key: content.image.as_ref().map(|_| key(Variant::Thumbnail)),
         message,
     }))

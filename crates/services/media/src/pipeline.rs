@@ -10,11 +10,9 @@ mod ranges;
 use std::time::Duration;
 
 use bytes::Bytes;
-use data_encoding::HEXLOWER;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use image::ImageFormat;
 use objects::{Storage, Writer};
-use ring::digest::{Context, SHA256};
 use service::Body;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -22,7 +20,6 @@ use wire::client::media::CreateMedia;
 use wire::command::Refusal;
 use wire::{ErrorCode, UserId};
 
-use crate::checksums::{self, Checksums};
 use crate::inspect::container::{Container, Plan};
 use crate::inspect::image::{Bounds, Prepared, TooLarge};
 use crate::inspect::{self, HEAD_BYTES, OPAQUE};
@@ -182,7 +179,10 @@ impl Attempt<'_> {
         if copy.bytes != *bytes {
             return Err(CheckError::Rejected(Reason::SizeMismatch));
         }
-        if sha256.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&copy.sha256)) {
+        if sha256
+            .as_ref()
+            .is_some_and(|expected| !expected.eq_ignore_ascii_case(&copy.checksums.sha256))
+        {
             return Err(CheckError::Rejected(Reason::Sha256Mismatch));
         }
         Ok(copy)
@@ -190,21 +190,11 @@ impl Attempt<'_> {
 
     /// Writes or replaces the full object.
     async fn write(&self, body: Body, content_type: &str) -> Result<Content, Refusal> {
-        let mut hash = Context::new(&SHA256);
-        let mut checksums = checksums::Builder::new(self.record.declared.bytes);
-        let mut measured = body
-            .inspect_ok(|chunk| {
-                hash.update(chunk);
-                checksums.update(chunk);
-            })
-            .boxed();
-        self.writer(Variant::Full, content_type).put_stream(&mut measured).await?;
-        drop(measured);
-        let sha256 = HEXLOWER.encode(hash.finish().as_ref());
+        let writer = self.writer(Variant::Full, content_type);
+        let checksums = writer.put_with_checksums(body, self.record.declared.bytes).await?;
         let (attempt, content_type) = (self.name.clone(), content_type.to_owned());
-        let checksums = checksums.finish();
         let bytes = checksums.bytes;
-        Ok(Content { attempt, content_type, bytes, sha256, checksums, ..Content::default() })
+        Ok(Content { attempt, content_type, bytes, checksums, ..Content::default() })
     }
 
     async fn rewrite_container(
@@ -246,7 +236,7 @@ impl Attempt<'_> {
         self.check_type(content_type)?;
         let mut content = self.write(ranges::in_chunks(full.into()), content_type).await?;
         if let Some((thumbnail, thumbnail_type)) = size.and(thumbnail) {
-            let checksums = Checksums::of(&thumbnail);
+            let checksums = objects::Checksums::of(&thumbnail);
             self.writer(Variant::Thumbnail, thumbnail_type).put(thumbnail.into()).await?;
             content.image = Some(ImageInfo { thumbnail_type: thumbnail_type.into(), checksums });
         }

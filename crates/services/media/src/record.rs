@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use objects::Checksums;
 use serde::{Deserialize, Serialize};
 use service::Target;
 use wire::client::media::CreateMedia;
@@ -11,7 +12,6 @@ use wire::ids::is_unprintable;
 use wire::limits::MEDIA_NAME_BYTES;
 use wire::{ConversationId, ErrorCode, RegionId, UserId};
 
-use crate::checksums::Checksums;
 use crate::ticket::Variant;
 
 /// A file larger than this is always split into parts.
@@ -70,7 +70,6 @@ pub(crate) struct Content {
     pub(crate) attempt: String,
     pub(crate) content_type: String,
     pub(crate) bytes: u64,
-    pub(crate) sha256: String,
     pub(crate) checksums: Checksums,
     /// The offset of a block that no region had intact. Downloads check it before they respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]

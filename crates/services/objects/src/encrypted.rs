@@ -58,20 +58,19 @@ fn decrypt(reader: Reader<'static>, mut decryptor: Decryptor, wanted: Range<u64>
 }
 
 /// Regroups a stream into pieces of given sizes.
-pub struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     chunks: ByteStream<'a>,
     /// The unread part of the last chunk.
     rest: Bytes,
 }
 
 impl<'a> Reader<'a> {
-    #[must_use]
-    pub fn new(chunks: ByteStream<'a>) -> Self {
+    pub(crate) fn new(chunks: ByteStream<'a>) -> Self {
         Self { chunks, rest: Bytes::new() }
     }
 
     /// Returns `size` bytes, or fewer if the stream ends.
-    pub async fn read(&mut self, size: usize) -> Result<Bytes, Refusal> {
+    pub(crate) async fn read(&mut self, size: usize) -> Result<Bytes, Refusal> {
         let mut piece = BytesMut::new();
         while piece.len() < size {
             if self.rest.is_empty() {

@@ -5,12 +5,14 @@
 #[cfg(feature = "cloud-storage")]
 mod bucket;
 mod bucket_config;
+mod checksums;
 mod download;
 mod encrypted;
 mod folder;
 mod format;
 mod probe;
 mod space;
+pub mod verified;
 mod writer;
 
 use std::collections::{BTreeMap, HashMap};
@@ -35,8 +37,8 @@ use wire::{ErrorCode, RegionId, ZoneId};
 #[cfg(feature = "cloud-storage")]
 pub use bucket::Connector;
 pub use bucket_config::BucketConfig;
+pub use checksums::{Checksums, ShortHash};
 pub use download::{download_reply, requested_span};
-pub use encrypted::Reader;
 pub use format::{
     Access, Bucket, FormatError, FormatMarker, Scope, check_directory, open_directory,
 };

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use encryption::ZoneKeys;
-use futures_util::{TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{Attributes, MultipartUpload, ObjectStore};
+use service::Body;
 use wire::command::Refusal;
 
+use super::checksums::{Builder, Checksums};
 use super::space::Disk;
 use super::{Chunks, encrypted, failed, folder};
 
@@ -55,6 +57,20 @@ impl Writer {
         let Some(keys) = &self.keys else { return self.store(chunks).await };
         let mut encrypted = encrypted::encrypt(keys, &self.key, chunks);
         self.store(&mut encrypted).await
+    }
+
+    /// Like [`Writer::put_stream`], and returns what a [verified read](crate::verified) needs. The
+    /// estimate only chooses the size of the blocks.
+    pub async fn put_with_checksums(
+        self,
+        body: Body,
+        estimated_bytes: u64,
+    ) -> Result<Checksums, Refusal> {
+        let mut checksums = Builder::new(estimated_bytes);
+        let mut measured = body.inspect_ok(|chunk| checksums.update(chunk)).boxed();
+        self.put_stream(&mut measured).await?;
+        drop(measured);
+        Ok(checksums.finish())
     }
 
     async fn store(mut self, chunks: Chunks<'_>) -> Result<(), Refusal> {

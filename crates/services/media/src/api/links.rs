@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::Method;
 use objects::failed;
+use objects::verified::FAILOVER_TIMEOUT;
 use serde::Deserialize;
 use service::Call;
 use tasks::clock::unix_ms;
@@ -18,7 +19,6 @@ use crate::inspect::OPAQUE;
 use crate::record::{Record, State, WHOLE};
 use crate::shared::{File, not_found};
 use crate::ticket::{Action, Ticket, Variant, holder};
-use crate::verified::FAILOVER_TIMEOUT;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -93,7 +93,7 @@ impl<'a> Links<'a> {
             name: declared.name.clone(),
             content_type: content.map_or(&declared.content_type, |it| &it.content_type).clone(),
             bytes: content.map_or(declared.bytes, |content| content.bytes),
-            sha256: content.map(|content| content.sha256.clone()),
+            sha256: content.map(|content| content.checksums.sha256.clone()),
             width,
             height,
             duration_ms: content.and_then(|content| content.duration_ms),

@@ -14,16 +14,19 @@ const BLOCKS_MAX: u64 = 1024;
 const HEX_DIGITS: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Checksums {
+pub struct Checksums {
     /// The size of the object.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
+    /// The hash of the whole object, in hex.
+    pub sha256: String,
     block_bytes: u64,
     /// The concatenated checksums.
     hex: String,
 }
 
 impl Checksums {
-    pub(crate) fn of(object: &[u8]) -> Self {
+    #[must_use]
+    pub fn of(object: &[u8]) -> Self {
         let mut builder = Builder::new(object.len() as u64);
         builder.update(object);
         builder.finish()
@@ -42,20 +45,36 @@ impl Checksums {
     }
 }
 
+/// The start of an object's SHA-256. Backups store it without encryption, so it is long enough to
+/// detect damage, but too short to identify the content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShortHash(u16);
+
+impl ShortHash {
+    /// Shortens a hexadecimal hash.
+    #[must_use]
+    pub fn new(sha256: &str) -> Self {
+        let start = sha256.get(..4).and_then(|start| u16::from_str_radix(start, 16).ok());
+        Self(start.unwrap_or_default())
+    }
+}
+
 /// Computes the checksums of a stream.
 pub(crate) struct Builder {
     checksums: Checksums,
     block: Context,
+    whole: Context,
 }
 
 impl Builder {
     pub(crate) fn new(estimated_bytes: u64) -> Self {
         let block_bytes = estimated_bytes.div_ceil(BLOCKS_MAX).max(BLOCK_BYTES_MIN);
         let checksums = Checksums { block_bytes, ..Checksums::default() };
-        Self { checksums, block: Context::new(&SHA256) }
+        Self { checksums, block: Context::new(&SHA256), whole: Context::new(&SHA256) }
     }
 
     pub(crate) fn update(&mut self, mut chunk: &[u8]) {
+        self.whole.update(chunk);
         while !chunk.is_empty() {
             let Checksums { bytes, block_bytes, .. } = self.checksums;
             let missing = (block_bytes - bytes % block_bytes) as usize;
@@ -73,7 +92,7 @@ impl Builder {
         if !self.checksums.bytes.is_multiple_of(self.checksums.block_bytes) {
             self.end_block();
         }
-        self.checksums
+        Checksums { sha256: HEXLOWER.encode(self.whole.finish().as_ref()), ..self.checksums }
     }
 
     fn end_block(&mut self) {
