@@ -2,7 +2,7 @@
 
 use hearth_stories::media::servers::{Server, VIRUS};
 use hearth_stories::media::{announcement, fetch, filler};
-use hearth_stories::mesh::Mesh;
+use hearth_stories::mesh::{Mesh, small_world};
 
 use super::*;
 
@@ -100,4 +100,35 @@ async fn each_zone_keeps_to_its_hosts_and_buckets(mesh: &Mesh, s3: &Server, ann:
 
     delete(ann, &send_file(ann, &group(ann, &[]).await, &id).await).await;
     until_erased(&dirs[0], secret).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: s3-clamd"]
+async fn a_damaged_object_gets_no_presigned_url_until_it_is_repaired() {
+    let Some(s3) = Server::s3(&["open"]).await else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let [world, services] =
+        ["world", "services"].map(|name| format!("{}/{name}.toml", dir.path().display()));
+    fs::write(&world, small_world()).unwrap();
+    fs::write(&services, s3.bucket_config("global", EU, "open")).unwrap();
+    let mesh = Mesh::up_with(&["--world", &world, "--services", &services]);
+    let ann = User::new(&mesh, EU, "demo", "ann");
+    for size in [1_000, 600_000] {
+        let content = filler(size);
+        let id = ann.upload(&content).await;
+        let mut attempts = fs::read_dir(s3.bucket_dir("open").join("m/demo").join(&id)).unwrap();
+        let path = attempts.next().unwrap().unwrap().path().join("full");
+        let mut damaged = content.to_vec();
+        damaged[size - 1] ^= 1;
+        fs::write(&path, damaged).unwrap();
+        // The server reports whole seconds, which would not show a new version.
+        fs::File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        eventually("a presigned URL", || async {
+            let url = ann.metadata(&id).await.body["url"].take();
+            let response = fetch("GET", &url, &[], b"").await;
+            assert!(response.body()[..] == content[..], "damaged bytes were served");
+            (!url.as_str().unwrap().starts_with(&ann.edge)).then_some(())
+        })
+        .await;
+    }
 }

@@ -11,6 +11,7 @@
 mod access;
 mod allowance;
 mod api;
+mod bucket_checks;
 mod config;
 mod consumer;
 mod forget;

@@ -138,10 +138,17 @@ impl<'a> Links<'a> {
             Action::Read(variant) => {
                 let content = record.content().ok_or_else(not_found)?;
                 let key = keys.object(&content.attempt, variant);
-                let expected = content.checksums_of(variant).ok_or_else(not_found)?.bytes;
-                // If this bucket has failed, the service reads another replica for the client.
-                let size = bucket.unchecked().size(&key);
-                if regions.len() > 1 && timeout(FAILOVER_TIMEOUT, size).await != Ok(Ok(expected)) {
+                let checksums = content.checksums_of(variant).ok_or_else(not_found)?.clone();
+                let (tasks, storage) = (&shared.context.tasks, bucket.unchecked().clone());
+                let check = shared.bucket_checks.is_intact(
+                    tasks,
+                    regions[0],
+                    storage,
+                    key.clone(),
+                    checksums,
+                );
+                // A download through the edge is verified, and can use another replica.
+                if timeout(FAILOVER_TIMEOUT, Box::pin(check)).await != Ok(Ok(true)) {
                     return Ok(None);
                 }
                 signer.sign_get(&key, ttl).await.map(Some).map_err(failed)
