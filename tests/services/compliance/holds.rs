@@ -1,5 +1,6 @@
 //! Legal holds and takeouts.
 
+mod damage;
 mod deployed;
 mod erasures;
 mod object_lock;

@@ -242,6 +242,9 @@ pub struct PurgeStatus {
     /// Descriptions of the steps that failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
+    /// Why a missing or damaged copy of a legal hold could not be replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold_repair_error: Option<String>,
 }
 
 /// A tenant's permitted regions, and its data that was found outside them.

@@ -50,12 +50,12 @@ impl FromStr for EntryId {
 pub struct Journal<'a> {
     context: &'a ServiceContext,
     tenant: &'a TenantId,
-    name: &'static str,
+    name: &'a str,
 }
 
 impl<'a> Journal<'a> {
     #[must_use]
-    pub fn new(context: &'a ServiceContext, tenant: &'a TenantId, name: &'static str) -> Self {
+    pub fn new(context: &'a ServiceContext, tenant: &'a TenantId, name: &'a str) -> Self {
         Self { context, tenant, name }
     }
 

@@ -7,6 +7,7 @@ use service::{Call, Forget, Forgotten, Handler, Reply};
 use wire::command::Refusal;
 use wire::{TenantId, ZoneId};
 
+use crate::holds::repair::{Mode, repair_zone};
 use crate::{Shared, archive};
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
@@ -41,12 +42,7 @@ impl Handler for Api {
     }
 
     async fn copy_files(&self, zone: ZoneId) -> Result<(), Refusal> {
-        for tenant in self.0.context.world.current_tenants() {
-            if tenant.zone == zone {
-                Box::pin(crate::holds::vault::repair(&self.0, zone, &tenant.id, &[])).await?;
-            }
-        }
-        Ok(())
+        Box::pin(repair_zone(&self.0, zone, Mode::Routine)).await.map(drop)
     }
 
     async fn purge(&self, zone: ZoneId) -> Result<(), Refusal> {
@@ -54,12 +50,6 @@ impl Handler for Api {
             if tenant.zone == zone {
                 Box::pin(crate::holds::sweep(&self.0, &tenant.id)).await?;
                 Box::pin(crate::takeout::sweep(&self.0, &tenant.id)).await?;
-                // A full disk in another region must not delay deletions or attestations.
-                let away = self.0.context.regions_away(zone);
-                let repair = crate::holds::vault::repair(&self.0, zone, &tenant.id, &away);
-                if let Err(error) = Box::pin(repair).await {
-                    tracing::warn!(%error, tenant = %tenant.id, "legal hold repair failed, retrying in the next purge");
-                }
             }
         }
         self.0.context.purge_edges(zone).await

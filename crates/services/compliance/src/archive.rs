@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use objects::{Access, Bucket, ObjectLock, Path, Scope, Storage, Writer};
+use objects::{Access, Bucket, Checksums, ObjectLock, Path, Scope, Storage, Writer};
 use service::{Body, ServiceContext, StartError};
 use wire::command::Refusal;
 use wire::service::locator;
@@ -163,10 +163,18 @@ impl Archive {
         self.writer(key).put_stream(&mut body).await
     }
 
-    /// Like [`Archive::put_stream`]. With Object Lock, the object is protected until
-    /// [`Archive::delete_under`] removes it.
-    pub(crate) async fn put_held(&self, key: &str, body: Body) -> Result<(), Refusal> {
-        self.put_stream(key, body).await?;
+    /// See [`Writer::put_with_checksums`].
+    pub(crate) async fn put_with_checksums(
+        &self,
+        key: &str,
+        body: Body,
+        estimated_bytes: u64,
+    ) -> Result<Checksums, Refusal> {
+        Box::pin(self.writer(key).put_with_checksums(body, estimated_bytes)).await
+    }
+
+    /// With Object Lock, protects an object until [`Archive::delete_under`] removes it.
+    pub(crate) async fn hold(&self, key: &str) -> Result<(), Refusal> {
         let Some(lock) = &self.lock else { return Ok(()) };
         lock.hold(&key.into()).await
     }

@@ -128,21 +128,37 @@ pub(crate) fn author(event: &Event) -> Option<&UserId> {
     event.message().map(|message| &message.sender)
 }
 
-/// Streams a file from the media service. Returns `None` if it does not exist, or if `reader` is
-/// given and may not read it. Fails while the file's media nodes are down.
+pub(crate) enum File {
+    Intact {
+        body: Body,
+        bytes: u64,
+    },
+    /// It does not exist, or the reader may not read it.
+    Absent,
+    /// It is missing or damaged in every region.
+    Lost,
+}
+
+/// Streams a file from the media service. Fails while the file's media nodes are down.
 pub(crate) async fn read_file(
     context: &ServiceContext,
     tenant: &TenantId,
     media_id: &str,
     reader: Option<Actor>,
-) -> Result<Option<Body>, Refusal> {
+) -> Result<File, Refusal> {
     let head = CallHead {
         caller: reader.map(|actor| Caller { actor, roles: Vec::new() }),
         path: vec![media_id.to_owned()],
         ..CallHead::new("media", "read", tenant.clone())
     };
-    match found(context.call(head, service::body("")).await)? {
-        Some(reply) => Ok((reply.status == 200).then_some(reply.body)),
-        None => context.require_disabled("media", tenant, None).await.map(|()| None),
-    }
+    let Some(reply) = found(context.call(head, service::body("")).await)? else {
+        return context.require_disabled("media", tenant, None).await.map(|()| File::Absent);
+    };
+    let length = reply.headers.iter().find(|(name, _)| name == "content-length");
+    let bytes = length.and_then(|(_, value)| value.parse::<u64>().ok()).unwrap_or_default();
+    Ok(match reply.status {
+        204 => File::Absent,
+        410 => File::Lost,
+        _ => File::Intact { body: reply.body, bytes },
+    })
 }

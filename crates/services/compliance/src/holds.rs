@@ -10,13 +10,17 @@
 //! | [`snapshot`] | copies what a conversation contains now |
 //! | [`consumer`] | copies every later change from the log |
 //! | [`vault`] | stores the copy in two regions |
+//! | [`catalogue`] | lists the objects of a copy, with their checksums |
+//! | [`repair`] | replaces missing and damaged objects |
 //! | [`segment`] | names the objects of a copy, and merges their records |
 
 pub(crate) mod api;
+pub(crate) mod catalogue;
 pub(crate) mod consumer;
 mod index;
 mod job;
 mod ledger;
+pub(crate) mod repair;
 pub(crate) mod segment;
 mod snapshot;
 pub(crate) mod vault;

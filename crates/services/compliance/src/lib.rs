@@ -131,6 +131,7 @@ const JOBS: &[Job] = &[
     replay::JOB,
     retention::JOB,
     holds::JOB,
+    holds::repair::JOB,
     takeout::JOB,
     takeout::RELEASE_JOB,
 ];

@@ -27,6 +27,7 @@ use wire::{ErrorCode, RegionId, TenantId, ZoneId};
 use self::run::{Report, Run};
 pub(crate) use self::schedule::start;
 use crate::Shared;
+use crate::holds::repair::{Mode, repair_zone};
 
 /// Time after which the operator's call reports that the purge is still running.
 const REPLY_WAIT: Duration = Duration::from_secs(20);
@@ -96,14 +97,26 @@ fn start_or_find(
         let _running = owned.purges.running.lock().await;
         let Some(zone) = owned.context.world.zone(zone) else { return };
         let purge = Run::new(&owned, zone);
-        let report = if compacted {
+        let mut report = if compacted {
             Box::pin(purge.confirm(run)).await
         } else {
             Box::pin(purge.on_demand()).await
         };
+        if report.commands.is_empty() {
+            Box::pin(repair_holds(&owned, zone.id, &mut report)).await;
+        }
         done.send_replace(Some(report));
     });
     Ok(report)
+}
+
+/// This follows the purge, because a full disk must not delay deletions or attestations.
+async fn repair_holds(shared: &Shared, zone: ZoneId, report: &mut Report) {
+    match repair_zone(shared, zone, Mode::Thorough).await {
+        Ok(false) => {}
+        Ok(true) => report.problems.push("a legal hold is incomplete: see its lost_objects".into()),
+        Err(refusal) => report.hold_repair_error = Some(refusal.message),
+    }
 }
 
 fn tenants(shared: &Shared, zone: ZoneId) -> Vec<TenantId> {

@@ -12,10 +12,9 @@ use std::sync::Arc;
 
 use boxed_async::boxed_async;
 use objects::verified::is_lost;
-use service::{Body, Call, Forget, Forgotten, Handler, Reply};
+use service::{Call, Forget, Forgotten, Handler, Reply};
 use wire::ZoneId;
 use wire::command::Refusal;
-use wire::service::Caller;
 
 use crate::record::Record;
 use crate::shared::{File, Shared, not_found};
@@ -108,21 +107,25 @@ async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(200, &links.describe(&record).await?))
 }
 
-/// Streams a file to another service, with the caller's permissions if the call has one. A missing
-/// or damaged file yields 204, because `not_found` also means that no node runs this service.
+/// Streams a file to another service, with the caller's permissions if the call has one. A file that
+/// does not exist yields 204, because `not_found` also means that no node runs this service. One
+/// that exists but has no intact copy yields 410.
 async fn read(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let Ok(file) = shared.file(&call.head.tenant, call.path(0)?) else { return Ok(Reply::empty()) };
-    match Box::pin(open(&file, call.head.caller)).await {
-        Err(refusal) if is_lost(&refusal) => Ok(Reply::empty()),
-        body => Ok(Reply::stream(200, body?)),
-    }
-}
-
-async fn open(file: &File, caller: Option<Caller>) -> Result<Body, Refusal> {
-    let record = match caller {
-        Some(caller) => access::authorize_read(file, &caller.actor).await?,
-        None => file.record().await?.ok_or_else(not_found)?,
+    let record = match call.head.caller {
+        Some(caller) => Box::pin(access::authorize_read(&file, &caller.actor)).await,
+        None => file.record().await.and_then(|record| record.ok_or_else(not_found)),
     };
-    let content = record.content().ok_or_else(not_found)?;
-    Ok(verified::download(file, content, Variant::Full, None).await?.body)
+    let record = match record {
+        Err(refusal) if is_lost(&refusal) => return Ok(Reply::empty()),
+        record => record?,
+    };
+    let Some(content) = record.content() else { return Ok(Reply::empty()) };
+    match Box::pin(verified::download(&file, content, Variant::Full, None)).await {
+        Err(refusal) if is_lost(&refusal) => {}
+        reply => return reply,
+    }
+    // The file may have been deleted in the meantime.
+    let exists = file.record().await?.is_some();
+    Ok(if exists { Reply::stream(410, service::body("")) } else { Reply::empty() })
 }

@@ -11,13 +11,15 @@ use wire::command::Refusal;
 use wire::ids::is_unprintable;
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
-use super::{Action, Hold, Phase, Scope, find, key, ledger, live, not_found, table, vault};
+use super::catalogue::Catalogue;
+use super::{Action, Hold, Phase, Scope, find, key, ledger, live, not_found, repair, table, vault};
 use crate::{Shared, erasure_queue, unknown_users};
 
 const IDS_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 255;
 /// Each hold has its own copy, and a list of this many still fits into one response.
 const HOLDS_MAX: usize = 100;
+const LOST_OBJECTS_MAX: u16 = 20;
 
 /// Body of `POST /v1/legal-holds`. It must name at least one user or conversation.
 #[derive(Deserialize)]
@@ -51,6 +53,10 @@ pub(crate) struct LegalHold {
     subjects: Vec<String>,
     /// The named conversations.
     conversation_ids: Vec<String>,
+    /// Up to 20 files and record segments that are missing or damaged in every region. Absent unless
+    /// the copy is known to be incomplete. The manifest of a takeout describes all of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost_objects: Option<Vec<String>>,
     /// The named ids of which the tenant has no trace. Only in the response to `POST`, and absent
     /// if an outage prevented the check.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -77,6 +83,9 @@ pub(crate) struct LegalHolds {
 
 pub(crate) async fn call(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
     if call.head.caller.is_none() {
+        if call.operation() == repair::CHECK {
+            return Box::pin(repair::serve(shared, call)).await;
+        }
         return Box::pin(vault::serve(shared, call)).await;
     }
     call.require(&["compliance"])?;
@@ -150,7 +159,9 @@ async fn release(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
 
 async fn describe(shared: &Shared, tenant: &TenantId, hold: Hold) -> Result<LegalHold, Refusal> {
     let scope = Scope::of(shared, tenant, &hold.id).await?;
-    Ok(LegalHold::new(hold, &scope))
+    let lost = Catalogue::new(shared, tenant, &hold.id).lost(LOST_OBJECTS_MAX).await?;
+    let lost_objects = (!lost.is_empty()).then(|| Vec::from_iter(lost));
+    Ok(LegalHold { lost_objects, ..LegalHold::new(hold, &scope) })
 }
 
 impl LegalHold {
@@ -163,6 +174,7 @@ impl LegalHold {
             placed_ms: hold.placed_ms,
             subjects: scope.users.keys().map(ToString::to_string).collect(),
             conversation_ids: scope.conversations.iter().map(ToString::to_string).collect(),
+            lost_objects: None,
             unknown_user_ids: None,
         }
     }

@@ -10,6 +10,7 @@ use service::audit;
 use wire::command::Refusal;
 use wire::{ConversationId, TenantId};
 
+use super::catalogue::Catalogue;
 use super::index::{self, Index};
 use super::{
     Action, Hold, LIST_TTL, Phase, RELEASED_PREFIX, Scope, TABLE, all, key, ledger, snapshot, table,
@@ -138,6 +139,7 @@ async fn conversations(
 /// Deletes a released hold. It is retried until a region that is away has returned.
 async fn remove(shared: &Shared, tenant: &TenantId, id: &str) -> Result<(), Refusal> {
     call_everywhere(shared, tenant, "holds.destroy", vec![id.to_owned()]).await?;
+    Catalogue::new(shared, tenant, id).clear().await?;
     let table = table(shared, tenant);
     table.put(&format!("{RELEASED_PREFIX}{id}"), &true).await?;
     Scope::table(shared, tenant, id).delete(Scope::KEY).await?;

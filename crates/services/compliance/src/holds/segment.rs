@@ -70,6 +70,11 @@ impl Segment {
         format!("{first_ver:020}-{last_ver}-{}-{written_ms}.jsonl", source.name())
     }
 
+    /// Returns what a segment that cannot be read contributes to the [`gaps`].
+    pub(crate) fn unreadable(self) -> Self {
+        Self { source: Source::Rebuilt, ..self }
+    }
+
     pub(crate) fn parse(name: &str) -> Option<Self> {
         let fields: Vec<&str> = name.strip_suffix(".jsonl")?.split('-').collect();
         let [first_ver, last_ver, source, written_ms] = fields[..] else { return None };

@@ -47,6 +47,7 @@ const PROBLEMS_MAX: usize = 16;
 #[derive(Serialize)]
 pub(super) struct Report {
     zone: String,
+    pub(super) hold_repair_error: Option<String>,
     purged: Vec<String>,
     pub(super) waiting_for: Vec<String>,
     pub(super) commands: Vec<String>,
@@ -278,7 +279,7 @@ impl<'a> Run<'a> {
         metrics::counter!("hearth_purges_total", "zone" => zone.clone(), "outcome" => outcome)
             .increment(1);
         tracing::info!(zone, ?purged, ?waiting_for, ?problems, "purge finished");
-        Report { zone, purged, waiting_for, commands, problems }
+        Report { zone, purged, waiting_for, commands, problems, hold_repair_error: None }
     }
 }
 

@@ -17,7 +17,7 @@ use super::html::{Page, USER_INTRO};
 use super::zip::{Zip, failed};
 use crate::archive::{collect, found};
 use crate::erasure_queue::is_erased;
-use crate::history::{self, Erasing, History};
+use crate::history::{self, Erasing, File, History};
 
 const CONCURRENCY: usize = 4;
 
@@ -61,8 +61,8 @@ pub(super) async fn write(
     let mut missing = Vec::new();
     for (id, reader) in files {
         match history::read_file(context, tenant, &id, reader).await? {
-            Some(body) => zip.add(&format!("files/{id}"), body).await?,
-            None => missing.push(id),
+            File::Intact { body, .. } => zip.add(&format!("files/{id}"), body).await?,
+            File::Absent | File::Lost => missing.push(id),
         }
     }
     manifest["missing_files"] = missing.into();

@@ -69,5 +69,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         "the purge is waiting for {}, and hidden data may remain in any region until you repeat it",
         status.waiting_for.join(", ")
     );
+    if let Some(error) = status.hold_repair_error {
+        anyhow::bail!("the zone is purged, but its legal holds could not be repaired: {error}");
+    }
     Ok(())
 }
