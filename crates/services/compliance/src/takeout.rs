@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `work/records/CONVERSATION` | the gathered records, which a resumed job does not read again |
 //! | `zip/ATTEMPT` | the archive |
+//! | `zip/ATTEMPT.checksums` | its checksums, which can be too many for a table entry |
 
 pub(crate) mod api;
 mod build;
@@ -101,7 +102,7 @@ struct Output {
     region: RegionId,
     /// The object's key.
     key: String,
-    bytes: u64,
+    sha256: String,
     kept_until_ms: u64,
     /// Signs the download URLs.
     secret: String,
@@ -238,6 +239,10 @@ fn table(shared: &Shared, tenant: &TenantId) -> Table {
 
 fn prefix(tenant: &TenantId, id: &str) -> String {
     format!("{}/{id}", archive::prefix(archive::TAKEOUTS, tenant))
+}
+
+fn checksums_key(archive_key: &str) -> String {
+    format!("{archive_key}.checksums")
 }
 
 /// The key of the id and time of a user's latest takeout of their own.

@@ -78,3 +78,16 @@ async fn a_copy_of_a_hold_is_replaced_without_a_purge_and_a_failed_repair_is_rep
     mesh.start();
     eventually("a second copy", || async { (copies().len() == 2).then_some(()) }).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_takeout_is_not_served_and_can_be_requested_again() {
+    let mesh = Mesh::for_load("one-region");
+    let [ann, ..] = people(&mesh);
+    let takeout = ann.start_job("takeout", json!({})).await;
+    let url = download(&ann, &takeout).await.url;
+    damage(&files_with(&folder(&mesh, EU, &takeout), "user.json")[0], "user.json");
+    let path = url.as_str().unwrap().strip_prefix(&ann.edge).unwrap();
+    let response = hearth_stories::http::request("GET", &ann.edge, path, None, "").await.unwrap();
+    assert_eq!((response.status, response.code()), (500, "internal"));
+    download(&ann, &ann.start_job("takeout", json!({})).await).await;
+}

@@ -62,7 +62,7 @@ async fn object_lock_protects_a_hold_until_its_release_and_the_audit_log_beyond(
 
     let held = bucket.versions("legal-holds");
     assert_eq!(held.iter().map(|version| bucket.destroy(version)).collect::<Vec<_>>(), [403; 3]);
-    assert_eq!(bucket.versions("takeouts").len(), 1);
+    assert_eq!(bucket.versions("takeouts").len(), 2, "the archive and its checksums");
     officer.delete(&hold).await;
     for area in ["legal-holds", "takeouts"] {
         eventually(area, || async { bucket.versions(area).is_empty().then_some(()) }).await;

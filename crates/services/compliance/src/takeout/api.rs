@@ -4,18 +4,21 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use data_encoding::BASE64URL_NOPAD;
-use futures_util::{StreamExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use objects::verified::is_lost;
+use objects::{Checksums, damaged, download_reply, requested_span};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use service::{Call, Reply, audit, bad_request};
+use service::{Call, Reply, Table, audit, bad_request};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::service::{DEVICES_HEADER, locator, parse_locator};
 use wire::{ErrorCode, Subject, TenantId, UserId};
 
 use super::{
-    DAY_MS, ID_PREFIX, Input, Origin, Phase, Takeout, find, latest_key, prefix, random_hex, table,
+    DAY_MS, ID_PREFIX, Input, Origin, Output, Phase, Takeout, checksums_key, find, latest_key,
+    prefix, random_hex, table,
 };
 use crate::{Shared, unknown_users};
 
@@ -184,8 +187,16 @@ async fn download(shared: Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let takeout = find(&shared, tenant, id).await?.ok_or_else(not_found)?;
     let Phase::Ready(output) = &takeout.phase else { return Err(invalid()) };
     verify(ticket, &output.secret, unix_ms()).ok_or_else(invalid)?;
-    let storage = shared.archives.of(tenant).await?.storage;
-    let mut reply = storage.download(&output.key.as_str().into(), output.bytes, range).await?;
+    let on_failure = {
+        let (table, key) = (table(&shared, tenant), latest_key(&takeout.requester));
+        let id = id.to_owned();
+        move |error: Refusal| Box::pin(report_loss(table.clone(), key.clone(), id.clone(), error))
+    };
+    let mut reply = match Box::pin(read(&shared, tenant, output, range)).await {
+        Ok(reply) => reply,
+        Err(error) => return Err(on_failure(error).await),
+    };
+    reply.body = reply.body.or_else(move |error| on_failure(error).map(Err)).boxed();
     // The URL identifies only the user to whom it was issued.
     let mut detail = takeout.audit_detail(id);
     detail["requested_by"] = json!(takeout.requester);
@@ -209,6 +220,37 @@ async fn download(shared: Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
         .header("content-type", "application/zip")
         .header("content-disposition", format!("attachment; filename=\"{id}.zip\""))
         .header("cache-control", "no-store"))
+}
+
+async fn read(
+    shared: &Shared,
+    tenant: &TenantId,
+    output: &Output,
+    range: Option<&str>,
+) -> Result<Reply, Refusal> {
+    let archive = shared.archives.of(tenant).await?;
+    let encoded = archive.get(&checksums_key(&output.key)).await?.unwrap_or_default();
+    let checksums: Checksums = serde_json::from_slice(&encoded).map_err(|_| damaged())?;
+    let key = objects::Path::from(output.key.as_str());
+    let size = archive.storage.size(&key).await?;
+    if size != checksums.bytes {
+        return Err(damaged());
+    }
+    let body = archive.storage.read_verified(key, checksums, requested_span(size, range)).await?;
+    Ok(download_reply(body, size, range))
+}
+
+/// If a read failed because the archive is lost, lets its requester have another takeout today.
+async fn report_loss(table: Table, latest_key: String, id: String, error: Refusal) -> Refusal {
+    if !is_lost(&error) {
+        return error;
+    }
+    tracing::error!(takeout = %id, "the archive of a takeout is missing or damaged");
+    let clear = |latest: Option<(String, u64)>| Ok(latest.filter(|(latest, _)| *latest != id));
+    if let Err(error) = table.update(&latest_key, clear).await {
+        return error;
+    }
+    Refusal::new(ErrorCode::Internal, "the archive is missing or damaged; request a new takeout")
 }
 
 /// Returns a ticket of the form `ID.EXPIRY.SIGNATURE`.

@@ -14,7 +14,7 @@ use wire::command::Refusal;
 
 use super::html::{self, Page};
 use super::zip::{self, Zip, failed};
-use super::{Input, KEEP_MS, Output, hold, random_hex, user};
+use super::{Input, KEEP_MS, Output, checksums_key, hold, random_hex, user};
 use crate::archive::Archive;
 use crate::{Shared, history};
 
@@ -44,10 +44,13 @@ impl Build<'_> {
             }
             zip.finish(manifest).await
         };
-        let (bytes, ()) = tokio::try_join!(fill, self.archive.put_stream(&key, body))?;
+        let ((), checksums) =
+            tokio::try_join!(fill, self.archive.put_with_checksums(&key, body, 0))?;
+        let encoded = serde_json::to_vec(&checksums).map_err(failed)?;
+        self.archive.put(&checksums_key(&key), encoded.into()).await?;
         self.archive.delete_under(&format!("{}/work", self.prefix)).await?;
         let (region, kept_until_ms) = (self.shared.context.node.region, unix_ms() + KEEP_MS);
-        Ok(Output { region, key, bytes, kept_until_ms, secret: random_hex() })
+        Ok(Output { region, key, sha256: checksums.sha256, kept_until_ms, secret: random_hex() })
     }
 
     /// Waits until a consumer has processed what is committed now. Returns `false` if this or an

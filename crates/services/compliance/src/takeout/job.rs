@@ -128,7 +128,13 @@ mod tests {
     #[test]
     fn a_ready_takeout_causes_no_work_until_it_expires() {
         let (key, secret) = (String::new(), String::new());
-        let output = Output { region: RegionId(1), key, bytes: 1, kept_until_ms: KEEP_MS, secret };
+        let output = Output {
+            region: RegionId(1),
+            key,
+            sha256: String::new(),
+            kept_until_ms: KEEP_MS,
+            secret,
+        };
         let takeout = Takeout {
             of: Origin::Hold("lgh_1".into()),
             requester: Subject::of(&TenantId::new("demo").unwrap(), &UserId::new("ann").unwrap()),

@@ -25,7 +25,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// An archive that is being written. Dropping it makes the output stream fail.
 pub(super) struct Zip {
     commands: mpsc::Sender<Command>,
-    thread: JoinHandle<Result<u64, Refusal>>,
+    thread: JoinHandle<Result<(), Refusal>>,
 }
 
 enum Command {
@@ -39,11 +39,11 @@ pub(super) fn start() -> (Zip, Body) {
     let (commands, received) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let (chunks, mut output) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let thread = tokio::task::spawn_blocking(move || {
-        let mut output = Output { chunks, bytes: 0 };
+        let mut output = Output { chunks };
         let written = write(received, &mut output).map_err(failed);
         // The reader may be gone.
         let report = |error: &Refusal| drop(output.chunks.blocking_send(Err(error.clone())));
-        written.inspect_err(report).map(|()| output.bytes)
+        written.inspect_err(report)
     });
     (Zip { commands, thread }, stream::poll_fn(move |context| output.poll_recv(context)).boxed())
 }
@@ -62,8 +62,8 @@ impl Zip {
         self.commands.send(Command::Append(chunk)).await.map_err(failed)
     }
 
-    /// Adds `files` to the manifest and writes it. Returns the size of the archive.
-    pub(super) async fn finish(self, manifest: Value) -> Result<u64, Refusal> {
+    /// Adds `files` to the manifest and writes it.
+    pub(super) async fn finish(self, manifest: Value) -> Result<(), Refusal> {
         self.commands.send(Command::Finish(manifest)).await.map_err(failed)?;
         self.thread.await.map_err(failed)?
     }
@@ -116,13 +116,11 @@ fn write_entry(
 
 struct Output {
     chunks: mpsc::Sender<Result<Bytes, Refusal>>,
-    bytes: u64,
 }
 
 impl Write for Output {
     fn write(&mut self, chunk: &[u8]) -> io::Result<usize> {
         self.chunks.blocking_send(Ok(Bytes::copy_from_slice(chunk))).map_err(io::Error::other)?;
-        self.bytes += chunk.len() as u64;
         Ok(chunk.len())
     }
 
