@@ -8,6 +8,7 @@
 //! | [`ledger`] | carries holds and releases across a restore |
 //! | [`index`] | records which conversations a hold covers |
 //! | [`snapshot`] | copies what a conversation contains now |
+//! | [`originals`] | recovers what changed between a join and its snapshot |
 //! | [`consumer`] | copies every later change from the log |
 //! | [`vault`] | stores the copy in two regions |
 //! | [`catalogue`] | lists the objects of a copy, with their checksums |
@@ -20,6 +21,7 @@ pub(crate) mod consumer;
 mod index;
 mod job;
 mod ledger;
+mod originals;
 pub(crate) mod repair;
 pub(crate) mod segment;
 mod snapshot;

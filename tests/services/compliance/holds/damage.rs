@@ -91,3 +91,29 @@ async fn a_damaged_takeout_is_not_served_and_can_be_requested_again() {
     assert_eq!((response.status, response.code()), (500, "internal"));
     download(&ann, &ann.start_job("takeout", json!({})).await).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_changes_just_after_a_join_is_recovered_or_named_as_a_gap() {
+    let mesh = Mesh::for_load("one-region");
+    let [_, bob, _, officer] = people(&mesh);
+    let group = bob.group(&[]).await;
+    let trimmed = bob.post(&group, "trimmed", &[&bob.upload(b"old-file").await]).await;
+    mesh.purge("eu");
+    let deleted = bob.post(&group, "deleted", &[]).await;
+    let edited = bob.post(&group, "hidden before the hold", &[]).await;
+    bob.edit_at(&edited, "at the join").await;
+    let hold = hold_ann(&officer).await;
+
+    let repair = obstruct(&folder(&mesh, EU, &hold));
+    bob.change_members(&group, json!({"add": ["ann"]})).await;
+    bob.unsend_at(&trimmed).await;
+    bob.unsend_at(&deleted).await;
+    bob.edit_at(&edited, "new").await;
+    until_increased(&mesh, COPY_FAILURES, 1).await;
+    repair();
+    let copy = copy_of(&officer, &hold).await;
+    assert_eq!(copy.texts(&group), ["deleted", "new", "at the join", "new"]);
+    assert_eq!(copy.files(), ["old-file"]);
+    let gap = json!({"conversation_id": group, "first_ver": 2, "last_ver": 2});
+    assert_eq!(copy.manifest["gaps"], json!([gap]));
+}

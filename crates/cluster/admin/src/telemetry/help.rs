@@ -116,7 +116,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_inbox_activity_dropped_total", Counter, Core, &[], "Conversation activity notifications dropped because their home responded too slowly; inboxes there may be out of order"),
     ("hearth_inbox_entries_read_total", Counter, Core, &[("source", Fixed(&["local", "quorum"]))], "Inbox entries read, by source: this region's rows or the quorum of their shard"),
     ("hearth_leases_lost_total", Counter, Core, &[], "Timed leases that this core failed to renew in time"),
-    ("hearth_legal_hold_records_total", Counter, Core, &[("source", Fixed(&["log", "snapshot", "rebuilt"]))], "Changes copied into legal holds, by source: log, snapshot, or rebuilt after the log had expired"),
+    ("hearth_legal_hold_records_total", Counter, Core, &[("source", Fixed(&["log", "snapshot", "rebuilt", "replaced"]))], "Changes copied into legal holds, by source: log, snapshot, rebuilt after the log had expired, or replaced before they could be copied"),
     ("hearth_log_frames", Gauge, Core, &[("shard", Shards)], "Frames in a shard's log"),
     ("hearth_log_pages_read_total", Counter, Core, &[], "Shard log pages read by consumers"),
     ("hearth_media_checks_total", Counter, Core, &[("outcome", Fixed(&["ready", "failed", "size_mismatch", "sha256_mismatch", "type_denied", "image_too_large", "scanner"]))], "Checks of uploaded files, by outcome: ready, failed, or the reason for rejection"),

@@ -13,7 +13,7 @@ use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::Backoff;
 use wire::change::{Change, Event, Role, StreamPosition};
 use wire::command::Refusal;
-use wire::{ConversationId, TenantId, UserId};
+use wire::{ConversationId, ShardId, TenantId, UserId};
 
 use super::index::{Entry, Index};
 use super::segment::{Batch, Source};
@@ -85,7 +85,7 @@ impl Copier {
             }
             let (tenant, holds) = self.holds_of(change).await;
             for hold in holds.iter() {
-                let entry = Box::pin(self.entry(&tenant, hold, change)).await?;
+                let entry = Box::pin(self.entry(&tenant, hold, change, context.shard())).await?;
                 let at = StreamPosition { epoch: change.epoch, ver: change.ver };
                 if entry.is_none_or(|entry| at <= entry.since) {
                     continue;
@@ -134,6 +134,7 @@ impl Copier {
         tenant: &TenantId,
         hold: &Hold,
         change: &Change,
+        shard: ShardId,
     ) -> Result<Option<Entry>, Refusal> {
         let (shared, id) = (&*self.shared, change.conversation);
         let known = match matches!(change.event, Event::MovedIn(_)) {
@@ -152,6 +153,7 @@ impl Copier {
             None => Entry {
                 since: StreamPosition { epoch: change.epoch, ver: change.ver - 1 },
                 snapshot_after: (change.ver > 1).then_some(0),
+                joined_in: Some(shard),
             },
         };
         Box::pin(snapshot::complete(shared, tenant, hold, id, entry)).await?;

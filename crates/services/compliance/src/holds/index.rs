@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use service::Cache;
 use wire::change::StreamPosition;
 use wire::command::Refusal;
-use wire::{ConversationId, TenantId};
+use wire::{ConversationId, ShardId, TenantId};
 
 use super::{Hold, Phase, TABLE};
 use crate::Shared;
@@ -24,6 +24,8 @@ pub(super) struct Entry {
     pub(super) since: StreamPosition,
     /// The `ver` after which the snapshot continues, or `None` if it is complete.
     pub(super) snapshot_after: Option<u64>,
+    /// If a join that follows `since` added the conversation, the shard that committed it.
+    pub(super) joined_in: Option<ShardId>,
 }
 
 type Entries = Arc<HashMap<String, Entry>>;
@@ -90,7 +92,8 @@ pub(super) async fn write(
     let merge = |old: Option<Entry>| {
         let old = old.unwrap_or(new);
         let snapshot_after = old.snapshot_after.zip(new.snapshot_after).map(|(a, b)| a.max(b));
-        Ok(Some(Entry { since: old.since.min(new.since), snapshot_after }))
+        let earlier = if new.since < old.since { new } else { old };
+        Ok(Some(Entry { snapshot_after, ..earlier }))
     };
     let table = shared.context.table(tenant, &table_name(hold, id));
     Box::pin(table.update(&id.to_string(), merge)).await.map(drop)

@@ -18,6 +18,8 @@ pub(crate) enum Source {
     Snapshot,
     /// Messages as they were when the consumer found that the log had expired.
     Rebuilt,
+    /// No records. Marks messages whose state at the join of a held user could not be recovered.
+    Replaced,
 }
 
 impl Source {
@@ -26,6 +28,7 @@ impl Source {
             Self::Log => "log",
             Self::Snapshot => "snapshot",
             Self::Rebuilt => "rebuilt",
+            Self::Replaced => "replaced",
         }
     }
 }
@@ -70,15 +73,18 @@ impl Segment {
         format!("{first_ver:020}-{last_ver}-{}-{written_ms}.jsonl", source.name())
     }
 
-    /// Returns what a segment that cannot be read contributes to the [`gaps`].
+    /// Returns what a segment that cannot be read contributes to the [`gaps`]. A snapshot of the same
+    /// changes does not make up for a part of the log, because it may have a later state.
     pub(crate) fn unreadable(self) -> Self {
-        Self { source: Source::Rebuilt, ..self }
+        let source = if self.source == Source::Log { Source::Replaced } else { Source::Rebuilt };
+        Self { source, ..self }
     }
 
     pub(crate) fn parse(name: &str) -> Option<Self> {
         let fields: Vec<&str> = name.strip_suffix(".jsonl")?.split('-').collect();
         let [first_ver, last_ver, source, written_ms] = fields[..] else { return None };
-        let mut sources = [Source::Log, Source::Snapshot, Source::Rebuilt].into_iter();
+        let mut sources =
+            [Source::Log, Source::Snapshot, Source::Rebuilt, Source::Replaced].into_iter();
         Some(Self {
             first_ver: first_ver.parse().ok()?,
             last_ver: last_ver.parse().ok()?,
@@ -98,7 +104,7 @@ pub(crate) struct Gap {
 /// Returns the gaps in the sorted segments of one conversation.
 pub(crate) fn gaps(segments: &[Segment]) -> Vec<Gap> {
     let (mut gaps, mut next_ver) = (Vec::new(), 1);
-    for segment in segments.iter().filter(|segment| segment.source != Source::Rebuilt) {
+    for segment in segments.iter().filter(|segment| segment.source < Source::Rebuilt) {
         if segment.first_ver > next_ver {
             gaps.push(Gap { first_ver: next_ver, last_ver: segment.first_ver - 1 });
         }
@@ -106,6 +112,11 @@ pub(crate) fn gaps(segments: &[Segment]) -> Vec<Gap> {
     }
     let end = segments.iter().map(|segment| segment.last_ver).max().filter(|it| *it >= next_ver);
     gaps.extend(end.map(|last_ver| Gap { first_ver: next_ver, last_ver }));
+    for segment in segments.iter().filter(|segment| segment.source == Source::Replaced) {
+        gaps.push(Gap { first_ver: segment.first_ver, last_ver: segment.last_ver });
+    }
+    gaps.sort_by_key(|gap| (gap.first_ver, gap.last_ver));
+    gaps.dedup();
     gaps
 }
 

@@ -1,10 +1,13 @@
 //! Copies the present content of a conversation into a hold.
 
+use std::sync::Arc;
+
 use wire::change::StreamPosition;
 use wire::command::{Answer, Query, Refusal, View};
 use wire::{ConversationId, TenantId, UserId};
 
 use super::index::{self, Entry};
+use super::originals::Originals;
 use super::segment::{Batch, Source};
 use super::vault::Vault;
 use super::{Hold, unavailable};
@@ -26,7 +29,7 @@ pub(super) async fn view(
 pub(super) async fn entry_at_head(shared: &Shared, id: ConversationId) -> Result<Entry, Refusal> {
     let view = view(shared, id, None).await?;
     let since = StreamPosition { epoch: view.epoch, ver: view.head_ver };
-    Ok(Entry { since, snapshot_after: Some(0) })
+    Ok(Entry { since, snapshot_after: Some(0), joined_in: None })
 }
 
 /// Continues the snapshot of `entry` to its end, and stores the entry after each page.
@@ -38,16 +41,22 @@ pub(super) async fn complete(
     mut entry: Entry,
 ) -> Result<(), Refusal> {
     if let Some(after_ver) = entry.snapshot_after {
-        let erasing = Erasing::before(shared, tenant, hold.placed_ms).await?;
-        let mut history = History::new(id, after_ver, erasing.into());
+        let erasing = Arc::new(Erasing::before(shared, tenant, hold.placed_ms).await?);
+        let vault = &Vault::new(shared, tenant, &hold.id);
+        let mut history = History::new(id, after_ver, erasing.clone());
         while let Some(page) = history.next_page(&shared.context).await? {
             let mut batch = Batch::default();
             page.iter().for_each(|change| batch.push(&shared.context.world, tenant, change));
-            Vault::new(shared, tenant, &hold.id).write(id, Source::Snapshot, batch).await?;
+            vault.write(id, Source::Snapshot, batch).await?;
             if !history.is_at_end() {
                 entry.snapshot_after = page.last().map(|change| change.ver);
                 index::write(shared, tenant, hold, id, entry).await?;
             }
+        }
+        if let Some(shard) = entry.joined_in {
+            let since_ver = entry.since.ver;
+            let originals = Originals { shared, tenant, vault, erasing, id, shard, since_ver };
+            Box::pin(originals.recover()).await?;
         }
     }
     index::write(shared, tenant, hold, id, Entry { snapshot_after: None, ..entry }).await
