@@ -161,3 +161,33 @@ async fn a_stopped_mesh_is_backed_up_with_the_services_file_of_its_last_start() 
     drop(services);
     assert_fails(mesh.command(&create), "pass --services").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_omits_damaged_copies_and_names_vanished_objects_of_holds_and_takeouts() {
+    let (mesh, backups) = (Mesh::in_world(&with_encryption(&small_world())), Destination::new());
+    let ann = User::with_roles(&mesh, "demo", "ann", &["compliance"]);
+    let file = ann.upload(b"evidence").await;
+    ann.post(&ann.group(&[]).await, "text", &[&file]).await;
+    let hold = ann.start_job("legal_hold", json!({"name": "matter", "user_ids": ["ann"]})).await;
+    ann.until_job(&ann.start_job("takeout", json!({})).await, "ready").await;
+    ann.until_job(&hold, "active").await;
+    let paths = copies(&mesh, &file);
+    fs::write(&paths[0], "other").unwrap();
+    let report = notes(backups.command(&mesh, "create"));
+    assert!(report.contains("damaged in one region") && !report.contains("missing"), "{report}");
+    let target = tempfile::tempdir().unwrap();
+    notes(backups.restore(&mesh, &target));
+    let restored = |n: usize| target.path().join(paths[n].strip_prefix(mesh.dir()).unwrap());
+    assert!(!restored(0).exists() && restored(1).exists());
+
+    for region in mesh.regions() {
+        for area in ["legal-holds", "takeouts"] {
+            // Not every region has objects.
+            let _ = fs::remove_dir_all(mesh.dir().join(&region).join("services").join(area));
+        }
+    }
+    let fresh = Destination::new();
+    assert_fails(fresh.command(&mesh, "create"), "legal-holds/demo/").await;
+    ann.delete(&hold).await;
+    assert!(notes(fresh.command(&mesh, "create")).contains("takeouts/demo/"));
+}

@@ -147,7 +147,6 @@ impl Attempt<'_> {
         }
         let (created_ms, cuts) = cut;
         files.finish(&inventory, &mut manifest).await?;
-        manifest.missing.extend(self.missing_holds(&inventory));
         manifest.inventory = inventory.finish().await?;
         manifest.created_ms = created_ms;
         manifest.highest_epoch = cuts.iter().map(|cut| cut.lease.epoch).max().unwrap_or_default();
@@ -191,18 +190,6 @@ impl Attempt<'_> {
             inventory.follow(unlocked, cut).await?;
         }
         Ok((created_ms, cuts))
-    }
-
-    /// Each object of a hold is in any two regions, so all regions but one have them all.
-    fn missing_holds(&self, inventory: &Inventory<'_>) -> Option<String> {
-        let accessible = self.zone.ledgers.len();
-        let needed = (self.zone.zone.regions.len() - 1).max(1);
-        (inventory.has_holds() && accessible < needed).then(|| {
-            format!(
-                "the copies of legal holds are missing: they require the compliance storage of \
-                 {needed} regions, but the backup could access that of {accessible}"
-            )
-        })
     }
 
     fn writer(&self, stream: &str) -> Writer<'_> {

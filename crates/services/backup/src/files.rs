@@ -9,16 +9,15 @@ use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use futures_util::{TryStreamExt as _, stream};
-use media::inventory::{Checksum, ReadyFile, checksum, has_checksum};
 use object_store::{Attribute, GetResult, ObjectMeta, ObjectStoreExt as _};
-use objects::{Path, Storage};
+use objects::{Path, ShortHash, Storage};
 use ring::digest::{Context, SHA256, digest};
 use serde::{Deserialize, Serialize};
 use store::Store;
 use wire::ErrorCode;
 use wire::command::Refusal;
 
-use crate::inventory::Inventory;
+use crate::inventory::{Expected, Inventory};
 use crate::manifest::{Backup, Manifest};
 use crate::repository::{Repository, found};
 use crate::segment::{Reader, Writer};
@@ -34,8 +33,8 @@ type Index = BTreeMap<Hash, Entry>;
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Entry {
     version: Hash,
-    /// The checksum of an attachment's plaintext, or `None` if it could not be decrypted.
-    checksum: Option<Checksum>,
+    /// The checksum of the plaintext, or `None` if it could not be decrypted.
+    checksum: Option<ShortHash>,
 }
 
 /// Precedes the chunks of an object, which end with `None`.
@@ -152,7 +151,8 @@ impl<'a> Copier<'a> {
                     return Ok(());
                 };
                 let stored = self.copy(place, content, version).await?;
-                let checksum = match decrypting.filter(|_| has_checksum(key)) {
+                // Empty markers are not encrypted.
+                let checksum = match decrypting.filter(|_| object.size > 0) {
                     Some(storage) => read_checksum(storage, key).await,
                     None => Some(stored),
                 };
@@ -173,7 +173,7 @@ impl<'a> Copier<'a> {
         place: &Place,
         object: GetResult,
         version: Hash,
-    ) -> anyhow::Result<Checksum> {
+    ) -> anyhow::Result<ShortHash> {
         let attribute = |name: Attribute, default: &str| {
             object.attributes.get(&name).map_or(default, |value| &**value).to_owned()
         };
@@ -196,15 +196,28 @@ impl<'a> Copier<'a> {
     }
 
     /// Returns a place of which `index` has an intact copy of an object.
-    fn find(&self, index: &Index, key: &str, expected: Option<Checksum>) -> Option<&String> {
+    fn find(&self, index: &Index, key: &str, expected: Option<ShortHash>) -> Option<&String> {
         let is_intact = |entry: &Entry| expected.is_none() || entry.checksum == expected;
         self.known_places.iter().find(|it| index.get(&name_of(it, key)).is_some_and(is_intact))
     }
 
     /// Returns whether the last pass found every file of the inventory.
     pub(crate) fn has_all(&self, inventory: &Inventory<'_>) -> bool {
-        let mut needed = inventory.files().flat_map(objects_of);
-        needed.all(|(key, expected)| self.find(&self.index, key, expected).is_some())
+        let mut needed = inventory.objects().into_iter().filter(|object| !object.is_derived);
+        needed.all(|object| self.find(&self.index, object.key, object.hash).is_some())
+    }
+
+    /// Treats the damaged copies of an object as gone. Returns whether it had any.
+    fn drop_damaged(&mut self, object: &Expected<'_>) -> bool {
+        let count = self.index.len();
+        for place in &self.known_places {
+            let name = name_of(place, object.key);
+            let differs = self.index.get(&name).is_some_and(|it| it.checksum != object.hash);
+            if differs && object.hash.is_some() {
+                self.gone.extend(self.index.remove_entry(&name));
+            }
+        }
+        self.index.len() < count
     }
 
     /// Drops the objects that are gone, except for the last copies of the inventory's files, and
@@ -214,21 +227,29 @@ impl<'a> Copier<'a> {
         inventory: &Inventory<'_>,
         manifest: &mut Manifest,
     ) -> anyhow::Result<()> {
-        let (mut kept, mut lost) = (Vec::new(), Vec::new());
-        for file in inventory.files() {
-            for (key, expected) in objects_of(file) {
-                if self.find(&self.index, key, expected).is_some() {
-                    continue;
-                }
-                if let Some(place) = self.find(&self.gone, key, expected).cloned() {
-                    self.gone.remove(&name_of(&place, key));
-                    self.used_places.insert(place);
-                    kept.push((key, file));
-                } else {
-                    lost.push((key, file));
-                }
+        let (mut damaged, mut kept) = (Vec::new(), Vec::new());
+        let (mut derived, mut lost) = (Vec::new(), Vec::new());
+        for object in inventory.objects() {
+            if self.find(&self.index, object.key, object.hash).is_some() {
+                damaged.extend(self.drop_damaged(&object).then_some(object));
+            } else if let Some(place) = self.find(&self.gone, object.key, object.hash).cloned() {
+                self.index.extend(self.gone.remove_entry(&name_of(&place, object.key)));
+                self.used_places.insert(place);
+                self.drop_damaged(&object);
+                kept.push(object);
+            } else if object.is_derived {
+                derived.push(object);
+            } else {
+                // The damaged copies stay, because together they may have every block.
+                lost.push(object);
             }
         }
+        manifest
+            .warnings
+            .extend(describe(&damaged, "damaged in one region, and copied from another"));
+        manifest
+            .warnings
+            .extend(describe(&derived, "missing or damaged, but only derived from other data"));
         manifest.warnings.extend(describe(
             &kept,
             "missing from the storage, but kept from an earlier copy in this chain",
@@ -247,22 +268,17 @@ impl<'a> Copier<'a> {
     }
 }
 
-/// Returns the keys of a file's objects, with their checksums where known.
-fn objects_of(file: &ReadyFile) -> impl Iterator<Item = (&str, Option<Checksum>)> {
-    let thumbnail = file.thumbnail_key.as_deref().map(|key| (key, None));
-    [(file.key.as_str(), Some(file.checksum))].into_iter().chain(thumbnail)
-}
-
-fn describe(objects: &[(&str, &ReadyFile)], state: &str) -> Vec<String> {
-    let named = objects.iter().take(NAMED_FILES_MAX).map(|(key, file)| match file.message {
-        Some((id, seq)) => format!("the file {key} of message {seq} in {id} is {state}"),
-        None => format!("the file {key} is {state}"),
-    });
+fn describe(objects: &[Expected<'_>], state: &str) -> Vec<String> {
+    let named =
+        objects.iter().take(NAMED_FILES_MAX).map(|Expected { key, message, .. }| match message {
+            Some((id, seq)) => format!("the file {key} of message {seq} in {id} is {state}"),
+            None => format!("the file {key} is {state}"),
+        });
     let others = objects.len().saturating_sub(NAMED_FILES_MAX);
     named.chain((others > 0).then(|| format!("{others} more files are {state}"))).collect()
 }
 
-async fn read_checksum(storage: &Storage, key: &Path) -> Option<Checksum> {
+async fn read_checksum(storage: &Storage, key: &Path) -> Option<ShortHash> {
     let mut chunks = storage.read(vec![key.clone()]);
     let mut hash = Context::new(&SHA256);
     while let Some(chunk) = chunks.try_next().await.ok()? {
@@ -271,8 +287,8 @@ async fn read_checksum(storage: &Storage, key: &Path) -> Option<Checksum> {
     Some(finish_checksum(hash))
 }
 
-fn finish_checksum(hash: Context) -> Checksum {
-    checksum(&HEXLOWER.encode(hash.finish().as_ref()))
+fn finish_checksum(hash: Context) -> ShortHash {
+    ShortHash::new(&HEXLOWER.encode(hash.finish().as_ref()))
 }
 
 /// Fails if the target of a restore has files of the zone. No erasure would find those that are

@@ -1,21 +1,22 @@
-//! Tracks the files and legal holds that the zone's tables refer to at the cut. A listing of the
+//! Tracks the objects that the zone's tables refer to at the cut. A listing of the
 //! storage cannot show that one of them is lost, or that the wrong storage is configured.
 //!
 //! A full backup reads the tables and an incremental one starts from its parent. Both then follow
 //! the logs up to the cut. The stream `inventory` has the changes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
+use compliance::inventory::Item as Kept;
 use conversation::log::LogFrame;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use media::inventory::ReadyFile;
+use objects::ShortHash;
 use serde::{Deserialize, Serialize};
-use service::legal_holds;
 use store::Store;
 use wire::change::Stored;
-use wire::{ConversationKind, Position, ShardId};
+use wire::{ConversationId, ConversationKind, Position, ShardId};
 
 use crate::cut::{LogChanged, ShardCut, read_page};
 use crate::manifest::Backup;
@@ -27,11 +28,21 @@ const CONCURRENT_TABLES_MAX: usize = 8;
 #[derive(PartialEq, Serialize, Deserialize)]
 enum Item {
     File(ReadyFile),
-    Hold,
+    Compliance(Kept),
+}
+
+/// An object that at least one region should have.
+pub(crate) struct Expected<'a> {
+    pub(crate) key: &'a str,
+    pub(crate) hash: Option<ShortHash>,
+    /// The conversation and seq of a message with this object.
+    pub(crate) message: Option<(ConversationId, u64)>,
+    /// Whether it only repeats other data of the backup, as takeouts and audit pages do.
+    pub(crate) is_derived: bool,
 }
 
 pub(crate) struct Inventory<'a> {
-    /// The items by the key of their table entry.
+    /// The items by the tenant, table and key of their entry.
     items: BTreeMap<String, Item>,
     /// The items reflect each log before this position.
     positions: HashMap<ShardId, Position>,
@@ -104,18 +115,16 @@ impl<'a> Inventory<'a> {
     }
 
     async fn apply(&mut self, entry: &Stored) -> anyhow::Result<()> {
-        let key = entry.key.as_str();
+        let key = format!("{}/{}/{}", entry.tenant, entry.table, entry.key);
         let item = if media::inventory::is_record(entry) {
-            let file = media::inventory::ready_file(entry);
-            file.with_context(|| format!("the record of {key} is malformed"))?.map(Item::File)
-        } else if entry.table == legal_holds::TABLE && key.starts_with(legal_holds::HOLD_PREFIX) {
-            entry.value.as_ref().map(|_| Item::Hold)
+            media::inventory::ready_file(entry).map(|file| file.map(Item::File))
         } else {
-            return Ok(());
+            compliance::inventory::item(entry).map(|item| item.map(Item::Compliance))
         };
-        if self.items.get(key) != item.as_ref() {
-            self.changes.push(&(key, &item)).await?;
-            self.set(key.to_owned(), item);
+        let item = item.with_context(|| format!("the record of {key} is malformed"))?;
+        if self.items.get(&key) != item.as_ref() {
+            self.changes.push(&(&key, &item)).await?;
+            self.set(key, item);
         }
         Ok(())
     }
@@ -127,15 +136,40 @@ impl<'a> Inventory<'a> {
         };
     }
 
-    pub(crate) fn files(&self) -> impl Iterator<Item = &ReadyFile> {
-        self.items.values().filter_map(|item| match item {
-            Item::File(file) => Some(file),
-            Item::Hold => None,
-        })
-    }
-
-    pub(crate) fn has_holds(&self) -> bool {
-        self.items.values().any(|item| *item == Item::Hold)
+    pub(crate) fn objects(&self) -> Vec<Expected<'_>> {
+        let mut holds = HashSet::new();
+        for item in self.items.values() {
+            if let Item::Compliance(Kept::Hold { id }) = item {
+                holds.insert(id);
+            }
+        }
+        let (now_ms, mut objects) = (tasks::clock::unix_ms(), Vec::new());
+        for item in self.items.values() {
+            match item {
+                Item::File(file) => {
+                    for (key, hash) in &file.objects {
+                        let (hash, message) = (Some(*hash), file.message);
+                        objects.push(Expected { key, hash, message, is_derived: false });
+                    }
+                }
+                Item::Compliance(kept) => {
+                    let (key, hash, is_derived) = match kept {
+                        Kept::HeldObject { hold, key, hash } if holds.contains(hold) => {
+                            (key, Some(*hash), false)
+                        }
+                        Kept::Takeout { key, hash, kept_until_ms } if now_ms < *kept_until_ms => {
+                            (key, Some(*hash), true)
+                        }
+                        Kept::AuditPage { key } => (key, None, true),
+                        Kept::Hold { .. } | Kept::HeldObject { .. } | Kept::Takeout { .. } => {
+                            continue;
+                        }
+                    };
+                    objects.push(Expected { key, hash, message: None, is_derived });
+                }
+            }
+        }
+        objects
     }
 
     pub(crate) async fn finish(self) -> anyhow::Result<Vec<Segment>> {

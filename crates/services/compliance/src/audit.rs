@@ -25,6 +25,8 @@ pub(crate) const INITIAL_HASH: &str =
     "0000000000000000000000000000000000000000000000000000000000000000";
 
 const TABLE: &str = "audit-chain";
+/// Lists the pages in the buckets, by their first entry.
+pub(crate) const PAGES_TABLE: &str = "audit-pages";
 const CURSOR_KEY: &str = "cursor";
 const LINKS_PER_TABLE: u64 = 2_048;
 /// A longer `detail` is replaced by its hash, so that a table and a full page stay within bounds.
@@ -187,6 +189,8 @@ impl<'a> Chain<'a> {
             let key = format!("{prefix}/{first:012}-{last:012}.json");
             let page = json!(self.sign(before, links).await?);
             archive.put_retained(&key, page.to_string().into()).await?;
+            let table = format!("{PAGES_TABLE}/{}", first / LINKS_PER_TABLE);
+            self.shared.context.table(self.tenant, &table).put(&key_of(first), &key).await?;
         }
         Ok(())
     }

@@ -206,6 +206,12 @@ pub(crate) async fn is_active(
     Ok(find(shared, tenant, id).await?.phase == Phase::Active)
 }
 
+/// Returns the id in the table entry of a hold, unless it was released.
+pub(crate) fn live_id(entry: &[u8]) -> serde_json::Result<Option<String>> {
+    let hold: Hold = serde_json::from_slice(entry)?;
+    Ok((hold.phase != Phase::Released).then_some(hold.id))
+}
+
 /// Deletes this region's copies of the tenant's released holds.
 pub(crate) async fn sweep(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
     let archive = shared.archives.of(tenant).await?;

@@ -14,6 +14,7 @@ mod erasure;
 mod erasure_queue;
 mod history;
 mod holds;
+pub mod inventory;
 mod jobs;
 pub mod ledger_mirror;
 mod purge;

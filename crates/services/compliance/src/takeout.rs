@@ -40,8 +40,8 @@ pub(crate) const RELEASE_JOB: Job = Job {
     run: |shared, tenant| Box::pin(forget_released(shared, tenant)),
 };
 
-const TABLE: &str = "takeouts";
-const ID_PREFIX: &str = "tko_";
+pub(crate) const TABLE: &str = "takeouts";
+pub(crate) const ID_PREFIX: &str = "tko_";
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const KEEP_MS: u64 = 7 * DAY_MS;
 const CONCURRENT_BUILDS_MAX: usize = 4;
@@ -98,12 +98,12 @@ enum Input {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Output {
+pub(crate) struct Output {
     region: RegionId,
     /// The object's key.
-    key: String,
-    sha256: String,
-    kept_until_ms: u64,
+    pub(crate) key: String,
+    pub(crate) sha256: String,
+    pub(crate) kept_until_ms: u64,
     /// Signs the download URLs.
     secret: String,
 }
@@ -137,6 +137,12 @@ impl Takeout {
             Origin::Hold(hold) => json!({"takeout_id": id, "legal_hold_id": hold}),
         }
     }
+}
+
+/// Returns the archive in the table entry of a takeout, if it is ready.
+pub(crate) fn output(entry: &[u8]) -> serde_json::Result<Option<Output>> {
+    let takeout: Takeout = serde_json::from_slice(entry)?;
+    Ok(if let Phase::Ready(output) = takeout.phase { Some(output) } else { None })
 }
 
 /// Removes the takeouts of an erased user, and those that name them as a counterpart.

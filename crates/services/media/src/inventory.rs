@@ -1,5 +1,6 @@
 //! Derives the objects of a file from its record, so that a backup can detect missing ones.
 
+use objects::ShortHash;
 use serde::{Deserialize, Serialize};
 use wire::change::Stored;
 
@@ -8,15 +9,11 @@ use crate::record::{Record, Reference};
 use crate::storage::Keys;
 use crate::ticket::Variant;
 
-pub type Checksum = u16;
-
 /// A file that can be downloaded. At least one region must have each of its objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadyFile {
-    pub key: String,
-    /// See [`checksum`].
-    pub checksum: Checksum,
-    pub thumbnail_key: Option<String>,
+    /// The keys and hashes of the file and of its thumbnail.
+    pub objects: Vec<(String, ShortHash)>,
     /// The conversation and seq of a message with this file.
     pub message: Option<(wire::ConversationId, u64)>,
 }
@@ -42,23 +39,9 @@ pub fn ready_file(entry: &Stored) -> serde_json::Result<Option<ReadyFile>> {
         Reference::Posted { conversation, seq } => Some((conversation, seq)),
         Reference::Pending { .. } | Reference::Avatar { .. } => None,
     });
-    Ok(Some(ReadyFile {
-        key: key(Variant::Full),
-        checksum: checksum(&content.checksums.sha256),
-        thumbnail_key: content.image.as_ref().map(|_| key(Variant::Thumbnail)),
-        message,
-    }))
-}
-
-/// Shortens the hexadecimal SHA-256 of a file. Backups store the result without encryption, so it
-/// is long enough to detect damage, but too short to identify the content.
-#[must_use]
-pub fn checksum(sha256: &str) -> Checksum {
-    sha256.get(..4).and_then(|start| Checksum::from_str_radix(start, 16).ok()).unwrap_or_default()
-}
-
-/// Returns whether the object at a key has a checksum in its file's record.
-#[must_use]
-pub fn has_checksum(key: &objects::Path) -> bool {
-    key.filename() == Some(Variant::Full.name())
+    let object = |variant: Variant| {
+        Some((key(variant), ShortHash::new(&content.checksums_of(variant)?.sha256)))
+    };
+    let objects = [Variant::Full, Variant::Thumbnail].into_iter().filter_map(object).collect();
+    Ok(Some(ReadyFile { objects, message }))
 }

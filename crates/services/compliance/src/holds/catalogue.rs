@@ -14,6 +14,7 @@ use wire::{ErrorCode, TenantId};
 use super::TABLE;
 use crate::Shared;
 
+pub(crate) const JOURNAL: &str = "objects";
 const PAGE: u16 = 128;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -34,7 +35,7 @@ pub(crate) struct Catalogue<'a> {
 impl<'a> Catalogue<'a> {
     pub(super) fn new(shared: &'a Shared, tenant: &'a TenantId, hold: &str) -> Self {
         let lost = shared.context.table(tenant, &format!("{TABLE}/{hold}/lost"));
-        Self { shared, tenant, journal: format!("{TABLE}/{hold}/objects"), lost }
+        Self { shared, tenant, journal: format!("{TABLE}/{hold}/{JOURNAL}"), lost }
     }
 
     /// Adds an object that has been stored.
