@@ -113,6 +113,9 @@ pub struct Prune {
     /// Delete full backups that are older than this, together with their incremental ones
     #[arg(long, value_name = "DAYS")]
     keep_days: u16,
+    /// Delete the last complete backup too, if it has expired and all later ones are incomplete
+    #[arg(long)]
+    allow_incomplete: bool,
 }
 
 #[derive(Args, Debug)]
@@ -334,7 +337,13 @@ async fn prune(options: Prune) -> anyhow::Result<()> {
     let keep = Duration::from_secs(u64::from(options.keep_days) * 24 * 60 * 60);
     for repository in options.source.open().await? {
         let zone = &repository.zone;
-        for id in Box::pin(backup::prune(&repository, keep, tasks::clock::unix_time())).await? {
+        let now = tasks::clock::unix_time();
+        let pruned =
+            Box::pin(backup::prune(&repository, keep, now, options.allow_incomplete)).await?;
+        if let Some(warning) = pruned.warning {
+            out::note(format!("hearth: zone {zone}: {warning}"));
+        }
+        for id in pruned.deleted {
             if options.source.json {
                 out::json(&json!({"backup_id": id, "zone": zone}))?;
             } else {

@@ -41,7 +41,7 @@ pub use create::{CreateOptions, create, new_id};
 pub use decisions::{Later, Skip};
 pub use fork::read_mirror;
 pub use manifest::{Backup, Manifest, Settings, Summary, list};
-pub use prune::prune;
+pub use prune::{Pruned, prune};
 pub use repository::{Location, Repository};
 pub use restore::{Repeated, RestoreOptions, needs_restore, restore};
 pub use segment::Check;

@@ -10,16 +10,26 @@ use crate::segment::Check;
 /// A backup without a manifest may still be in progress for this long.
 const UNFINISHED_AGE_MAX: Duration = Duration::from_secs(2 * 24 * 60 * 60);
 
+/// The outcome of [`prune`].
+pub struct Pruned {
+    pub deleted: Vec<String>,
+    /// Set if an expired backup was kept.
+    pub warning: Option<String>,
+}
+
 /// Deletes the chains whose full backup is older than `keep`, and the remains of interrupted
-/// backups. The chain of the newest backup is always kept. Returns the deleted ids.
+/// backups. The chain of the newest backup is always kept. So is that of the newest complete one,
+/// unless `allow_incomplete` is set.
 ///
 /// # Errors
-/// Fails without deleting anything if the newest backup is incomplete, or any has another format.
+/// Fails without deleting anything if a part of the newest backup is missing, or any backup has
+/// another format.
 pub async fn prune(
     repository: &Repository,
     keep: Duration,
     now: Duration,
-) -> anyhow::Result<Vec<String>> {
+    allow_incomplete: bool,
+) -> anyhow::Result<Pruned> {
     // Backups that start after this listing are not considered.
     let mut ids = repository.ids().await?;
     let manifests = manifest::all(repository).await?;
@@ -27,8 +37,12 @@ pub async fn prune(
     let before_ms = |age| u64::try_from(now.saturating_sub(age).as_millis()).unwrap_or(u64::MAX);
     let expired_ms = before_ms(keep).min(newest.manifest().base_ms);
     let abandoned = id_prefix(before_ms(UNFINISHED_AGE_MAX));
+    let complete = manifests.iter().rfind(|manifest| manifest.missing.is_empty());
+    let spared = complete.filter(|manifest| manifest.base_ms < expired_ms && !allow_incomplete);
     ids.retain(|id| match manifests.iter().find(|manifest| manifest.id == *id) {
-        Some(manifest) => manifest.base_ms < expired_ms,
+        Some(manifest) => {
+            manifest.base_ms < expired_ms && spared.is_none_or(|it| it.base_ms != manifest.base_ms)
+        }
         // Other directories were not created by a backup.
         None => {
             id.get(15..17) == Some("Z-")
@@ -49,5 +63,12 @@ pub async fn prune(
             deleted.push(id);
         }
     }
-    Ok(deleted)
+    let warning = spared.map(|manifest| {
+        format!(
+            "backup {} has expired and may contain erased data, but was kept because all later \
+             ones are incomplete. To delete it, run `hearth backup prune --allow-incomplete`",
+            manifest.id
+        )
+    });
+    Ok(Pruned { deleted, warning })
 }
