@@ -2,22 +2,25 @@
 //! shard, such as the note of a join without the join.
 //!
 //! The first pass finds the current ends, which cover every row that a scan has seen. It reads the
-//! shards at different times, so further passes extend each log to one common timestamp. That is
-//! exact up to the skew of the owners' clocks. Moves do not depend on clocks, because half of a move
-//! would give a conversation two homes: after including a `MovedIn`, another pass includes every
-//! `MovedOut`.
+//! shards at different times, so the second pass extends each log to one common timestamp. That is
+//! exact up to the skew of the owners' clocks. Inbox entries and moves do not depend on clocks:
+//! they name their [causes](Causes), and further passes include those. A cause was committed before
+//! its effect, so the passes end even under load.
 
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
 use conversation::log::{LogFrame, LogRow};
 use conversation::shard::{Lease, Starts};
+use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use store::votes::{PROMISE_ROWS_MAX, in_region};
 use store::{Mark, Store, StoreError};
 use tasks::clock;
-use wire::change::Event;
-use wire::{Durability, Position, RegionId, ShardId, Slot};
+use wire::change::{Change, Event, UserEvent};
+use wire::{ConversationId, Durability, Position, RegionId, ShardId, Slot};
 
 use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
 
@@ -38,6 +41,62 @@ pub(crate) struct ShardCut {
     pub(crate) unreachable: Option<RegionId>,
     pub(crate) cursors: Vec<(String, Position)>,
     pub(crate) end: Position,
+    /// For each frame that had not reached the zone's quorum, a region that has it.
+    voted: BTreeMap<Slot, RegionId>,
+}
+
+/// For each conversation, the highest `ver` and `seq` to which an included change refers.
+#[derive(Default)]
+struct Causes {
+    vers: HashMap<ConversationId, u64>,
+    seqs: HashMap<ConversationId, u64>,
+}
+
+impl Causes {
+    fn add_for(&mut self, change: &Change) {
+        if let Event::MovedIn(_) = &change.event {
+            raise(&mut self.vers, change.conversation, change.ver - 1);
+        }
+        let Event::User(event) = &change.event else { return };
+        match event {
+            UserEvent::Joined(joined) => raise(&mut self.vers, joined.conversation, joined.at_ver),
+            UserEvent::Left(left) => raise(&mut self.vers, left.conversation, left.at_ver),
+            UserEvent::Active(active) => {
+                for activity in &active.conversations {
+                    raise(&mut self.seqs, activity.conversation, activity.seq);
+                }
+            }
+            UserEvent::ProfileChanged(_) | UserEvent::Configured(_) => {}
+        }
+    }
+
+    fn merge(&mut self, other: Self) {
+        other.vers.into_iter().for_each(|(id, ver)| raise(&mut self.vers, id, ver));
+        other.seqs.into_iter().for_each(|(id, seq)| raise(&mut self.seqs, id, seq));
+    }
+
+    fn is_empty(&self) -> bool {
+        self.vers.is_empty() && self.seqs.is_empty()
+    }
+
+    fn contains(&self, change: &Change) -> bool {
+        let message = change.event.message().zip(self.seqs.get(&change.conversation));
+        self.vers.get(&change.conversation).is_some_and(|ver| change.ver <= *ver)
+            || message.is_some_and(|(message, seq)| message.seq <= *seq)
+    }
+}
+
+fn raise(highest: &mut HashMap<ConversationId, u64>, id: ConversationId, number: u64) {
+    let known = highest.entry(id).or_default();
+    *known = number.max(*known);
+}
+
+/// The frames that a pass includes in addition to the known causes.
+#[derive(Clone, Copy, PartialEq)]
+enum Pass {
+    All,
+    Until { ts_ms: u64 },
+    OnlyCauses,
 }
 
 /// Returns the time of the cut and the ends of the logs. `store` must decrypt frames.
@@ -48,22 +107,34 @@ pub(crate) async fn find(
     // All cursors are read before any end, so the cut has the effects of what they have passed.
     let opened = stream::iter(zone.shards()).map(|shard| ShardCut::open(zone, shard));
     let mut cuts: Vec<ShardCut> = opened.buffered(CONCURRENT_SHARDS_MAX).try_collect().await?;
-    let mut until_ms = None;
-    for pass in 1.. {
-        let steps = stream::iter(&mut cuts).map(|cut| cut.extend(store, until_ms));
-        let arrivals: Vec<bool> = steps.buffered(CONCURRENT_SHARDS_MAX).try_collect().await?;
-        match (until_ms, arrivals.iter().position(|has_arrival| *has_arrival)) {
-            (None, _) => {
-                until_ms = Some(clock::unix_ms());
-                // Frames that are created during the next pass must have a later timestamp.
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-            (Some(_), None) => break,
-            (Some(_), Some(index)) if pass >= PASSES_MAX => bail!(LogChanged(cuts[index].shard)),
-            (Some(_), Some(_)) => {}
+    let causes = extend_all(&mut cuts, store, Pass::All, &Causes::default()).await?;
+    let ts_ms = clock::unix_ms();
+    // Frames that are created during the next pass must have a later timestamp.
+    tokio::time::sleep(Duration::from_millis(2)).await;
+    let mut causes = extend_all(&mut cuts, store, Pass::Until { ts_ms }, &causes).await?;
+    for _ in 0..PASSES_MAX {
+        if causes.is_empty() {
+            return Ok((ts_ms, cuts));
         }
+        causes = extend_all(&mut cuts, store, Pass::OnlyCauses, &causes).await?;
     }
-    Ok((until_ms.unwrap_or_default(), cuts))
+    bail!("found no consistent end of the logs: synchronise the clocks of the cores")
+}
+
+/// Runs one pass, and returns the causes of the frames that it has added.
+async fn extend_all(
+    cuts: &mut [ShardCut],
+    store: &Arc<dyn Store>,
+    pass: Pass,
+    wanted: &Causes,
+) -> anyhow::Result<Causes> {
+    let steps: Vec<_> = cuts.iter_mut().map(|cut| cut.extend(store, pass, wanted)).collect();
+    let mut steps = stream::iter(steps).buffered(CONCURRENT_SHARDS_MAX);
+    let mut all = Causes::default();
+    while let Some(causes) = steps.try_next().await? {
+        all.merge(causes);
+    }
+    Ok(all)
 }
 
 /// Returns the position before which a scan from `region` finds the rows of all frames.
@@ -111,16 +182,68 @@ impl ShardCut {
         };
         let cursors = cursors.into_iter().map(|(name, at)| (name.to_string(), at)).collect();
         let end = projected(&zone.raw, shard, source).await?;
-        Ok(Self { shard, lease, source, unreachable, cursors, end })
+        Ok(Self { shard, lease, source, unreachable, cursors, end, voted: BTreeMap::new() })
     }
 
-    /// Advances the end over all frames, or over those up to a time and up to the last `MovedOut`.
-    /// Returns whether that added a `MovedIn`.
+    /// Returns the next frames before the end. There is at least one.
+    pub(crate) async fn read(
+        &self,
+        store: &Arc<dyn Store>,
+        from: Slot,
+    ) -> anyhow::Result<Vec<LogRow>> {
+        let (shard, starts) = (self.shard, &self.lease.starts);
+        let (mut rows, _) = read_page(&*store.at(self.source), shard, starts, from).await?;
+        if rows.is_empty()
+            && let Some(region) = self.voted.get(&from)
+        {
+            (rows, _) = read_page(&*in_region(&**store, *region), shard, starts, from).await?;
+        }
+        rows.retain(|row| row.at.slot < self.end.slot);
+        if rows.is_empty() {
+            bail!(LogChanged(shard));
+        }
+        Ok(rows)
+    }
+
+    /// Returns the contiguous frames that a majority of the voters has from a slot on. A fast
+    /// takeover projects a frame once it has its votes (T5), even if the zone's quorum lacks it.
+    async fn read_voted(
+        &mut self,
+        store: &Arc<dyn Store>,
+        from: Slot,
+    ) -> Result<Vec<LogRow>, StoreError> {
+        let Some(voters) = self.lease.voters() else { return Ok(Vec::new()) };
+        let shard = self.shard;
+        let read = |region: RegionId| async move {
+            let replica = in_region(&**store, region);
+            (region, retry(|| replica.read_log(shard, from, PROMISE_ROWS_MAX)).await)
+        };
+        let mut pending: FuturesUnordered<_> = voters.regions().map(read).collect();
+        let (mut needed, mut rows) = (voters.majority(), BTreeMap::new());
+        while needed > 0
+            && let Some((region, page)) = pending.next().await
+        {
+            if page.is_err() && pending.len() >= needed {
+                continue;
+            }
+            needed -= 1;
+            for row in page? {
+                if self.lease.starts.owns(row.at) {
+                    self.voted.insert(row.at.slot, region);
+                    rows.insert(row.at.slot, row);
+                }
+            }
+        }
+        Ok((from.0..).map_while(|slot| rows.remove(&Slot(slot))).collect())
+    }
+
+    /// Advances the end, and returns the causes of the frames that this has added.
     async fn extend(
         &mut self,
         store: &Arc<dyn Store>,
-        until_ms: Option<u64>,
-    ) -> anyhow::Result<bool> {
+        pass: Pass,
+        wanted: &Causes,
+    ) -> anyhow::Result<Causes> {
         let (shard, replica) = (self.shard, store.at(self.source));
         let known = projected(store, shard, self.source).await?;
         let lease = store::votes::lease_with_opening(&**store, shard).await?;
@@ -134,31 +257,37 @@ impl ShardCut {
         if serving_region(shard, &self.lease).is_some_and(|region| region != expected) {
             bail!(LogChanged(shard));
         }
-        let starts = &self.lease.starts;
-        self.end.slot = starts.bound(self.end);
-        let (mut next, mut arrival) = (self.end.slot, None);
+        self.end.slot = self.lease.starts.bound(self.end);
+        let mut next = self.end.slot;
+        let (mut included, mut beyond_end) = (Causes::default(), Causes::default());
         loop {
-            let (rows, has_more) = read_page(&*replica, shard, starts, next).await?;
+            let (mut rows, has_more) =
+                read_page(&*replica, shard, &self.lease.starts, next).await?;
+            if !has_more && pass == Pass::All {
+                let from = rows.last().map_or(next, |row| row.at.slot.next());
+                rows.extend(self.read_voted(store, from).await?);
+            }
             for row in &rows {
                 let frame = LogFrame::from_row(row)?;
-                let events = || frame.changes.iter().map(|change| &change.event);
-                if events().any(|event| matches!(event, Event::MovedIn(_))) {
-                    arrival = arrival.or(Some(frame.slot));
-                }
+                frame.changes.iter().for_each(|change| beyond_end.add_for(change));
                 next = frame.slot.next();
-                if until_ms.is_none_or(|until_ms| frame.ts_ms <= until_ms)
-                    || events().any(|event| matches!(event, Event::MovedOut(_)))
-                {
+                let is_due = match pass {
+                    Pass::All => true,
+                    Pass::Until { ts_ms } => frame.ts_ms <= ts_ms,
+                    Pass::OnlyCauses => false,
+                };
+                if is_due || frame.changes.iter().any(|change| wanted.contains(change)) {
                     self.end = Position { epoch: frame.epoch, slot: next };
+                    included.merge(std::mem::take(&mut beyond_end));
                 }
             }
             if !has_more {
                 break;
             }
         }
-        if next < starts.bound(known) {
+        if next < self.lease.starts.bound(known) {
             bail!(LogChanged(shard));
         }
-        Ok(arrival.is_some_and(|slot| slot < self.end.slot))
+        Ok(included)
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use compliance::inventory::Item as Kept;
 use conversation::log::LogFrame;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -18,7 +18,7 @@ use store::Store;
 use wire::change::Stored;
 use wire::{ConversationId, ConversationKind, Position, ShardId};
 
-use crate::cut::{LogChanged, ShardCut, read_page};
+use crate::cut::ShardCut;
 use crate::manifest::Backup;
 use crate::segment::{Segment, Writer};
 use crate::zone::{ZoneAccess, retry};
@@ -98,12 +98,10 @@ impl<'a> Inventory<'a> {
         store: &Arc<dyn Store>,
         cut: &ShardCut,
     ) -> anyhow::Result<()> {
-        let (replica, starts) = (store.at(cut.source), &cut.lease.starts);
+        let starts = &cut.lease.starts;
         let mut next = starts.bound(self.positions.insert(cut.shard, cut.end).unwrap_or_default());
         while next < cut.end.slot {
-            let (rows, _) = read_page(&*replica, cut.shard, starts, next).await?;
-            ensure!(!rows.is_empty(), LogChanged(cut.shard));
-            for row in rows.iter().filter(|row| row.at.slot < cut.end.slot) {
+            for row in &cut.read(store, next).await? {
                 let frame = LogFrame::from_row(row)?;
                 for entry in frame.changes.iter().filter_map(|change| change.event.stored()) {
                     self.apply(entry).await?;

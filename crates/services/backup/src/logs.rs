@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use conversation::log::LogFrame;
 use conversation::projection::project_all;
@@ -45,7 +45,7 @@ pub(crate) async fn copy(
     start: Start,
     out: &mut Writer<'_>,
 ) -> anyhow::Result<ShardState> {
-    let ShardCut { shard, lease, source, cursors, end, .. } = cut;
+    let ShardCut { shard, ref lease, source, ref cursors, end, .. } = cut;
     let (store, starts) = (zone.raw.at(source), &lease.starts);
     let read = |from| read_page(&*store, shard, starts, from);
     let (first, projected, mut next) = match start {
@@ -72,13 +72,12 @@ pub(crate) async fn copy(
     };
     ensure!(next.max(projected) <= end.slot, LogChanged(shard));
     while next < end.slot {
-        let rows = read(next).await?.0.into_iter().filter(|row| row.at.slot < end.slot);
-        let page: Page = (shard, rows.map(|row| (row.at, row.frame)).collect());
-        let Some((last, _)) = page.1.last() else { bail!(LogChanged(shard)) };
-        next = last.slot.next();
+        let rows = cut.read(&zone.raw, next).await?;
+        next.0 += rows.len() as u64;
+        let page: Page = (shard, rows.into_iter().map(|row| (row.at, row.frame)).collect());
         out.push(&page).await?;
     }
-    Ok(ShardState { shard, lease, first, projected, end, cursors })
+    Ok(ShardState { shard, lease: cut.lease, first, projected, end, cursors: cut.cursors })
 }
 
 /// Appends and projects all frames, and then writes the marks and leases. Leaving the projection to

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogRow;
-use conversation::shard::Lease;
+use conversation::shard::{Lease, Voters};
 use store::{Bulk, ExportPage, Layer, Layered, StoreError};
-use wire::change::{Home, MovedIn, MovedOut};
+use wire::change::{Home, Joined, MovedIn, StreamPosition, UserEvent};
 
 use super::*;
 
@@ -59,20 +59,22 @@ async fn a_write_during_the_scan_is_restored_whole_even_if_its_frame_is_trimmed(
     }
 }
 
-/// Moves a conversation to [`REMOTE`] during the second pass, from an owner whose clock is ahead.
-struct MovesDuringCut {
+/// During the second pass, commits a frame in [`SHARD`], whose clock is ahead, and then its effect
+/// in [`REMOTE`].
+struct WritesDuringCut {
+    effect: Event,
     below: Arc<dyn Store>,
     reads: Arc<AtomicUsize>,
 }
 
 #[boxed_async]
-impl Layer for MovesDuringCut {
+impl Layer for WritesDuringCut {
     fn below(&self) -> &Arc<dyn Store> {
         &self.below
     }
 
     fn over(&self, below: Arc<dyn Store>) -> Self {
-        Self { below, reads: self.reads.clone() }
+        Self { below, reads: self.reads.clone(), effect: self.effect.clone() }
     }
 
     async fn read_log(
@@ -82,26 +84,78 @@ impl Layer for MovesDuringCut {
         limit: usize,
     ) -> Result<Vec<LogRow>, StoreError> {
         if shard == REMOTE && self.reads.fetch_add(1, Ordering::SeqCst) == 1 {
-            let (here, epoch_base) = (Home { generation: 1, shard }, Epoch(1));
-            let left = Event::MovedOut(MovedOut { to: here, head_seq: 0, tenures: vec![] });
-            let arrived =
-                Event::MovedIn(MovedIn { here, from: SHARD, epoch_base, tenures: vec![] });
-            append(&self.below, SHARD, &frame(SHARD, 3, u64::MAX, |_| left.clone())).await;
+            append(&self.below, SHARD, &frame(SHARD, 3, u64::MAX, message)).await;
             append(&self.below, SHARD, &frame(SHARD, 4, u64::MAX, message)).await;
-            append(&self.below, REMOTE, &frame(REMOTE, 3, 1, |_| arrived.clone())).await;
+            let mut effect = frame(SHARD, 4, 1, |_| self.effect.clone());
+            effect.changes.truncate(1);
+            append(&self.below, REMOTE, &LogFrame { slot: Slot(3), ..effect }).await;
         }
         self.below.read_log(shard, from, limit).await
     }
 }
 
 #[tokio::test]
-async fn a_cut_has_both_halves_of_a_move_despite_clock_skew_but_nothing_later() {
-    let site = Site::used().await;
-    let layer = MovesDuringCut { below: site.zone.raw.clone(), reads: Arc::default() };
-    let store: Arc<dyn Store> = Arc::new(Layered(layer));
-    let (_, cuts) = crate::cut::find(&site.zone, &store).await.unwrap();
-    let end = |shard| cuts.iter().find(|cut| cut.shard == shard).unwrap().end.slot;
-    assert_eq!([end(SHARD), end(REMOTE)], [Slot(4); 2]);
+async fn a_cut_has_the_cause_of_a_move_or_an_inbox_entry_despite_clock_skew_but_nothing_later() {
+    let (here, epoch_base) = (Home { generation: 1, shard: REMOTE }, Epoch(1));
+    let arrived = MovedIn { here, from: SHARD, epoch_base, tenures: vec![] };
+    let since = StreamPosition { epoch: Epoch(1), ver: 4 * PER_FRAME };
+    let joined =
+        Joined { conversation: group(SHARD), name: None, joined_seq: 0, at_ver: since.ver, since };
+    for effect in [Event::MovedIn(arrived), Event::User(UserEvent::Joined(joined))] {
+        let site = Site::used().await;
+        let layer = WritesDuringCut { below: site.zone.raw.clone(), reads: Arc::default(), effect };
+        let store: Arc<dyn Store> = Arc::new(Layered(layer));
+        let (_, cuts) = crate::cut::find(&site.zone, &store).await.unwrap();
+        let end = |shard| cuts.iter().find(|cut| cut.shard == shard).unwrap().end.slot;
+        assert_eq!([end(SHARD), end(REMOTE)], [Slot(4); 2]);
+    }
+}
+
+/// Hides the fourth frame from the zone's quorum, which on CQL need not intersect the voters (V6).
+struct LaggingQuorum {
+    below: Arc<dyn Store>,
+    /// The view of a voter is derived in two steps, `local` and `at`.
+    steps: u8,
+}
+
+#[boxed_async]
+impl Layer for LaggingQuorum {
+    fn below(&self) -> &Arc<dyn Store> {
+        &self.below
+    }
+
+    fn over(&self, below: Arc<dyn Store>) -> Self {
+        Self { below, steps: self.steps + 1 }
+    }
+
+    async fn read_log(
+        &self,
+        shard: ShardId,
+        from: Slot,
+        limit: usize,
+    ) -> Result<Vec<LogRow>, StoreError> {
+        let mut rows = self.below.read_log(shard, from, limit).await?;
+        rows.retain(|row| self.steps == 2 || row.at.slot < Slot(3));
+        Ok(rows)
+    }
+}
+
+#[tokio::test]
+async fn a_frame_that_a_fast_takeover_has_projected_is_copied_from_its_voters() {
+    let mut site = Site::used().await;
+    let below = site.zone.raw.clone();
+    let mut lease = below.lease(SHARD).await.unwrap();
+    let observed = lease.clone();
+    let voters = Voters::new(site.zone.zone.regions.clone()).unwrap();
+    lease.acting.as_mut().unwrap().fence_mode = FenceMode::Votes(voters);
+    let swapped = below.swap_lease(SHARD, &observed, &lease).await.unwrap();
+    assert!(swapped == conversation::shard::Cas::Applied);
+    let voted = frame(SHARD, 3, 1, message);
+    append(&below, SHARD, &voted).await;
+    below.project(SHARD, project(&voted)).await.unwrap();
+    site.zone.raw = Arc::new(Layered(LaggingQuorum { below, steps: 0 }));
+    site.back_up().await;
+    site.restored().await.assert_frames(SHARD, 4).await;
 }
 
 #[tokio::test]
