@@ -291,9 +291,9 @@ async fn the_changes_of_a_removed_admin_are_recovered_without_their_grants() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_changes_of_a_demoted_admin_do_not_affect_a_new_owner() {
+async fn the_ban_by_a_demoted_admin_removes_even_a_new_owner() {
     let later = members(&[], &[], &[("bob", Role::Member), ("cid", Role::Owner)]);
-    assert_eq!(recovered_from_admin(Some(later)).await, ["-dan", "topic"]);
+    assert_eq!(recovered_from_admin(Some(later)).await, ["-cid", "-dan", "topic"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

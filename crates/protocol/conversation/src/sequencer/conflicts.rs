@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use smol_str::SmolStr;
-use wire::change::{Change, Event, StreamPosition, UserEvent};
+use wire::change::{Change, Event, Role, StreamPosition, UserEvent};
 use wire::message::Message;
 use wire::{ClientMsgId, ConversationId, Epoch, Position, UserId};
 
@@ -117,7 +117,10 @@ impl Conflicts {
         {
             *seq = (*seq).max(Some(message.seq));
         }
-        for subject in subjects(&change.event) {
+        let successor = successor(&change.event).cloned().map(Subject::Member);
+        let mut subjects = subjects(&change.event);
+        subjects.retain(|subject| Some(subject) != successor.as_ref());
+        for subject in subjects {
             if let Some(latest) = self.latest.get_mut(&subject) {
                 *latest = origin(change).max(*latest);
             }
@@ -190,6 +193,17 @@ pub(super) fn origin(change: &Change) -> StreamPosition {
         None
     };
     recovered_from.unwrap_or(StreamPosition { epoch: change.epoch, ver: change.ver })
+}
+
+/// Returns the member who became the owner because the last one left or was erased. That is no
+/// decision to keep this member, so it does not supersede their stranded removal.
+fn successor(event: &Event) -> Option<&UserId> {
+    let Event::MembersChanged(changed) = event else { return None };
+    let ([left], [(user, Role::Owner)]) = (&changed.removed[..], &changed.roles[..]) else {
+        return None;
+    };
+    let has_left = *left == changed.by || changed.by.is_erased();
+    (has_left && changed.recovered_from.is_none()).then_some(user)
 }
 
 fn send_id(message: &Message) -> SendId {

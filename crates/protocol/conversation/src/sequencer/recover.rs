@@ -1,18 +1,19 @@
 //! Recovers stranded changes: changes that were committed in a region that was then lost (R7).
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use wire::UserId;
 use wire::change::{
     Change, Event, Joined, Left, MembersChanged, Message, Pinned, Reacted, Revised, Role,
     StreamPosition, TableEvent, UserEvent,
 };
+use wire::{ConversationKind, UserId};
 
 use wire::command::Draft;
 
 use super::conflicts::{Subject, origin};
 use super::scrub::recover_scrubbed;
-use super::{Conversation, Member, RequiredMessage};
+use super::{Conversation, RequiredMessage};
 use crate::dedupe::DedupeEntry;
 use crate::moving::DecisionContext;
 use crate::roles::{self, MembershipRequest};
@@ -113,6 +114,7 @@ impl Conversation {
             }
             Event::MembersChanged(changed) => {
                 let changed = self.recover_members(stranded, changed, self.ts_ms(context))?;
+                let changed = self.with_successor(changed, self.ts_ms(context));
                 Event::MembersChanged(MembersChanged { recovered_from, ..changed })
             }
             Event::User(UserEvent::Joined(Joined { conversation, since, .. }))
@@ -288,14 +290,8 @@ impl Conversation {
             self.head_seq,
         );
         match changed {
-            // A user who left must stay out, even if other members have left since.
-            Err(_) if remove == [stranded.by.clone()] => {
-                let seniority = |member: &Member| (member.role, member.joined_seq);
-                roles::leave(self.id.kind, &self.members, seniority, &stranded.by, self.head_seq)
-                    .ok()
-            }
             // The requester's own departure no longer applies, so neither does their succession.
-            Err(_) if stranded.removed == [stranded.by.clone()] => None,
+            Err(_) if remove.is_empty() && stranded.removed == [stranded.by.clone()] => None,
             Err(_) => self.recover_with_former_role(&stranded.by, request, now_ms),
             Ok(changed) => changed,
         }
@@ -303,7 +299,7 @@ impl Conversation {
 
     /// Reapplies a request that was authorized when `by` made it, but would be rejected now.
     ///
-    /// It never affects a current owner. Additions and promotions apply only if `by` has left
+    /// It never demotes a current owner. Additions and promotions apply only if `by` has left
     /// voluntarily, because whoever removed or demoted them could not see those grants.
     fn recover_with_former_role(
         &self,
@@ -316,8 +312,7 @@ impl Conversation {
         // Members who are added to an empty group would have no owner.
         let may_grant = role_of(by).is_none() && !was_removed && !self.members.is_empty();
         let add: &[UserId] = if may_grant { request.add } else { &[] };
-        let (mut remove, mut roles) = (request.remove.to_vec(), request.roles.to_vec());
-        remove.retain(|user| role_of(user) != Some(Role::Owner));
+        let mut roles = request.roles.to_vec();
         roles.retain(|(user, role)| match role_of(user) {
             Some(current) => current != Role::Owner && (may_grant || *role < current),
             None => add.contains(user),
@@ -325,12 +320,38 @@ impl Conversation {
         let changed = roles::change_members_as(
             self.id.kind,
             &self.members,
-            |member| member.role,
+            // Even the last owner may be removed, because a successor is appointed afterwards.
+            |member| member.role.min(Role::Admin),
             (by, Role::Owner),
-            MembershipRequest { add, remove: &remove, roles: &roles },
+            MembershipRequest { add, remove: request.remove, roles: &roles },
             self.head_seq,
         );
         changed.ok()?
+    }
+
+    /// If a recovered change removes the last owner, promotes the senior unrestricted member. The
+    /// readers of a channel do not qualify.
+    fn with_successor(&self, mut changed: MembersChanged, now_ms: u64) -> MembersChanged {
+        let is_owner = |user| self.members.get(user).is_some_and(|it| it.role == Role::Owner);
+        let stays = |user| changed.removed.binary_search(user).is_err();
+        let remaining = self.members.iter().filter(|(user, _)| stays(*user));
+        if !changed.removed.iter().any(is_owner)
+            || changed.added.iter().chain(&changed.roles).any(|(_, role)| *role == Role::Owner)
+            || remaining.clone().any(|(_, member)| member.role == Role::Owner)
+        {
+            return changed;
+        }
+        let candidates = remaining.filter(|(user, member)| {
+            (self.id.kind != ConversationKind::Channel || member.role == Role::Admin)
+                && self.restrictions.in_force(user, now_ms).is_none()
+        });
+        let senior = candidates.min_by_key(|(_, member)| (Reverse(member.role), member.joined_seq));
+        if let Some((user, _)) = senior {
+            changed.roles.retain(|(other, _)| other != user);
+            changed.roles.push((user.clone(), Role::Owner));
+            changed.roles.sort();
+        }
+        changed
     }
 }
 

@@ -183,18 +183,14 @@ impl Conversation {
         }
     }
 
-    /// Reapplies a stranded restriction unless the user's restriction has changed since (R7). Only
-    /// for a current owner must the requester still be authorized, so that an owner remains.
+    /// Reapplies a stranded restriction unless the user's restriction has changed since (R7).
     pub(super) fn recover_restriction(
         &self,
         stranded: &Restriction,
         now_ms: u64,
     ) -> Option<MembersChanged> {
-        let Restriction { user, by, kind, since, .. } = stranded;
+        let Restriction { user, since, .. } = stranded;
         self.facts.as_ref()?;
-        if self.members.get(user).is_some_and(|member| member.role == Role::Owner) {
-            self.check_may_restrict(by, user, *kind).ok()?;
-        }
         if self.restrictions.by_user.get(user).is_some_and(|known| known.since >= *since) {
             return None;
         }

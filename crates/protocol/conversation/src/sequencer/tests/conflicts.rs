@@ -175,6 +175,33 @@ fn only_the_superseded_part_of_a_membership_change_is_dropped() {
 }
 
 #[test]
+fn a_user_who_became_the_owner_by_succession_does_not_escape_a_stranded_ban_or_removal() {
+    let removals = |name| {
+        let ban = restrict(name, Some(RestrictionKind::Ban));
+        [("ann", ban), ("ann", members(&[], &[name], &[])), (name, UserCommand::Leave.into())]
+    };
+    let mut base = Side::new();
+    base.run("ann", members(&["cid", "dan"], &[], &[]));
+    for first in removals("bob") {
+        for second in removals("cid") {
+            let mut expected = base.clone();
+            expected.run(first.0, first.1.clone());
+            expected.run(second.0, second.1);
+            let stranded = expected.log[base.log.len()..].to_vec();
+            expected.run("ann", UserCommand::Leave);
+            for interrupted in 0..=stranded.len() {
+                let mut survivor = base.successor();
+                survivor.salvage(&stranded[..interrupted]);
+                survivor.run("ann", UserCommand::Leave);
+                survivor.salvage(&stranded);
+                survivor.salvage(&stranded);
+                assert_eq!(survivor.visible(), expected.visible(), "{stranded:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_newer_edit_supersedes_the_authors_deletion_but_not_a_moderators() {
     for (deleter, is_deleted) in [("bob", false), ("ann", true)] {
         let mut lost = Side::new();
