@@ -99,9 +99,7 @@ impl Decider {
         duplicate: Option<&DedupeEntry>,
     ) -> Outcome {
         let command = maybe_rebase(command, entry, actor);
-        let has_forks = self.progress.has_forks() && !claims_ignore_forks();
-        let context = DecisionContext { has_forks, ..self.context() };
-        let decision = entry.conversation.decide_mls(context, actor, command, duplicate)?;
+        let decision = entry.conversation.decide_mls(self.context(), actor, command, duplicate)?;
         if !decision.changes.is_empty() {
             self.apply(entry, decision.changes);
         }
@@ -231,12 +229,6 @@ fn maybe_replay_commit(change: Change, _stranded: &Change) -> Change {
         |_| Change { event: _stranded.event.clone(), ..change.clone() }
     );
     change
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn claims_ignore_forks() -> bool {
-    fail::fail_point!("key-package-claimed-twice", |_| true);
-    false
 }
 
 /// Returns whether watchers receive the conversation's view with this change.

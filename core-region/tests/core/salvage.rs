@@ -7,7 +7,6 @@ use conversation::projection::project_all;
 use hearth_core_region::FailoverReport;
 use wire::change::{Event, RestrictionKind, Role, Setting};
 use wire::command::{Actor, Amendment, Answer, Draft, Query, UserCommand};
-use wire::person::{ConversationSettingsChange, ProfileChange};
 use wire::signal::Signal;
 use wire::stream::ToOwner;
 use wire::{ClientMsgId, ConversationId, RegionId, ShardId, Slot};
@@ -27,9 +26,8 @@ struct Outage {
     shard: ShardId,
     edge: Edge,
     group: ConversationId,
-    /// The group's owner, whose stream has the same home.
+    /// The group's owner.
     ann: Actor,
-    stream: ConversationId,
 }
 
 impl Outage {
@@ -43,10 +41,7 @@ impl Outage {
     async fn start_after(commands: Vec<UserCommand>) -> Self {
         let (mut harness, shard) = start_three_regions().await;
         let edge = harness.edge(&node("r2/edge/1"));
-        let stream_of = |who: &Actor| edge.world.user_stream_id(&who.tenant, &who.user).unwrap();
-        let mut users = (0..100).map(|n| actor("local", &format!("ann-{n}")));
-        let ann = users.find(|who| stream_of(who).shard.home == HOME).unwrap();
-        let (stream, group) = (stream_of(&ann), edge.group_in(shard));
+        let (ann, group) = (actor("local", "ann"), edge.group_in(shard));
         edge.create(&ann, group, &["bob"]).await;
         edge.send(&ann, group, "first", "x").await;
         for command in commands {
@@ -55,7 +50,7 @@ impl Outage {
         wait_for_inbox(&edge, "local", ann.user.as_str(), group, true).await;
         wait_replicated(&harness, "r1/core/1", shard, AWAY).await;
         harness.simulated().cut(HOME, AWAY);
-        Self { harness, shard, edge, group, ann, stream }
+        Self { harness, shard, edge, group, ann }
     }
 
     async fn run(
@@ -210,39 +205,6 @@ async fn a_stranded_deletion_is_recovered_although_its_row_arrived_first() {
     let answer = outage.query(Query::Changes { after_ver: 2, limit: 9 }).await;
     let Answer::Changes { changes, head_ver: 3 } = answer else { panic!("{answer:?}") };
     assert!(matches!(&changes[0].change.event, Event::Revised(it) if it.message.is_deleted()));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_newer_change_wins_for_each_field_of_a_profile_and_of_personal_settings() {
-    let mut outage = Outage::start().await;
-    let (ann, stream, conversation) = (outage.ann.clone(), outage.stream, outage.group);
-    let profile = |texts: [Option<&str>; 3]| {
-        let [display_name, status_text, avatar_media_id] = texts.map(|it| it.map(Into::into));
-        let change =
-            ProfileChange { display_name, status_text, avatar_media_id, ..Default::default() };
-        UserCommand::ChangeProfile(change)
-    };
-    let configure = |[pinned, archived, marked_unread]: [Option<bool>; 3]| {
-        let change =
-            ConversationSettingsChange { pinned, archived, marked_unread, ..Default::default() };
-        UserCommand::Configure { conversation, change }
-    };
-    let lost =
-        [profile([Some("Ann"), Some("away"), None]), configure([Some(true), Some(true), None])];
-    outage.run(&ann, stream, lost).await;
-    outage.fail_over().await;
-    // The second field of each keeps its value on this side of the fork.
-    let newer = [profile([None, Some(""), Some("m")]), configure([None, Some(false), Some(true)])];
-    outage.run(&ann, stream, newer).await;
-    outage.salvage().await;
-
-    let answer = outage.edge.request(&ann, stream, profile([None; 3])).await;
-    let Ok(Answer::Person(person)) = answer else { panic!("{answer:?}") };
-    let it = person.profile;
-    assert_eq!([it.display_name, it.status_text, it.avatar_media_id], ["Ann", "", "m"]);
-    let answer = outage.edge.request(&ann, stream, configure([None; 3])).await;
-    let Ok(Answer::Configured(it)) = answer else { panic!("{answer:?}") };
-    assert_eq!([it.pinned, it.archived, it.marked_unread], [true, false, true]);
 }
 
 fn members(add: &[&str], remove: &[&str], roles: &[(&str, Role)]) -> UserCommand {

@@ -90,8 +90,6 @@ pub enum Mutant {
     ErasureSkipsBarrier,
     /// An erasure omits the conversations that the user has left.
     ErasureSkipsLeft,
-    /// An erasure that a failover discarded is not restarted from the ledger.
-    ErasureLedgerIgnored,
     /// An erased user who is added to a conversation stays in it.
     LateJoinIgnored,
     /// A region is added and removed without repairing the replicas.
@@ -104,8 +102,6 @@ pub enum Mutant {
     CommitLostAtTakeover,
     /// Salvage appends a stranded MLS commit, which brings back an old epoch.
     SalvageReplaysCommit,
-    /// Key packages are handed out while claims may be stranded in a lost region.
-    KeyPackageClaimedTwice,
     /// A region reads its fence and votes before it has written the frame.
     VoteBeforeWrite,
     /// A voter delivers a frame without knowing of a majority.
@@ -149,12 +145,10 @@ impl Mutant {
             Self::ReusedSeqInherits => Some("reused-seq-inherits"),
             Self::ErasureSkipsBarrier => Some("erasure-skips-barrier"),
             Self::ErasureSkipsLeft => Some("erasure-skips-left"),
-            Self::ErasureLedgerIgnored => Some("erasure-ledger-ignored"),
             Self::LateJoinIgnored => Some("late-join-ignored"),
             Self::TwoCommitsAccepted => Some("two-commits-accepted"),
             Self::CommitLostAtTakeover => Some("commit-lost-at-takeover"),
             Self::SalvageReplaysCommit => Some("salvage-replays-commit"),
-            Self::KeyPackageClaimedTwice => Some("key-package-claimed-twice"),
             Self::DeliveredWithoutMajority => Some("delivered-without-majority"),
             Self::EarlyReadUncorrected => Some("early-read-uncorrected"),
             _ => None,

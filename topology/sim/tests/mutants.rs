@@ -82,14 +82,12 @@ fn detect(mutant: Mutant) -> Option<String> {
             Mutant::SalvageRepublishes | Mutant::ReusedSeqInherits => {
                 in_small_world(include_str!("stranded-messages.toml"))
             }
-            Mutant::ErasureSkipsBarrier
-            | Mutant::ErasureSkipsLeft
-            | Mutant::ErasureLedgerIgnored
-            | Mutant::LateJoinIgnored => in_small_world(include_str!("erasure.toml")),
+            Mutant::ErasureSkipsBarrier | Mutant::ErasureSkipsLeft | Mutant::LateJoinIgnored => {
+                in_small_world(include_str!("erasure.toml"))
+            }
             Mutant::TwoCommitsAccepted
             | Mutant::CommitLostAtTakeover
-            | Mutant::SalvageReplaysCommit
-            | Mutant::KeyPackageClaimedTwice => in_small_world(include_str!("commit-races.toml")),
+            | Mutant::SalvageReplaysCommit => in_small_world(include_str!("commit-races.toml")),
             Mutant::RepairSkipped => {
                 let world = |_: &str| {
                     Ok(World::parse(include_str!("../worlds/one-to-three.toml")).unwrap())

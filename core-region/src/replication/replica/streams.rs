@@ -3,8 +3,8 @@
 
 use conversation::sequencer::Conversation;
 use store::StoreError;
+use wire::ConversationId;
 use wire::stream::AsOf;
-use wire::{ConversationId, Durability};
 
 use super::{CHANGES_MAX, Replica};
 
@@ -19,11 +19,6 @@ impl Replica {
         id: ConversationId,
         as_of: AsOf,
     ) -> Result<Option<Conversation>, StoreError> {
-        // Single-region changes can be lost and replaced, so they are validated every time.
-        let is_durable = id.shard.durability == Durability::MultiRegion;
-        if !is_durable && !self.has_all(id, 0, as_of, 1).await? {
-            return Ok(None);
-        }
         let cached = self.streams.lock().get(&id).cloned();
         let mut stream = cached.unwrap_or_else(|| Conversation::empty(id));
         let missing = as_of.ver.saturating_sub(stream.head_ver());
@@ -33,9 +28,7 @@ impl Replica {
             if changes.iter().any(|(at, change)| stream.apply(change, *at).is_err()) {
                 return Ok(None);
             }
-            if is_durable {
-                self.streams.lock().put(id, stream.clone(), stream.estimated_bytes());
-            }
+            self.streams.lock().put(id, stream.clone(), stream.estimated_bytes());
         }
         Ok((stream.head_ver() >= as_of.ver && !stream.is_closed()).then_some(stream))
     }

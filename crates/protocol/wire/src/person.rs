@@ -183,22 +183,6 @@ pub fn is_invisible(name: &str) -> bool {
 }
 
 impl ProfileChange {
-    /// Removes the fields for whose name `keep` returns false. It is called only for fields that
-    /// are set.
-    #[must_use]
-    pub fn filter(self, mut keep: impl FnMut(&'static str) -> bool) -> Self {
-        Self {
-            display_name: self.display_name.filter(|_| keep("display_name")),
-            avatar_media_id: self.avatar_media_id.filter(|_| keep("avatar_media_id")),
-            status_text: self.status_text.filter(|_| keep("status_text")),
-            read_receipts: self.read_receipts.filter(|_| keep("read_receipts")),
-            show_last_seen: self.show_last_seen.filter(|_| keep("show_last_seen")),
-            push_preview: self.push_preview.filter(|_| keep("push_preview")),
-            show_presence: self.show_presence.filter(|_| keep("show_presence")),
-            email_digest: self.email_digest.filter(|_| keep("email_digest")),
-        }
-    }
-
     /// Returns the profile and settings with this update applied.
     #[must_use]
     pub fn apply_to(&self, profile: &Profile, settings: &UserSettings) -> (Profile, UserSettings) {
@@ -229,19 +213,6 @@ impl ConversationSettings {
 }
 
 impl ConversationSettingsChange {
-    /// Removes the fields for whose name `keep` returns false. It is called only for fields that
-    /// are set.
-    #[must_use]
-    pub fn filter(self, mut keep: impl FnMut(&'static str) -> bool) -> Self {
-        Self {
-            muted_until_ms: self.muted_until_ms.filter(|_| keep("muted_until_ms")),
-            notify: self.notify.filter(|_| keep("notify")),
-            archived: self.archived.filter(|_| keep("archived")),
-            pinned: self.pinned.filter(|_| keep("pinned")),
-            marked_unread: self.marked_unread.filter(|_| keep("marked_unread")),
-        }
-    }
-
     /// Returns the settings with this update applied.
     #[must_use]
     pub fn apply_to(&self, settings: ConversationSettings) -> ConversationSettings {

@@ -174,8 +174,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     };
     let blocked = Blocked { by: user("ann"), user: user("bob"), active: true, since };
     let preferences = ConversationSettings { pinned: true, ..ConversationSettings::default() };
-    let configured =
-        Configured { conversation, settings: preferences, since, requested: Default::default() };
+    let configured = Configured { conversation, settings: preferences, since };
     let listed = Listed { letter: 'a', user: user("ann"), display_name: "Ann".into(), since };
     let (tenant, value) = (created.tenant.clone(), Some("1".into()));
     let (table, key, lineage) = ("t".into(), "k".into(), wire::change::Lineage::default());

@@ -1,6 +1,6 @@
 //! Closed conversations, and direct conversations with an erased user.
 
-use wire::change::{Closed, Event, UserEvent};
+use wire::change::{Closed, Event};
 use wire::command::{Actor, Command, MeshCommand, Refusal};
 use wire::{ConversationKind, ErrorCode, UserId};
 
@@ -89,13 +89,7 @@ impl Conversation {
     /// Returns whether a stranded event is dropped because the conversation is closed. The erasure
     /// of a user still needs to know where they were a member.
     pub(super) fn is_closed_to(&self, stranded: &Event) -> bool {
-        self.is_closed
-            && !matches!(
-                stranded,
-                Event::Created(_)
-                    | Event::Scrubbed(_)
-                    | Event::User(UserEvent::Joined(_) | UserEvent::Left(_))
-            )
+        self.is_closed && !matches!(stranded, Event::Created(_) | Event::Scrubbed(_))
     }
 
     /// Rejects new content in a direct conversation whose other user was erased.

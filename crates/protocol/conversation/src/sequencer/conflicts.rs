@@ -1,17 +1,17 @@
 //! Last-writer-wins resolution between stranded changes and the changes made since the fork (R7).
 //!
-//! Edits, reactions, pins, memberships and the fields of profiles and personal settings do not keep
-//! the position of their last change in the conversation's state. Before a batch of stranded changes
-//! is recovered, the driver therefore passes the changes since the fork to [`Conflicts::observe`].
+//! Edits, reactions, pins and memberships do not keep the position of their last change in the
+//! conversation's state. Before a batch of stranded changes is recovered, the driver therefore
+//! passes the changes since the fork to [`Conflicts::observe`].
 //! The same pass finds the new seqs of stranded messages. All other state carries its own position
 //! and needs none of this.
 
 use std::collections::{BTreeMap, HashMap};
 
 use smol_str::SmolStr;
-use wire::change::{Change, Event, Role, StreamPosition, UserEvent};
+use wire::change::{Change, Event, Role, StreamPosition};
 use wire::message::Message;
-use wire::{ClientMsgId, ConversationId, Epoch, Position, UserId};
+use wire::{ClientMsgId, Epoch, Position, UserId};
 
 use super::Conversation;
 
@@ -35,10 +35,6 @@ pub(super) enum Subject {
     Member(UserId),
     /// All invites. Only the revocation of all of them replaces this.
     Invites,
-    /// One field of a user's profile or settings.
-    Profile(&'static str),
-    /// One field of a user's settings for a conversation.
-    Configured(ConversationId, &'static str),
 }
 
 /// The messages of one conversation that are stranded on the lost side of a fork, by their seq on
@@ -185,10 +181,6 @@ pub(super) fn origin(change: &Change) -> StreamPosition {
         pinned.recovered_from
     } else if let Event::MembersChanged(changed) = &change.event {
         changed.recovered_from
-    } else if let Event::User(UserEvent::ProfileChanged(changed)) = &change.event {
-        Some(changed.since)
-    } else if let Event::User(UserEvent::Configured(configured)) = &change.event {
-        Some(configured.since)
     } else {
         None
     };
@@ -248,22 +240,6 @@ fn subjects(event: &Event) -> Vec<Subject> {
         Event::InvitesChanged(changed) => {
             changed.revokes_all.then_some(Subject::Invites).into_iter().collect()
         }
-        Event::User(UserEvent::ProfileChanged(changed)) => {
-            let mut fields = Vec::new();
-            _ = changed.requested.clone().filter(|field| {
-                fields.push(Subject::Profile(field));
-                true
-            });
-            fields
-        }
-        Event::User(UserEvent::Configured(configured)) => {
-            let mut fields = Vec::new();
-            _ = configured.requested.filter(|field| {
-                fields.push(Subject::Configured(configured.conversation, field));
-                true
-            });
-            fields
-        }
         // These add to the state or carry a position of their own.
         Event::Created(_)
         | Event::Message(_)
@@ -275,7 +251,7 @@ fn subjects(event: &Event) -> Vec<Subject> {
         | Event::Closed(_)
         | Event::Expired(_)
         | Event::Mls(_)
-        | Event::User(UserEvent::Joined(_) | UserEvent::Left(_) | UserEvent::Active(_))
+        | Event::User(_)
         | Event::Table(_)
         | Event::Unknown(_) => Vec::new(),
     }

@@ -426,7 +426,7 @@ impl Conversation {
 
     /// Returns an event with the activities that are new to this stream, or `None` if there are
     /// none.
-    pub(super) fn new_activity(&self, reported: &[Activity]) -> Option<Event> {
+    fn new_activity(&self, reported: &[Activity]) -> Option<Event> {
         let is_new_activity = |reported: &&Activity| {
             self.inbox
                 .get(&reported.conversation)

@@ -2,8 +2,7 @@
 
 use smol_str::SmolStr;
 use wire::change::{
-    Blocked, Change, Configured, Event, Listed, ProfileChanged, StreamPosition, TableEvent,
-    UserEvent,
+    Blocked, Configured, Event, Listed, ProfileChanged, StreamPosition, TableEvent, UserEvent,
 };
 use wire::command::{Actor, PersonView, PrivateData, Refusal};
 use wire::limits::{
@@ -13,7 +12,6 @@ use wire::limits::{
 use wire::person::{ConversationSettingsChange, ProfileChange};
 use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
 
-use super::conflicts::Subject;
 use super::decide::stream_created;
 use super::settings::{check_media_id, check_text, check_visible};
 use super::{Conversation, Decision, Outcome};
@@ -133,7 +131,7 @@ impl Conversation {
         let (profile, settings) = change.apply_to(self.person.profile(), self.person.settings());
         let is_same = (&profile, &settings) == (self.person.profile(), self.person.settings());
         // The first profile change is always committed, because it lists the user in the directory.
-        if self.has_profile() && is_same && !context.has_forks {
+        if self.has_profile() && is_same {
             return Ok(Decision::AlreadyApplied(Outcome::Person));
         }
         Ok(self.commit_own(context, actor, |since| {
@@ -166,37 +164,6 @@ impl Conversation {
             name_before,
             requested,
         }))
-    }
-
-    /// Reapplies the fields of a stranded profile change that no newer change has set (R7).
-    pub(super) fn recover_profile(
-        &self,
-        context: DecisionContext<'_>,
-        stranded: &Change,
-        changed: &ProfileChanged,
-    ) -> Option<Event> {
-        let applies = |field| !self.is_superseded(stranded, &Subject::Profile(field));
-        let requested = changed.requested.clone().filter(applies);
-        (requested != ProfileChange::default() || !self.has_profile())
-            .then(|| self.profile_changed(context, changed.by.clone(), requested, changed.since))
-    }
-
-    /// Like [`Conversation::recover_profile`], but for a user's settings for a conversation.
-    pub(super) fn recover_configured(
-        &self,
-        stranded: &Change,
-        configured: &Configured,
-    ) -> Option<Event> {
-        let Configured { conversation, since, requested, .. } = *configured;
-        let applies =
-            |field| !self.is_superseded(stranded, &Subject::Configured(conversation, field));
-        let mut requested = requested.filter(applies);
-        requested
-            .pinned
-            .take_if(|pinned| *pinned && self.inbox.pinned_count() >= PINNED_CONVERSATIONS);
-        let settings = requested.apply_to(self.inbox.settings(&conversation));
-        let event = UserEvent::Configured(Configured { conversation, settings, since, requested });
-        (requested != ConversationSettingsChange::default()).then_some(Event::User(event))
     }
 
     /// Decides a block or unblock, either in the stream of `actor` or in the direct conversation
@@ -232,8 +199,7 @@ impl Conversation {
         }
         self.check_own_stream(actor)?;
         let has_room = known.is_some() || self.person.block_count() < BLOCKS;
-        let is_restated = context.has_forks && has_room;
-        if known.is_some_and(|block| block.active) == active && !is_restated {
+        if known.is_some_and(|block| block.active) == active {
             return Ok(Decision::AlreadyApplied(Outcome::Blocked(known_since)));
         }
         if !has_room {
@@ -285,7 +251,7 @@ impl Conversation {
         }
         let before = self.inbox.settings(&conversation);
         let settings = change.apply_to(before);
-        if settings == before && !context.has_forks {
+        if settings == before {
             return Ok(Decision::AlreadyApplied(Outcome::Configured(conversation)));
         }
         if settings.pinned && !before.pinned && self.inbox.pinned_count() >= PINNED_CONVERSATIONS {
@@ -295,7 +261,7 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
         Ok(self.commit_own(context, actor, |since| {
-            let configured = Configured { conversation, settings, since, requested: change };
+            let configured = Configured { conversation, settings, since };
             Event::User(UserEvent::Configured(configured))
         }))
     }

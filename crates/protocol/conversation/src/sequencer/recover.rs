@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use wire::change::{
-    Change, Event, Joined, Left, MembersChanged, Message, Pinned, Reacted, Revised, Role,
-    StreamPosition, TableEvent, UserEvent,
+    Change, Event, Joined, MembersChanged, Message, Pinned, Reacted, Revised, Role,
 };
 use wire::{ConversationKind, UserId};
 
@@ -101,10 +100,6 @@ impl Conversation {
         first_seq: u64,
     ) -> Option<Event> {
         let recovered_from = Some(origin(stranded));
-        // Recovers an event that carries its own position, unless the known position is later.
-        let newer = |known: Option<StreamPosition>, since: StreamPosition| {
-            (known < Some(since)).then(|| stranded.event.clone())
-        };
         Some(match &stranded.event {
             Event::Message(message) => {
                 Event::Message(self.recover_message(message, dedupe_entry, first_seq)?)
@@ -116,12 +111,6 @@ impl Conversation {
                 let changed = self.recover_members(stranded, changed, self.ts_ms(context))?;
                 let changed = self.with_successor(changed, self.ts_ms(context));
                 Event::MembersChanged(MembersChanged { recovered_from, ..changed })
-            }
-            Event::User(UserEvent::Joined(Joined { conversation, since, .. }))
-            | Event::User(UserEvent::Left(Left { conversation, since, .. })) => {
-                let known = self.inbox.get(conversation);
-                let is_known = known.is_some_and(|join| join.covers(*since));
-                (!is_known).then(|| stranded.event.clone())?
             }
             // An author's edit does not undo a deletion by a moderator.
             Event::Revised(revised)
@@ -150,28 +139,14 @@ impl Conversation {
                 let are_revoked = self.is_superseded(stranded, &Subject::Invites);
                 Event::InvitesChanged(self.recover_invites(context, changed, are_revoked)?)
             }
-            Event::User(UserEvent::Active(active)) => self.new_activity(&active.conversations)?,
-            Event::User(UserEvent::ProfileChanged(changed)) => {
-                self.recover_profile(context, stranded, changed)?
-            }
-            Event::Blocked(blocked) => {
-                newer(self.person.block_of(&blocked.user).map(|block| block.since), blocked.since)?
-            }
-            Event::User(UserEvent::Configured(configured)) => {
-                self.recover_configured(stranded, configured)?
-            }
-            Event::Table(TableEvent::Listed(listed)) => {
-                newer(self.directory.since(&listed.user), listed.since)?
-            }
-            Event::Table(TableEvent::Stored(stored)) => {
-                Event::Table(TableEvent::Stored(self.recover_stored(stored)?))
-            }
             Event::Scrubbed(scrubbed) => Event::Scrubbed(recover_scrubbed(scrubbed)?),
             Event::Closed(closed) => Event::Closed(closed.clone()),
             Event::Mls(it) => self.recover_mls(context, &stranded.event, it, dedupe_entry)?,
             Event::Expired(expired) => self.expiry(expired.clone())?,
             // The move happened on the lost branch. On this branch the conversation has not moved.
             Event::MovedOut(_) | Event::MovedIn(_) => return None,
+            // Only groups and channels can be in a shard that forks.
+            Event::User(_) | Event::Table(_) | Event::Blocked(_) => return None,
             // Only a newer node knows how to recover this event.
             Event::Unknown(_) => return None,
         })

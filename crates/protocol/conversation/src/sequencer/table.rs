@@ -1,6 +1,5 @@
 //! Key-value tables that hold the durable state of services, in a registry or a user's own stream.
-//! Writes are ordinary changes, so they have the same data residency, failover and salvage as
-//! messages.
+//! Writes are ordinary changes, so they have the same data residency and failover as messages.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -85,9 +84,8 @@ impl Table {
         self.value_bytes + self.entries.len() * ENTRY_BYTES
     }
 
-    /// Validates a write and returns whether it must be committed. With `has_forks`, that includes
-    /// the deletion of an absent entry, which may be stranded.
-    fn validate(&self, write: &TableWrite, has_forks: bool) -> Result<bool, Refusal> {
+    /// Validates a write and returns whether it must be committed.
+    fn validate(&self, write: &TableWrite) -> Result<bool, Refusal> {
         let bytes = write.value.as_ref().map_or(0, |value| value.len());
         if !(1..=KEY_BYTES_MAX).contains(&write.key.len()) || bytes > VALUE_BYTES_MAX {
             return Err(Refusal::new(ErrorCode::TooLarge, "the entry or its key is too large"));
@@ -101,8 +99,7 @@ impl Table {
             return Err(Refusal::new(ErrorCode::Conflict, "the entry was modified concurrently"));
         }
         if write.value.is_none() {
-            let has_room = existing.is_some() || self.entries.len() < KEYS_MAX;
-            return Ok(present.is_some() || (has_forks && has_room));
+            return Ok(present.is_some());
         }
         if (existing.is_none() && self.entries.len() >= KEYS_MAX)
             || self.value_bytes - existing.map_or(0, value_bytes) + bytes > TABLE_BYTES_MAX
@@ -126,7 +123,7 @@ impl Conversation {
         actor: &Actor,
         write: TableWrite,
     ) -> Result<Decision, Refusal> {
-        if !self.table.validate(&write, context.has_forks)? {
+        if !self.table.validate(&write)? {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
         let TableWrite { table, key, value, etag, .. } = write;
@@ -148,13 +145,6 @@ impl Conversation {
     /// Returns the position of the last write or deletion of a key.
     pub(super) fn entry_since(&self, key: &str) -> Option<StreamPosition> {
         self.table.since(key)
-    }
-
-    /// Reapplies a stranded write unless the key has been written since (R7).
-    pub(super) fn recover_stored(&self, stranded: &Stored) -> Option<Stored> {
-        let lineage = self.table.lineage(&stranded.key, self.head_ver + 1);
-        (self.table.since(&stranded.key) < Some(stranded.since))
-            .then(|| Stored { lineage, ..stranded.clone() })
     }
 
     /// Handles [`Query::Entries`](wire::command::Query::Entries).

@@ -1,5 +1,5 @@
-//! Explores every order of two racing MLS commits, or of three claims of key packages, together with
-//! retries, a takeover, a failover that loses any suffix of the log, and its salvage.
+//! Explores every order of two racing MLS commits, together with retries, a takeover, a failover
+//! that loses any suffix of the log, and its salvage. Claims of key packages race with a takeover.
 //!
 //! The model runs the production sequencer and projections. A commit takes two steps, as in an edge:
 //! the group is read, and the commit that was verified against it is submitted.
@@ -54,8 +54,6 @@ enum Mutant {
     SalvageReplaysCommit,
     /// Salvage appends ciphertexts of any epoch.
     SalvageReplaysCiphertext,
-    /// Key packages are handed out before the salvage is complete.
-    KeyPackageClaimedTwice,
 }
 
 struct Mls {
@@ -157,15 +155,10 @@ impl State {
         rows.filter(|row| row.id.key == ClusteringKey::Send(id.clone())).last()?.read::<DedupeRow>()
     }
 
-    fn mls(
-        &mut self,
-        user: usize,
-        command: MlsCommand,
-        has_forks: bool,
-    ) -> Result<Answer, ErrorCode> {
+    fn mls(&mut self, user: usize, command: MlsCommand) -> Result<Answer, ErrorCode> {
         let (starts, actor) = (Starts::default(), actor(user));
         let stored = command.client_msg_id().and_then(|id| self.stored(&actor.user, id));
-        let context = DecisionContext { has_forks, ..self.context(&starts) };
+        let context = self.context(&starts);
         let decision = self.owner.decide_mls(context, &actor, command, stored.as_ref());
         let decision = decision.map_err(|refusal| refusal.code)?;
         self.append(decision.changes);
@@ -244,7 +237,7 @@ impl Mls {
         if self.mutant == Some(Mutant::TwoCommitsAccepted) {
             base = state.group();
         }
-        match (state.mls(user, commit(id.clone(), base), false), first) {
+        match (state.mls(user, commit(id.clone(), base)), first) {
             (Ok(Answer::Ack(ack)), None) if !ack.duplicate => state.acked.push(id),
             (Ok(Answer::Ack(ack)), Some(Some(ver))) if ack.duplicate && ack.ver == ver => {}
             (Err(ErrorCode::MlsStaleEpoch), None) if !is_current => {}
@@ -286,9 +279,7 @@ impl Mls {
                 }
             }
             Action::Claim => {
-                let has_forks = !state.stranded.is_empty()
-                    && self.mutant != Some(Mutant::KeyPackageClaimedTwice);
-                let claim = state.mls(1, MlsCommand::Claim(actor(0).user), has_forks);
+                let claim = state.mls(1, MlsCommand::Claim(actor(0).user));
                 let Ok(Answer::Claimed(packages)) = claim else { return Err(format!("{claim:?}")) };
                 for (_, package) in packages {
                     if state.claimed.contains(&package) {
@@ -345,12 +336,12 @@ impl Model for Mls {
             };
             let (signature_key, packages) = ("key".into(), (0..CLAIMS).map(package).collect());
             state
-                .mls(0, MlsCommand::Publish { device: device(), signature_key, packages }, false)
+                .mls(0, MlsCommand::Publish { device: device(), signature_key, packages })
                 .unwrap();
         } else {
             let members = vec![actor(1).user];
             assert!(state.decide(0, UserCommand::CreateGroup { name: "tea".into(), members }));
-            state.mls(0, commit(id("first", 0), MlsGroup::default()), false).unwrap();
+            state.mls(0, commit(id("first", 0), MlsGroup::default())).unwrap();
             state.setup = state.log.len();
         }
         state
@@ -370,7 +361,7 @@ impl Model for Mls {
         if state.epoch.0 == 1 + u64::from(state.has_failed_over) {
             actions.push(Action::Takeover);
         }
-        if !state.has_failed_over {
+        if !state.has_failed_over && !self.has_key_packages {
             actions.extend((state.setup..state.log.len()).map(Action::Failover));
         }
         actions.extend((!state.stranded.is_empty()).then_some(Action::Salvage));
@@ -380,8 +371,9 @@ impl Model for Mls {
     }
 
     fn is_goal(&self, state: &State) -> bool {
-        let is_done = state.claimed.len() == CLAIMS || (0..2).all(|user| state.is_committed(user));
-        is_done && state.has_failed_over && state.stranded.is_empty()
+        let is_done = (0..2).all(|user| state.is_committed(user));
+        state.claimed.len() == CLAIMS
+            || (is_done && state.has_failed_over && state.stranded.is_empty())
     }
 }
 
@@ -401,9 +393,9 @@ fn each_mutant_of_mls_is_caught() {
         (Mutant::CommitLostAtTakeover, "the owner is not in the log's epoch"),
         (Mutant::SalvageReplaysCommit, "was not made for epoch"),
         (Mutant::SalvageReplaysCiphertext, "a message of a lost epoch"),
-        (Mutant::KeyPackageClaimedTwice, "was handed out twice"),
+        (Mutant::CommitLostAtTakeover, "was handed out twice"),
     ] {
-        let has_key_packages = mutant == Mutant::KeyPackageClaimedTwice;
+        let has_key_packages = symptom == "was handed out twice";
         let violation = search(&Mls { mutant: Some(mutant), has_key_packages }, 100_000).violation;
         assert!(
             violation.as_ref().is_some_and(|it| it.message.contains(symptom)),

@@ -4,9 +4,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::ids::{ConversationId, Epoch, UserId};
-use crate::person::{
-    ConversationSettings, ConversationSettingsChange, Profile, ProfileChange, UserSettings,
-};
+use crate::person::{ConversationSettings, Profile, ProfileChange, UserSettings};
 
 /// A position in the history of a user stream. Later positions compare greater even if `ver`
 /// restarted lower after the loss of a region, because the epoch never decreases.
@@ -30,14 +28,13 @@ pub struct ProfileChanged {
     pub profile: Profile,
     /// The new settings.
     pub settings: UserSettings,
-    /// Position of the original change: this one, or the one that it recovers.
+    /// Position of this change.
     pub since: StreamPosition,
     /// The previous display name, which is removed from the directory. `None` if there was no
     /// profile yet.
     #[serde(default)]
     pub name_before: Option<SmolStr>,
-    /// The fields that this change sets, including those that keep their value. Salvage resolves
-    /// conflicts for each of them separately.
+    /// The fields that this change sets, including those that keep their value.
     #[serde(default)]
     pub requested: ProfileChange,
 }
@@ -66,9 +63,6 @@ pub struct Configured {
     pub settings: ConversationSettings,
     /// See [`ProfileChanged::since`].
     pub since: StreamPosition,
-    /// See [`ProfileChanged::requested`].
-    #[serde(default)]
-    pub requested: ConversationSettingsChange,
 }
 
 /// See [`TableEvent::Listed`](super::TableEvent::Listed).

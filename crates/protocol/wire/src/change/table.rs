@@ -21,7 +21,7 @@ pub struct Stored {
     pub value: Option<Bytes>,
     /// A random number chosen by the writer. Conditional writes compare it.
     pub etag: u64,
-    /// Position of the original write. Salvage keeps the later of two writes.
+    /// Position of the write.
     pub since: StreamPosition,
     /// The earlier writes of this key.
     #[serde(default)]

@@ -247,12 +247,7 @@ pub(super) fn listed() -> Listed {
 }
 
 pub(super) fn configured() -> Configured {
-    Configured {
-        conversation: conversation(),
-        settings: conversation_settings(),
-        since: since(),
-        requested: ConversationSettingsChange::default(),
-    }
+    Configured { conversation: conversation(), settings: conversation_settings(), since: since() }
 }
 
 fn since() -> StreamPosition {

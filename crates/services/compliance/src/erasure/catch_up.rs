@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
+use wire::TenantId;
 use wire::change::Stored;
 use wire::command::Refusal;
 use wire::service::LateJoin;
-use wire::{Durability, TenantId};
 
 use super::ledger::{self, Listing, Milestone};
 use super::no_tenant;
@@ -106,13 +106,6 @@ async fn read_table(
 ) -> Result<Vec<Stored>, Blocked> {
     let _permit = permits.acquire().await;
     let id = shared.context.world.table_id(tenant, table).ok_or_else(no_tenant)?;
-    let mut store = shared.context.store.clone();
-    if id.shard.durability == Durability::Region {
-        let lease = store.lease(id.shard).await?;
-        store = store.at(lease
-            .acting
-            .map_or(shared.context.world.serving_home(&id.shard), |acting| acting.region));
-    }
-    let rows = store.conversation(id).await?.unwrap_or_default();
+    let rows = shared.context.store.conversation(id).await?.unwrap_or_default();
     Ok(rows.entries.into_iter().map(|row| row.stored).collect())
 }

@@ -1,5 +1,5 @@
 //! Repeats the erasures that the ledger lists but the store has lost, because it was restored from
-//! a backup or because a failover discarded them.
+//! a backup.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,8 +11,7 @@ use futures_util::future::{join, join_all};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use wire::command::Refusal;
-use wire::service::LateJoin;
-use wire::{ConversationId, Durability, TenantId};
+use wire::{ConversationId, TenantId};
 
 use super::gate::StoreState;
 use super::ledger::{self, Listing, Milestone};
@@ -110,10 +109,9 @@ async fn repeat(shared: &Shared, tenant: &TenantId, listing: &Listing) -> Result
     let is_confirmed = gate.state(tenant) == StoreState::Restored;
     let mut restored = Vec::new();
     for (id, local) in &unfinished {
-        // The local replica may merely lag, and a fork loses records without any restore.
+        // The local replica may merely lag.
         if is_confirmed
             || (is_behind(local.as_ref(), listing[id])
-                && !has_fork(shared, tenant, &table_name(id)).await?
                 && is_behind(records.get(id).await?.as_ref(), listing[id]))
         {
             restored.push(id);
@@ -168,23 +166,6 @@ async fn unfinished_locally(
         }
     }
     Ok(unfinished)
-}
-
-/// Queues the unfinished erasures again if a failover may have discarded their jobs.
-pub(super) async fn after_failover(shared: &Shared, tenant: &TenantId) -> Result<(), Blocked> {
-    fail::fail_point!("erasure-ledger-ignored", |_| Ok(()));
-    if has_fork(shared, tenant, LateJoin::TABLE).await? {
-        let mut listing = ledger::list(shared, tenant).await?;
-        listing.retain(|_, milestone| *milestone == Milestone::Requested);
-        requeue(shared, tenant, listing).await?;
-    }
-    Ok(())
-}
-
-async fn has_fork(shared: &Shared, tenant: &TenantId, table: &str) -> Result<bool, Blocked> {
-    let shard = shared.context.world.table_id(tenant, table).ok_or_else(no_tenant)?.shard;
-    Ok(shard.durability == Durability::Region
-        && !shared.context.store.lease(shard).await?.forks.is_empty())
 }
 
 async fn requeue(shared: &Shared, tenant: &TenantId, entries: Listing) -> Result<(), Blocked> {

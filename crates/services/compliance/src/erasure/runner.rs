@@ -13,7 +13,7 @@ use wire::TenantId;
 use wire::command::Refusal;
 use wire::service::LateJoin;
 
-use super::{job, restore};
+use super::job;
 use crate::erasure_queue::{ErasureId, Queue};
 use crate::jobs::{self, Job, Outcome};
 use crate::{Shared, restores};
@@ -31,16 +31,14 @@ const LIST_INTERVAL_PER_TASK: Duration = Duration::from_millis(1);
 enum Task {
     Erase(ErasureId),
     RemoveAgain(String, LateJoin),
-    ReadLedger,
 }
 
 /// Runs until the queue is empty.
 async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     let queue = Queue::new(&shared, &tenant);
     let permits = Semaphore::new(RUNNING_MAX);
-    let mut tasks = BTreeSet::from([Task::ReadLedger]);
+    let mut tasks = BTreeSet::new();
     let mut running = FuturesUnordered::new();
-    running.push(complete(&shared, &tenant, Task::ReadLedger, &permits).boxed());
     let mut listing = list(&queue, Duration::ZERO).boxed();
     loop {
         tokio::select! {
@@ -76,14 +74,11 @@ async fn complete(shared: &Shared, tenant: &TenantId, task: Task, permits: &Sema
     // The conversations from which a blocked erasure has already deleted the user's messages.
     let visited = Mutex::new(BTreeSet::new());
     let attempt = || async {
-        if task != Task::ReadLedger {
-            restores::replayed(shared, tenant).await?;
-        }
+        restores::replayed(shared, tenant).await?;
         let (_permit, mut visited) = (permits.acquire().await, visited.lock().await);
         let work = match &task {
             Task::Erase(id) => job::resume(shared, tenant, id, &mut visited).boxed(),
             Task::RemoveAgain(key, join) => job::remove_again(shared, tenant, key, join).boxed(),
-            Task::ReadLedger => restore::after_failover(shared, tenant).boxed(),
         };
         work.await.map_err(Refusal::from)
     };

@@ -80,12 +80,7 @@ impl Chats {
 
     fn pin(&mut self, conversation: ConversationId) {
         let settings = ConversationSettings { pinned: true, ..ConversationSettings::default() };
-        let configured = Configured {
-            conversation,
-            settings,
-            since: StreamPosition::default(),
-            requested: Default::default(),
-        };
+        let configured = Configured { conversation, settings, since: StreamPosition::default() };
         Arc::make_mut(&mut self.inbox).configure(&configured);
     }
 

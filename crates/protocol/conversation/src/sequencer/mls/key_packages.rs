@@ -2,7 +2,7 @@
 //!
 //! A claim is a write to that table, so the log makes sure that it happens once. The exception is a
 //! history that loses acknowledged writes. A package is therefore withheld if it is older than a
-//! fork that has not been salvaged, or than a restore.
+//! restore.
 //!
 //! Single-use packages occupy numbered slots that are reused, so the table does not grow with
 //! their number.
@@ -210,19 +210,15 @@ impl Conversation {
         let hashes = slots.iter().map(|it| it.value.hash).collect();
         let (claimable, spent, now_ms) = (BTreeMap::new(), Vec::new(), context.now_ms);
         let mut stock = Stock { records, claimable, spent, hashes, now_ms };
-        // A salvage can leave one package in two slots.
-        let claimed = slots.iter().filter(|it| it.value.package.is_none());
-        let claimed: BTreeSet<u64> = claimed.map(|it| it.value.hash).collect();
         for slot in slots {
-            let Slot { device, incarnation, hash, package } = &slot.value;
+            let Slot { device, incarnation, package, .. } = &slot.value;
             let is_valid = package.as_ref().is_some_and(|it| it.expires_at_ms > now_ms)
                 && stock.record(device).is_some_and(|it| it.incarnation == *incarnation)
-                && !claimed.contains(hash)
                 && slot.since.epoch >= context.era.floor();
-            if !is_valid {
-                stock.spent.push(slot.key);
-            } else if !context.has_forks || slot.since.epoch >= self.visible_epoch(context) {
+            if is_valid {
                 stock.claimable.entry(device.clone()).or_default().push(slot);
+            } else {
+                stock.spent.push(slot.key);
             }
         }
         stock

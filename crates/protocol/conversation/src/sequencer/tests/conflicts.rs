@@ -266,10 +266,9 @@ fn membership_notes_from_the_lost_side_yield_to_newer_ones_with_lower_vers() {
     let (mut lost, mut survivor) = (base.clone(), base.successor());
     lost.run("bob", left);
     survivor.run("bob", joined(2, 6));
-    survivor.salvage(&lost.log[base.log.len()..]);
     assert_eq!(membership(&survivor), Some((true, 1)), "the membership was only restated");
 
-    // The stream is in a region that was not lost, and has applied the note from the lost side.
+    // This stream has applied the note from the lost side.
     lost.run("bob", joined(2, 6));
     assert_eq!(membership(&lost), Some((true, 6)));
 }

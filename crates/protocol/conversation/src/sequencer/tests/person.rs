@@ -1,6 +1,6 @@
 //! Tests for a user's profile, settings and blocks.
 
-use wire::change::{Blocked, Joined, StreamPosition, UserEvent};
+use wire::change::{Joined, StreamPosition, UserEvent};
 use wire::command::Amendment;
 use wire::limits::{BLOCKS, DISPLAY_NAME_BYTES, PINNED_CONVERSATIONS};
 use wire::person::{ConversationSettings, ConversationSettingsChange, ProfileChange};
@@ -161,30 +161,6 @@ fn a_late_note_of_a_block_changes_nothing_even_after_a_region_was_lost() {
     run(&mut direct, "ann", note("bob", false, 2, 4));
     assert!(!direct.is_blocked(&user("bob")));
     assert_eq!(code(run(&mut direct, "cem", note("bob", true, 3, 1))), ErrorCode::BadRequest);
-}
-
-#[test]
-fn a_stranded_block_is_recovered_unless_the_user_changed_it_later() {
-    let stranded = |ver, active| {
-        let since = StreamPosition { epoch: Epoch(1), ver };
-        let event = Event::Blocked(Blocked { by: user("ann"), user: user("bob"), active, since });
-        Change { conversation: stream().id(), ver, epoch: Epoch(1), ts_ms: NOW, event }
-    };
-    let mut survivor = stream();
-    run(&mut survivor, "ann", joined(1));
-    let mut recover = |stranded: &Change| {
-        let change = survivor.recover(context(NOW, 2), stranded, None, 1);
-        change.inspect(|change| survivor.apply(change, at(2, change.ver)).unwrap()).is_some()
-    };
-    assert!(
-        recover(&stranded(7, true)) && recover(&stranded(8, false)) && recover(&stranded(9, true))
-    );
-    assert!(!recover(&stranded(9, true)) && !recover(&stranded(8, false)), "the next salvage");
-    assert!(survivor.person().blocks(&user("bob")));
-    let unblocked = survivor.decide(context(NOW, 2), &actor("ann"), block("bob", false), None);
-    let Decision::Commit(changes) = unblocked else { panic!("{unblocked:?}") };
-    survivor.apply(&changes[0], at(2, changes[0].ver)).unwrap();
-    assert_eq!(survivor.recover(context(NOW, 2), &stranded(10, true), None, 1), None);
 }
 
 #[test]

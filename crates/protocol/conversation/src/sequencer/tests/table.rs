@@ -53,18 +53,3 @@ fn a_full_table_rejects_writes_until_an_entry_is_deleted() {
     run(&mut table, "ann", write("0", None, 2, None));
     assert!(matches!(run(&mut table, "ann", more()), Decision::Commit(_)));
 }
-
-#[test]
-fn a_salvaged_write_is_applied_once_and_never_overwrites_a_later_one() {
-    let lost = run(&mut table(), "ann", write("k", Some("lost"), 1, None));
-    let Decision::Commit(lost) = lost else { panic!("{lost:?}") };
-    let recover = |table: &Conversation| table.recover(context(NOW, 2), &lost[0], None, 1);
-    let mut untouched = table();
-    let recovered = recover(&untouched).unwrap();
-    untouched.apply(&recovered, at(2, 1)).unwrap();
-    assert_eq!(recover(&untouched), None);
-
-    let later =
-        table().decide(context(NOW, 2), &actor("ann"), write("k", Some("new"), 2, None), None);
-    assert_eq!(recover(&after_takeover(untouched.id(), vec![later])), None);
-}
