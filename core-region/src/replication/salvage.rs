@@ -16,9 +16,9 @@ use conversation::shard::{Fork, Nonce, Salvage};
 use store::{Store, StoreError};
 use tasks::Backoff;
 use tokio::sync::mpsc;
-use wire::change::{Change, Recorded};
+use wire::change::Change;
 use wire::command::Refusal;
-use wire::{ConversationId, Epoch, NodeId, ShardId};
+use wire::{ConversationId, Epoch, NodeId, Position, RegionId, ShardId};
 
 use crate::input::{Input, OwnerRequest};
 use crate::outbox::{Outbox, Outgoing};
@@ -51,6 +51,8 @@ enum StepError {
     Row(#[from] LogFrameError),
     #[error("a stranded change was rejected: {0:?}")]
     Refused(Refusal),
+    #[error("a stranded row is no longer readable")]
+    Missing,
     #[error("the term has ended")]
     TermEnded,
 }
@@ -119,8 +121,10 @@ impl Salvager {
                     Some(known) => known,
                     None => self.read_revisions(salvage.clone()).await?,
                 };
-                let stranded = requests(&rows, messages, revisions.insert(known))?;
-                self.recover(stranded).await?;
+                let changes =
+                    self.final_changes(salvage.region(), &rows, revisions.insert(known)).await?;
+                let at = rows.first().map(|row| row.at).unwrap_or_default();
+                self.recover(requests(at, changes, messages)).await?;
                 SalvageResult::Recovered
             }
             SalvageOp::Close { fork, epoch, nonce } => {
@@ -143,10 +147,7 @@ impl Salvager {
                 }
                 SalvageOp::Recover { rows } => {
                     for row in &rows {
-                        LogFrame::from_row(row)?
-                            .changes
-                            .iter()
-                            .for_each(|it| revisions.observe(it));
+                        revisions.observe(&LogFrame::from_row(row)?);
                     }
                     SalvageResult::Recovered
                 }
@@ -157,6 +158,45 @@ impl Salvager {
             dry_run.on(result).expect("each result matches its operation");
         }
         Ok(revisions)
+    }
+
+    /// Returns the changes of these rows from `region`, with the final content of each message.
+    async fn final_changes(
+        &self,
+        region: RegionId,
+        rows: &[LogRow],
+        revisions: &FinalRevisions,
+    ) -> Result<Vec<Change>, StepError> {
+        let mut changes = Vec::new();
+        for row in rows {
+            let frame = LogFrame::from_row(row)?;
+            for change in frame.changes {
+                let change = change.into_change();
+                let Some(at) = revisions.frame_after(&change) else {
+                    changes.push(change);
+                    continue;
+                };
+                let last = match rows.iter().find(|row| row.at == at) {
+                    Some(row) => row.clone(),
+                    None => self.read_row(region, at).await?,
+                };
+                changes.extend(FinalRevisions::apply(&LogFrame::from_row(&last)?, change));
+            }
+        }
+        Ok(changes)
+    }
+
+    /// Reads one row, which follows those of earlier epochs in its slot.
+    async fn read_row(&self, region: RegionId, at: Position) -> Result<LogRow, StepError> {
+        let (store, mut limit) = (self.store.at(region), 1);
+        loop {
+            let rows = store.read_log(self.shard, at.slot, limit).await?;
+            match rows.get(limit - 1).filter(|row| row.at.slot == at.slot) {
+                Some(row) if row.at == at => return Ok(row.clone()),
+                Some(_) => limit += 1,
+                None => return Err(StepError::Missing),
+            }
+        }
     }
 
     /// Submits the requests in order and waits for every reply. A reply means that the change is
@@ -192,19 +232,16 @@ impl Salvager {
     }
 }
 
-/// Returns the requests that recover the changes in these rows, in order. The changes of each
-/// conversation form one batch.
+/// Returns the requests that recover the changes from the page of the log at `at`, in order. The
+/// changes of each conversation form one batch.
 fn requests(
-    rows: &[LogRow],
+    at: Position,
+    stranded: Vec<Change>,
     messages: &mut HashMap<ConversationId, StrandedMessages>,
-    revisions: &FinalRevisions,
-) -> Result<VecDeque<OwnerRequest>, LogFrameError> {
-    let frames = rows.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?;
-    let at = rows.first().map(|row| row.at).unwrap_or_default();
+) -> VecDeque<OwnerRequest> {
     let mut batches: HashMap<ConversationId, Conflicts> = HashMap::new();
     let mut changes: Vec<(Change, u64)> = Vec::new();
-    for change in frames.into_iter().flat_map(|frame| frame.changes).map(Recorded::into_change) {
-        let Some(change) = revisions.apply_to(change) else { continue };
+    for change in stranded {
         let messages = messages.entry(change.conversation).or_default();
         let batch = batches.entry(change.conversation).or_insert_with(|| Conflicts::new(at));
         batch.track(&change, messages);
@@ -218,5 +255,5 @@ fn requests(
         stranded: Box::new(change),
         first_seq,
     });
-    Ok(requests.collect())
+    requests.collect()
 }

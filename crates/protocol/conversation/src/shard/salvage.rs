@@ -144,6 +144,12 @@ impl Salvage {
         })
     }
 
+    /// Returns the region that has the stranded rows.
+    #[must_use]
+    pub fn region(&self) -> RegionId {
+        self.fork.from
+    }
+
     /// Returns whether all rows have been recovered and the fork is closed.
     #[must_use]
     pub fn is_closed(&self) -> bool {
