@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::log::{LogFrame, LogFrameError, LogRow};
-use conversation::sequencer::{Conflicts, FinalRevisions, StrandedMessages};
+use conversation::sequencer::{Conflicts, FinalRevisions, StrandedMessages, handshake_removal};
 use conversation::shard::salvage::{SalvageOp, SalvageResult};
 use conversation::shard::{Fork, Nonce, Salvage};
 use store::{Store, StoreError};
@@ -172,6 +172,7 @@ impl Salvager {
             let frame = LogFrame::from_row(row)?;
             for change in frame.changes {
                 let change = change.into_change();
+                changes.extend(handshake_removal(&change, row.at));
                 let Some(at) = revisions.frame_after(&change) else {
                     changes.push(change);
                     continue;

@@ -69,6 +69,7 @@ pub use final_revisions::FinalRevisions;
 pub use mls::MlsDecision;
 pub use outcome::Outcome;
 pub use reactions::stored_reaction;
+pub use scrub::handshake_removal;
 
 /// A conversation's state at its shard owner, including both committed and in-flight changes.
 #[derive(Clone, Debug)]

@@ -60,6 +60,8 @@ pub struct HandshakeRow {
     pub ver: u64,
     pub part: HandshakePart,
     pub handshake: Handshake,
+    /// See [`HeadRow::at`](super::HeadRow::at).
+    pub at: Position,
 }
 
 impl HandshakeRow {
@@ -67,7 +69,7 @@ impl HandshakeRow {
     #[must_use]
     pub fn id(conversation: ConversationId, ver: u64, part: HandshakePart) -> RowId {
         let handshake = Handshake { message: Bytes::new(), tree: None };
-        RowId::of(&Self { conversation, ver, part, handshake })
+        RowId::of(&Self { conversation, ver, part, handshake, at: Position::default() })
     }
 }
 
@@ -88,7 +90,7 @@ impl RowBuilder {
         let (conversation, ver) = (change.conversation, change.ver);
         let (MlsChanged { group, devices, request, .. }, handshakes) = changed.split();
         for (part, handshake) in handshakes {
-            self.put(&HandshakeRow { conversation, ver, part, handshake }, at);
+            self.put(&HandshakeRow { conversation, ver, part, handshake, at }, at);
         }
         for device in devices.into_iter().filter(|it| !it.user.is_erased()) {
             self.put(&MlsDeviceRow { conversation, generation: group.generation, device, at }, at);

@@ -8,7 +8,7 @@ use wire::{ConversationId, Position, TenantId};
 
 use super::message::seq_of;
 use super::row::{ClusteringKey, Kind, Partition, Projection, RowId, StampedRow, WholeRow};
-use super::{MessageRow, RowBuilder, stamp_of_receipt};
+use super::{MessageRow, RowBuilder};
 
 /// Marks an erased user's stream, or an erased group or channel. It is never removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,8 +61,8 @@ impl RowBuilder {
                 RowPartition::Sender(user) => Partition::Sender(conversation, user.clone()),
             };
             let id = RowId { partition, kind, key: ClusteringKey::Encoded(write.key[..].into()) };
-            // `at` is above the stamp of every receipt, whose epoch is 0.
-            let stamp = write.up_to_seq.map_or(at, stamp_of_receipt);
+            // `at` is above the stamp of every receipt.
+            let stamp = write.up_to.unwrap_or(at);
             self.rows.push(match write.value.clone() {
                 Some(value) => StampedRow { id, stamp, value },
                 None => StampedRow::removal(id, stamp),
@@ -100,7 +100,7 @@ impl RowId {
             Partition::Sender(_, user) => RowPartition::Sender(user.clone()),
         };
         let (kind, key) = (self.kind.code(), self.key.to_bytes().into());
-        RowWrite { partition, kind, key, value: None, up_to_seq: None }
+        RowWrite { partition, kind, key, value: None, up_to: None }
     }
 
     /// Derives a row's id from its value. Returns `None` if the value cannot be decoded or does not

@@ -219,7 +219,7 @@ impl Plan<'_> {
             client_msg_id: id.clone(),
             entry: DedupeEntry { fingerprint: FORGOTTEN, ..entry },
         };
-        if entry.is_live(self.now_ms) {
+        if entry.is_live(self.context.now_ms) {
             self.put(&row);
         } else {
             self.remove(RowId::of(&row));

@@ -9,7 +9,9 @@ use wire::limits::LOG_FRAME_BYTES;
 use wire::{Position, UserId};
 
 use super::{Cursor, Horizon, PAGE_ROWS, Page, RowQuery, Scrub, Stage};
+use crate::moving::DecisionContext;
 use crate::projection::{Projection, RowId, StampedRow};
+use crate::shard::Starts;
 
 /// A step ends with the change or row at which its writes reach this size.
 const STEP_BYTES: usize = LOG_FRAME_BYTES * 3 / 4;
@@ -17,6 +19,9 @@ const STEP_BYTES: usize = LOG_FRAME_BYTES * 3 / 4;
 /// The state of the conversation at its head, which may be ahead of the [`Horizon`].
 pub(crate) trait CurrentState {
     fn has_member(&self, user: &UserId) -> bool;
+
+    /// Returns whether a row with this stamp comes from the lost side of a fork.
+    fn is_abandoned(&self, stamp: Position, starts: &Starts) -> bool;
 
     /// Returns the position of the last write or deletion of a table key.
     fn last_write(&self, key: &str) -> Option<StreamPosition>;
@@ -28,7 +33,7 @@ pub(crate) struct Plan<'a> {
     pub(super) scrub: &'a Scrub,
     pub(super) horizon: &'a Horizon,
     pub(super) page: &'a Page,
-    pub(super) now_ms: u64,
+    pub(super) context: DecisionContext<'a>,
     pub(super) cursor: Cursor,
     pub(super) anonymized: Vec<(u64, u32)>,
     rows: BTreeMap<RowId, RowWrite>,
@@ -43,11 +48,11 @@ impl<'a> Plan<'a> {
         scrub: &'a Scrub,
         horizon: &'a Horizon,
         page: &'a Page,
-        now_ms: u64,
+        context: DecisionContext<'a>,
     ) -> Self {
         let (cursor, anonymized) = (scrub.cursor.clone(), Vec::new());
         let (rows, messages) = (BTreeMap::new(), BTreeMap::new());
-        Self { state, scrub, horizon, page, now_ms, cursor, anonymized, rows, messages, bytes: 0 }
+        Self { state, scrub, horizon, page, context, cursor, anonymized, rows, messages, bytes: 0 }
     }
 
     /// Returns the event to commit, if any, and the next cursor unless the scrub is complete.
@@ -130,8 +135,8 @@ impl<'a> Plan<'a> {
         self.write(id, None, None);
     }
 
-    pub(super) fn write(&mut self, id: RowId, value: Option<Bytes>, up_to_seq: Option<u64>) {
-        let write = RowWrite { value, up_to_seq, ..id.removal() };
+    pub(super) fn write(&mut self, id: RowId, value: Option<Bytes>, up_to: Option<Position>) {
+        let write = RowWrite { value, up_to, ..id.removal() };
         self.bytes += wire::codec::size(&write);
         self.rows.insert(id, write);
     }

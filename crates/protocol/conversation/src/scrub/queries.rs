@@ -9,6 +9,8 @@ use crate::projection::{ClusteringKey, DeliveredRow, Kind, Partition, RowId};
 
 /// Maximum number of queries per step.
 const STEP_QUERIES: usize = 24;
+/// Number of changes whose handshakes one query reads. It divides the size of a bucket.
+const HANDSHAKE_VERS: u64 = 32;
 
 /// A read of undecoded rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,7 +123,7 @@ impl Scrub {
         let bucketed = buckets.flat_map(move |seq| {
             Kind::ALL.into_iter().filter_map(move |kind| self.bucket_query(kind, seq))
         });
-        fixed.chain(sends).chain(self.beyond_head()).chain(bucketed)
+        fixed.chain(sends).chain(self.beyond_head()).chain(self.handshakes()).chain(bucketed)
     }
 
     fn may_fork(&self) -> bool {
@@ -190,6 +192,15 @@ impl Scrub {
             }
         }
         queries
+    }
+
+    /// Returns the queries that find the handshakes of lost changes, which no walk reaches.
+    fn handshakes(&self) -> impl Iterator<Item = RowQuery> {
+        let is_erasure = matches!(self.target, ScrubTarget::User(_) | ScrubTarget::Everything);
+        let applies = is_erasure && self.may_fork() && self.id.is_encrypted();
+        let end = if applies { self.cursor.start_ver + SEQS_PER_BUCKET } else { 0 };
+        let starts = (Partition::first_of_bucket(1)..end).step_by(HANDSHAKE_VERS as usize);
+        starts.map(|ver| self.by_seq(Kind::Handshake, ver, ver + HANDSHAKE_VERS - 1))
     }
 
     fn by_seq(&self, kind: Kind, from: u64, to: u64) -> RowQuery {

@@ -7,9 +7,10 @@ use super::anonymize::Anonymizer;
 use super::changes::clear_unlisted_name;
 use super::{Plan, Scrub};
 use crate::projection::{
-    ClusteringKey, DedupeRow, EntryRow, FactsRow, InboxRow, InviteRow, Kind, ListedRow, MemberRow,
-    MentionRow, MessageRow, MlsDeviceRow, Partition, PreviewRow, ReactorIndexRow, ReactorRow,
-    ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, WholeRow,
+    ClusteringKey, DedupeRow, EntryRow, FactsRow, HandshakeRow, InboxRow, InviteRow, Kind,
+    ListedRow, MemberRow, MentionRow, MessageRow, MlsDeviceRow, Partition, PreviewRow,
+    ReactorIndexRow, ReactorRow, ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, WholeRow,
+    stamp_of_receipt,
 };
 
 impl Scrub {
@@ -54,6 +55,12 @@ impl Plan<'_> {
                     self.remove(row.id.clone());
                 }
             }
+            Kind::Handshake => {
+                let at = row.read::<HandshakeRow>().map(|it| it.at);
+                if at.is_some_and(|at| self.state.is_abandoned(at, self.context.starts)) {
+                    self.remove(row.id.clone());
+                }
+            }
             Kind::Mention if user.is_none() => self.remove_ended_mention(row),
             Kind::Reactor => self.remove_with_index(row),
             // A thread stays readable after its root has expired.
@@ -89,7 +96,6 @@ impl Plan<'_> {
             | Kind::Profile
             | Kind::Activity
             | Kind::MlsGroup
-            | Kind::Handshake
             | Kind::Configured => {}
         }
     }
@@ -177,7 +183,11 @@ impl Plan<'_> {
         if !user.is_everyone() && !self.state.has_member(&user) {
             let partition = Partition::of_member(conversation, &user);
             let key = ClusteringKey::of_member(conversation, &user);
-            self.write(RowId { partition, kind: Kind::LastMention, key }, None, Some(seq));
+            self.write(
+                RowId { partition, kind: Kind::LastMention, key },
+                None,
+                Some(stamp_of_receipt(seq)),
+            );
         }
     }
 }

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use wire::change::{Event, RowPartition, RowWrite, Scrubbed, StreamPosition};
+use wire::change::{Change, Event, RowPartition, RowWrite, Scrubbed, StreamPosition};
 use wire::command::{Actor, Refusal, ScrubTarget};
-use wire::{ClientMsgId, ConversationKind, Durability, ErrorCode, UserId, codec};
+use wire::{ClientMsgId, ConversationKind, Durability, ErrorCode, Position, UserId, codec};
 
 use super::{Conversation, Facts, LoadedConversation};
 use crate::inbox::Join;
-use crate::moving::DecisionContext;
-use crate::projection::Kind;
+use crate::moving::{DecisionContext, stamp};
+use crate::projection::{HandshakeRow, Kind};
 use crate::scrub::{CurrentState, Cursor, Horizon, Page, Plan, Scrub, Stage, Step};
+use crate::shard::Starts;
 
 impl Conversation {
     /// Returns the step of a scrub that follows `cursor`.
@@ -113,7 +114,7 @@ impl Conversation {
             let stage = Stage::Changes(done_ver);
             (done_ver < scrub.last_ver()).then(|| Cursor { stage, ..scrub.cursor.clone() })
         } else if events.is_empty() {
-            let (scrubbed, next) = Plan::new(self, scrub, horizon, page, context.now_ms).decide();
+            let (scrubbed, next) = Plan::new(self, scrub, horizon, page, context).decide();
             events.extend(scrubbed.map(Event::Scrubbed));
             next
         } else {
@@ -191,15 +192,36 @@ impl CurrentState for Conversation {
         self.members.contains_key(user)
     }
 
+    fn is_abandoned(&self, stamp: Position, starts: &Starts) -> bool {
+        self.location.is_abandoned(stamp, starts)
+    }
+
     fn last_write(&self, key: &str) -> Option<StreamPosition> {
         self.entry_since(key)
     }
 }
 
+/// Returns a scrub to recover along with a stranded change from the frame `at`. It removes the
+/// change's handshakes in every region, because they contain credentials and are never overwritten.
+#[must_use]
+pub fn handshake_removal(stranded: &Change, at: Position) -> Option<Change> {
+    let Event::Mls(changed) = &stranded.event else { return None };
+    let rows = changed.split().1.into_iter().map(|(part, _)| {
+        let id = HandshakeRow::id(stranded.conversation, stranded.ver, part);
+        // A commit that has reused the `ver` has a higher stamp.
+        RowWrite { up_to: Some(stamp(stranded, at)), ..id.removal() }
+    });
+    let scrubbed = Scrubbed { rows: rows.collect(), ..Scrubbed::default() };
+    Some(Change { event: Event::Scrubbed(scrubbed), ..*stranded })
+}
+
 /// Returns the part of a stranded scrub that is repeated (R7). The caller starts the scrub again,
 /// but cannot find a dedupe row if the rewrite of its change was replicated without it.
 pub(super) fn recover_scrubbed(stranded: &Scrubbed) -> Option<Scrubbed> {
-    let is_dedupe = |write: &&RowWrite| matches!(write.partition, RowPartition::Sender(_));
-    let rows: Vec<RowWrite> = stranded.rows.iter().filter(is_dedupe).cloned().collect();
+    let is_repeated = |write: &&RowWrite| {
+        matches!(write.partition, RowPartition::Sender(_))
+            || (write.kind == Kind::Handshake.code() && write.up_to.is_some())
+    };
+    let rows: Vec<RowWrite> = stranded.rows.iter().filter(is_repeated).cloned().collect();
     (!rows.is_empty()).then(|| Scrubbed { rows, ..Scrubbed::default() })
 }

@@ -40,8 +40,8 @@ pub struct RowWrite {
     pub key: Bytes,
     /// The new value, or `None` to remove the row.
     pub value: Option<Bytes>,
-    /// For a row that is stamped with a `seq`, restricts the write to versions up to this one.
-    pub up_to_seq: Option<u64>,
+    /// Restricts the write to the versions of the row up to this stamp.
+    pub up_to: Option<crate::Position>,
 }
 
 /// A store partition of a conversation.

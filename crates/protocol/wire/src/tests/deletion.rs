@@ -16,7 +16,7 @@ fn scrub_encoding_is_stable_and_extensible() {
     let scrubbed = Event::Scrubbed(Scrubbed {
         user: Some(user.clone()),
         messages: Vec::new(),
-        rows: vec![RowWrite { partition, kind: 6, key: "m".into(), value: None, up_to_seq: None }],
+        rows: vec![RowWrite { partition, kind: 6, key: "m".into(), value: None, up_to: None }],
         anonymized: vec![(3, 1)],
         letters: vec!['a'],
         superseded_after: Some(2),
