@@ -257,6 +257,7 @@ mod tests {
                 seq: 1,
                 private: false,
                 away: false,
+                epoch: Epoch(1),
             }];
             LogFrame { epoch: Epoch(epoch), slot: Slot(slot), ts_ms: 0, changes: vec![], receipts }
         };

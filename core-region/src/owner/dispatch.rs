@@ -184,6 +184,11 @@ impl Dispatch {
                 self.watches.start(&mut self.feed, entry, to, watch, committed);
             }
             OwnerRequest::Unwatch { conversation } => self.feed.unwatch(&from, &conversation),
+            OwnerRequest::Signal { .. }
+                if message_lookup::required_message(entry, &request).is_some() =>
+            {
+                return defer(from, request, lookup);
+            }
             OwnerRequest::Signal { actor, signal, .. } => {
                 let shard = self.decider.shard;
                 self.receipts.receive(&self.feed, shard, entry, &actor, &signal);

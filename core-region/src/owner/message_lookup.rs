@@ -12,6 +12,7 @@ use conversation::moving::stamp;
 use conversation::sequencer::{LoadedMessage, RequiredMessage};
 use conversation::shard::Starts;
 use store::{Store, StoreError};
+use wire::signal::Signal;
 use wire::{ConversationId, Position};
 
 use super::cache::CacheSlot;
@@ -120,6 +121,9 @@ pub(super) fn required_message(entry: &Entry, request: &OwnerRequest) -> Option<
         }
         OwnerRequest::Recover { stranded, first_seq, .. } => {
             entry.conversation.needs_message_to_recover(stranded, *first_seq)
+        }
+        OwnerRequest::Signal { actor, signal: Signal::Receipt { seq, .. }, .. } => {
+            entry.conversation.needs_message_for_receipt(actor, entry.committed_seq.min(*seq))
         }
         OwnerRequest::Attach
         | OwnerRequest::Detach

@@ -23,6 +23,7 @@ use super::decide::ReplyTo;
 use super::depths::Depths;
 use super::dispatch::Dispatch;
 use super::held_reads::HeldReads;
+use super::message_lookup::required_message;
 use super::moves::Moves;
 use super::relocation::{Relocation, moved_out};
 use super::requests::Requests;
@@ -356,11 +357,14 @@ impl OwnerTask {
             | OwnerRequest::Watch { conversation, .. }
             | OwnerRequest::Unwatch { conversation } => *conversation,
             OwnerRequest::Recover { stranded, .. } => stranded.conversation,
-            // A receipt may wait for its conversation to load. It needs no ordering, so it waits
-            // for nothing else. Otherwise receipts queued behind a moving conversation would fill
-            // the shard.
+            // A receipt may wait for its conversation or message to load. It needs no ordering, so
+            // it waits for nothing else. Otherwise receipts queued behind a moving conversation
+            // would fill the shard.
             OwnerRequest::Signal { actor, conversation, signal } => {
-                if let Some(entry) = self.requests.cache.entry(conversation) {
+                if let Some(entry) = self.requests.cache.entry(conversation)
+                    && (required_message(entry, &input.request).is_none()
+                        || !entry.conversation.location().serves(self.dispatch.decider.shard))
+                {
                     let Dispatch { receipts, feed, decider, .. } = &mut self.dispatch;
                     return receipts.receive(feed, decider.shard, entry, actor, signal);
                 }

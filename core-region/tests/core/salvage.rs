@@ -278,8 +278,31 @@ async fn a_stranded_receipt_does_not_cover_reused_seqs() {
     outage.salvage().await;
     assert_eq!(outage.unread(&bob).await, (1, 5));
     assert_eq!(outage.cursors(&bob).await, (Some(1), 1));
+    outage.read(&bob, 2).await;
     outage.read(&bob, 3).await;
     assert_eq!(outage.unread(&bob).await, (3, 3));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stranded_receipt_neither_covers_new_messages_nor_masks_receipts_after_a_move() {
+    let (mut outage, bob) = (Outage::start().await, actor("local", "bob"));
+    outage.run(&outage.ann, outage.group, ["l-1", "l-2"].map(|id| send(id, "x"))).await;
+    outage.read(&bob, 3).await;
+    outage.fail_over().await;
+    outage.salvage().await;
+    outage.harness.add(&node("r1/core/1"));
+    outage.harness.simulated().repair(HOME);
+    let core = &outage.harness.cores[&node("r2/core/1")].core;
+    let to = core.move_conversation(outage.group, AWAY).await.unwrap();
+    assert_eq!(outage.unread(&bob).await, (1, 2));
+
+    // The new owner has to look up the epoch of any message but the last.
+    let signal = Signal::Receipt { read: true, seq: 2, private: false, away: false };
+    let frame = ToOwner::Signal { actor: bob.clone(), conversation: outage.group, signal };
+    let mut stream = outage.edge.open(to.shard).await;
+    stream.send_raw(frame.to_bytes()).await;
+    stream.query(Some(&bob), outage.group, Query::Receipts { seq: None }).await.unwrap().unwrap();
+    assert_eq!(outage.unread(&bob).await, (2, 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -453,6 +453,7 @@ mod tests {
             seq: 1,
             private: false,
             away: false,
+            epoch: Epoch(1),
         };
         put(&mut pending, change(1, 10));
         let both = pending.launch(1, |_| vec![receipt.clone()]).unwrap();

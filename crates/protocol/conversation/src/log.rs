@@ -193,7 +193,16 @@ mod tests {
     fn receipt(read: bool) -> Receipt {
         let (conversation, user) = (frame().changes[0].conversation, UserId::new("ann").unwrap());
         let device = (!read).then(|| DeviceId::new("phone").unwrap());
-        Receipt { conversation, user, read, device, seq: 7, private: read, away: false }
+        Receipt {
+            conversation,
+            user,
+            read,
+            device,
+            seq: 7,
+            private: read,
+            away: false,
+            epoch: Epoch(1),
+        }
     }
 
     #[test]

@@ -89,7 +89,7 @@ pub use self::overlay::Overlay;
 pub use self::person::{BlockRow, ConfiguredRow, ListedRow, ProfileRow};
 pub use self::pins::PinsRow;
 pub use self::reaction::{ReactionRow, ReactorIndexRow, ReactorRow};
-pub use self::read_cursor::{CursorEpoch, ReadCursorRow};
+pub use self::read_cursor::ReadCursorRow;
 pub use self::receipt::{DeliveredRow, ReadReceiptRow, ReceiptVisibility, stamp_of_receipt};
 pub use self::restriction::RestrictionRow;
 pub use self::role::RoleRow;
@@ -411,8 +411,9 @@ impl RowBuilder {
     }
 
     fn receipt(&mut self, receipt: &Receipt) {
-        let Receipt { conversation, user, read, device, seq, private, away } = receipt.clone();
-        let (at, epoch) = (stamp_of_receipt(seq), CursorEpoch::from(self.position.epoch));
+        let Receipt { conversation, user, read, device, seq, private, away, epoch } =
+            receipt.clone();
+        let at = receipt::stamp_across_forks(receipt);
         if read {
             let visibility =
                 if private { ReceiptVisibility::Private } else { ReceiptVisibility::Shared };

@@ -84,6 +84,8 @@ pub struct Conversation {
     head_seq: u64,
     head_ver: u64,
     last_epoch: Epoch,
+    /// A seq, and the epoch that all messages from there on are known to have.
+    newest_messages: (u64, Epoch),
     last_ts_ms: u64,
     /// The inbox of a user stream. Shared with reads in progress.
     inbox: Arc<Inbox>,
@@ -197,6 +199,7 @@ impl Conversation {
             head_seq: 0,
             head_ver: 0,
             last_epoch: Epoch(0),
+            newest_messages: (0, Epoch(0)),
             last_ts_ms: 0,
             inbox: Arc::default(),
             person: Person::default(),
@@ -238,6 +241,7 @@ impl Conversation {
             head_seq,
             head_ver: head.head_ver,
             last_epoch: head.epoch,
+            newest_messages: (head_seq, rows.last_message.map_or(Epoch(0), |last| last.at.epoch)),
             last_ts_ms: head.ts_ms,
             inbox: Arc::new(Inbox::load(rows.inbox, &rows.activity, &rows.configured)),
             person: match rows.closed {
@@ -387,6 +391,9 @@ impl Conversation {
 
     fn apply_message(&mut self, change: &Change, message: &Message, at: Position) {
         self.head_seq = message.seq;
+        if self.newest_messages.1 != change.epoch {
+            self.newest_messages = (message.seq, change.epoch);
+        }
         self.record_dedupe(change, message.seq, fingerprint_of_message(message), at);
         if let (Some(root), Some(reply_no)) = (message.draft.thread, message.reply_no) {
             self.targets.on_reply(change, root, reply_no);

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{ConversationId, DeviceId, UserId};
+use crate::ids::{ConversationId, DeviceId, Epoch, UserId};
 
 /// A member's cursor, to be written to the log. It covers all messages up to `seq`. For each user
 /// or device the highest cursor wins, regardless of arrival order.
@@ -24,6 +24,10 @@ pub struct Receipt {
     /// Whether the device was unattended. Such a delivery receipt cancels no push notification.
     #[serde(default)]
     pub away: bool,
+    /// The epoch of the message `seq`, which distinguishes it from a message with the same `seq`
+    /// on the other side of a fork. It is ignored in a multi-region shard.
+    #[serde(default)]
+    pub epoch: Epoch,
 }
 
 /// The read and delivery positions of one member.

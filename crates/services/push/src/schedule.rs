@@ -262,6 +262,7 @@ mod tests {
             seq: 2,
             private: false,
             away: false,
+            epoch: wire::Epoch(1),
         };
         schedule.entry(id, 5, &'c').receipt(&receipt);
         schedule.entry(id, 5, &'c').receipt(&Receipt { user: user("eve"), away: true, ..receipt });

@@ -14,7 +14,7 @@ use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogRow;
 use conversation::projection::{
-    ClusteringKey, CursorEpoch, DeliveredRow, Kind, Partition, ReadReceiptRow, RowId, StampedRow,
+    ClusteringKey, DeliveredRow, Kind, Partition, ReadReceiptRow, RowId, StampedRow,
 };
 use encryption::value::{Decryptor, Encryptor};
 use encryption::{DecryptError, Keyring, ZoneKeys};
@@ -235,12 +235,11 @@ impl Rows for EncryptedRows {
 /// decide between equal stamps. Stores keep the greater bytes in that case, which would otherwise
 /// be a random choice. Other rows have only a zero length byte.
 fn tie_breaker(row: &StampedRow) -> Option<Vec<u8>> {
-    let bytes = |epoch: CursorEpoch| wire::Epoch::from(epoch).0.to_be_bytes();
     if let Some(receipt) = row.read::<ReadReceiptRow>() {
-        return Some([&[9, receipt.visibility as u8][..], &bytes(receipt.epoch)].concat());
+        return Some(vec![1, receipt.visibility as u8]);
     }
     let receipt = row.read::<DeliveredRow>()?;
-    Some([&[9][..], &bytes(receipt.epoch), &[u8::from(receipt.is_attended)]].concat())
+    Some(vec![1, u8::from(receipt.is_attended)])
 }
 
 /// Sets a stored value's context and returns its encrypted part. Malformed ones fail to decrypt.

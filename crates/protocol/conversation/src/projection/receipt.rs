@@ -1,8 +1,7 @@
 use serde::{Deserialize, Serialize};
 use wire::receipt::Receipt;
-use wire::{ConversationId, DeviceId, Position, Slot, UserId};
+use wire::{ConversationId, DeviceId, Durability, Epoch, Position, Slot, UserId};
 
-use super::read_cursor::CursorEpoch;
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 use crate::receipts::device_number;
 
@@ -13,6 +12,17 @@ pub fn stamp_of_receipt(seq: u64) -> Position {
     Position { slot: Slot(seq), ..Position::default() }
 }
 
+/// Like [`stamp_of_receipt`], but a receipt for a message that was lost with its region ranks below
+/// those for all later messages. Epochs never decrease with seq, so other receipts keep their order.
+pub(super) fn stamp_across_forks(receipt: &Receipt) -> Position {
+    let epoch = match receipt.conversation.shard.durability {
+        // One less, so that a removal in the message's own epoch wins at any slot.
+        Durability::Region => Epoch(receipt.epoch.0.saturating_sub(1)),
+        Durability::MultiRegion => Epoch(0),
+    };
+    Position { epoch, ..stamp_of_receipt(receipt.seq) }
+}
+
 /// The seq up to which a user has reported reading a conversation. See also
 /// [`ReadCursorRow`](super::ReadCursorRow).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +31,8 @@ pub struct ReadReceiptRow {
     pub user: UserId,
     pub seq: u64,
     pub visibility: ReceiptVisibility,
-    pub epoch: CursorEpoch,
+    /// See [`Receipt::epoch`].
+    pub epoch: Epoch,
 }
 
 /// Whether other users can see a read receipt. Of two rows with the same seq, the one with the
@@ -52,7 +63,8 @@ pub struct DeliveredRow {
     /// `None` for all devices without an ID.
     pub device: Option<DeviceId>,
     pub seq: u64,
-    pub epoch: CursorEpoch,
+    /// See [`Receipt::epoch`].
+    pub epoch: Epoch,
     /// The opposite of [`Receipt::away`], because the greater bytes win between equal stamps.
     pub is_attended: bool,
 }
@@ -80,15 +92,24 @@ impl WholeRow for DeliveredRow {
 
 impl From<ReadReceiptRow> for Receipt {
     fn from(row: ReadReceiptRow) -> Self {
-        let ReadReceiptRow { conversation, user, seq, visibility, .. } = row;
+        let ReadReceiptRow { conversation, user, seq, visibility, epoch } = row;
         let private = visibility == ReceiptVisibility::Private;
-        Self { conversation, user, read: true, device: None, seq, private, away: false }
+        Self { conversation, user, read: true, device: None, seq, private, away: false, epoch }
     }
 }
 
 impl From<DeliveredRow> for Receipt {
     fn from(row: DeliveredRow) -> Self {
-        let DeliveredRow { conversation, user, device, seq, is_attended, .. } = row;
-        Self { conversation, user, read: false, device, seq, private: false, away: !is_attended }
+        let DeliveredRow { conversation, user, device, seq, is_attended, epoch } = row;
+        Self {
+            conversation,
+            user,
+            read: false,
+            device,
+            seq,
+            private: false,
+            away: !is_attended,
+            epoch,
+        }
     }
 }

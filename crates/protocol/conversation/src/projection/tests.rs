@@ -189,6 +189,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         seq: 8,
         private: false,
         away: false,
+        epoch: Epoch(1),
     };
     let receipts = vec![receipt(None), receipt(Some("phone"))];
     vec![

@@ -15,7 +15,7 @@ impl RowBuilder {
         if message.draft.thread.is_some() || message.recovered {
             self.put(&LastReplyRow { conversation, user, seq }, stamp_of_receipt(seq));
         } else {
-            let epoch = self.position.epoch.into();
+            let epoch = at.epoch;
             self.put(&ReadCursorRow { conversation, user, read_seq: seq, epoch }, at);
         }
     }

@@ -19,7 +19,16 @@ fn device(name: &str) -> Option<DeviceId> {
 
 fn read(n: u8, name: &str, seq: u64) -> Receipt {
     let (conversation, user) = (conversation(n), user(name));
-    Receipt { conversation, user, read: true, device: None, seq, private: false, away: false }
+    Receipt {
+        conversation,
+        user,
+        read: true,
+        device: None,
+        seq,
+        private: false,
+        away: false,
+        epoch: wire::Epoch(1),
+    }
 }
 
 fn delivered(name: &str, device_name: &str, seq: u64) -> Receipt {

@@ -507,7 +507,16 @@ pub(super) fn annotations() -> MessageAnnotations {
 pub(super) fn receipt() -> Receipt {
     let (conversation, user) = (conversation(), user("ann"));
     let device = Some(DeviceId::new("phone").unwrap());
-    Receipt { conversation, user, read: false, device, seq: 8, private: true, away: false }
+    Receipt {
+        conversation,
+        user,
+        read: false,
+        device,
+        seq: 8,
+        private: true,
+        away: false,
+        epoch: Epoch(1),
+    }
 }
 
 pub(super) fn member_receipts() -> MemberReceipts {

@@ -343,6 +343,7 @@ async fn a_cursor_never_moves_back_in_any_write_order(fixture: &Fixture<'_>) {
             seq,
             private: false,
             away: false,
+            epoch: Epoch(1),
         };
         // The later frames and higher epochs carry lower cursors.
         for (epoch, slot, seq) in [(1, 5, 9), (2, 7, 4), (1, 6, 10), (3, 8, 2)] {

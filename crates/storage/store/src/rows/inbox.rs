@@ -75,11 +75,11 @@ pub(super) async fn line(
             Kind::Member => member = Some(decode::<MemberRow>(rows, &value)?),
             Kind::ReadCursor => {
                 let row = decode::<ReadCursorRow>(rows, &value)?;
-                cursors.push((row.read_seq, row.epoch.into()));
+                cursors.push((row.read_seq, row.epoch));
             }
             Kind::ReadReceipt => {
                 let row = decode::<ReadReceiptRow>(rows, &value)?;
-                cursors.push((row.seq, row.epoch.into()));
+                cursors.push((row.seq, row.epoch));
             }
             Kind::LastMention => match decode::<LastMentionRow>(rows, &value)? {
                 row if row.user.is_everyone() => last_mention_all_seq = row.seq,

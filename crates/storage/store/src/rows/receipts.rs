@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conversation::projection::{
-    ClusteringKey, CursorEpoch, DeliveredRow, MessageRow, Partition, ReadCursorRow, ReadReceiptRow,
+    ClusteringKey, DeliveredRow, MessageRow, Partition, ReadCursorRow, ReadReceiptRow,
 };
 use conversation::sequencer::LoadedConversation;
 use futures_util::future::try_join;
@@ -13,9 +13,6 @@ use wire::{ConversationId, Durability, Epoch, UserId};
 
 use super::{CONCURRENT_READS_MAX, Kind, ROWS_MAX, Rows, decode, load, read_one};
 use crate::contract::StoreError;
-
-/// A stored cursor, which may come from the lost side of a fork.
-type Cursor = (CursorEpoch, Receipt);
 
 /// Reads the read cursors. A user's own messages count as read, and are tracked in separate rows.
 pub(super) async fn reads(
@@ -27,7 +24,7 @@ pub(super) async fn reads(
         let found = rows.rows_of(id, &[Kind::ReadCursor, Kind::ReadReceipt]).await?;
         let receipt = |(kind, value): (Kind, bytes::Bytes)| match kind {
             Kind::ReadCursor => decode::<ReadCursorRow>(rows, &value).map(from_send),
-            _ => decode::<ReadReceiptRow>(rows, &value).map(from_receipt),
+            _ => decode::<ReadReceiptRow>(rows, &value).map(Receipt::from),
         };
         let cursors = found.into_iter().map(receipt).collect::<Result<Vec<_>, _>>()?;
         return surviving(rows, id, cursors).await;
@@ -38,20 +35,22 @@ pub(super) async fn reads(
         read_one::<ReadReceiptRow>(rows, partition, key),
     )
     .await?;
-    let cursors = cursor.map(from_send).into_iter().chain(receipt.map(from_receipt)).collect();
+    let cursors = cursor.map(from_send).into_iter().chain(receipt.map(Receipt::from)).collect();
     surviving(rows, id, cursors).await
 }
 
-fn from_send(row: ReadCursorRow) -> Cursor {
+fn from_send(row: ReadCursorRow) -> Receipt {
     let ReadCursorRow { conversation, user, read_seq: seq, epoch } = row;
-    (
+    Receipt {
+        conversation,
+        user,
+        read: true,
+        device: None,
+        seq,
+        private: false,
+        away: false,
         epoch,
-        Receipt { conversation, user, read: true, device: None, seq, private: false, away: false },
-    )
-}
-
-fn from_receipt(row: ReadReceiptRow) -> Cursor {
-    (row.epoch, row.into())
+    }
 }
 
 pub(super) async fn delivered(
@@ -71,7 +70,7 @@ pub(super) async fn delivered(
     let mut cursors = Vec::with_capacity(found.len());
     for value in &found {
         let row = decode::<DeliveredRow>(rows, value)?;
-        cursors.push((row.epoch, Receipt::from(row)));
+        cursors.push(Receipt::from(row));
     }
     surviving(rows, id, cursors).await
 }
@@ -80,13 +79,13 @@ pub(super) async fn delivered(
 async fn surviving(
     rows: &impl Rows,
     id: ConversationId,
-    mut cursors: Vec<Cursor>,
+    mut cursors: Vec<Receipt>,
 ) -> Result<Vec<Receipt>, StoreError> {
     if id.shard.durability == Durability::Region && !cursors.is_empty() {
-        let loaded = load(rows, id, &[Kind::LastMessage, Kind::Home]).await?;
+        let loaded = load(rows, id, &[Kind::LastMessage]).await?;
         let mut highest: BTreeMap<Epoch, u64> = BTreeMap::new();
-        for (epoch, receipt) in &cursors {
-            let seq = highest.entry(Epoch::from(*epoch)).or_default();
+        for receipt in &cursors {
+            let seq = highest.entry(receipt.epoch).or_default();
             *seq = receipt.seq.max(*seq);
         }
         let checks: Vec<_> = highest
@@ -96,16 +95,16 @@ async fn surviving(
         let limits: Vec<u64> =
             stream::iter(checks).buffered(CONCURRENT_READS_MAX).try_collect().await?;
         let limits: BTreeMap<_, _> = highest.into_keys().zip(limits).collect();
-        for (epoch, receipt) in &mut cursors {
-            receipt.seq = receipt.seq.min(limits[&Epoch::from(*epoch)]);
+        for receipt in &mut cursors {
+            receipt.seq = receipt.seq.min(limits[&receipt.epoch]);
         }
     }
-    Ok(cursors.into_iter().map(|(_, receipt)| receipt).collect())
+    Ok(cursors)
 }
 
 /// Returns the seq of a cursor, or the last seq before the fork if the cursor points to a message
 /// that was lost with its region. Reads nothing unless a message has been sent in a later epoch
-/// than the cursor's. `loaded` must include the last message and the home.
+/// than the cursor's. `loaded` must include the last message.
 pub(super) async fn surviving_seq(
     rows: &impl Rows,
     id: ConversationId,
@@ -116,8 +115,6 @@ pub(super) async fn surviving_seq(
     if id.shard.durability != Durability::Region {
         return Ok(seq);
     }
-    // For a cursor from before a move this is too high, which leaves the cursor unchanged.
-    let epoch = loaded.location(id).visible_epoch(epoch);
     if loaded.last_message.is_none_or(|last| last.at.epoch <= epoch) {
         return Ok(seq);
     }

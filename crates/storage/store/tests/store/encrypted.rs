@@ -81,21 +81,19 @@ async fn receipts_with_equal_stamps_merge_as_without_encryption() {
     for seq in 1..=20 {
         let (conversation, stamp) = (GROUP, stamp_of_receipt(seq));
         let read = |user, visibility, epoch| {
-            let (user, epoch) = (UserId::new(user).unwrap(), Epoch(epoch).into());
+            let (user, epoch) = (UserId::new(user).unwrap(), Epoch(epoch));
             StampedRow::new(&ReadReceiptRow { conversation, user, seq, visibility, epoch }, stamp)
         };
-        let delivered = |epoch| {
-            let (user, epoch) = (UserId::new("ann").unwrap(), Epoch(epoch).into());
+        let delivered = |is_attended| {
+            let (user, epoch) = (UserId::new("ann").unwrap(), Epoch(1));
             StampedRow::new(
-                &DeliveredRow { conversation, user, device: None, seq, epoch, is_attended: true },
+                &DeliveredRow { conversation, user, device: None, seq, epoch, is_attended },
                 stamp,
             )
         };
-        for mut rows in [
-            [read("ann", Private, 2), read("ann", Shared, 1)],
-            [read("bob", Shared, 255), read("bob", Shared, 256)],
-            [delivered(255), delivered(256)],
-        ] {
+        for mut rows in
+            [[read("ann", Private, 2), read("ann", Shared, 1)], [delivered(false), delivered(true)]]
+        {
             let winner = rows.iter().max_by_key(|row| &row.value).unwrap().clone();
             rows.rotate_left(seq as usize % 2);
             for row in rows {

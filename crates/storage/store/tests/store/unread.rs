@@ -174,6 +174,7 @@ impl History {
                     seq,
                     private: false,
                     away: false,
+                    epoch: Epoch(1),
                 };
                 self.commit(Vec::new(), vec![receipt]).await;
             }
