@@ -245,6 +245,7 @@ async fn read(
             shard_starts.get(&authority)
         }
     };
+    let floor = rows.first_seq();
     if let Some(conversation) = from_rows(store, id, rows, authority_starts).await? {
         return Ok(conversation);
     }
@@ -262,6 +263,7 @@ async fn read(
                     head = conversation.head_ver(),
                     "replayed a conversation because some of its rows are invalid"
                 );
+                conversation.keep_floor(floor);
                 return Ok(conversation);
             }
         }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use conversation::log::LogFrame;
 use conversation::moving::stamp;
-use conversation::projection::{Kind, StampedRow, project};
+use conversation::projection::{FloorRow, Kind, StampedRow, project};
 use wire::change::Event;
 use wire::command::{Amendment, Answer, Draft, MeshCommand, Query, UserCommand};
-use wire::{ClientMsgId, ConversationId, Durability, ErrorCode, RegionId, Slot};
+use wire::{ClientMsgId, ConversationId, Durability, ErrorCode, Position, RegionId, Slot};
 
 use super::amendments::{amend, react};
-use super::edge::{Edge, actor, newest};
+use super::edge::{Edge, ack, actor, newest};
 use super::harness::{DEADLINE, Harness, node};
 use super::replica::{head, read_replica, replica_history, setup_group};
 
@@ -141,6 +141,7 @@ async fn a_floor_rises_only_behind_the_watermark_and_is_salvaged_after_a_fork() 
     let store = harness.store(AWAY);
     store.project(id.shard, last_rows(&harness, id).await).await.unwrap();
     lose_home(&mut harness).await;
+    assert_eq!(page(&edge.query(&ann, id, newest(9)).await.unwrap()), (4, vec![]));
     assert!(edge.send(&ann, id, "m-1", "1").await.duplicate);
     assert_eq!(edge.send(&ann, id, "new", "x").await.seq, 4);
 
@@ -155,4 +156,20 @@ async fn a_floor_rises_only_behind_the_watermark_and_is_salvaged_after_a_fork() 
     assert_eq!(page(&edge.query(&ann, id, newest(9)).await.unwrap()), (4, vec![4, 5]));
     let last = store.changes(id, 0, 99).await.unwrap().pop().unwrap();
     assert!(matches!(&last.event, Event::Expired(it) if it.detached == ["a file"]), "{last:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_floor_that_was_stored_ahead_of_its_commit_survives_a_failover() {
+    let (mut harness, edge, ann, id) = setup_group("local", Durability::Region).await;
+    let worker = harness.edge(&node("r2/worker/1"));
+    submit(&worker, ("local", id), &expire(&harness, id, 2).await).await.unwrap();
+    settle().await;
+    harness.store(AWAY).project(id.shard, vec![FloorRow::ahead_of_commit(id, 3)]).await.unwrap();
+    harness.simulated().cut(HOME, AWAY);
+    lose_home(&mut harness).await;
+    assert_eq!(page(&edge.query(&ann, id, newest(9)).await.unwrap()), (3, vec![3]));
+    let (detached, last_stamp) = (Vec::new(), Position::default());
+    let dry_run = MeshCommand::Expire { first_seq: 0, detached, after_ver: 0, last_stamp };
+    let committed = ack(worker.request(&actor("local", "sweep"), id, dry_run).await);
+    assert_eq!(committed.seq, 2, "the sweep has to repeat the expiry");
 }

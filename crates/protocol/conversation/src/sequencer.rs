@@ -81,6 +81,8 @@ pub struct Conversation {
     members: BTreeMap<UserId, Member>,
     /// The messages before this seq have expired.
     first_seq: u64,
+    /// The floor according to the log. It is below `first_seq` if an expiry is yet to be repeated.
+    logged_first_seq: u64,
     head_seq: u64,
     head_ver: u64,
     last_epoch: Epoch,
@@ -196,6 +198,7 @@ impl Conversation {
             is_closed: false,
             members: BTreeMap::new(),
             first_seq: 1,
+            logged_first_seq: 1,
             head_seq: 0,
             head_ver: 0,
             last_epoch: Epoch(0),
@@ -238,6 +241,7 @@ impl Conversation {
             is_closed: rows.closed.is_some(),
             members: members.collect(),
             first_seq: rows.floor.map_or(1, |row| row.first_seq),
+            logged_first_seq: rows.floor.map_or(1, |row| row.first_seq),
             head_seq,
             head_ver: head.head_ver,
             last_epoch: head.epoch,

@@ -2,8 +2,8 @@ use serde::{Deserialize, Serialize};
 use wire::change::Expired;
 use wire::{ConversationId, Position};
 
-use super::RowBuilder;
-use super::row::{ClusteringKey, Kind, Partition, WholeRow};
+use super::row::{ClusteringKey, Kind, Partition, StampedRow, WholeRow};
+use super::{RowBuilder, stamp_of_receipt};
 
 /// The retention floor of a conversation. There is no row until a message has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +13,21 @@ pub struct FloorRow {
     pub first_seq: u64,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
+}
+
+impl FloorRow {
+    /// Returns the row that every region must have before a single-region shard commits this floor,
+    /// so that no failover can lower it. It has no valid position, like a row whose frame was lost.
+    #[must_use]
+    pub fn ahead_of_commit(conversation: ConversationId, first_seq: u64) -> StampedRow {
+        let row = Self { conversation, first_seq, at: Position::default() };
+        StampedRow::new(&row, row.stamp())
+    }
+
+    /// The higher floor wins, and of two equal ones the one that was committed.
+    fn stamp(&self) -> Position {
+        stamp_of_receipt(2 * self.first_seq + u64::from(self.at != Position::default()))
+    }
 }
 
 impl WholeRow for FloorRow {
@@ -34,7 +49,8 @@ impl RowBuilder {
         expired: &Expired,
         at: Position,
     ) {
-        self.put(&FloorRow { conversation, first_seq: expired.first_seq, at }, at);
+        let row = FloorRow { conversation, first_seq: expired.first_seq, at };
+        self.put(&row, row.stamp());
         if let Some(pins) = &expired.pins {
             self.pins(conversation, pins, at);
         }

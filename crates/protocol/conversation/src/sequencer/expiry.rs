@@ -4,7 +4,7 @@
 //! expiry has the same meaning on both sides of a fork.
 
 use wire::change::{Event, Expired};
-use wire::command::{Actor, Refusal};
+use wire::command::{Ack, Actor, Refusal};
 use wire::{ErrorCode, Position, Slot};
 
 use super::{Conversation, Decision, Outcome};
@@ -16,6 +16,11 @@ impl Conversation {
     #[must_use]
     pub fn first_seq(&self) -> u64 {
         self.first_seq
+    }
+
+    /// Hides the messages below a stored floor whose expiry was lost or never committed.
+    pub fn keep_floor(&mut self, first_seq: u64) {
+        self.first_seq = self.first_seq.max(first_seq.min(self.head_seq + 1));
     }
 
     /// Returns the slot that the replication watermark must have reached before the message with
@@ -34,10 +39,15 @@ impl Conversation {
         last_stamp: Position,
     ) -> Result<Decision, Refusal> {
         self.facts_for(&actor.tenant)?;
-        if requested.first_seq <= self.first_seq {
+        let is_valid = !self.location.is_abandoned(last_stamp, context.starts);
+        if requested.first_seq == 0 && (is_valid || last_stamp == Position::default()) {
+            let Self { logged_first_seq: seq, last_epoch: epoch, head_ver: ver, .. } = *self;
+            let ack = Ack { seq, epoch, ts_ms: self.last_ts_ms, duplicate: true, ver };
+            return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
+        }
+        if (1..=self.logged_first_seq).contains(&requested.first_seq) {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
-        let is_valid = !self.location.is_abandoned(last_stamp, context.starts);
         let expired = self.expiry(requested).filter(|_| is_valid).ok_or_else(|| {
             Refusal::new(ErrorCode::Conflict, "the last expiring message does not exist")
         })?;
@@ -50,7 +60,7 @@ impl Conversation {
         let first_seq = requested.first_seq;
         let pins: Vec<u64> = self.pins.iter().copied().filter(|seq| *seq >= first_seq).collect();
         let pins = (pins.len() < self.pins.len()).then_some(pins);
-        (self.first_seq < first_seq && first_seq <= self.head_seq + 1)
+        (self.logged_first_seq < first_seq && first_seq <= self.head_seq + 1)
             .then_some(Event::Expired(Expired { pins, ..requested }))
     }
 
@@ -63,6 +73,7 @@ impl Conversation {
 
     pub(super) fn apply_expired(&mut self, expired: &Expired) {
         self.first_seq = self.first_seq.max(expired.first_seq);
+        self.logged_first_seq = self.logged_first_seq.max(expired.first_seq);
         self.pins.retain(|seq| *seq >= expired.first_seq);
         self.targets.on_expired(expired.first_seq);
     }

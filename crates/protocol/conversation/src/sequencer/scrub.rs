@@ -57,7 +57,7 @@ impl Conversation {
             stage: Stage::Changes(after_ver),
             epoch,
             start_ver: head_ver,
-            first_seq: self.first_seq(),
+            first_seq: self.logged_first_seq,
             required_ver: head_ver,
             deferred_ver: None,
             expired_seq: None,

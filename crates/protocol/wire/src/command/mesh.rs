@@ -86,7 +86,8 @@ pub enum MeshCommand {
     },
     /// Expires the oldest messages.
     Expire {
-        /// The first message to keep.
+        /// The first message to keep. With 0, the command is a dry run that checks `last_stamp`,
+        /// unless that is the default, and is acknowledged with the `seq` of the committed floor.
         first_seq: u64,
         /// Media ids of the attachments of the expiring messages.
         detached: Vec<SmolStr>,

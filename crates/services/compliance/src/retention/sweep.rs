@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::moving::stamp;
-use futures_util::future::try_join3;
+use conversation::projection::FloorRow;
+use futures_util::future::{try_join_all, try_join3};
 use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::change::Recorded;
-use wire::command::{Actor, Answer, MeshCommand, Query, Refusal};
-use wire::{ConversationId, Durability, Epoch, ErrorCode, ShardId, TenantId, UserId};
+use wire::command::{Actor, Answer, MeshCommand, Refusal};
+use wire::{ConversationId, Durability, Epoch, ErrorCode, Position, ShardId, TenantId, UserId};
 
 use super::{Policy, Schedule};
 use crate::jobs::{self, Outcome};
@@ -149,16 +150,14 @@ impl Sweep<'_> {
         }
     }
 
-    /// Returns the owner's floor. It is below the stored one if an expiry was lost with a region
-    /// after its row had been replicated. That expiry is then repeated, to release its files.
+    /// Returns the floor in the log. It is below the stored one if an expiry was interrupted or
+    /// lost with a region. That expiry is then repeated, to release its files.
     async fn committed_floor(&self, id: ConversationId, stored: u64) -> Result<u64, Refusal> {
         if stored == 1 || id.shard.durability == Durability::MultiRegion {
             return Ok(stored);
         }
-        let query = Query::heads();
-        let answer = self.ask_owner(id, self.shared.context.query(id, None, query)).await?;
-        let Answer::History { first_seq, .. } = answer else { return Ok(stored) };
-        Ok(first_seq.max(1))
+        let answer = self.submit(id, dry_run(Position::default())).await?;
+        Ok(if let Answer::Ack(ack) = answer { ack.seq } else { stored })
     }
 
     /// Reads the expiring messages that start at `from`. Timestamps never decrease, so they end at
@@ -217,26 +216,52 @@ impl Sweep<'_> {
         }
         let entry = entries.first().filter(|entry| entry.seq() == Some(batch.end_seq - 1));
         let entry = entry.ok_or_else(|| postponed("a change has not been replicated yet"))?;
+        let last_stamp = stamp(last, entry.at);
+        if id.shard.durability == Durability::Region {
+            self.submit(id, dry_run(last_stamp)).await?;
+            self.with_timeout(id, Box::pin(self.replicate_floor(id, batch.end_seq))).await?;
+        }
         let command = MeshCommand::Expire {
             first_seq: batch.end_seq,
             detached: batch.files.iter().map(Into::into).collect(),
             after_ver: batch.first_ver.map_or(0, |ver| ver - 1),
-            last_stamp: stamp(last, entry.at),
+            last_stamp,
         };
-        let actor = Actor { tenant: tenant.clone(), user: UserId::erased(), device: None };
-        self.ask_owner(id, shared.context.command(id, actor, command)).await.map(drop)
+        self.submit(id, command).await.map(drop)
     }
 
-    async fn ask_owner(
+    /// Stores a floor in every region, so that a failover cannot bring its messages back.
+    async fn replicate_floor(&self, id: ConversationId, first_seq: u64) -> Result<(), Refusal> {
+        let context = &self.shared.context;
+        let zone = context.world.zone(id.shard.zone).ok_or_else(|| postponed("unknown zone"))?;
+        let stores: Vec<_> = zone.regions.iter().map(|it| context.store.at(*it)).collect();
+        // The regions would disagree for as long as one of them is unreachable.
+        let reads: Vec<_> = stores.iter().map(|store| store.first_seq(id)).collect();
+        try_join_all(reads).await.map_err(unreadable)?;
+        let rows = vec![FloorRow::ahead_of_commit(id, first_seq)];
+        let writes: Vec<_> = stores.iter().map(|it| it.project(id.shard, rows.clone())).collect();
+        try_join_all(writes).await.map(drop).map_err(unreadable)
+    }
+
+    async fn submit(&self, id: ConversationId, command: MeshCommand) -> Result<Answer, Refusal> {
+        let actor = Actor { tenant: self.tenant.clone(), user: UserId::erased(), device: None };
+        self.with_timeout(id, self.shared.context.command(id, actor, command)).await
+    }
+
+    async fn with_timeout<T>(
         &self,
         id: ConversationId,
-        request: impl Future<Output = Result<Answer, Refusal>>,
-    ) -> Result<Answer, Refusal> {
+        request: impl Future<Output = Result<T, Refusal>>,
+    ) -> Result<T, Refusal> {
         tokio::time::timeout(OWNER_TIMEOUT, request).await.unwrap_or_else(|_| {
             self.unavailable.lock().insert(id.shard);
             Err(postponed("a shard's owner or one of its replicas is not responding"))
         })
     }
+}
+
+fn dry_run(last_stamp: Position) -> MeshCommand {
+    MeshCommand::Expire { first_seq: 0, detached: Vec::new(), after_ver: 0, last_stamp }
 }
 
 fn is_due(policy: &Policy, sent: &Recorded, now_ms: u64) -> bool {
