@@ -408,13 +408,14 @@ impl Page {
     }
 
     /// Returns whether `messages` are the messages of this page without gaps, allowing for
-    /// truncation at the far end.
-    pub(crate) fn is_contiguous(self, messages: &[Recorded]) -> bool {
+    /// truncation at the far end if the response `has_more`.
+    pub(crate) fn is_contiguous(self, messages: &[Recorded], has_more: bool) -> bool {
+        let count = if has_more { messages.len() } else { usize::MAX };
         let seqs = messages.iter().filter_map(|change| Some(change.event.message()?.seq));
         if self.bounds.forwards {
-            seqs.eq((self.from..=self.to).take(messages.len()))
+            seqs.eq((self.from..=self.to).take(count))
         } else {
-            seqs.rev().eq((self.from..=self.to).rev().take(messages.len()))
+            seqs.rev().eq((self.from..=self.to).rev().take(count))
         }
     }
 }

@@ -13,6 +13,7 @@ mod latest;
 mod streams;
 mod withdrawals;
 
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
@@ -132,6 +133,15 @@ impl Replica {
         query: Query,
         as_of: AsOf,
     ) -> Outcome {
+        // After a failover or failback, the reader's session may not follow the new owner yet.
+        let is_outdated = conversation.shard.durability == Durability::Region
+            && self
+                .heads
+                .get(&conversation)
+                .is_some_and(|head| head.term > as_of.epoch && head.ver != as_of.ver);
+        if is_outdated {
+            return finish(None);
+        }
         self.serve_from(&self.pages, reader, conversation, query, as_of).await
     }
 
@@ -156,8 +166,10 @@ impl Replica {
             Ok(Some((read, expected))) => {
                 let answer = pages.read(read).await?;
                 let is_overtaken = self.pages.is_overtaken(conversation, &answer).await;
-                (matches!(is_overtaken, Ok(false)) && expected.accepts(&answer, as_of))
-                    .then_some(answer)
+                let is_lost = self.shows_lost_message(conversation, &answer, as_of).await;
+                (matches!((is_overtaken, is_lost), (Ok(false), Ok(false)))
+                    && expected.accepts(&answer, as_of))
+                .then_some(answer)
             }
             Ok(None) => None,
             Err(error) => {
@@ -166,6 +178,29 @@ impl Replica {
             }
         };
         finish(answer)
+    }
+
+    /// Returns whether a page has a message from the lost side of a fork, because the row of the
+    /// message that reuses its seq has not arrived yet.
+    async fn shows_lost_message(
+        &self,
+        id: ConversationId,
+        answer: &Answer,
+        as_of: AsOf,
+    ) -> Result<bool, StoreError> {
+        let Answer::History { messages, .. } = answer else { return Ok(false) };
+        if id.shard.durability == Durability::MultiRegion {
+            return Ok(false);
+        }
+        // A term loses only its last changes, so one message of each earlier term is checked.
+        let last_vers: BTreeMap<_, _> = messages.iter().map(|it| (it.epoch, it.ver)).collect();
+        for (&epoch, &ver) in last_vers.range(..as_of.epoch) {
+            let entries = self.pages.store.change_entries(id, ver - 1, 1).await?;
+            if ver > as_of.ver || entries.first().is_none_or(|entry| entry.at.epoch != epoch) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the read to perform, or `None` if a change that affects it is missing.
@@ -362,8 +397,8 @@ impl ExpectedContent {
     fn accepts(self, answer: &Answer, as_of: AsOf) -> bool {
         match (self, answer) {
             _ if skips_completeness_check() => true,
-            (Self::Messages(page), Answer::History { messages, .. }) => {
-                page.is_contiguous(messages)
+            (Self::Messages(page), Answer::History { messages, has_more, .. }) => {
+                page.is_contiguous(messages, *has_more)
             }
             (Self::Changes { after_ver }, Answer::Changes { changes, .. }) => {
                 let has_views = changes.iter().any(|it| needs_view(&it.change.event));

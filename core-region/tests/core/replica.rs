@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
+use conversation::log::LogFrame;
+use conversation::projection::{Kind, project_all};
 use store::simulated::ReplicaFaults;
 use wire::change::Event;
 use wire::command::{Actor, Amendment, Answer, Query, Refusal, UserCommand};
 use wire::stream::{AsOf, FromOwner, Purpose, ToReplica};
-use wire::{ClientMsgId, ConversationId, Durability, NodeId, RegionId};
+use wire::{ClientMsgId, ConversationId, Durability, NodeId, RegionId, Slot};
 
 use super::edge::{Edge, actor, newest, seq_and_id};
 use super::harness::{DEADLINE, Harness, THREE, node};
+use super::retention::lose_home;
 
 const HOME: RegionId = RegionId(1);
 const AWAY: RegionId = RegionId(2);
@@ -166,4 +169,47 @@ async fn a_conversation_of_a_lost_region_can_be_read_in_the_others() {
     let other_term = AsOf { epoch: earlier.epoch.next(), ..earlier };
     let answer = read_replica(&edge, &node("r2/core/1"), &ann, id, (newest(9), other_term)).await;
     assert!(answer.is_err(), "the replica does not have the changes of another term: {answer:?}");
+}
+
+/// Copies the rows of one region's log to the third region, either those of messages or the others.
+async fn copy_rows(harness: &Harness, from: RegionId, id: ConversationId, messages: bool) {
+    let log = harness.store(from).local().read_log(id.shard, Slot(0), 99).await.unwrap();
+    let frames: Vec<_> = log.iter().map(|row| LogFrame::from_row(row).unwrap()).collect();
+    let mut rows = project_all(&frames);
+    rows.retain(|row| (row.id.kind == Kind::Message) == messages);
+    harness.store(FAR).local().project(id.shard, rows).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_omits_no_acknowledged_message_after_the_shard_has_changed_regions() {
+    let (mut harness, edge, ann, id) = setup_group("local", Durability::Region).await;
+    let earlier = head(&edge, &ann, id).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    harness.simulated().cut(HOME, AWAY);
+    edge.send(&ann, id, "lost", "x").await;
+    copy_rows(&harness, HOME, id, true).await;
+    lose_home(&mut harness).await;
+    head(&edge, &ann, id).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    harness.simulated().cut(AWAY, FAR);
+    edge.send(&ann, id, "m-4", "x").await;
+    let reused = head(&edge, &ann, id).await;
+    copy_rows(&harness, AWAY, id, false).await;
+    let (core, query) = (
+        node("r3/core/1"),
+        Query::History { before: None, after: Some(0), limit: 9, notes: false },
+    );
+    let is_served =
+        async |as_of| read_replica(&edge, &core, &ann, id, (query.clone(), as_of)).await.is_ok();
+    assert!(!is_served(earlier).await, "the session has not followed the new owner");
+    assert!(!is_served(reused).await, "the last row holds the lost message");
+    copy_rows(&harness, AWAY, id, true).await;
+    assert!(is_served(reused).await);
+
+    edge.send(&ann, id, "m-5", "x").await;
+    let last = head(&edge, &ann, id).await;
+    copy_rows(&harness, AWAY, id, false).await;
+    assert!(!is_served(last).await, "the last row is missing");
+    copy_rows(&harness, AWAY, id, true).await;
+    assert!(is_served(last).await);
 }
