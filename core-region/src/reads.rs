@@ -88,8 +88,9 @@ pub(crate) enum Read {
 }
 
 /// The part of a page that its reader may see. See [`conversation::visibility`].
-#[derive(Clone, Copy)]
 pub(crate) struct Visible {
+    /// `None` if a node reads on its own behalf.
+    pub(crate) reader: Option<UserId>,
     pub(crate) first_seq: u64,
     pub(crate) is_forward: bool,
 }
@@ -97,6 +98,9 @@ pub(crate) struct Visible {
 impl Visible {
     pub(crate) fn filter(self, mut answer: Answer) -> Answer {
         conversation::visibility::filter_answer(&mut answer, self.is_forward, self.first_seq);
+        if let Some(reader) = &self.reader {
+            conversation::visibility::withheld::filter_answer(&mut answer, reader);
+        }
         answer
     }
 }

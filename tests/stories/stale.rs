@@ -116,8 +116,7 @@ async fn a_replaced_owner_gives_no_final_answer_from_its_stale_state() {
 async fn strand_changes() -> Option<(Mesh, String, Value)> {
     let mesh = Mesh::up_with(&["--no-services"]);
     let members = ["bob", "cid", "dan"];
-    let request =
-        json!({"name": "g", "home_region": "ap-south", "durability": "region", "members": members});
+    let request = json!({"name": "g", "home_region": "ap-south", "durability": "region", "members": members, "history_visibility": "joined"});
     let ann = Caller::new(&mesh, "ap-south", "ann", "");
     let created = ann.ok(("POST", "/v1/groups".into(), request)).await;
     let ann = Caller { group: text(&created["conversation_id"]), ..ann };
@@ -184,6 +183,20 @@ async fn assert_no_message_is_skipped(ann: &Caller, ticket: &Value) {
     }
 }
 
+/// Checks a member who joined between the failover and the salvage.
+async fn assert_recovered_messages_are_withheld(eve: &Caller, mut socket: Socket) {
+    for seq in [3, 4] {
+        let frame = socket.next_where("a message", |it| it["type"] == "message.new").await;
+        assert!(frame["payload"]["seq"] == seq && frame["payload"]["deleted"] == true, "{frame}");
+    }
+    let pages =
+        ["messages", "threads/3/messages", "changes?after_ver=0"].map(|it| eve.at("GET", it));
+    for request in pages.into_iter().chain([("GET", "/v1/inbox".into(), Value::Null)]) {
+        let page = eve.ok(request).await.to_string();
+        assert!(!page.contains(r#":"root""#) && !page.contains(r#":"reply""#), "{page}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
     let (mesh, group, ticket) =
@@ -201,12 +214,14 @@ async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
     let ann = Caller::new(&mesh, "eu-west", "ann", &group);
     assert_eq!(ann.ok(ann.send("meanwhile", None)).await["seq"], 2, "the root is stranded");
     ann.ok(ann.edit(1, "30")).await;
-    // None of these changes anything on this side of the fork.
+    // Except for adding eve, these change nothing on this side of the fork.
     ann.ok(ann.at("DELETE", "messages/1/reactions/%F0%9F%91%8D")).await;
     ann.ok(ann.at("DELETE", "pins/1")).await;
-    ann.ok(ann.members(json!({"add": ["cid"], "roles": {"bob": "member"}}))).await;
+    ann.ok(ann.members(json!({"add": ["cid", "eve"], "roles": {"bob": "member"}}))).await;
     ann.ok(ann.group("PATCH", json!({"name": "g"}))).await;
     assert_no_message_is_skipped(&ann, &ticket).await;
+    let eve = Caller::new(&mesh, "eu-west", "eve", &group);
+    let (socket, _) = connect(&eve.user).await;
 
     mesh.run_ok(&["region", "restore", "ap-south"]);
     let messages = eventually("the salvage", || async {
@@ -233,9 +248,13 @@ async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
             "reply": [3, 3],
             "pins": 0,
             "name": "g",
-            "roles": [["ann", "owner"], ["bob", "member"], ["cid", "member"]],
+            "roles": [["ann", "owner"], ["bob", "member"], ["cid", "member"], ["eve", "member"]],
         })
     );
+
+    assert_recovered_messages_are_withheld(&eve, socket).await;
+    let cid = Caller::new(&mesh, "us-east", "cid", &group);
+    assert_eq!(cid.ok(cid.at("GET", "messages")).await["messages"][2]["body"], "root");
 
     // The home region still has its rows about the first message with seq 2.
     eventually("the failback", || async {

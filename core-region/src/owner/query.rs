@@ -46,7 +46,11 @@ impl Queries {
         let first_seq =
             actor.as_ref().map_or(1, |actor| entry.conversation.first_visible_seq(&actor.user));
         visibility::narrow_query(&mut query, first_seq);
-        let visible = Visible { first_seq, is_forward: visibility::is_forward(&query) };
+        let visible = Visible {
+            reader: holder.user.clone(),
+            first_seq,
+            is_forward: visibility::is_forward(&query),
+        };
         let read = match plan(decider, entry, actor, query, first_seq) {
             Plan::Reply(outcome) => return to.reply(outcome),
             Plan::Confirm(outcome) => return decider.reply(entry, to, outcome),

@@ -119,9 +119,7 @@ impl Replica {
         };
         let pages = Pages { heads: Some(self.heads.clone()), ..self.pages.clone() };
         visibility::narrow_query(&mut query, first_seq);
-        let visible = Visible { first_seq, is_forward: visibility::is_forward(&query) };
-        let outcome = self.serve_from(&pages, reader, conversation, query, as_of).await;
-        outcome.map(|answer| visible.filter(answer))
+        self.serve_from(&pages, reader, conversation, query, as_of, first_seq).await
     }
 
     /// Serves a query for a member who may see the whole history, or returns an error if some of
@@ -142,7 +140,7 @@ impl Replica {
         if is_outdated {
             return finish(None);
         }
-        self.serve_from(&self.pages, reader, conversation, query, as_of).await
+        self.serve_from(&self.pages, reader, conversation, query, as_of, 1).await
     }
 
     async fn serve_from(
@@ -152,8 +150,11 @@ impl Replica {
         conversation: ConversationId,
         query: Query,
         as_of: AsOf,
+        first_seq: u64,
     ) -> Outcome {
         let Holder { tenant, user } = holder(Some(&reader));
+        let visible =
+            Visible { reader: user.clone(), first_seq, is_forward: visibility::is_forward(&query) };
         let inbox_pages;
         let (permits, pages) = if matches!(query, Query::Recent { .. }) {
             inbox_pages = Pages { read_permits: self.inbox_read_permits.clone(), ..pages.clone() };
@@ -177,7 +178,7 @@ impl Replica {
                 None
             }
         };
-        finish(answer)
+        finish(answer.map(|answer| visible.filter(answer)))
     }
 
     /// Returns whether a page has a message from the lost side of a fork, because the row of the

@@ -583,6 +583,7 @@ async fn projected_rows_of_lost_changes_are_ignored() {
             draft,
             recovered: false,
             reply_no: None,
+            withheld_from: None,
             revision: None,
             unknown: Default::default(),
         })

@@ -162,6 +162,7 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, actor: &Actor, groups: &[
             draft,
             recovered: false,
             reply_no: None,
+            withheld_from: None,
             revision: None,
             unknown: Default::default(),
         };

@@ -223,12 +223,17 @@ impl EncodedEvent {
         ) {
             let first_seq = session.history_access.first_seq(&change.conversation, change.ver);
             if let Some(replacement) = visibility::replacement(change, first_seq) {
-                let hidden =
-                    || self.event("conversation.updated", UpdatedPayload::new(&replacement));
-                return Some(self.encode_without_view(&replacement).unwrap_or_else(hidden));
+                return Some(self.encode_replacement(&replacement, &session.actor.user));
             }
         }
         self.frame_for(&session.actor.user)
+    }
+
+    fn encode_replacement(&self, change: &Change, user: &UserId) -> Encoded {
+        let withheld = visibility::withheld::replacement(change, user);
+        let change = withheld.as_ref().unwrap_or(change);
+        let hidden = || self.event("conversation.updated", UpdatedPayload::new(change));
+        self.encode_without_view(change).unwrap_or_else(hidden)
     }
 
     /// Returns the frame for a user, or `None` if the change is invisible to them.
@@ -237,6 +242,9 @@ impl EncodedEvent {
         if event.is_hidden() {
             let payload = UpdatedPayload::new(&self.delivery.change);
             return Some(self.event("conversation.updated", payload));
+        }
+        if let Some(replacement) = visibility::withheld::replacement(&self.delivery.change, user) {
+            return Some(self.encode_replacement(&replacement, user));
         }
         let viewpoint = match event.audience(conversation.kind) {
             Audience::Nobody | Audience::Sessions => return None,

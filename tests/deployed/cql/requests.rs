@@ -43,6 +43,7 @@ pub(super) fn frame(conversation: ConversationId, vers: std::ops::RangeInclusive
             draft: Draft::text(client_msg_id(seq), "x".repeat(256).as_str()),
             recovered: false,
             reply_no: None,
+            withheld_from: None,
             revision: None,
             unknown: Default::default(),
         }),

@@ -312,6 +312,7 @@ mod tests {
             draft: Draft::text(ClientMsgId::new("m").unwrap(), "x".repeat(body)),
             recovered: false,
             reply_no: None,
+            withheld_from: None,
             revision: None,
             unknown: Default::default(),
         };

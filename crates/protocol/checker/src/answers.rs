@@ -132,6 +132,7 @@ mod tests {
             draft: Draft::text(ClientMsgId::new("m").unwrap(), "hi"),
             recovered: false,
             reply_no: None,
+            withheld_from: None,
             revision: None,
             unknown: Default::default(),
         });

@@ -247,6 +247,7 @@ mod tests {
             draft: Draft::text(client_msg_id, "hello"),
             recovered: false,
             reply_no: None,
+            withheld_from: None,
             revision,
             unknown: UnknownFields::default(),
         }

@@ -4,6 +4,8 @@
 //! The setting is applied when reading, so changing it affects existing members too. Every function
 //! takes `first_seq`, the first message that the reader may see.
 
+pub mod withheld;
+
 use wire::change::{Change, Event, Expired, Pinned, Revised, TableEvent, UserEvent};
 use wire::command::{Answer, Query};
 
@@ -130,6 +132,7 @@ mod tests {
             draft: Draft::text(ClientMsgId::new("c").unwrap(), "hello"),
             recovered: false,
             reply_no: None,
+            withheld_from: None,
             revision: None,
             unknown: UnknownFields::default(),
         }

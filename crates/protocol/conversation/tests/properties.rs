@@ -319,6 +319,7 @@ fn message(epoch: u64, slot: u64, ts_ms: u64, seq: u64, body: &str) -> LogFrame 
         draft: Draft::text(ClientMsgId::new("m").unwrap(), body),
         recovered: false,
         reply_no: None,
+        withheld_from: None,
         revision: None,
         unknown: Default::default(),
     });

@@ -31,6 +31,10 @@ pub struct Message {
     /// The latest edit, or the deletion.
     #[serde(default)]
     pub revision: Option<Revision>,
+    /// For a recovered message, a Bloom filter of the members who must not see it because they
+    /// joined after it was first sent.
+    #[serde(default)]
+    pub withheld_from: Option<Box<[u8]>>,
     /// Fields from a newer node, preserved when the message is recovered.
     #[serde(default)]
     pub unknown: UnknownFields,

@@ -156,6 +156,7 @@ fn message(seq: u64) -> Event {
         draft: Draft::text(ClientMsgId::new(format!("m-{seq}")).unwrap(), "hello"),
         recovered: false,
         reply_no: None,
+        withheld_from: None,
         revision: None,
         unknown: Default::default(),
     })

@@ -47,11 +47,15 @@ pub fn replaces_preview(event: &Event) -> bool {
 }
 
 impl PreviewRow {
-    /// Returns the row that a change writes. An expiry leaves a preview that matches no message.
+    /// Returns the row that a change writes. An expiry, or a message that some members must not
+    /// see, leaves a preview that matches no message.
     pub(super) fn after(change: &Change) -> Self {
-        let message = if let Event::Revised(revised) = &change.event {
+        let message = if let Event::Revised(revised) = &change.event
+            && revised.message.withheld_from.is_none()
+        {
             preview_of(&revised.message, revised.sent_ts_ms)
-        } else if let Some(message) = change.event.message() {
+        } else if let Some(message) = change.event.message().filter(|it| it.withheld_from.is_none())
+        {
             preview_of(message, change.ts_ms)
         } else {
             LastMessage { seq: 0, sender: UserId::erased(), preview: String::new(), ts_ms: 0 }

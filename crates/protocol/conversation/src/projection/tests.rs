@@ -42,6 +42,7 @@ fn message(seq: u64, body: Body) -> Event {
         draft,
         recovered: false,
         reply_no: None,
+        withheld_from: None,
         revision: None,
         unknown: Default::default(),
     })

@@ -16,7 +16,7 @@ pub(crate) fn request_id(ver: u64) -> ClientMsgId {
 }
 
 /// Returns the `client_msg_id` of an erased user's message.
-fn send_id(seq: u64) -> ClientMsgId {
+pub(crate) fn send_id(seq: u64) -> ClientMsgId {
     ClientMsgId::new(format!("erased-{seq}")).expect("the id is short and alphanumeric")
 }
 
@@ -114,8 +114,17 @@ impl<'a> Anonymizer<'a> {
             // An expired message still has its content, because it cannot be deleted.
             *message = without_content(message.clone());
         }
-        let Message { seq, device, draft, revision, unknown, sender: _, recovered: _, reply_no: _ } =
-            message;
+        let Message {
+            seq,
+            device,
+            draft,
+            revision,
+            unknown,
+            sender: _,
+            recovered: _,
+            reply_no: _,
+            withheld_from: _,
+        } = message;
         if is_own {
             (*device, draft.client_msg_id) = (None, send_id(*seq));
             (*unknown, draft.unknown) = (UnknownFields::default(), UnknownFields::default());

@@ -22,6 +22,7 @@ use crate::moving::DecisionContext;
 use crate::projection::{LoadedMessage, RequiredMessage};
 use crate::redact::without_content;
 use crate::roles;
+use crate::visibility::withheld;
 
 /// Runs the checks that do not depend on the conversation's state.
 ///
@@ -201,6 +202,7 @@ impl Conversation {
         }
         let target = self.targets.get(seq).ok_or_else(message_not_loaded)?;
         let sent = target.meta.as_ref().filter(|sent| !sent.message.is_deleted());
+        let sent = sent.filter(|sent| !withheld::applies(&sent.message, user));
         Ok((target, sent.ok_or_else(no_message)?))
     }
 

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use smol_str::SmolStr;
-use wire::change::{Change, Event, Role, StreamPosition};
+use wire::change::{Change, Event, HistoryVisibility, Role, StreamPosition};
 use wire::message::Message;
 use wire::{ClientMsgId, Epoch, Position, UserId};
 
@@ -52,7 +52,7 @@ impl StrandedMessages {
 }
 
 /// What has happened since the fork to the subjects of one batch of a conversation's stranded
-/// changes. Its size is bounded by that of the batch.
+/// changes. Its size is bounded by that of the batch and the number of users who have joined.
 #[derive(Clone, Debug)]
 pub struct Conflicts {
     /// The log position of the batch, which identifies it.
@@ -65,6 +65,8 @@ pub struct Conflicts {
     replied_to: HashMap<u64, SendId>,
     /// The current seq of each message that the batch refers to, once it is known.
     seqs: HashMap<SendId, Option<u64>>,
+    /// The original position of each user's latest addition.
+    joined: HashMap<UserId, StreamPosition>,
 }
 
 impl Conflicts {
@@ -72,7 +74,7 @@ impl Conflicts {
     #[must_use]
     pub fn new(batch: Position) -> Self {
         let (latest, replied_to, seqs) = (HashMap::new(), HashMap::new(), HashMap::new());
-        Self { batch, epoch: Epoch(u64::MAX), latest, replied_to, seqs }
+        Self { batch, epoch: Epoch(u64::MAX), latest, replied_to, seqs, joined: HashMap::new() }
     }
 
     /// Adds the next stranded change to the batch. `messages` collects the conversation's stranded
@@ -113,6 +115,12 @@ impl Conflicts {
         {
             *seq = (*seq).max(Some(message.seq));
         }
+        if let Event::MembersChanged(changed) = &change.event {
+            for (user, _) in &changed.added {
+                let joined = self.joined.entry(user.clone()).or_default();
+                *joined = origin(change).max(*joined);
+            }
+        }
         let successor = successor(&change.event).cloned().map(Subject::Member);
         let mut subjects = subjects(&change.event);
         subjects.retain(|subject| Some(subject) != successor.as_ref());
@@ -129,7 +137,8 @@ impl Conflicts {
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {
-        (self.latest.len() + self.replied_to.len() + self.seqs.len()) * ENTRY_BYTES
+        (self.latest.len() + self.replied_to.len() + self.seqs.len() + self.joined.len())
+            * ENTRY_BYTES
     }
 }
 
@@ -138,7 +147,9 @@ impl Conversation {
     /// batch can be recovered.
     #[must_use]
     pub fn needs_conflicts(&self, batch: &Conflicts) -> bool {
-        let is_empty = batch.latest.is_empty() && batch.seqs.is_empty();
+        let is_empty = batch.latest.is_empty()
+            && batch.seqs.is_empty()
+            && self.history_visibility() == HistoryVisibility::All;
         !is_empty && self.conflicts.as_ref().is_none_or(|loaded| loaded.batch != batch.batch)
     }
 
@@ -152,6 +163,16 @@ impl Conversation {
     pub(super) fn is_superseded(&self, stranded: &Change, subject: &Subject) -> bool {
         let latest = self.conflicts.as_ref().and_then(|conflicts| conflicts.latest.get(subject));
         latest.is_some_and(|latest| *latest >= origin(stranded))
+    }
+
+    /// Returns the members who may not see a stranded message, because they joined after it.
+    pub(super) fn later_members(&self, stranded: &Change) -> Vec<&UserId> {
+        if self.history_visibility() == HistoryVisibility::All {
+            return Vec::new();
+        }
+        let joined = self.conflicts.iter().flat_map(|conflicts| &conflicts.joined);
+        let later = joined.filter(|(_, at)| **at > origin(stranded)).map(|(user, _)| user);
+        later.filter(|user| self.members.contains_key(*user)).collect()
     }
 
     /// Returns whether any subject of `stranded` is superseded.

@@ -280,6 +280,7 @@ impl Conversation {
                 draft,
                 recovered: false,
                 reply_no,
+                withheld_from: None,
                 revision: None,
                 unknown: UnknownFields::default(),
             }),

@@ -16,6 +16,7 @@ use super::{Conversation, RequiredMessage};
 use crate::dedupe::DedupeEntry;
 use crate::moving::DecisionContext;
 use crate::roles::{self, MembershipRequest};
+use crate::visibility::withheld;
 
 impl Conversation {
     /// Returns whether [`Conversation::recover`] needs this change's dedupe entry from the store.
@@ -102,7 +103,10 @@ impl Conversation {
         let recovered_from = Some(origin(stranded));
         Some(match &stranded.event {
             Event::Message(message) => {
-                Event::Message(self.recover_message(message, dedupe_entry, first_seq)?)
+                let message = self.recover_message(message, dedupe_entry, first_seq)?;
+                let withheld_from =
+                    withheld::add(message.withheld_from.as_deref(), &self.later_members(stranded));
+                Event::Message(Message { withheld_from, ..message })
             }
             Event::Created(created) => {
                 self.facts.is_none().then(|| Event::Created(created.clone()))?

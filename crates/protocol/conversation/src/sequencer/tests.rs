@@ -268,6 +268,7 @@ fn stored_message(seq: u64) -> Recorded {
         draft: draft("said", "something"),
         recovered: false,
         reply_no: None,
+        withheld_from: None,
         revision: None,
         unknown: Default::default(),
     };

@@ -120,8 +120,17 @@ impl MessagePayload {
     #[must_use]
     pub fn new(change: &Change, message: &Message) -> Self {
         let Change { conversation, ver, epoch, ts_ms, .. } = change;
-        let Message { seq, sender, device, draft, recovered, revision, reply_no: _, unknown: _ } =
-            message;
+        let Message {
+            seq,
+            sender,
+            device,
+            draft,
+            recovered,
+            revision,
+            reply_no: _,
+            withheld_from: _,
+            unknown: _,
+        } = message;
         let device = device.as_ref().filter(|_| !sender.is_hook());
         let device_id = device.map(ToString::to_string).unwrap_or_default();
         let deletion = revision.as_ref().filter(|revision| revision.deleted);

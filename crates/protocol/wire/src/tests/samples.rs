@@ -57,6 +57,7 @@ pub(super) fn message() -> Message {
         draft: draft(),
         recovered: false,
         reply_no: None,
+        withheld_from: None,
         revision: None,
         unknown: Default::default(),
     }

@@ -54,6 +54,7 @@ pub(super) fn message(seq: u64, sender: &str, body: &str) -> Event {
         draft: Draft::text(ClientMsgId::new(format!("m{seq}")).expect("valid id"), body),
         recovered: false,
         reply_no: None,
+        withheld_from: None,
         revision: None,
         unknown: Default::default(),
     })

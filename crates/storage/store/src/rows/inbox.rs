@@ -9,6 +9,7 @@ use conversation::projection::{
     Partition, PreviewRow, ReadCursorRow, ReadReceiptRow, SummaryRow, preview_of,
 };
 use conversation::sequencer::LoadedConversation;
+use conversation::visibility::withheld;
 use futures_util::future::try_join;
 use wire::change::{HistoryVisibility, Recorded, Setting};
 use wire::command::{InboxPreview, LastMessage};
@@ -143,12 +144,16 @@ pub(super) async fn inbox_preview(
         return Ok(InboxPreview::default());
     }
     let (last, Counts { mentions, uncounted }) =
-        try_join(last(rows, line), unread::count(rows, user, blocked, line)).await?;
+        try_join(last(rows, user, line), unread::count(rows, user, blocked, line)).await?;
     let counterpart = line.counterpart.clone();
     Ok(InboxPreview { last, mentions, counterpart, uncounted, avatar: line.avatar.clone() })
 }
 
-async fn last(rows: &impl Rows, line: &InboxLine) -> Result<Option<LastMessage>, StoreError> {
+async fn last(
+    rows: &impl Rows,
+    user: &UserId,
+    line: &InboxLine,
+) -> Result<Option<LastMessage>, StoreError> {
     if line.head_seq() < line.first_seq {
         return Ok(None);
     }
@@ -156,6 +161,7 @@ async fn last(rows: &impl Rows, line: &InboxLine) -> Result<Option<LastMessage>,
         return Ok(line.last.clone());
     }
     let change = message(rows, line.conversation, line.head_seq()).await?;
+    let change = change.filter(|change| withheld::replacement(change, user).is_none());
     Ok(change.and_then(|change| Some(preview_of(change.event.message()?, change.ts_ms))))
 }
 

@@ -114,6 +114,7 @@ async fn requests_with(kind: ConversationKind, missing: &[Kind], mentions: Vec<U
         draft: Draft { mentions, ..Draft::text(ClientMsgId::new("m").unwrap(), "hello") },
         recovered: false,
         reply_no: None,
+        withheld_from: None,
         revision: None,
         unknown: Default::default(),
     };
