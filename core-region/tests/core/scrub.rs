@@ -6,12 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use consumer::rebuild::Rebuild;
 use conversation::log::LogFrame;
-use conversation::projection::{Kind, StampedRow, project};
+use conversation::projection::{HandshakeRow, Kind, StampedRow, project};
 use conversation::rebuild::Gap;
 use conversation::scrub::RowQuery;
 use conversation::sequencer::Conversation;
-use wire::change::Event;
-use wire::command::{Amendment, Answer, Draft, Edit, MeshCommand, Query, ScrubTarget, UserCommand};
+use wire::change::{Event, Handshake, MlsGroup};
+use wire::command::{
+    Amendment, Answer, Draft, Edit, MeshCommand, MlsCommand, Query, ScrubTarget, UserCommand,
+    VerifiedCommit,
+};
 use wire::signal::Signal;
 use wire::stream::ToOwner;
 use wire::{ConversationId, Durability, ErrorCode, RegionId, ShardId, Slot};
@@ -304,4 +307,60 @@ async fn a_rebuild_has_every_ver_but_nothing_that_was_expired_or_scrubbed() {
         assert_eq!(found().await, [false, false, false, false, true]);
     }
     assert_eq!(harness.store(HOME).messages(id, 1, 9).await.unwrap().len(), 2);
+}
+
+/// Builds the first commit of a group, whose GroupInfo names the user.
+fn first_commit(name: &str) -> UserCommand {
+    let device = wire::DeviceId::new("phone").unwrap();
+    let verified = Some(Box::new(VerifiedCommit {
+        added: vec![(user(name), device.clone())],
+        base: MlsGroup::default(),
+        group_id: "g".into(),
+        device,
+        is_external: false,
+        removed: Vec::new(),
+        welcome: None,
+        group_info: Handshake { message: name.to_owned().into(), tree: None },
+    }));
+    let (client_msg_id, commit) = ("commit".parse().unwrap(), "commit".into());
+    UserCommand::Mls(MlsCommand::Commit { client_msg_id, commit, verified })
+}
+
+#[tokio::test(start_paused = true)]
+async fn stranded_handshakes_are_removed_by_salvage_or_else_by_an_erasure() {
+    let (mut harness, edge, ann, plain) = setup_group("local", Durability::Region).await;
+    let [id, reused] = [0; 2].map(|_| edge.group_in(plain.shard).encrypted());
+    let mut job = Job::new(&mut harness, "local", id);
+    for id in [id, reused] {
+        edge.create(&ann, id, &["bob"]).await;
+    }
+    settle().await;
+    harness.simulated().cut(HOME, AWAY);
+    let mut lost = Vec::new();
+    for id in [id, reused] {
+        edge.request(&actor("local", "bob"), id, first_commit("bob")).await.unwrap();
+        let rows = written(&harness, HOME, id).await;
+        lost.extend(rows.into_iter().filter(|row| row.id.kind == Kind::Handshake));
+    }
+    settle().await;
+    lose_home(&mut harness).await;
+    edge.request(&ann, reused, first_commit("ann")).await.unwrap();
+    harness.simulated().heal(HOME, AWAY);
+    harness.add(&node("r1/core/1"));
+    harness.simulated().repair(HOME);
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    let stored = async |region, row: &StampedRow| {
+        let query = RowQuery::One(row.id.clone());
+        let found = harness.store(region).local().raw_rows(&query).await.unwrap();
+        found.first().map(|it| it.read::<HandshakeRow>().unwrap().handshake.message)
+    };
+    assert_eq!(stored(HOME, &lost[0]).await, None);
+    assert_eq!(stored(HOME, &lost[1]).await, Some(Bytes::from("ann")));
+
+    // Salvage cannot find a row whose frame is gone.
+    let orphan = HandshakeRow { ver: 40, ..lost[0].read::<HandshakeRow>().unwrap() };
+    let orphan = StampedRow::new(&orphan, orphan.at);
+    harness.store(AWAY).project(id.shard, vec![orphan.clone()]).await.unwrap();
+    assert!(job.run(300).await);
+    assert_eq!(stored(AWAY, &orphan).await, None);
 }
