@@ -12,8 +12,8 @@ const GONE: &str = "zqvanishing";
 const FORMER_NAME: &str = "zqformername";
 const KEPT: &str = "zqlasting";
 
-async fn create(user: &User, name: &str) -> String {
-    let group = json!({"name": name, "members": ["bob", "cat"]});
+async fn create(user: &User, name: &str, durability: &str) -> String {
+    let group = json!({"name": name, "members": ["bob", "cat"], "durability": durability});
     let group = user.request_ok("POST", "/v1/groups", group).await;
     assert_eq!(group["first_seq"], 1);
     group["conversation_id"].as_str().unwrap().to_owned()
@@ -86,11 +86,22 @@ async fn assert_expired(bob: &User, id: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_messages_and_a_former_name_are_hidden_and_then_purged() {
+    Box::pin(expire_and_purge("multi-region")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn expired_messages_of_a_single_region_group_are_hidden_and_then_purged() {
+    Box::pin(expire_and_purge("region")).await;
+}
+
+async fn expire_and_purge(durability: &str) {
     let keys = "[[tenant]]\nretention_grace_s = 1\nsweep_s = 1\n";
     let mesh = Mesh::in_world(&small_world().replace("[[tenant]]\n", keys));
     let ann = User::with_roles(&mesh, "demo", "ann", &["tenant_admin", "compliance"]);
     let bob = User::new(&mesh, "us-east", "demo", "bob");
-    let (id, exempt) = (&*create(&ann, "idle").await, &*create(&ann, FORMER_NAME).await);
+    let (id, exempt) =
+        (&*create(&ann, "idle", durability).await, &*create(&ann, FORMER_NAME, durability).await);
     send(&ann, exempt, json!({"body": KEPT})).await;
     let path = format!("/v1/groups/{exempt}");
     ann.request_ok("POST", &format!("{path}/members"), json!({"remove": ["cat"]})).await;
