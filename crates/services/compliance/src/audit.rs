@@ -15,10 +15,10 @@ use service::{Call, Reply, Table, bad_request};
 use sha2::{Digest as _, Sha256};
 use wire::change::Event;
 use wire::command::{Answer, Delivery, Query, Refusal};
-use wire::{ConversationId, Durability, ErrorCode, TenantId, UserId};
+use wire::{ErrorCode, TenantId, UserId};
 
 use crate::jobs::Job;
-use crate::{Shared, barrier, signing};
+use crate::{Shared, signing};
 
 /// The hash that precedes the first entry.
 pub(crate) const INITIAL_HASH: &str =
@@ -130,7 +130,7 @@ impl<'a> Chain<'a> {
         let newest = Journal::new(&self.shared.context, self.tenant, JOURNAL).head().await?;
         let mut cursor: Cursor = self.state.get(CURSOR_KEY).await?.unwrap_or_default();
         loop {
-            let changes = self.replicated_changes(&cursor).await?;
+            let changes = self.changes(&cursor).await?;
             if changes.is_empty() {
                 if cursor.segment >= newest {
                     return Ok(());
@@ -152,20 +152,11 @@ impl<'a> Chain<'a> {
         }
     }
 
-    /// Returns the next changes of the journal, once no failover can discard them.
-    async fn replicated_changes(&self, cursor: &Cursor) -> Result<Vec<Delivery>, Refusal> {
+    /// Returns the next changes of the journal. No failover can discard those of a table.
+    async fn changes(&self, cursor: &Cursor) -> Result<Vec<Delivery>, Refusal> {
         let table = format!("{JOURNAL}/{}", cursor.segment);
         let id = self.shared.context.world.table_id(self.tenant, &table).ok_or_else(unavailable)?;
-        let changes = self.changes(id, cursor.ver).await?;
-        if changes.is_empty() || id.shard.durability == Durability::MultiRegion {
-            return Ok(changes);
-        }
-        barrier::replicated(&self.shared.context, id.shard).await?;
-        let is_unchanged = self.changes(id, cursor.ver).await?.starts_with(&changes);
-        is_unchanged.then_some(changes).ok_or_else(unavailable)
-    }
-
-    async fn changes(&self, id: ConversationId, after_ver: u64) -> Result<Vec<Delivery>, Refusal> {
+        let after_ver = cursor.ver;
         let query = Query::Changes { after_ver, limit: BATCH };
         match self.shared.context.query(id, None, query).await {
             Ok(Answer::Changes { changes, head_ver })
@@ -222,7 +213,7 @@ impl<'a> Chain<'a> {
                 }
             }
             if cursor.n == n {
-                // The link was lost with a region. The next run derives it again.
+                // The link was lost with damaged storage. The next run derives it again.
                 self.state.put(CURSOR_KEY, &cursor).await?;
                 return Err(unavailable());
             }

@@ -63,35 +63,24 @@ pub(crate) fn require_regions(context: &ServiceContext, zone: ZoneId) -> Result<
     if away.is_empty() { Ok(()) } else { Err(Blocked::by(away, "a region is unreachable")) }
 }
 
-/// Like [`replicated`] for every shard of the zone, and also waits until the notes of these changes
-/// have reached the user streams.
+/// Waits until everything that the zone's shards have acknowledged is projected in every region that
+/// could take them over, and its notes have reached the user streams. Fails during an open fork.
 pub(crate) async fn settled(context: &ServiceContext, zone: ZoneId) -> Result<(), Blocked> {
     require_regions(context, zone)?;
     let mut shards = context.world.all_shards();
     shards.retain(|shard| shard.zone == zone);
-    let waits = stream::iter(shards).map(|shard| wait(context, shard, Some("notes")));
+    let waits = stream::iter(shards).map(|shard| wait(context, shard));
     waits.buffer_unordered(CONCURRENT_SHARDS_MAX).try_collect().await
 }
 
-/// Waits until everything that the shard has acknowledged is projected in every region that could
-/// take it over. Fails while the shard has an open fork.
-pub(crate) async fn replicated(context: &ServiceContext, shard: ShardId) -> Result<(), Blocked> {
-    wait(context, shard, None).await
-}
-
-async fn wait(
-    context: &ServiceContext,
-    shard: ShardId,
-    consumer: Option<&'static str>,
-) -> Result<(), Blocked> {
+async fn wait(context: &ServiceContext, shard: ShardId) -> Result<(), Blocked> {
     let lease = lease_with_opening(&*context.store, shard).await?;
     if let Some(fork) = lease.forks.first() {
         return Err(Blocked::by([fork.from], "stranded changes are not salvaged yet"));
     }
     let Some(acting) = lease.acting.map(|acting| acting.region) else { return Ok(()) };
     let end = log_end(&context.store.at(acting), shard, &lease.starts).await?;
-    let mut marks = vec![(acting, Mark::Checkpoint)];
-    marks.extend(consumer.map(|name| (acting, Mark::Consumer(name.into()))));
+    let mut marks = vec![(acting, Mark::Checkpoint), (acting, Mark::Consumer("notes".into()))];
     if let (Durability::Region, Some(zone)) = (shard.durability, context.world.zone(shard.zone)) {
         let followers = zone.regions.iter().filter(|region| **region != acting);
         marks.extend(followers.map(|region| (*region, Mark::Follower(*region))));
