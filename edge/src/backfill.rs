@@ -19,7 +19,6 @@ mod runner;
 pub(crate) mod search;
 mod shared_pages;
 pub(crate) mod sync;
-pub(crate) mod withdrawals;
 
 use std::sync::Arc;
 

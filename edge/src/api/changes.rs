@@ -12,7 +12,6 @@ use wire::limits;
 
 use super::messages::PAGE_BYTES;
 use super::page;
-use crate::backfill::withdrawals;
 use crate::extract::{self, PathParam, UserQuery};
 use crate::problem::Refused;
 use crate::problem::internal;
@@ -41,13 +40,12 @@ pub(crate) async fn changes(
     let reader = user.actor.user.clone();
     // If the client has seen more than the replica has, the home serves the read.
     let as_of = at_least_ver.max(after_ver);
-    let Answer::Changes { mut changes, head_ver } =
+    let Answer::Changes { changes, head_ver } =
         shared.dispatcher.read(id, user.actor, query, as_of).await?
     else {
         return Err(internal().into());
     };
     page::check_ver(head_ver, at_least_ver)?;
-    withdrawals::hide_needless(&mut changes, after_ver);
     // Some changes are invisible to clients, but the page's `ver` still covers them.
     let ver = changes.last().map_or(head_ver, |delivery| delivery.change.ver);
     let to_json = |delivery: Delivery| {

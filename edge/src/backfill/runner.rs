@@ -24,7 +24,6 @@ use super::abandoned::Origin;
 use super::job::{Job, PAGE_SIZE, Step};
 use super::page;
 use super::sync::Sync;
-use super::withdrawals;
 use crate::admission::page_memory::Reservation;
 use crate::client::backfill_queue::BackfillRequest;
 use crate::client::{Session, TOO_SLOW};
@@ -317,12 +316,7 @@ impl Runner {
             {
                 return self.begin_reset(conversation);
             }
-            (Step::Changes, Ok(Answer::Changes { mut changes, .. })) => {
-                if !job.progress.is_behind_client() {
-                    withdrawals::hide_needless(&mut changes, job.position().ver);
-                }
-                (changes, None)
-            }
+            (Step::Changes, Ok(Answer::Changes { changes, .. })) => (changes, None),
             _ => return self.on_refusal(conversation, &internal()),
         };
         let (deliveries, next): (Vec<Delivery>, Option<u64>) = deliveries;

@@ -7,22 +7,28 @@ use std::collections::BTreeMap;
 
 use conversation::moving::stamp;
 use conversation::projection::{
-    ChangeContent, ChangeEntry, ClusteringKey, Kind, Partition, ReactionRow, RowId,
+    ChangeContent, ChangeEntry, ClusteringKey, Kind, Partition, ReactionRow, RequiredMessage, RowId,
 };
 use conversation::scrub::RowQuery;
 use store::{Store, StoreError};
 use wire::UserId;
 use wire::change::Event;
 
-/// Returns whether the counts reflect every reaction among `entries` that names an erased user.
+/// Returns whether the counts reflect every reaction among `entries` that names an erased user
+/// or was forgotten.
 pub(super) async fn are_counted(
     store: &dyn Store,
     entries: &[ChangeEntry],
 ) -> Result<bool, StoreError> {
     let mut expected = BTreeMap::new();
+    let mut forgotten = Vec::new();
     for entry in entries {
-        if let ChangeContent::Change(change) = &entry.content
-            && let Event::Reacted(reacted) = &change.event
+        let ChangeContent::Change(change) = &entry.content else { continue };
+        if let Event::Scrubbed(scrubbed) = &change.event
+            && let Some(recounted) = &scrubbed.recounted
+        {
+            forgotten.push((change.conversation, recounted, stamp(change, entry.at)));
+        } else if let Event::Reacted(reacted) = &change.event
             && (reacted.by.is_erased() || reacted.reactor().is_some_and(UserId::is_erased))
         {
             let partition = Partition::bucket(change.conversation, reacted.seq);
@@ -31,8 +37,14 @@ pub(super) async fn are_counted(
             expected.insert(id, (reacted.count, stamp(change, entry.at)));
         }
     }
-    if expected.len() > super::REVISED_MAX {
+    if expected.len() + forgotten.len() > super::REVISED_MAX {
         return Ok(false);
+    }
+    for (id, recounted, at) in forgotten {
+        let loaded = store.message(id, &RequiredMessage { seq: recounted.seq, user: None }).await?;
+        if loaded.stamps.iter().any(|it| *it < at && !recounted.unchanged.contains(it)) {
+            return Ok(false);
+        }
     }
     for (id, (count, at)) in expected {
         let rows = store.raw_rows(&RowQuery::One(id)).await?;

@@ -16,6 +16,7 @@ mod changes;
 mod mls;
 mod plan;
 mod queries;
+mod reactions;
 mod rows;
 
 use std::collections::BTreeMap;
@@ -226,7 +227,10 @@ impl Scrub {
     /// Returns the messages that must be read with the erased user's reactions.
     #[must_use]
     pub fn reacted(&self, page: &Page) -> Vec<RequiredMessage> {
-        let seqs = page.entries.iter().filter_map(|entry| self.reacted_seq(entry));
+        let seqs = page
+            .entries
+            .iter()
+            .filter_map(|entry| self.reacted_seq(entry).or_else(|| self.recounted_seq(entry)));
         let seqs: std::collections::BTreeSet<u64> = seqs.collect();
         seqs.into_iter().map(|seq| RequiredMessage { seq, user: self.user().cloned() }).collect()
     }

@@ -26,7 +26,7 @@ use crate::codec::{
 use crate::ids::{ClientMsgId, ConversationId, ConversationKind, Epoch, UserId};
 
 pub use crate::message::Message;
-pub use deletion::{Closed, Expired, RowPartition, RowWrite, Scrubbed};
+pub use deletion::{Closed, Expired, Recounted, RowPartition, RowWrite, Scrubbed};
 pub use invite::{Invite, InvitesChanged};
 pub use lifecycle::Created;
 pub use membership::{MembersChanged, Role};

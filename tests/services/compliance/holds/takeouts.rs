@@ -134,11 +134,8 @@ async fn a_counterparts_name_and_reactions_are_shown_until_their_erasure() {
     let entries = download(&admin, &later).await.entries;
     assert!(entries["index.html"].contains("<h2>Conversation with erased:</h2>"));
 
-    // Only the withdrawals that correct one of the reader's counts remain.
-    for (after_ver, expected) in [
-        (json!(0), json!([["ann", "👍", 2], ["erased:", "👍", 1]])),
-        (ver, json!([["erased:", "👍", 1], ["erased:", "🔥", 0]])),
-    ] {
+    // Ann's change no longer counts Bob, and clients that do count him must reload.
+    for (after_ver, expected) in [(json!(0), json!([["ann", "👍", 1]])), (ver, json!([]))] {
         let path = format!("/v1/conversations/{direct}/changes?after_ver={after_ver}");
         let page = ann.get(&path).await;
         let changes = page["changes"].as_array().unwrap().iter();
@@ -146,5 +143,6 @@ async fn a_counterparts_name_and_reactions_are_shown_until_their_erasure() {
         let shown: Value =
             reactions.map(|it| json!([it["sender"], it["emoji"], it["count"]])).collect();
         assert_eq!(shown, expected);
+        assert!(page.to_string().contains("rewritten"), "{page}");
     }
 }

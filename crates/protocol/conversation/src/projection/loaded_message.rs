@@ -22,6 +22,8 @@ pub struct LoadedMessage {
     pub generations: Vec<(SmolStr, u32)>,
     /// The reactions of the requested user.
     pub user_reactions: Vec<SmolStr>,
+    /// The reactions of the requested user that have been withdrawn individually.
+    pub user_withdrawn: Vec<SmolStr>,
     /// The number of replies in the message's thread.
     pub replies: u32,
     /// The stamps of the rows from which the reactions and replies were read.
@@ -42,6 +44,10 @@ impl LoadedMessage {
             {
                 list.retain(|(known, _)| known != emoji);
                 list.extend((value > 0).then(|| (emoji.clone(), value)));
+            }
+            if user.is_some() && reacted.reactor() == user {
+                self.user_withdrawn.retain(|known| known != emoji);
+                self.user_withdrawn.extend((!active).then(|| emoji.clone()));
             }
             if reacted.reactor().is_none_or(|reactor| Some(reactor) == user) {
                 self.user_reactions.retain(|known| known != emoji);

@@ -1,8 +1,8 @@
 //! Scrubbing rules for events. A change is never removed, because `ver` has no gaps.
 
 use wire::change::{
-    Change, Created, Event, Listed, Message, ProfileChanged, Reacted, Scrubbed, Setting, Stored,
-    TableEvent, UserEvent,
+    Change, Created, Event, Listed, Message, ProfileChanged, Scrubbed, Setting, Stored, TableEvent,
+    UserEvent,
 };
 use wire::command::ScrubTarget;
 use wire::person::fold_case;
@@ -11,9 +11,10 @@ use wire::{ClientMsgId, Position, UserId};
 use super::anonymize::Anonymizer;
 use super::{Plan, Stage, directory_letters, erased_count, superseded_after};
 use crate::dedupe::{DedupeEntry, FORGOTTEN};
+use crate::moving::stamp;
 use crate::projection::{
-    ChangeContent, ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, Kind, Partition,
-    ReactorIndexRow, ReactorRow, RowId, change_content,
+    ChangeContent, ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, Kind, Partition, RowId,
+    change_content,
 };
 
 /// Returns the event that replaces a forgotten one.
@@ -43,7 +44,7 @@ impl Plan<'_> {
         self.forget_handshakes(change);
         let event = match &self.scrub.target {
             ScrubTarget::Contributions(_) => return,
-            ScrubTarget::User(user) => self.without_user(change, user),
+            ScrubTarget::User(user) => self.without_user(change, user, entry.at),
             ScrubTarget::Superseded { .. } => self.without_superseded(change, entry.at),
             ScrubTarget::Everything => without_anything(&change.event),
         };
@@ -68,6 +69,7 @@ impl Plan<'_> {
         match &self.scrub.target {
             ScrubTarget::User(user) => {
                 matches!(event, Event::MembersChanged(it) if it.removed.contains(user))
+                    || matches!(event, Event::Reacted(it) if !it.active && it.reactor() == Some(user))
                     || matches!(event, Event::Mls(it) if super::mls::removes_device(it, user))
             }
             ScrubTarget::Superseded { .. } => {
@@ -86,7 +88,7 @@ impl Plan<'_> {
             && stored.lineage.own <= self.cursor.start_ver
     }
 
-    fn without_user(&mut self, change: &Change, user: &UserId) -> Event {
+    fn without_user(&mut self, change: &Change, user: &UserId, at: Position) -> Event {
         let mut event = change.event.clone();
         Anonymizer::new(user).event(&mut event, change.ver);
         if event != change.event {
@@ -95,11 +97,10 @@ impl Plan<'_> {
         if let Event::Reacted(reacted) = &change.event
             && reacted.reactor() == Some(user)
         {
-            self.remove_reactor(reacted);
-            // A withdrawal stays, because it corrects the counts that included the reaction.
-            if reacted.active {
-                return blank();
-            }
+            return self.forget_reaction(reacted, stamp(change, at));
+        }
+        if let Event::Reacted(reacted) = &mut event {
+            self.correct_count(reacted);
         }
         event
     }
@@ -126,9 +127,7 @@ impl Plan<'_> {
                 clear_sent_fingerprint(&mut revised.message);
             }
             Event::Reacted(reacted) if reacted.seq < first_seq || self.is_deleted(reacted.seq) => {
-                let partition = Partition::bucket(self.scrub.id, reacted.seq);
-                let key = ClusteringKey::Reaction(reacted.seq, reacted.emoji.clone());
-                self.remove(RowId { partition, kind: Kind::Reaction, key });
+                self.remove_count(reacted);
                 self.remove_reactor(reacted);
                 return blank();
             }
@@ -232,15 +231,6 @@ impl Plan<'_> {
             let key = ClusteringKey::Send(id.clone());
             self.remove(RowId { partition, kind: Kind::Dedupe, key });
         }
-    }
-
-    fn remove_reactor(&mut self, reacted: &Reacted) {
-        let Some(user) = reacted.reactor().cloned() else { return };
-        let Reacted { seq, emoji, active, generation, .. } = reacted.clone();
-        let (conversation, at) = (self.scrub.id, Position::default());
-        let row = ReactorRow { conversation, seq, emoji, user, active, generation, at };
-        self.remove(RowId::of(&row));
-        self.remove(RowId::of(&ReactorIndexRow(row)));
     }
 }
 

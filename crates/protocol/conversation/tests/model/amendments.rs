@@ -168,6 +168,7 @@ impl Amendments {
                 change: state.read::<MessageRow>().next(),
                 reactions: state.read::<ReactionRow>().map(|row| (row.emoji, row.count)).collect(),
                 user_reactions: own.filter(|_| is_known).map(|row| row.emoji).collect(),
+                user_withdrawn: Vec::new(),
                 replies: 0,
                 stamps: Vec::new(),
                 generations: generations.clone(),

@@ -6,7 +6,7 @@ use smol_str::SmolStr;
 
 use super::{Change, Event, HIDDEN_KIND, Recorded};
 use crate::codec::Unknown;
-use crate::ids::{TenantId, UserId};
+use crate::ids::{Position, TenantId, UserId};
 
 /// See [`Event::Scrubbed`]. Only the log contains `user`, `messages` and `rows`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,19 @@ pub struct Scrubbed {
     /// If this event replaces a table write or profile, the `ver` after which the earlier ones
     /// lie. A scrub that did not cover them, or was interrupted, is repeated from there.
     pub superseded_after: Option<u64>,
+    /// Set if this event replaces the withdrawal of an erased user's reaction.
+    pub recounted: Option<Recounted>,
+}
+
+/// Lets a replica verify that it has the count that a forgotten withdrawal wrote, without naming
+/// the emoji.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct Recounted {
+    /// The `seq` of the message.
+    pub seq: u64,
+    /// The stamps of the message's counters that are older than the withdrawal and still current.
+    pub unchanged: Vec<Position>,
 }
 
 /// The replacement or removal of one projection row.
@@ -77,7 +90,7 @@ pub struct Expired {
     pub after_ver: u64,
 }
 
-crate::record!(Scrubbed, RowWrite, Closed, Expired);
+crate::record!(Scrubbed, Recounted, RowWrite, Closed, Expired);
 
 /// Distinguishes [`Event::expired_message`] from the other placeholders.
 const EXPIRED_TAG: u8 = 1;
@@ -112,7 +125,8 @@ impl Change {
         if let Event::Mls(changed) = &self.event {
             return Some(Self { event: Event::Mls(Box::new(changed.split().0)), ..*self });
         }
-        let Event::Scrubbed(Scrubbed { anonymized, letters, superseded_after, .. }) = &self.event
+        let Event::Scrubbed(Scrubbed { anonymized, letters, superseded_after, recounted, .. }) =
+            &self.event
         else {
             return None;
         };
@@ -120,6 +134,7 @@ impl Change {
             anonymized: anonymized.clone(),
             letters: letters.clone(),
             superseded_after: *superseded_after,
+            recounted: recounted.clone(),
             ..Scrubbed::default()
         });
         Some(Self { event, ..*self })

@@ -3,11 +3,11 @@
 use super::golden::check;
 use super::growth::assert_numbered_compat;
 use super::samples;
-use crate::UserId;
-use crate::change::{Closed, Event, Message, RowPartition, RowWrite, Scrubbed};
+use crate::change::{Closed, Event, Message, Recounted, RowPartition, RowWrite, Scrubbed};
 use crate::client::event::MessagePayload;
 use crate::codec::to_frame;
 use crate::command::{Answer, Command, MeshCommand, ScrubTarget};
+use crate::{Position, UserId};
 
 #[test]
 fn scrub_encoding_is_stable_and_extensible() {
@@ -20,6 +20,7 @@ fn scrub_encoding_is_stable_and_extensible() {
         anonymized: vec![(3, 1)],
         letters: vec!['a'],
         superseded_after: Some(2),
+        recounted: Some(Recounted { seq: 1, unchanged: vec![Position::default()] }),
     });
     let closed = Event::Closed(Closed { tenant });
     let scrub = MeshCommand::Scrub { target: ScrubTarget::User(user), cursor: "c".into() };

@@ -43,6 +43,8 @@ pub(super) async fn message(
     own.retain(|row| is_current(row.at));
     let stamps = reactions.iter().map(|row| row.at).chain(own.iter().map(|row| row.at));
     let stamps = stamps.chain(thread.map(|row| row.at)).collect();
+    let user_withdrawn =
+        own.iter().filter(|row| !row.active).map(|row| row.emoji.clone()).collect();
     let own = own.into_iter().filter(|own| reactions.iter().any(|row| is_counted_in(own, row)));
     let present = reactions.iter().filter(|row| row.count > 0);
     let cleared = reactions.iter().filter(|row| row.generation > 0);
@@ -51,6 +53,7 @@ pub(super) async fn message(
         reactions: present.map(|row| (row.emoji.clone(), row.count)).collect(),
         generations: cleared.map(|row| (row.emoji.clone(), row.generation)).collect(),
         user_reactions: own.map(|row| row.emoji).collect(),
+        user_withdrawn,
         replies: thread.map_or(0, |thread| thread.replies),
         stamps,
     })

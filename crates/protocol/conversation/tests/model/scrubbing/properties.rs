@@ -8,7 +8,7 @@ use hearth_conversation::receipts::ReportedReceipt;
 use hearth_conversation::scrub::superseded_after;
 use hearth_conversation::sequencer::Conversation;
 use proptest::prelude::*;
-use wire::change::{Event, Message, PostPolicy, Reactors, RestrictionKind, Role, Setting};
+use wire::change::{Event, Message, PostPolicy, Reacted, Reactors, RestrictionKind, Role, Setting};
 use wire::command::{Amendment, Draft, MeshCommand, ScrubTarget, UserCommand};
 use wire::{ConversationKind, InviteKey, Position, RegionId, UserId, codec};
 
@@ -81,6 +81,16 @@ fn messages(shard: &Shard) -> Vec<Message> {
     shard.rows.all::<MessageRow>().iter().filter_map(|it| it.event.message().cloned()).collect()
 }
 
+fn reactions(shard: &Shard) -> Vec<Reacted> {
+    let mut reactions = Vec::new();
+    for (_, change) in shard.rows.changes() {
+        if let Event::Reacted(reacted) = &change.event {
+            reactions.push(reacted.clone());
+        }
+    }
+    reactions
+}
+
 /// Checks that memory, rows and a replay agree, that the order and batching of projections do not
 /// matter, and that a second scrub commits nothing.
 fn assert_consistent(shard: &mut Shard, target: &ScrubTarget) {
@@ -123,12 +133,16 @@ proptest! {
             named.filter(|id| **id == mallory).for_each(|id| *id = UserId::erased());
             assert_eq!(old, *new);
         }
+        let reactions = reactions(&shard);
+        assert!(!reactions.iter().any(|it| it.reactor().is_some_and(UserId::is_erased)));
         for row in shard.rows.all::<ReactionRow>() {
             let mut reactors = shard.rows.all::<ReactorRow>();
             reactors.retain(|it| it.active && it.generation == row.generation);
             reactors.retain(|it| it.seq == row.seq && it.emoji == row.emoji);
             let is_hidden = row.seq < first_seq || after[row.seq as usize - 1].is_deleted();
             assert!(is_hidden || reactors.len() == row.count as usize, "{row:?}");
+            let last = reactions.iter().rfind(|it| it.seq == row.seq && it.emoji == row.emoji);
+            assert!(is_hidden || last.map(|it| it.count) == Some(row.count), "{row:?} {last:?}");
         }
         assert_consistent(&mut shard, &target);
     }
