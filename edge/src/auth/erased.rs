@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use wire::change::Reactors;
 use wire::command::{Amendment, Edit, UserCommand};
 use wire::{Subject, TenantId, UserId};
@@ -37,6 +38,16 @@ pub(super) struct TenantErasures {
 pub(super) struct PendingUsers {
     pub(super) ver: u64,
     pub(super) subjects: HashSet<Subject>,
+    pub(super) received_at: Option<Instant>,
+}
+
+impl PendingUsers {
+    /// Returns whether another list, which was current at `current_at`, replaces this one. A lower
+    /// `ver` usually means that the response is late or its node is behind, but a restore also
+    /// lowers it.
+    pub(super) fn is_replaced_by(&self, ver: u64, current_at: Option<Instant>) -> bool {
+        ver >= self.ver || current_at > self.received_at
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -156,5 +167,22 @@ impl TenantErasures {
     /// Returns whether a request has used the list since the previous call.
     pub(super) fn take_used(&self) -> bool {
         self.is_used.swap(false, Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_list_with_a_lower_ver_applies_only_if_it_was_read_later() {
+        let [before, received_at, after] =
+            [0, 60, 120].map(|seconds| Some(Instant::now() + Duration::from_secs(seconds)));
+        let known = PendingUsers { ver: 9, received_at, ..PendingUsers::default() };
+        let applies = |ver| [None, before, after].map(|at| known.is_replaced_by(ver, at));
+        assert_eq!(applies(2), [false, false, true]);
+        assert_eq!(applies(10), [true; 3]);
     }
 }

@@ -52,6 +52,8 @@ struct Page {
     restoring: bool,
     #[serde(default)]
     pending: Pending,
+    /// How long ago the node last confirmed that `pending` is current.
+    age: Option<Duration>,
 }
 
 /// The targets of all erasures that are in their grace period.
@@ -115,6 +117,7 @@ impl Auth {
             let query = Vec::from_iter(cursor.as_deref().into_iter().chain(option)).join("&");
             let head = CallHead::new(SERVICE, "erasure.poll", tenant.clone());
             let head = CallHead { query, ..head };
+            let sent_at = Instant::now();
             let call =
                 calls::call(&self.env.world, &self.env.mesh, head, calls::body(Bytes::new()));
             let mut response =
@@ -125,27 +128,37 @@ impl Auth {
             let page = calls::read(&mut response.body, PAGE_BYTES_MAX).await?;
             let page: Page = serde_json::from_slice(&page).map_err(|_| internal())?;
             self.erased.extend(tenant, &page.subjects);
-            self.set_pending(tenant, &list, page.pending);
-            *list.cursor.lock() = Some(page.cursor);
+            let current_at = page.age.and_then(|age| sent_at.checked_sub(age));
+            // Without the new cursor, the next poll returns the ignored list again.
+            if self.set_pending(tenant, &list, page.pending, current_at) || page.more {
+                *list.cursor.lock() = Some(page.cursor);
+            }
             if !page.more {
                 return Ok(page.restoring);
             }
         }
     }
 
-    fn set_pending(&self, tenant: &TenantId, list: &TenantErasures, new: Pending) {
+    /// Returns whether the new list was applied.
+    fn set_pending(
+        &self,
+        tenant: &TenantId,
+        list: &TenantErasures,
+        new: Pending,
+        current_at: Option<Instant>,
+    ) -> bool {
         let Pending { ver, subjects, conversations } = new;
         let mut known = list.pending.write();
-        // Responses can overtake each other, and come from a node that is behind.
-        if ver < known.ver {
-            return;
+        if !known.is_replaced_by(ver, current_at) {
+            return false;
         }
         let has_grown = !subjects.is_subset(&known.subjects);
-        *known = PendingUsers { ver, subjects };
+        *known = PendingUsers { ver, subjects, received_at: Some(Instant::now()) };
         self.env.read_only.write().insert(tenant.clone(), conversations);
         if has_grown {
             self.erased.added.notify_one();
         }
+        true
     }
 
     async fn start_polling_erasures(

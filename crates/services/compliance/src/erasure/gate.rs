@@ -38,6 +38,8 @@ struct List {
     subjects: Vec<Subject>,
     contained: HashSet<Subject>,
     pending: Pending,
+    /// The start of the last successful refresh. The list reflects every request before it.
+    refreshed_at: Option<Instant>,
     store: StoreState,
     /// Whether erasures that this region has missed are being applied. Only new edges wait for it.
     is_catching_up: bool,
@@ -75,6 +77,8 @@ struct Page {
     cursor: String,
     subjects: Vec<Subject>,
     pending: Pending,
+    /// The time since [`List::refreshed_at`].
+    age: Option<Duration>,
     more: bool,
     restoring: bool,
 }
@@ -87,9 +91,10 @@ impl Gate {
         });
     }
 
+    /// Sets the pending erasures that apply until the first refresh.
     pub(super) fn set_pending(&self, tenant: &TenantId, pending: Pending) {
         self.with(tenant, |list| {
-            if pending.ver >= list.pending.ver {
+            if list.pending.ver == 0 {
                 list.pending = pending;
             }
         });
@@ -128,6 +133,7 @@ impl Gate {
                 cursor,
                 subjects: list.subjects[from..to].to_vec(),
                 pending: list.pending.clone(),
+                age: list.refreshed_at.map(|at| at.elapsed()),
                 more: to < length,
                 restoring,
             })
@@ -140,6 +146,7 @@ impl Gate {
             subjects: Vec::new(),
             contained: HashSet::new(),
             pending: Pending::default(),
+            refreshed_at: None,
             store: StoreState::Current,
             is_catching_up: false,
             reader: Arc::default(),
@@ -181,6 +188,13 @@ pub(super) async fn refresh(shared: &Shared, tenant: &TenantId) -> Result<(), Re
 
 impl Reader {
     async fn refresh(&mut self, shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+        let started = Instant::now();
+        self.read(shared, tenant).await?;
+        shared.erasures.gate.with(tenant, |list| list.refreshed_at = Some(started));
+        Ok(())
+    }
+
+    async fn read(&mut self, shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
         let (records, now_ms) = (Records::new(shared, tenant), unix_ms());
         let version = records.version().await?;
         let is_full = self.full_read_due.is_some_and(|due| due <= Instant::now());
@@ -200,7 +214,8 @@ impl Reader {
             let Some((last, _)) = last else { break };
             after = Some(last);
         }
-        shared.erasures.gate.set_pending(tenant, pending?);
+        let pending = pending?;
+        shared.erasures.gate.with(tenant, |list| list.pending = pending);
         let due = self.full_read_due.unwrap_or_else(|| Instant::now() + FULL_READ_INTERVAL);
         *self = Self { version, read_ms: now_ms, full_read_due: (since_ms > 0).then_some(due) };
         Ok(())

@@ -62,7 +62,7 @@ impl Scheduled {
 /// The targets of the scheduled erasures, as edges receive them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(super) struct Pending {
-    /// The list reflects at least this `ver` of the table. Edges ignore a list with a lower one.
+    /// The list reflects at least this `ver` of the table.
     pub(super) ver: u64,
     subjects: Vec<Subject>,
     conversations: Vec<ConversationId>,
