@@ -76,12 +76,15 @@ impl Auth {
     pub(crate) async fn check_account(self: &Arc<Self>, actor: &Actor) -> Result<(), Refusal> {
         let Actor { tenant, user, .. } = actor;
         // A tenant's first requests wait for both lists.
-        let (erasure, _) = join(
+        let (erasure, suspension) = join(
             self.check_erasure(tenant, Some(user)),
             suspension_poll::check(self, tenant, user),
         )
         .await;
         erasure?;
+        if suspension.as_ref().is_err_and(|refusal| refusal.code.is_retryable()) {
+            return suspension;
+        }
         if actor.user.is_bot() {
             Box::pin(self.bots.check(actor)).await?;
         }

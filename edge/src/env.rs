@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use topology::World;
 use wire::command::Refusal;
-use wire::{ConversationId, ErrorCode, NodeId, RegionId, Restore, TenantId, ZoneId};
+use wire::service::STORED_LISTS;
+use wire::{ConversationId, ErrorCode, NodeId, NodeRole, RegionId, Restore, TenantId, ZoneId};
 
 use crate::options::Limits;
 use crate::send_metrics::SendMetrics;
@@ -49,6 +50,16 @@ impl Env {
     pub(crate) fn restore_of(&self, tenant: &TenantId) -> Option<Restore> {
         let zone = self.world.tenancy(tenant)?.zone;
         self.restores.borrow().get(&zone).copied()
+    }
+
+    /// Returns whether the nodes of a tenant's zone are known to run without the layer of services,
+    /// as they do in the simulator. Nobody can then be erased or suspended.
+    pub(crate) fn lacks_stored_lists(&self, tenant: &TenantId) -> bool {
+        let Some(zone) = self.world.zone_of(tenant) else { return true };
+        let peers = self.mesh.links().into_iter().map(|link| link.peer);
+        let nodes =
+            peers.filter(|it| it.role != NodeRole::Edge && zone.regions.contains(&it.region));
+        nodes.filter_map(|node| self.mesh.offers(&node, STORED_LISTS)).max() == Some(false)
     }
 
     /// Records an owner's report, and returns whether it is new.

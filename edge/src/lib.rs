@@ -14,7 +14,6 @@
 //! | `extract`, `shared` | request extractors and handler state for `api` and `transport` |
 //! | `session` | session lifecycle and client frames, independent of the transport |
 //! | `attachments`, `known_users` | checks that both `api` and `session` apply to commands |
-//! | `closed_streams` | detects erased users while the compliance service is down |
 //! | `backfill` | catches a session up from history |
 //! | `presence` | online status, and the regional presence hub |
 //! | `delivery` | fans changes and signals out to sessions, encoding each once |
@@ -41,7 +40,6 @@ mod attachments;
 mod auth;
 mod backfill;
 mod client;
-mod closed_streams;
 mod delivery;
 mod drain;
 mod env;

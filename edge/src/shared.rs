@@ -6,7 +6,6 @@ use std::sync::Arc;
 use crate::admission::Admission;
 use crate::auth::Auth;
 use crate::client::typing::HttpTyping;
-use crate::closed_streams::ClosedStreams;
 use crate::delivery::dispatcher::Dispatcher;
 use crate::env::Env;
 use crate::presence::Presences;
@@ -20,7 +19,6 @@ pub type Origins = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 pub(crate) struct Shared {
     pub(crate) env: Arc<Env>,
     pub(crate) auth: Arc<Auth>,
-    pub(crate) closed_streams: ClosedStreams,
     pub(crate) admission: Arc<Admission>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) presences: Arc<Presences>,

@@ -17,7 +17,6 @@ use crate::auth::erased::ErasedUsers;
 use crate::auth::issuers::Fetch;
 use crate::client::registry::Registry;
 use crate::client::typing::HttpTyping;
-use crate::closed_streams::ClosedStreams;
 use crate::delivery::dispatcher::Dispatcher;
 use crate::env::{EdgeUrls, Env, MqttAddress};
 use crate::listener::proxies::Proxies;
@@ -125,11 +124,9 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
         Sessions::new(&env, &auth, &admission, &region, &dispatcher, &presences, registry);
     let listener = Listener::new(&env, &admission, tls, proxies);
     let route = dispatcher.route.clone();
-    let closed_streams = ClosedStreams::new(route.clone(), auth.erased.clone());
     let shared = Arc::new(Shared {
         env,
         auth,
-        closed_streams,
         admission,
         sessions,
         presences,

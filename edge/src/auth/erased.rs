@@ -59,6 +59,8 @@ pub(super) enum Status {
     Loading,
     /// The store was restored from a backup, and erasures are being applied to it again.
     Restoring,
+    /// No live node runs the compliance service, so the list was read from the store.
+    Stored,
     Current,
 }
 
@@ -106,6 +108,11 @@ impl ErasedUsers {
         is_pending || self.contains_user(tenant, user)
     }
 
+    /// Returns whether the tenant's list has been loaded and is being polled.
+    pub(crate) fn is_loaded(&self, tenant: &TenantId) -> bool {
+        self.tenants.read().get(tenant).is_some_and(|list| list.status() == Status::Current)
+    }
+
     /// Replaces erased users with `erased:` where a command would write their ids into a history.
     pub(crate) fn anonymize(&self, tenant: &TenantId, command: &mut UserCommand) {
         let users =
@@ -123,11 +130,6 @@ impl ErasedUsers {
                 *user = UserId::erased();
             }
         }
-    }
-
-    /// Returns whether the tenant's list has been loaded and is being polled.
-    pub(crate) fn is_loaded(&self, tenant: &TenantId) -> bool {
-        self.tenants.read().get(tenant).is_some_and(|list| list.status() == Status::Current)
     }
 
     /// Adds a user ahead of the next poll.

@@ -1,10 +1,9 @@
 //! Rejects erased users. The edge polls the compliance service for additions to the list of each
 //! active tenant, so only a tenant's first requests wait for the service.
 //!
-//! Unlike the suspension check, those first requests fail closed. Any one region of the zone can
-//! respond from its ledger, so the loss of another region locks nobody out. Once the list is
-//! loaded, it stays in effect while the service is unavailable. If no live node runs the service,
-//! the list is not loaded and `closed_streams` checks each user instead.
+//! Those first requests fail closed. Any one region of the zone can respond from its ledger, so the
+//! loss of another region locks nobody out. If no live node runs the service, any core reads the
+//! list from the store. A loaded list stays in effect while the service is unavailable.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use shard_client::calls;
 use tokio::time::{Instant, sleep, timeout};
 use wire::client::close;
 use wire::command::Refusal;
-use wire::service::CallHead;
+use wire::service::{CallHead, STORED_LISTS};
 use wire::{ConversationId, ErrorCode, NodeRole, Subject, TenantId, UserId};
 
 use super::Auth;
@@ -28,6 +27,8 @@ use crate::problem::{erased, internal};
 
 const SERVICE: &str = "compliance";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Nobody is erased while the service is down, but a region's replica may still be catching up.
+const STORED_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval while requests are waiting for the list.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Short enough for a waiting request to outlast a call to a node that has just failed.
@@ -78,11 +79,11 @@ impl Auth {
         let is_erased = || user.is_some_and(|user| self.erased.rejects_user(tenant, user));
         let list = self.erased.of(tenant);
         list.mark_used();
-        if list.status() != Status::Current {
+        if !matches!(list.status(), Status::Current | Status::Stored) {
             let loaded = async {
                 self.start_polling_erasures(tenant, &list).await;
                 let is_decided = |status: &Status| {
-                    matches!(status, Status::Idle | Status::Current)
+                    matches!(status, Status::Idle | Status::Stored | Status::Current)
                         || is_erased()
                         || self.erased.rejects_tenant(tenant)
                 };
@@ -98,24 +99,26 @@ impl Auth {
 
     /// Reads the additions to a tenant's list. Returns whether its data is being restored.
     pub(crate) async fn refresh_erasures(&self, tenant: &TenantId) -> Result<bool, Refusal> {
-        self.poll_erasures(tenant, None).await
+        self.poll_erasures(SERVICE, tenant, None).await
     }
 
     /// Like [`Self::refresh_erasures`], but the service must not respond from its cache.
     pub(crate) async fn reload_erasures(&self, tenant: &TenantId) -> Result<bool, Refusal> {
-        self.poll_erasures(tenant, Some("fresh=true")).await
+        self.poll_erasures(SERVICE, tenant, Some("fresh=true")).await
     }
 
     async fn poll_erasures(
         &self,
+        service: &str,
         tenant: &TenantId,
         option: Option<&str>,
     ) -> Result<bool, Refusal> {
         let list = self.erased.of(tenant);
         loop {
-            let cursor = list.cursor.lock().as_ref().map(|cursor| format!("cursor={cursor}"));
+            let cursor = list.cursor.lock().clone().filter(|cursor| !cursor.is_empty());
+            let cursor = cursor.map(|cursor| format!("cursor={cursor}"));
             let query = Vec::from_iter(cursor.as_deref().into_iter().chain(option)).join("&");
-            let head = CallHead::new(SERVICE, "erasure.poll", tenant.clone());
+            let head = CallHead::new(service, "erasure.poll", tenant.clone());
             let head = CallHead { query, ..head };
             let sent_at = Instant::now();
             let call =
@@ -166,11 +169,11 @@ impl Auth {
         tenant: &TenantId,
         list: &Arc<TenantErasures>,
     ) {
-        while !is_offered(&self.env, tenant) {
-            if !is_connecting(&self.env) {
-                return;
-            }
+        while !is_offered(&self.env, tenant) && is_connecting(&self.env) {
             sleep(LINK_POLL_INTERVAL).await;
+        }
+        if !is_offered(&self.env, tenant) && self.env.lacks_stored_lists(tenant) {
+            return;
         }
         let is_first = list.status.send_if_modified(|status| {
             let is_idle = *status == Status::Idle;
@@ -189,15 +192,32 @@ impl Auth {
 async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantErasures>) {
     let sessions = || auth.sessions.all().into_iter().filter(|it| it.actor.tenant == tenant);
     let mut round = Instant::now();
+    let mut stored_at = Instant::now();
     loop {
-        match auth.refresh_erasures(&tenant).await {
-            Ok(false) => _ = list.status.send_replace(Status::Current),
-            Ok(true) => {
-                if list.status.send_replace(Status::Restoring) != Status::Restoring {
+        let status = list.status();
+        let is_new = matches!(status, Status::Loading | Status::Stored);
+        let polled = if !is_new || is_offered(&auth.env, &tenant) {
+            if status == Status::Stored {
+                // Only the service can detect a restore.
+                list.status.send_replace(Status::Loading);
+            }
+            let is_restoring = auth.refresh_erasures(&tenant).await;
+            is_restoring.map(|it| if it { Status::Restoring } else { Status::Current })
+        } else if status == Status::Stored && stored_at.elapsed() < STORED_INTERVAL {
+            Ok(Status::Stored)
+        } else if auth.env.lacks_stored_lists(&tenant) {
+            break;
+        } else {
+            stored_at = Instant::now();
+            *list.cursor.lock() = None;
+            auth.poll_erasures(STORED_LISTS, &tenant, None).await.map(|_| Status::Stored)
+        };
+        match polled {
+            Ok(new) => {
+                if list.status.send_replace(new) != new && new == Status::Restoring {
                     sessions().for_each(|session| session.outbox.close(RESTORING));
                 }
             }
-            Err(_) if list.status() == Status::Loading && !is_offered(&auth.env, &tenant) => break,
             Err(refusal) => {
                 metrics::counter!("hearth_edge_erasure_poll_failures_total").increment(1);
                 tracing::debug!(%tenant, code = %refusal.code, "failed to poll erasures");

@@ -1,8 +1,8 @@
 //! Rejects suspended users. The edge polls the moderation service for the suspension list of each
 //! active tenant and keeps it in memory. Only a tenant's first requests wait for the list.
 //!
-//! While the service is unavailable, the last list stays in effect. Without a list, every user is
-//! admitted.
+//! While the service is unavailable, the last list stays in effect. An edge that has none loads it
+//! from any core, and admits nobody until then.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use shard_client::calls;
 use tasks::clock::unix_ms;
 use wire::client::close;
 use wire::command::Refusal;
-use wire::service::CallHead;
-use wire::{TenantId, UserId};
+use wire::service::{CallHead, STORED_LISTS};
+use wire::{ErrorCode, TenantId, UserId};
 
 use super::Auth;
 use super::suspensions::{List, TenantSuspensions};
@@ -27,6 +27,9 @@ const SERVICE: &str = "moderation";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a tenant's first requests wait for the list.
+const REQUEST_WAIT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// Timeout for a call for which a request waits.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Each round starts with an unconditional read, because a writer may have crashed before it
 /// updated the version. A tenant without requests or sessions during a round is evicted.
@@ -38,18 +41,40 @@ const SUSPENDED: Close = Close { code: close::SESSION_MOVED, reason: "the user i
 /// Checks a user whose token and zone have been verified.
 ///
 /// # Errors
-/// `forbidden`, with the moderator's reason.
+/// `forbidden`, with the moderator's reason, or `home_unavailable` while the list is unknown.
 pub(super) async fn check(
     auth: &Arc<Auth>,
     tenant: &TenantId,
     user: &UserId,
 ) -> Result<(), Refusal> {
     let suspended = auth.suspensions.find(tenant).unwrap_or_else(|| start_polling(auth, tenant));
-    if !suspended.first_poll.initialized() && calls::is_offered(&auth.env.mesh, SERVICE) {
-        let first = || Box::pin(poll(auth, tenant, &suspended, None, FIRST_TIMEOUT));
-        suspended.first_poll.get_or_init(first).await;
+    if !suspended.first_poll.initialized() {
+        let loaded = suspended.first_poll.get_or_init(|| load(auth, tenant, &suspended));
+        if Box::pin(tokio::time::timeout(REQUEST_WAIT, loaded)).await.is_err() {
+            let message = "the tenant's suspensions are being loaded; retry later";
+            return Err(Refusal::new(ErrorCode::HomeUnavailable, message));
+        }
     }
     suspended.check(tenant, user, unix_ms())
+}
+
+/// Retries until a tenant's first list is loaded.
+async fn load(auth: &Auth, tenant: &TenantId, suspended: &TenantSuspensions) {
+    let from = |service: &'static str| {
+        Box::pin(poll(auth, service, tenant, suspended, None, FIRST_TIMEOUT))
+    };
+    loop {
+        if calls::is_offered(&auth.env.mesh, SERVICE) && from(SERVICE).await {
+            return;
+        }
+        if auth.env.lacks_stored_lists(tenant) {
+            return;
+        }
+        if from(STORED_LISTS).await {
+            return;
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
 }
 
 /// Like [`check`], but first fetches the list if it has changed since the last poll.
@@ -60,7 +85,7 @@ pub(super) async fn check_now(
 ) -> Result<(), Refusal> {
     let cached = auth.suspensions.find(tenant).unwrap_or_else(|| start_polling(auth, tenant));
     if calls::is_offered(&auth.env.mesh, SERVICE) {
-        let fetch = fetch(auth, tenant, Some(cached.version()));
+        let fetch = fetch(auth, SERVICE, tenant, Some(cached.version()));
         // The list is not cached here, because it could overwrite the result of a later poll.
         if let Ok(Ok(Some(list))) = tokio::time::timeout(FIRST_TIMEOUT, fetch).await {
             return list.check(tenant, user, unix_ms());
@@ -83,9 +108,11 @@ async fn run(auth: Arc<Auth>, tenant: TenantId, suspended: Arc<TenantSuspensions
             tokio::time::sleep(POLL_INTERVAL).await;
             if calls::is_offered(&auth.env.mesh, SERVICE) {
                 let known_version = (attempt > 0).then(|| suspended.version());
-                Box::pin(poll(&auth, &tenant, &suspended, known_version, POLL_TIMEOUT)).await;
-                // A request may already have set it.
-                _ = suspended.first_poll.set(());
+                let polled = poll(&auth, SERVICE, &tenant, &suspended, known_version, POLL_TIMEOUT);
+                if Box::pin(polled).await {
+                    // A request may already have set it.
+                    _ = suspended.first_poll.set(());
+                }
             }
         }
         let has_session = auth.sessions.all().iter().any(|it| it.actor.tenant == tenant);
@@ -95,24 +122,28 @@ async fn run(auth: Arc<Auth>, tenant: TenantId, suspended: Arc<TenantSuspensions
     }
 }
 
+/// Returns whether the poll succeeded.
 async fn poll(
     auth: &Auth,
+    service: &str,
     tenant: &TenantId,
     suspended: &TenantSuspensions,
     known_version: Option<u64>,
     timeout: Duration,
-) {
-    let Ok(Ok(fetched)) = tokio::time::timeout(timeout, fetch(auth, tenant, known_version)).await
+) -> bool {
+    let Ok(Ok(fetched)) =
+        tokio::time::timeout(timeout, fetch(auth, service, tenant, known_version)).await
     else {
         metrics::counter!("hearth_edge_suspension_poll_failures_total").increment(1);
         tracing::debug!(%tenant, "failed to poll suspensions, keeping the previous list");
-        return;
+        return false;
     };
     if fetched.is_some_and(|list| suspended.replace(list)) {
         let sessions = auth.sessions.all();
         let tenant_sessions = sessions.iter().filter(|session| session.actor.tenant == *tenant);
         tenant_sessions.for_each(|session| end_if_suspended(suspended, session));
     }
+    true
 }
 
 /// Closes the session of a suspended user. A closing session reads no more frames, so sends need no
@@ -127,11 +158,12 @@ pub(super) fn end_if_suspended(suspended: &TenantSuspensions, session: &Session)
 /// Fetches the list. Returns `None` if its version is still `known_version`.
 async fn fetch(
     auth: &Auth,
+    service: &str,
     tenant: &TenantId,
     known_version: Option<u64>,
 ) -> Result<Option<List>, Refusal> {
     let query = known_version.map(|version| format!("known={version}")).unwrap_or_default();
-    let head = CallHead { query, ..CallHead::new(SERVICE, "poll_suspensions", tenant.clone()) };
+    let head = CallHead { query, ..CallHead::new(service, "poll_suspensions", tenant.clone()) };
     let body = calls::body(Bytes::new());
     let mut response = calls::call(&auth.env.world, &auth.env.mesh, head, body).await?;
     if response.status == StatusCode::NO_CONTENT {

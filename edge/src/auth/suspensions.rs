@@ -17,7 +17,7 @@ pub(crate) struct Suspensions(RwLock<HashMap<TenantId, Arc<TenantSuspensions>>>)
 #[derive(Default)]
 pub(super) struct TenantSuspensions {
     list: RwLock<List>,
-    /// Set when the first poll has finished, successfully or not.
+    /// Set when a list has been loaded.
     pub(super) first_poll: OnceCell<()>,
     is_used: AtomicBool,
 }

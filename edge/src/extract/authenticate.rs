@@ -85,11 +85,7 @@ pub(crate) async fn authenticate_token(
     shared.admission.admit(&actor, endpoint, extensions)?;
     let admits_erased = extensions.get::<AdmitsErased>().is_some();
     let admits_officers = extensions.get::<AdmitsOfficers>().is_some();
-    let mut checked = shared.auth.check_account(&actor).await;
-    if checked.is_ok() && matches!(endpoint, Endpoint::Api) {
-        checked = shared.closed_streams.check(&actor).await;
-    }
-    match checked {
+    match shared.auth.check_account(&actor).await {
         Ok(()) => shared.auth.report_roles(&claims),
         Err(refusal) if refusal.code == ErrorCode::Erased => {
             let is_admitted = (admits_erased

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{Harness, wait_until};
+use crate::harness::Harness;
 use crate::socket::{Client, HttpResponse, http, raw};
 
 const ALLOWED_ORIGIN: &str = "https://chat.example.org";
@@ -121,9 +121,6 @@ async fn unknown_query_parameters_are_rejected() {
     let edge = harness.edge.local_addr();
     let token = harness.token("ann");
     let group = harness.group("ann", &[]);
-    // Only a user's first request checks whether their stream is closed.
-    assert_eq!(http(edge, "GET", "/v1/limits", Some(&token), "").await.status, 200);
-    wait_until("the user is checked", || harness.owner.homes().queries.pop().is_some()).await;
     for (method, path) in [
         ("GET", "/v1/inbox?limt=5".to_owned()),
         ("GET", "/v1/inbox?limit=5&limit=5".to_owned()),

@@ -106,19 +106,25 @@ async fn every_edge_and_transport_rejects_an_erased_user() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
-async fn an_erased_user_is_rejected_without_the_compliance_service() {
+async fn a_new_edge_rejects_erased_and_suspended_users_without_services_or_other_regions() {
     let mut mesh = Mesh::in_world(&small_world());
     let scene = Scene::new(&mesh).await;
     scene.erase(json!({"user_id": ERASED})).await;
+    let path = "/v1/moderation/suspensions/rude";
+    let suspension =
+        http::call("PUT", &scene.edge, path, &scene.admin, json!({"reason": "x"})).await;
+    assert_eq!(suspension.status, 200);
+    let suspended = mesh.token("rude");
     mesh.stop();
     mesh.start_adding(&["--no-services"]);
-    for edge in mesh.regions().iter().map(|region| mesh.edge(region)) {
-        // A request is admitted if the user's home responds too slowly.
-        eventually("the rejection", || async {
-            (http::get(&edge, "/v1/limits", &scene.erased).await.code() == "erased").then_some(())
-        })
-        .await;
+    for region in mesh.regions() {
+        let edge = mesh.edge(&region);
+        assert_eq!(http::get(&edge, "/v1/limits", &scene.erased).await.code(), "erased");
+        assert_eq!(http::get(&edge, "/v1/limits", &suspended).await.code(), "forbidden");
         assert_eq!(http::get(&edge, "/v1/limits", &scene.admin).await.status, 200);
+        if region != "ap-south" {
+            mesh.run_ok(&["region", "kill", &region]);
+        }
     }
 }
 

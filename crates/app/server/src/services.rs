@@ -19,6 +19,7 @@ use service::{Egress, Service, ServiceContext, ServiceContextOptions, StartError
 use store::Store;
 use topology::World;
 use topology::world::Zone;
+use wire::service::STORED_LISTS;
 use wire::version::Features;
 use wire::{RegionId, ZoneId};
 
@@ -96,6 +97,7 @@ impl Services {
     /// Advertises the enabled services to other nodes.
     pub(crate) fn advertise(&self, features: &mut Features) {
         self.enabled().for_each(|(name, _)| features.offer(name));
+        features.offer(STORED_LISTS);
     }
 
     /// Starts the enabled services and their request handlers. The caller must run the returned
@@ -139,6 +141,7 @@ impl Services {
                 context.tasks.spawn_until_stop("data keys", kms::follow_rotations(zone.id, keys));
             }
         }
+        handlers.insert(STORED_LISTS, compliance::stored_lists(context.clone()));
         service::server::start(&context, handlers);
         storage::report_unusable_buckets(&self, &context);
         Ok((context, consumers))

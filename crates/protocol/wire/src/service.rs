@@ -11,6 +11,10 @@ use crate::ids::{ConversationId, RegionId, Subject, TenantId, UserId};
 /// The services that handle calls. Append only: the index is the service's number on the wire.
 pub const NAMES: [&str; 6] = ["push", "search", "media", "hooks", "moderation", "compliance"];
 
+/// A built-in service of every core and worker. It answers the edges' polls for erased and suspended
+/// users from the store while the services that maintain these lists are unreachable.
+pub const STORED_LISTS: &str = "stored-lists";
+
 /// The roles that an identity token can grant in its tenant.
 pub const TENANT_ROLES: [&str; 3] = ["tenant_admin", "moderator", "compliance"];
 
@@ -32,7 +36,7 @@ pub const DEVICES_HEADER: &str = "hearth-devices";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct CallHead {
-    /// One of [`NAMES`].
+    /// One of [`NAMES`], or [`STORED_LISTS`].
     pub service: SmolStr,
     /// The operation name, defined by the service.
     pub operation: SmolStr,

@@ -115,6 +115,7 @@ impl Features {
 fn offer_number(service: &str) -> Option<u16> {
     (1_000..)
         .zip(crate::service::NAMES)
+        .chain([(2_000, crate::service::STORED_LISTS)])
         .find_map(|(number, name)| (name == service).then_some(number))
 }
 

@@ -1,5 +1,5 @@
 //! A tenant's suspended users, whom edges reject. Edges poll the list through the moderation
-//! service, so suspensions have no effect where that service does not run.
+//! service.
 
 use std::collections::HashSet;
 
@@ -11,6 +11,8 @@ use crate::context::ServiceContext;
 use crate::erasure_grace::Targets;
 use crate::table::Table;
 
+/// The name of the table. Each user has one entry with a [`Suspension`].
+pub const TABLE: &str = "suspensions";
 const USER_PREFIX: &str = "user/";
 const VERSION_KEY: &str = "version";
 
@@ -91,7 +93,7 @@ pub struct Suspensions {
 impl Suspensions {
     #[must_use]
     pub fn new(context: &ServiceContext, tenant: &TenantId) -> Self {
-        Self { table: context.table(tenant, "suspensions"), tenant: tenant.clone() }
+        Self { table: context.table(tenant, TABLE), tenant: tenant.clone() }
     }
 
     pub async fn suspend(&self, suspension: &Suspension) -> Result<(), Refusal> {

@@ -8,6 +8,7 @@
 //! | [`records`] | the permanent record of each erasure |
 //! | [`ledger`] | each region's copy of the requests, outside the store |
 //! | [`gate`] | the list of erased users that edges poll |
+//! | [`stored`] | the same list while this service is unreachable |
 //! | [`runner`] | schedules the work in the [queue](crate::erasure_queue) |
 //! | [`job`], [`walk`] | the steps of an erasure, and its passes over conversations |
 //! | [`tenant`] | the steps that erase a whole tenant |
@@ -27,6 +28,7 @@ mod records;
 mod restore;
 mod runner;
 mod scheduled;
+mod stored;
 mod tenant;
 mod walk;
 
@@ -49,6 +51,7 @@ pub use self::operator::parse_time;
 use self::records::{Attested, Records};
 pub(crate) use self::restore::{requeue_lost, start, withhold};
 pub(crate) use self::runner::JOB;
+pub use self::stored::stored_lists;
 pub(crate) use self::tenant::sweep_again as sweep_tenant_again;
 use crate::Shared;
 use crate::barrier::Blocked;

@@ -36,7 +36,7 @@ use std::sync::Arc;
 use objects::Scope;
 use service::{Service, ServiceContext, StartError};
 
-pub use crate::erasure::parse_time;
+pub use crate::erasure::{parse_time, stored_lists};
 use crate::jobs::{Job, Scheduler};
 pub use crate::verify::{VerifyError, verify};
 

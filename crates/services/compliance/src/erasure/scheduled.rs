@@ -92,7 +92,7 @@ impl Pending {
         Ok(Self::new(0, buckets.flatten().collect()))
     }
 
-    fn new(ver: u64, mut all: Vec<(ErasureId, Scheduled)>) -> Self {
+    pub(super) fn new(ver: u64, mut all: Vec<(ErasureId, Scheduled)>) -> Self {
         all.retain(|(_, scheduled)| !scheduled.is_cancelled());
         Self {
             ver,

@@ -1,0 +1,117 @@
+//! The [built-in service](wire::service::STORED_LISTS) from which a new edge loads a tenant's erased
+//! and suspended users while the compliance or moderation service is unreachable. It runs on every
+//! core and worker, and needs only its own region's store.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use service::suspensions::{self, Suspension};
+use service::{Call, Forget, Forgotten, Handler, Reply, ServiceContext, erasure_grace};
+use tokio::time::timeout;
+use wire::command::Refusal;
+use wire::{TenantId, ZoneId};
+
+use super::no_tenant;
+use super::records::{INDEX, Listed, Step};
+use super::scheduled::{Pending, Scheduled};
+use crate::barrier::Blocked;
+use crate::erasure_queue::ErasureId;
+
+/// After this time, the region's own replica is read instead.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the handler of [`wire::service::STORED_LISTS`].
+#[must_use]
+pub fn stored_lists(context: ServiceContext) -> Arc<dyn Handler> {
+    Arc::new(StoredLists(context))
+}
+
+struct StoredLists(ServiceContext);
+
+#[derive(Deserialize)]
+struct PollQuery {
+    cursor: Option<String>,
+}
+
+/// The content of a table.
+struct Snapshot<T> {
+    ver: u64,
+    values: Vec<T>,
+}
+
+#[boxed_async]
+impl Handler for StoredLists {
+    async fn call(&self, call: Call) -> Result<Reply, Refusal> {
+        let tenant = call.head.tenant.clone();
+        let PollQuery { cursor } = call.parameters()?;
+        match call.head.operation.as_str() {
+            "erasure.poll" => self.erasures(&tenant, cursor).await,
+            "poll_suspensions" => self.suspensions(&tenant).await,
+            _ => Err(call.unsupported()),
+        }
+    }
+
+    async fn forget(&self, _: &Forget) -> Result<Forgotten, Refusal> {
+        Ok(Forgotten::default())
+    }
+
+    async fn purge(&self, _: ZoneId) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    fn channels_max(&self) -> usize {
+        0
+    }
+}
+
+impl StoredLists {
+    /// Returns one segment of the journal as a page. The cursor is the number of the segment.
+    async fn erasures(&self, tenant: &TenantId, cursor: Option<String>) -> Result<Reply, Refusal> {
+        let segment: u64 = cursor.and_then(|it| it.parse().ok()).unwrap_or(0);
+        let name = format!("{INDEX}/{segment}");
+        let (journal, schedule) = tokio::try_join!(
+            self.read::<Listed>(tenant, &name),
+            self.read::<BTreeMap<ErasureId, Scheduled>>(tenant, erasure_grace::TABLE),
+        )?;
+        let started = journal.values.iter().filter(|it| it.step != Step::Scheduled);
+        let subjects: Vec<_> = started.filter_map(|it| it.id.rejected()).collect();
+        let pending = Pending::new(schedule.ver, schedule.values.into_iter().flatten().collect());
+        let more = !journal.values.is_empty();
+        let cursor = if more { (segment + 1).to_string() } else { String::new() };
+        let page =
+            json!({"cursor": cursor, "subjects": subjects, "pending": pending, "more": more});
+        Ok(Reply::json(200, &page))
+    }
+
+    async fn suspensions(&self, tenant: &TenantId) -> Result<Reply, Refusal> {
+        let all = self.read::<Suspension>(tenant, suspensions::TABLE).await?.values;
+        let entry =
+            |it: Suspension| (it.user_id, json!({"reason": it.reason, "until_ms": it.until_ms}));
+        let users: BTreeMap<_, _> = all.into_iter().map(entry).collect();
+        // With this version, the edge replaces the list once it reaches the moderation service.
+        Ok(Reply::json(200, &json!({"version": 0, "users": users})))
+    }
+
+    /// Reads a table without its owner, and skips the values of other types.
+    async fn read<T: DeserializeOwned>(
+        &self,
+        tenant: &TenantId,
+        table: &str,
+    ) -> Result<Snapshot<T>, Blocked> {
+        let ServiceContext { world, store, .. } = &self.0;
+        let id = world.table_id(tenant, table).ok_or_else(no_tenant)?;
+        let rows = match timeout(QUORUM_TIMEOUT, store.conversation(id)).await {
+            Ok(Ok(rows)) => rows,
+            Ok(Err(_)) | Err(_) => store.local().conversation(id).await?,
+        };
+        let rows = rows.unwrap_or_default();
+        let values = rows.entries.into_iter().filter_map(|row| row.stored.value);
+        let values = values.filter_map(|value| serde_json::from_slice(&value).ok()).collect();
+        Ok(Snapshot { ver: rows.head.map_or(0, |head| head.head_ver), values })
+    }
+}
