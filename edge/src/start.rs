@@ -113,8 +113,8 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
     });
 
     let shedding = Arc::<Shedding>::default();
-    let dispatcher = Dispatcher::new(&env, owners, &shedding);
     let erased = Arc::<ErasedUsers>::default();
+    let dispatcher = Dispatcher::new(&env, owners, &shedding, erased.clone());
     let presences = Presences::start(&dispatcher.route, erased.clone());
     let registry = Arc::<Registry>::default();
     let admission = Admission::new(&env, shedding);

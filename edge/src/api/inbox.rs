@@ -39,9 +39,14 @@ pub(crate) async fn inbox(
         user_stream.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
     let after = cursor.map(|Cursor(after)| after);
     let answer = shared.dispatcher.read_recent(user_stream, &user.actor, after, limit).await?;
-    let Answer::Recent { lines, next } = answer else { return Err(internal().into()) };
+    let Answer::Recent { mut lines, next } = answer else { return Err(internal().into()) };
     if lines.is_empty() && cursor.is_none() {
         known_users::register(&shared.route, &user.actor).await?;
+    }
+    for last in lines.iter_mut().filter_map(|line| line.preview.last.as_mut()) {
+        if shared.auth.erased.contains(&user.actor.tenant, &last.sender) {
+            last.preview.clear();
+        }
     }
     let conversations = lines.into_iter().map(entry).collect();
     Ok(JsonResponse(InboxResponse {

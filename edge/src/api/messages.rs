@@ -83,6 +83,7 @@ async fn read(
     }
     let limit = extract::limit(limit, limits::HISTORY_PAGE_DEFAULT, limits::HISTORY_PAGE_MAX)?;
     let reservation = page::reserve(shared, &user.actor, PAGE_BYTES).await?;
+    let (erased, tenant) = (shared.auth.erased.clone(), user.actor.tenant.clone());
     let answer = match around.map(Centre::Seq).or(at_ms.map(Centre::Time)) {
         Some(centre) => {
             let history = History { shared, actor: &user.actor, id, at_least_ver };
@@ -98,7 +99,10 @@ async fn read(
     let mut notes: HashMap<u64, MessageAnnotations> =
         notes.into_iter().map(|notes| (notes.seq, notes)).collect();
     let bytes = messages.iter().map(page::json_size).sum();
-    let messages = messages.into_iter().filter_map(move |change| {
+    let messages = messages.into_iter().filter_map(move |mut change| {
+        if let Some(replacement) = erased.replacement(&tenant, &change) {
+            change = replacement.into();
+        }
         let mut message = MessagePayload::new(&change, change.event.message()?);
         if let Some(notes) = notes.remove(&message.seq) {
             message.add_annotations(notes);

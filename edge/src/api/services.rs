@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::{delete, get, post, put};
+use serde_json::Value;
+use wire::{TenantId, UserId};
 
 use super::bots;
 use super::forward::{OwnErasure, forward};
@@ -29,9 +31,19 @@ fn push() -> Routes {
 fn search() -> Routes {
     let to = |operation| forward("search", operation);
     Router::new()
-        .route("/v1/search", get(to("search")))
+        .route("/v1/search", get(to("search").rewritten(without_erased_hits)))
         .route("/v1/search/status", get(to("status")))
         .route("/v1/search/rebuild", post(to("rebuild")))
+}
+
+/// Removes the messages that an erasure has yet to delete from a page of search results.
+fn without_erased_hits(shared: &Shared, tenant: &TenantId, body: &[u8]) -> Option<Vec<u8>> {
+    let mut page: Value = serde_json::from_slice(body).ok()?;
+    page.get_mut("hits")?.as_array_mut()?.retain(|hit| {
+        let sender = hit["sender"].as_str().and_then(|sender| UserId::new(sender).ok());
+        sender.is_none_or(|sender| !shared.auth.erased.contains(tenant, &sender))
+    });
+    serde_json::to_vec(&page).ok()
 }
 
 fn media() -> Routes {

@@ -6,10 +6,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use conversation::redact::without_erased;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use wire::change::Reactors;
+use wire::change::{Change, Reactors};
 use wire::command::{Amendment, Edit, UserCommand};
 use wire::{Subject, TenantId, UserId};
 
@@ -130,6 +131,11 @@ impl ErasedUsers {
                 *user = UserId::erased();
             }
         }
+    }
+
+    /// Returns the change that clients receive instead of one that an erasure has yet to rewrite.
+    pub(crate) fn replacement(&self, tenant: &TenantId, change: &Change) -> Option<Change> {
+        without_erased(change, |user| self.contains(tenant, user))
     }
 
     /// Adds a user ahead of the next poll.

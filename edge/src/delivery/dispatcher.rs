@@ -16,6 +16,7 @@ use super::encoder::EventEncoder;
 use super::own_writes::OwnWrites;
 use super::recipient::AttachGuard;
 use crate::admission::shedding::Shedding;
+use crate::auth::erased::ErasedUsers;
 use crate::client::Session;
 use crate::env::Env;
 use crate::outbox::Bound;
@@ -60,12 +61,13 @@ impl Dispatcher {
         env: &Arc<Env>,
         owners: watch::Receiver<Arc<OwnerView>>,
         shedding: &Arc<Shedding>,
+        erased: Arc<ErasedUsers>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|feed| {
             let route = Route::new(env.clone(), owners, shedding.clone(), feed.clone());
             let outboxes = Memory::new(env.limits.outbox_memory_bytes, shedding.clone());
             let encoder =
-                EventEncoder::new(env.world.clone(), route.homes.clone(), outboxes.clone());
+                EventEncoder::new(env.world.clone(), route.homes.clone(), outboxes.clone(), erased);
             Self {
                 route,
                 encoder,

@@ -19,10 +19,11 @@ use wire::client::event::{
 };
 use wire::client::mls::{Encryption, MlsEvent};
 use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload};
-use wire::command::{Delivery, View};
+use wire::command::{Actor, Delivery, View};
 use wire::{ConversationId, ConversationKind, Epoch, UserId};
 
 use super::effects::Effects;
+use crate::auth::erased::ErasedUsers;
 use crate::client::Session;
 use crate::client::history_access::Access;
 use crate::outbox::encoded::Encoded;
@@ -37,6 +38,7 @@ use crate::route::homes::Homes;
 pub(crate) struct EventEncoder {
     names: Names,
     memory: Arc<Memory>,
+    erased: Arc<ErasedUsers>,
 }
 
 /// Resolves the names of zones and regions, and the current homes of conversations.
@@ -47,14 +49,26 @@ struct Names {
 }
 
 impl EventEncoder {
-    pub(crate) fn new(world: Arc<World>, homes: Arc<Homes>, memory: Arc<Memory>) -> Self {
-        Self { names: Names { world, homes }, memory }
+    pub(crate) fn new(
+        world: Arc<World>,
+        homes: Arc<Homes>,
+        memory: Arc<Memory>,
+        erased: Arc<ErasedUsers>,
+    ) -> Self {
+        Self { names: Names { world, homes }, memory, erased }
     }
 
     /// Wraps a change for sending. Encoding is deferred until a session needs it.
     pub(crate) fn encode(&self, delivery: Delivery) -> EncodedEvent {
-        let Self { names, memory } = self.clone();
-        EncodedEvent { delivery, names, memory, frames: Default::default() }
+        let Self { names, memory, erased } = self.clone();
+        EncodedEvent {
+            delivery,
+            names,
+            memory,
+            erased,
+            frames: Default::default(),
+            redacted: OnceCell::new(),
+        }
     }
 
     /// Converts the view of a conversation to its client representation.
@@ -110,7 +124,10 @@ pub(crate) struct EncodedEvent {
     delivery: Delivery,
     names: Names,
     memory: Arc<Memory>,
+    erased: Arc<ErasedUsers>,
     frames: [OnceCell<Option<Encoded>>; 5],
+    /// The frame that replaces all others if an erasure has yet to rewrite the change.
+    redacted: OnceCell<Option<Encoded>>,
 }
 
 impl EncodedEvent {
@@ -226,7 +243,9 @@ impl EncodedEvent {
                 return Some(self.encode_replacement(&replacement, &session.actor.user));
             }
         }
-        self.frame_for(&session.actor.user)
+        let Actor { tenant, user, .. } = &session.actor;
+        let redact = || self.encode_without_view(&self.erased.replacement(tenant, change)?);
+        self.redacted.get_or_init(redact).clone().or_else(|| self.frame_for(user))
     }
 
     fn encode_replacement(&self, change: &Change, user: &UserId) -> Encoded {

@@ -228,13 +228,14 @@ async fn an_erasure_survives_sigkill_in_every_stage() {
     }
     let erasure = request(&scenario.admin, json!({"user_id": USER})).await;
     // The kills follow the request, the first deletion and the first rewritten id.
-    for (field, value) in
-        [("seq", json!(1)), ("deleted", json!(true)), ("sender", json!("erased:"))]
+    // Edges show a message as deleted before it is, so the deletion is read from the changes.
+    let first = format!("/v1/conversations/{id}/messages?after=0&limit=1");
+    let later = format!("/v1/conversations/{id}/changes?after_ver={MESSAGES}");
+    for (path, field) in
+        [(&first, "seq"), (&later, "message.deleted"), (&first, r#""sender":"erased:""#)]
     {
-        let path = format!("/v1/conversations/{id}/messages?after=0&limit=1");
         eventually(field, || async {
-            let page = scenario.admin.request_ok("GET", &path, Value::Null).await;
-            (page["messages"][0][field] == value).then_some(())
+            scenario.admin.get(path).await.to_string().contains(field).then_some(())
         })
         .await;
         assert_eq!(show(&scenario.admin, &erasure).await["state"], "pending", "{field}");
@@ -268,7 +269,10 @@ async fn an_erasure_deletes_at_once_but_waits_for_a_region_that_is_away() {
         let erasure = show(&scenario.admin, &erasure).await;
         assert_eq!(erasure["state"], "pending");
         let is_waiting = erasure["waiting_for"] == json!(["ap-south"]);
-        (is_waiting && page["messages"][1]["deleted"] == true).then_some(())
+        let changes = scenario.admin.get(&path.replace("/messages", "/changes")).await.to_string();
+        let is_deleted =
+            page["messages"][1]["deleted"] == true && changes.contains("message.deleted");
+        (is_waiting && is_deleted).then_some(())
     })
     .await;
     mesh.run_ok(&["region", "restore", "ap-south"]);

@@ -55,7 +55,7 @@ pub mod presence;
 pub mod projection;
 pub mod rebuild;
 pub mod receipts;
-mod redact;
+pub mod redact;
 pub mod request_queue;
 pub mod restore;
 pub mod roles;

@@ -1,6 +1,35 @@
 //! Removes the content of a message and keeps its envelope.
 
-use wire::message::{Body, Draft, Message};
+use wire::UserId;
+use wire::change::{Change, Event, Revised};
+use wire::message::{Body, Draft, Message, Revision};
+
+use crate::dedupe::FORGOTTEN;
+
+/// Anticipates an erasure that has not reached a message or an edit yet: deletes it if its sender is
+/// erased, and replaces erased users in its mentions. Returns `None` if it is unaffected.
+#[must_use]
+pub fn without_erased(change: &Change, is_erased: impl Fn(&UserId) -> bool) -> Option<Change> {
+    let redact = |message: &Message| {
+        if !message.is_deleted() && is_erased(&message.sender) {
+            let (by, ts_ms) = (UserId::erased(), change.ts_ms);
+            let revision = Revision { by, ts_ms, deleted: true, sent_fingerprint: FORGOTTEN };
+            return Some(Message { revision: Some(revision), ..without_content(message.clone()) });
+        }
+        let mut message = message.draft.mentions.iter().any(&is_erased).then(|| message.clone())?;
+        for user in message.draft.mentions.iter_mut().filter(|user| is_erased(user)) {
+            *user = UserId::erased();
+        }
+        Some(message)
+    };
+    let event = if let Event::Revised(revised) = &change.event {
+        let message = redact(&revised.message)?;
+        Event::Revised(Revised { message, ..revised.clone() })
+    } else {
+        Event::Message(redact(change.event.message()?)?)
+    };
+    Some(Change { event, ..*change })
+}
 
 /// Removes a message's body, mentions, `meta` and attachments.
 pub(crate) fn without_content(mut message: Message) -> Message {

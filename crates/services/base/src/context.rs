@@ -18,8 +18,8 @@ use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Command, Query, Refusal};
 use wire::service::CallHead;
 use wire::{
-    ConversationId, ErrorCode, NodeId, NodeRole, Position, RegionId, ShardId, TenantId, UserId,
-    ZoneId,
+    ConversationId, Durability, ErrorCode, NodeId, NodeRole, Position, RegionId, ShardId, TenantId,
+    UserId, ZoneId,
 };
 
 use crate::cache::Cache;
@@ -31,6 +31,7 @@ use crate::table::Table;
 
 /// Maximum number of conversations whose tenant is cached.
 const TENANTS_MAX: usize = 65_536;
+const ERASURE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Write access to the [founding record](topology::founding), which is kept outside the store.
 #[boxed_async]
@@ -137,6 +138,25 @@ impl ServiceContext {
         query: Query,
     ) -> Result<Answer, Refusal> {
         self.owners.query(conversation, actor, query).await
+    }
+
+    /// Returns whether a message's sender is known to be erased, in a conversation that the erasure
+    /// may have missed because its region was away. A region that is cut off cannot know.
+    #[boxed_async]
+    pub async fn awaits_erasure(
+        &self,
+        tenant: &TenantId,
+        conversation: ConversationId,
+        sender: &UserId,
+    ) -> bool {
+        let stream = self.world.user_stream_id(tenant, sender);
+        let (Durability::Region, Some(stream)) = (conversation.shard.durability, stream) else {
+            return false;
+        };
+        let actor = Actor { tenant: tenant.clone(), user: sender.clone(), device: None };
+        let query = self.query(stream, Some(actor), Query::ConversationCount);
+        let answer = tokio::time::timeout(ERASURE_CHECK_TIMEOUT, query).await;
+        matches!(answer, Ok(Err(Refusal { code: ErrorCode::Erased, .. })))
     }
 
     /// Calls a service on this node or on another.

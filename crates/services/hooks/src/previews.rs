@@ -124,6 +124,9 @@ impl Previews {
         let message = messages.last().and_then(|last| last.event.message());
         let message = message.filter(|it| it.seq == seq && !it.is_deleted());
         let message = message.ok_or_else(|| not_found("message"))?;
+        if self.context.awaits_erasure(&reader.tenant, conversation, &message.sender).await {
+            return Err(not_found("message"));
+        }
         // The links in an alert may act when they are requested, for example to acknowledge it.
         Ok(message.draft.body.text().filter(|_| !message.sender.is_hook()).and_then(first_link))
     }

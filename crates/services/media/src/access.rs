@@ -125,7 +125,10 @@ async fn in_history(
         let Some(Answer::History { messages, has_more, .. }) = answer else { break };
         for message in messages.iter().filter_map(|change: &Recorded| change.event.message()) {
             if message.draft.attachments.iter().any(|attachment| attachment.media_id == id) {
-                return Ok(true);
+                let context = &file.shared.context;
+                let is_hidden = reader.is_some()
+                    && context.awaits_erasure(&file.tenant, conversation, &message.sender).await;
+                return Ok(!is_hidden);
             }
             after_seq = message.seq;
         }
