@@ -11,6 +11,7 @@
 //! | [`stored`] | the same list while this service is unreachable |
 //! | [`runner`] | schedules the work in the [queue](crate::erasure_queue) |
 //! | [`job`], [`walk`] | the steps of an erasure, and its passes over conversations |
+//! | [`mentions`] | finds the ids that were written after these passes |
 //! | [`tenant`] | the steps that erase a whole tenant |
 //! | [`restore`] | repeats the erasures that the store has lost |
 //! | [`catch_up`] | handles the erasures that a starting region's ledger lacks |
@@ -23,6 +24,7 @@ mod gate;
 mod grace;
 mod job;
 mod ledger;
+mod mentions;
 mod operator;
 mod records;
 mod restore;
@@ -41,21 +43,22 @@ use service::pools::Pacer;
 use tokio::time::{Instant, sleep};
 use topology::world::Zone;
 use wire::command::Refusal;
-use wire::{ConversationId, ErrorCode, RegionId, TenantId, UserId, ZoneId};
+use wire::{ConversationId, ErrorCode, RegionId, Subject, TenantId, UserId, ZoneId};
 
 pub(crate) use self::api::call;
 #[cfg(feature = "schema")]
 pub(crate) use self::api::{CreateErasure, ErasurePage};
 pub(crate) use self::grace::{Grace, JOB as GRACE_JOB};
+pub(crate) use self::mentions::LateMentions;
 pub use self::operator::parse_time;
 use self::records::{Attested, Records};
 pub(crate) use self::restore::{requeue_lost, start, withhold};
 pub(crate) use self::runner::JOB;
 pub use self::stored::stored_lists;
 pub(crate) use self::tenant::sweep_again as sweep_tenant_again;
-use crate::Shared;
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Queue};
+use crate::{Shared, history};
 
 /// Maximum number of records that one operation reads concurrently.
 const READS_MAX: usize = 32;
@@ -83,14 +86,29 @@ pub(crate) struct Hidden {
     pub(crate) attested: BTreeSet<RegionId>,
 }
 
+/// Waits until the late mentions of the users who await an attestation have been queued.
+pub(crate) async fn wait_for_mentions(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    // No erasure becomes `purged` while a region is away, and its consumers would never catch up.
+    let is_complete = shared.context.regions_away(zone_of(shared, tenant)?.id).is_empty();
+    if is_complete && !Records::new(shared, tenant).unpurged().all().await?.is_empty() {
+        history::wait_for_consumer(shared, tenant, mentions::CONSUMER).await?;
+    }
+    Ok(())
+}
+
 /// Returns the erasures that await an attestation. First waits briefly for the removal of erased
-/// users who were added to a conversation again, so that a purge that follows covers those too.
+/// users who were added or mentioned again, and omits those for whom it is unfinished.
 pub(crate) async fn hidden(shared: &Shared, tenant: &TenantId) -> Result<Vec<Hidden>, Refusal> {
+    let records = &Records::new(shared, tenant);
+    let mut unpurged = records.unpurged().all().await?;
     let (queue, deadline) = (Queue::new(shared, tenant), Instant::now() + LATE_JOINS_WAIT);
     while Instant::now() < deadline && !queue.late_joins(None).await?.is_empty() {
         sleep(LATE_JOINS_WAIT / 40).await;
     }
-    let records = &Records::new(shared, tenant);
+    for (_, join) in queue.late_joins(None).await? {
+        let unfinished = ErasureId::User(Subject::of(tenant, &join.user));
+        unpurged.retain(|(id, ())| *id != unfinished);
+    }
     let read = |(id, ()): (ErasureId, ())| async move {
         let Some(record) = records.get(&id).await? else { return Ok(None) };
         if let Some(purged_ms) = record.purged_ms {
@@ -100,7 +118,7 @@ pub(crate) async fn hidden(shared: &Shared, tenant: &TenantId) -> Result<Vec<Hid
         let attested = record.attestations.iter().map(|it| it.region).collect();
         Ok(record.hidden_ms.map(|hidden_ms| Hidden { id, hidden_ms, attested }))
     };
-    let reads = stream::iter(records.unpurged().all().await?).map(read).buffered(READS_MAX);
+    let reads = stream::iter(unpurged).map(read).buffered(READS_MAX);
     Ok(reads.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
 }
 

@@ -170,6 +170,8 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     let service = Service::new().handler(api::Api(shared.clone()));
     let recording = shared.clone();
     let service = service.consumer(move || decisions::Recorder::new(recording.clone()));
+    let checking = shared.clone();
+    let service = service.consumer(move || erasure::LateMentions(checking.clone()));
     let copying = shared.clone();
     let service = service.consumer(move || holds::consumer::Copier::new(copying.clone()));
     Ok(service.consumer(move || Scheduler::new(shared.clone(), JOBS)))

@@ -13,6 +13,7 @@ pub(super) const CONSUMERS: &[&str] = &[
     "compliance",
     "compliance-decisions",
     "compliance-holds",
+    "compliance-mentions",
     "hooks",
     "media",
     "moderation",

@@ -100,6 +100,10 @@ impl Gate {
         });
     }
 
+    pub(super) fn contains(&self, tenant: &TenantId, subject: &Subject) -> bool {
+        self.with(tenant, |list| list.contained.contains(subject))
+    }
+
     pub(super) fn state(&self, tenant: &TenantId) -> StoreState {
         self.with(tenant, |list| list.store)
     }
@@ -181,8 +185,21 @@ pub(super) async fn poll(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refu
 
 /// Brings this node's lists up to date.
 pub(super) async fn refresh(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
-    let reader = shared.erasures.gate.with(tenant, |list| list.reader.clone());
+    refresh_since(shared, tenant, Instant::now()).await
+}
+
+/// Like [`refresh`], but any refresh that started after `since` suffices.
+pub(super) async fn refresh_since(
+    shared: &Shared,
+    tenant: &TenantId,
+    since: Instant,
+) -> Result<(), Refusal> {
+    let gate = &shared.erasures.gate;
+    let reader = gate.with(tenant, |list| list.reader.clone());
     let mut reader = reader.lock().await;
+    if gate.with(tenant, |list| list.refreshed_at) > Some(since) {
+        return Ok(());
+    }
     Box::pin(reader.refresh(shared, tenant)).await
 }
 

@@ -33,7 +33,8 @@ use crate::{Shared, audit, holds, takeout};
 
 /// Maximum time that deletions wait for the barrier that makes a single pass sufficient.
 const BARRIER_WAIT: Duration = Duration::from_secs(5);
-/// Time after a request by which the edges have polled it, and replace the id in new mentions.
+/// Time after a request by which healthy edges have polled it. The [mentions](super::mentions)
+/// that slower ones write are removed afterwards.
 const EDGE_POLL_MS: u64 = 3_000;
 
 /// Creates the record, journal entry and audit entry of a new job.

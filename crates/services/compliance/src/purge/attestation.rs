@@ -24,6 +24,7 @@ pub(super) type Batches = Vec<(TenantId, Batch)>;
 pub(super) async fn hidden(shared: &Shared, tenants: &[TenantId]) -> Result<Batches, Refusal> {
     let mut batches = Vec::new();
     for tenant in tenants {
+        erasure::wait_for_mentions(shared, tenant).await?;
         let hidden = erasure::hidden(shared, tenant).await?;
         erasure::sweep_tenant_again(shared, tenant).await?;
         if hidden.is_empty() {
