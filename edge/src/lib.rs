@@ -206,8 +206,10 @@ impl Edge {
     /// do not read them. Waits for all tasks, for at most `deadline` plus half a second. Drain
     /// first to let pending requests complete.
     pub async fn stop(&self, deadline: Duration) {
+        let started = tokio::time::Instant::now();
+        self.shared.admission.residency.flush(deadline / 2).await;
         drain::close_all(&self.shared);
         self.shared.env.tasks.begin_stop();
-        self.shared.env.tasks.stop(deadline).await;
+        self.shared.env.tasks.stop(deadline.saturating_sub(started.elapsed())).await;
     }
 }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use shard_client::calls;
 use tasks::Backoff;
 use tasks::clock::unix_ms;
+use tokio::sync::watch;
 use wire::service::{CallHead, REPORT_REFUSALS};
 use wire::{ErrorCode, RegionId, TenantId};
 
@@ -25,11 +26,13 @@ pub(crate) struct Residency {
     env: Arc<Env>,
     /// The rejections that are not in the audit log yet. Each entry has a task that reports it.
     unreported: Mutex<HashMap<TenantId, u64>>,
+    /// Whether the edge is stopping. Each reporting task holds a receiver.
+    is_stopping: watch::Sender<bool>,
 }
 
 impl Residency {
     pub(crate) fn new(env: Arc<Env>) -> Arc<Self> {
-        Arc::new(Self { env, unreported: Mutex::default() })
+        Arc::new(Self { env, unreported: Mutex::default(), is_stopping: watch::Sender::default() })
     }
 
     /// # Errors
@@ -61,7 +64,8 @@ impl Residency {
             "rejected a request at an edge outside the tenant's zone"
         );
         *self.unreported.lock().entry(tenant.clone()).or_insert_with(|| {
-            env.tasks.spawn_until_stop("refusals", self.clone().run_reports(tenant.clone()));
+            let reports = self.clone().run_reports(tenant.clone(), self.is_stopping.subscribe());
+            env.tasks.spawn_until_stop("refusals", reports);
             0
         }) += 1;
         let refused =
@@ -69,12 +73,24 @@ impl Residency {
         Err(refused.alternatives(urls(env, &alternatives)))
     }
 
+    /// Reports all remaining rejections now, and waits until their zones have stored them.
+    pub(crate) async fn flush(&self, deadline: Duration) {
+        self.is_stopping.send_replace(true);
+        if tokio::time::timeout(deadline, self.is_stopping.closed()).await.is_err() {
+            tracing::warn!(target: "hearth::residency", "the latest rejections are not in the audit log");
+        }
+    }
+
     /// Reports a tenant's rejections once a minute, until a minute passes without one.
-    async fn run_reports(self: Arc<Self>, tenant: TenantId) {
-        tokio::time::sleep(FIRST_REPORT_DELAY).await;
+    async fn run_reports(
+        self: Arc<Self>,
+        tenant: TenantId,
+        mut is_stopping: watch::Receiver<bool>,
+    ) {
+        pause(FIRST_REPORT_DELAY, &mut is_stopping).await;
         while let Some(count) = self.take(&tenant) {
-            self.report(&tenant, count).await;
-            tokio::time::sleep(REPORT_INTERVAL).await;
+            self.report(&tenant, count, &mut is_stopping).await;
+            pause(REPORT_INTERVAL, &mut is_stopping).await;
         }
     }
 
@@ -88,7 +104,7 @@ impl Residency {
     }
 
     /// Retries until the zone responds. The audit log stores identical entries only once.
-    async fn report(&self, tenant: &TenantId, count: u64) {
+    async fn report(&self, tenant: &TenantId, count: u64, is_stopping: &mut watch::Receiver<bool>) {
         let Env { node, world, mesh, .. } = &*self.env;
         let head = CallHead {
             path: vec![node.to_string()],
@@ -98,9 +114,17 @@ impl Residency {
         let call = || Box::pin(calls::call(world, mesh, head.clone(), calls::body(Bytes::new())));
         let mut backoff = Backoff::new(Duration::from_secs(1), REPORT_INTERVAL);
         while call().await.is_err_and(|refusal| refusal.code.is_retryable()) {
-            backoff.pause().await;
+            tokio::select! {
+                () = backoff.pause() => {}
+                _ = is_stopping.changed() => {}
+            }
         }
     }
+}
+
+/// Sleeps, unless the edge is stopping.
+async fn pause(duration: Duration, is_stopping: &mut watch::Receiver<bool>) {
+    _ = tokio::time::timeout(duration, is_stopping.wait_for(|it| *it)).await;
 }
 
 /// Returns the URLs of other edges that may serve the tenant, nearest first.

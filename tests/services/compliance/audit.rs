@@ -1,7 +1,7 @@
 //! Tests the hash-chained audit log, and `hearth admin verify` on real evidence.
 
 use hearth_stories::eventually;
-use hearth_stories::mesh::Mesh;
+use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::user::User;
 use serde_json::{Value, json};
 
@@ -62,4 +62,19 @@ async fn the_audit_chain_names_no_user_and_survives_a_crash_an_erasure_and_a_pur
     }
     log["entries"][2]["line"] = json!("{}");
     assert!(verify(&mesh, &log, &keys).unwrap_err().contains("entry 3 was changed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edge_that_stops_first_reports_its_rejections() {
+    let mut mesh = Mesh::in_world(&small_world());
+    let officer = User::with_roles(&mesh, "demo-eu", "officer", &["compliance"]);
+    let abroad = officer.in_region(&mesh, "us-east");
+    // The second rejection would be reported a minute after the first.
+    for _ in 0..2 {
+        assert_eq!(abroad.code("GET", "/v1/limits", Value::Null).await, "wrong_zone");
+        officer.until_audit_count("residency.refuse", 1).await;
+    }
+    mesh.stop();
+    mesh.start();
+    officer.in_region(&mesh, "eu-west").until_audit_count("residency.refuse", 2).await;
 }
