@@ -78,3 +78,19 @@ async fn an_edge_that_stops_first_reports_its_rejections() {
     mesh.start();
     officer.in_region(&mesh, "eu-west").until_audit_count("residency.refuse", 2).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_action_is_audited_although_its_node_crashes_before_the_response() {
+    let mut mesh = Mesh::for_load("one-region");
+    let admin = User::with_roles(&mesh, "demo", "adminid", &["tenant_admin"]);
+    // The response waits until the cached subscriptions of all nodes have expired.
+    let body = json!({"url": "http://127.0.0.1:9/audited", "events": ["message.new"]});
+    tokio::select! {
+        _ = admin.request_ok("POST", "/v1/subscriptions", body) => {}
+        _ = get_containing(&admin, "/v1/subscriptions", "audited") => {}
+    }
+    mesh.kill_9();
+    mesh.start();
+    let log = admin.in_region(&mesh, "eu-west").get("/v1/moderation/audit").await;
+    assert_eq!(log["entries"][0]["action"], "subscription.create");
+}

@@ -57,6 +57,28 @@ impl Entry {
     }
 }
 
+/// Records a user's action and then applies it, so that no crash leaves an action without an entry.
+/// If `apply` fails, a `request.fail` entry follows. Validate the request before this call.
+pub async fn perform<T>(
+    context: &ServiceContext,
+    by: &Actor,
+    action: &str,
+    mut detail: Value,
+    apply: impl Future<Output = Result<T, Refusal>>,
+) -> Result<T, Refusal> {
+    record(context, by, action, detail.clone()).await?;
+    let refusal = match apply.await {
+        Ok(value) => return Ok(value),
+        Err(refusal) => refusal,
+    };
+    detail["request"] = action.into();
+    detail["code"] = refusal.code.as_str().into();
+    if let Err(error) = record(context, by, "request.fail", detail).await {
+        tracing::warn!(tenant = %by.tenant, action, %error, "failed to audit the failure of an action");
+    }
+    Err(refusal)
+}
+
 /// Records a user's action with the current time.
 pub async fn record(
     context: &ServiceContext,

@@ -65,7 +65,7 @@ impl<'a> Journal<'a> {
     where
         T: Clone + Serialize + DeserializeOwned,
     {
-        let mut id = EntryId { segment: self.head().await?, key: key(ts_ms, name) };
+        let mut id = self.next_id(ts_ms, name).await?;
         loop {
             match self.update(&id, |old: Option<T>| Ok(old.or_else(|| Some(value.clone())))).await {
                 Err(refusal) if refusal.code == ErrorCode::QuotaExceeded => id.segment += 1,
@@ -74,6 +74,11 @@ impl<'a> Journal<'a> {
             let raise = |head: Option<u32>| Ok(head.max(Some(id.segment)));
             self.context.table(self.tenant, self.name).update(HEAD_KEY, raise).await?;
         }
+    }
+
+    /// Returns the id that [`Self::append`] will assign, unless it has to start a new segment.
+    pub async fn next_id(&self, ts_ms: u64, name: &str) -> Result<EntryId, Refusal> {
+        Ok(EntryId { segment: self.head().await?, key: key(ts_ms, name) })
     }
 
     pub async fn get<T: DeserializeOwned>(&self, id: &EntryId) -> Result<Option<T>, Refusal> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use service::decisions::Revocation;
-use service::{Call, Reply, ServiceContext};
+use service::{Call, Reply, ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal, UserCommand};
 use wire::person::ProfileChange;
@@ -17,7 +17,7 @@ use wire::{ErrorCode, Subject, TenantId, UserId};
 use crate::accounts::{Account, Accounts, is_bot_listed};
 use crate::names::{self, Name, NameRequest};
 use crate::outgoing::Outgoing;
-use crate::{ADMIN, audit, bot_table, not_found, record};
+use crate::{ADMIN, bot_table, not_found, record};
 
 /// A bot user.
 #[derive(Serialize, Deserialize)]
@@ -59,10 +59,13 @@ pub(crate) async fn create(context: &ServiceContext, mut call: Call) -> Result<R
         UserCommand::ChangeProfile(ProfileChange { display_name, ..ProfileChange::default() })
     });
     let actor = Actor { tenant: admin.tenant.clone(), user: user_id.clone(), device: None };
-    context.command(stream.ok_or_else(|| not_found("tenant"))?, actor, command).await?;
+    let stream = stream.ok_or_else(|| not_found("tenant"))?;
     let bot = Bot { user_id, name, created_by: admin.user.clone(), created_ms: unix_ms() };
-    bot_table(context, &admin.tenant).put(bot.user_id.as_str(), &bot).await?;
-    audit(context, &admin, "bot.create", json!({"user_id": bot.user_id})).await;
+    let create = async {
+        context.command(stream, actor, command).await?;
+        bot_table(context, &admin.tenant).put(bot.user_id.as_str(), &bot).await
+    };
+    audit::perform(context, &admin, "bot.create", json!({"user_id": bot.user_id}), create).await?;
     Ok(Reply::json(201, &bot))
 }
 
@@ -86,9 +89,12 @@ pub(crate) async fn delete(
     let bot = bot.ok_or_else(|| not_found("bot"))?;
     let was_listed = is_bot_listed(context, &admin.tenant, &bot).await?;
     if was_listed {
-        record(context, &admin.tenant, Revocation::Bot(Subject::of(&admin.tenant, &bot))).await?;
-        bot_table(context, &admin.tenant).delete(bot.as_str()).await?;
-        audit(context, &admin, "bot.delete", json!({"user_id": bot})).await;
+        let delete = async {
+            record(context, &admin.tenant, Revocation::Bot(Subject::of(&admin.tenant, &bot)))
+                .await?;
+            bot_table(context, &admin.tenant).delete(bot.as_str()).await
+        };
+        audit::perform(context, &admin, "bot.delete", json!({"user_id": bot}), delete).await?;
     }
     // Do this even if the bot was not listed: an earlier request may have failed between the two
     // steps.

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use service::decisions::Revocation;
-use service::{Call, Reply, ServiceContext, Table, Target};
+use service::{Call, Reply, ServiceContext, Table, Target, audit};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::change::Role;
@@ -34,7 +34,7 @@ use crate::accounts::{Account, Accounts};
 use crate::names::{self, Name, NameRequest};
 use crate::parsers::Parsers;
 use crate::rate::RateLimiter;
-use crate::{audit, bad_request, not_found, over_quota, record, unexpected_answer};
+use crate::{bad_request, not_found, over_quota, record, unexpected_answer};
 use body::Post;
 
 const HOOKS_PER_CONVERSATION: usize = 20;
@@ -132,9 +132,12 @@ impl Incoming {
             hooks.push(hook.clone());
             Ok(Some(hooks))
         };
-        self.table(&actor.tenant, conversation).update(&conversation.to_string(), add).await?;
+        let (table, key) = (self.table(&actor.tenant, conversation), conversation.to_string());
+        // A request over the quota gets no audit entry.
+        add(Some(self.hooks(&actor.tenant, conversation).await?))?;
         let detail = json!({"conversation_id": conversation, "hook_id": hook.id});
-        audit(&self.context, &actor, "hook.create", detail).await;
+        audit::perform(&self.context, &actor, "hook.create", detail, table.update(&key, add))
+            .await?;
         self.context.known_urls.insert(&secret);
         let url = Some(format!("{}/v1/hooks/{secret}", call.head.public_url));
         Ok(Reply::json(201, &HookView { url, ..hook.view() }))
@@ -152,15 +155,16 @@ impl Incoming {
     pub(crate) async fn delete(&self, call: Call) -> Result<Reply, Refusal> {
         let (actor, id) = (call.actor()?, call.path(1)?);
         let conversation = self.require_admin(&actor, call.path(0)?).await?;
-        if self.hooks(&actor.tenant, conversation).await?.iter().any(|hook| hook.id == id) {
-            let revocation = Revocation::Hook { conversation, id: id.to_owned() };
-            record(&self.context, &actor.tenant, revocation).await?;
-        }
-        if !self.revoke(&actor.tenant, conversation, id).await? {
+        if !self.hooks(&actor.tenant, conversation).await?.iter().any(|hook| hook.id == id) {
             return Err(not_found("hook"));
         }
+        let delete = async {
+            let revocation = Revocation::Hook { conversation, id: id.to_owned() };
+            record(&self.context, &actor.tenant, revocation).await?;
+            self.revoke(&actor.tenant, conversation, id).await
+        };
         let detail = json!({"conversation_id": conversation, "hook_id": id});
-        audit(&self.context, &actor, "hook.delete", detail).await;
+        audit::perform(&self.context, &actor, "hook.delete", detail, delete).await?;
         Ok(Reply::empty())
     }
 

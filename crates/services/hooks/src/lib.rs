@@ -29,7 +29,7 @@ use service::{
     Call, Forget, Forgotten, Handler, Reply, Service, ServiceContext, StartError, Table, Target,
     bad_request,
 };
-use wire::command::{Actor, Refusal};
+use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, ZoneId};
 
 use accounts::Accounts;
@@ -166,14 +166,6 @@ async fn record(
 ) -> Result<(), Refusal> {
     let ts_ms = tasks::clock::unix_ms();
     decisions::record(context, tenant, ts_ms, Decision::Revocation(revocation)).await
-}
-
-/// Writes an audit entry for a completed action. A failure is only logged, because the reply may
-/// contain a secret that is shown only once.
-async fn audit(context: &ServiceContext, by: &Actor, action: &str, detail: serde_json::Value) {
-    if let Err(refusal) = service::audit::record(context, by, action, detail).await {
-        tracing::error!(tenant = %by.tenant, action, %refusal, "failed to write the audit entry, the action was applied");
-    }
 }
 
 fn bot_table(context: &ServiceContext, tenant: &TenantId) -> Table {

@@ -38,11 +38,12 @@ pub(crate) async fn suspend(
     let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
     let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
     let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
-    Suspensions::new(context, &moderator.tenant).suspend(&suspension).await?;
+    let suspensions = Suspensions::new(context, &moderator.tenant);
+    audit::perform(context, moderator, "user.suspend", detail, suspensions.suspend(&suspension))
+        .await?;
     let user = person(context, moderator, &suspension.user_id)?;
     let decision = Decision::Suspension { user, until_ms };
     decisions::record(context, &moderator.tenant, ts_ms, decision).await?;
-    audit::record(context, moderator, "user.suspend", detail).await?;
     Ok(suspension)
 }
 
@@ -52,10 +53,11 @@ pub(crate) async fn lift(
     user: &UserId,
 ) -> Result<(), Refusal> {
     reject_self(moderator, user)?;
-    Suspensions::new(context, &moderator.tenant).lift(user).await?;
+    let suspensions = Suspensions::new(context, &moderator.tenant);
+    let detail = json!({"user_id": user});
+    audit::perform(context, moderator, "user.reinstate", detail, suspensions.lift(user)).await?;
     let decision = Decision::Reinstatement { user: person(context, moderator, user)? };
-    decisions::record(context, &moderator.tenant, unix_ms(), decision).await?;
-    audit::record(context, moderator, "user.reinstate", json!({"user_id": user})).await
+    decisions::record(context, &moderator.tenant, unix_ms(), decision).await
 }
 
 fn person(context: &ServiceContext, moderator: &Actor, user: &UserId) -> Result<Person, Refusal> {

@@ -118,11 +118,11 @@ pub(crate) async fn write_rules(
     let replace = |old: Option<Vec<_>>| {
         Ok(Some(rules::with_start_times(new, &old.unwrap_or_default(), now_ms)))
     };
-    context.table(&admin.tenant, TABLE).update(RULES_KEY, replace).await?;
-    let expired = tokio::time::sleep(RULES_TTL);
+    let table = context.table(&admin.tenant, TABLE);
     let names: Vec<_> = new.iter().map(|rule| &rule.name).collect();
-    audit::record(context, admin, "rules.set", json!({"rules": names})).await?;
-    expired.await;
+    let detail = json!({"rules": names});
+    audit::perform(context, admin, "rules.set", detail, table.update(RULES_KEY, replace)).await?;
+    tokio::time::sleep(RULES_TTL).await;
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use service::decisions::Revocation;
 use service::pools::{self, Exhausted};
-use service::{Call, Reply, UrlSource};
+use service::{Call, Reply, UrlSource, audit};
 use tasks::clock::unix_ms;
 use wire::client::Envelope;
 use wire::command::{Query, Refusal};
@@ -19,7 +19,7 @@ use super::event::EventType;
 use super::health::DeliveryError;
 use super::signature::Secret;
 use super::subscriptions::{SUBSCRIPTIONS_PER_USER, State, Subscription};
-use crate::{ADMIN, accounts, audit, bad_request, names, not_found, over_quota, record};
+use crate::{ADMIN, accounts, bad_request, names, not_found, over_quota, record};
 
 const URL_BYTES: usize = 2_048;
 
@@ -128,15 +128,20 @@ impl Outgoing {
             list.push(subscription.clone());
             Ok(())
         };
-        self.subscriptions.update(&actor.tenant, &actor.user, add).await?;
-        // Edges accept a deleted bot's token for a short time. The bot must not leave a
-        // subscription behind.
-        if let Err(refusal) = accounts::reject_deleted_bot(&self.context, &actor).await {
-            self.remove(&actor.tenant, &[subscription]).await?;
-            return Err(refusal);
-        }
+        // A request over the quota gets no audit entry.
+        add(&mut self.subscriptions.for_user(&actor.tenant, &actor.user).await?)?;
+        let create = async {
+            self.subscriptions.update(&actor.tenant, &actor.user, add).await?;
+            // Edges accept a deleted bot's token for a short time. The bot must not leave a
+            // subscription behind.
+            let checked = accounts::reject_deleted_bot(&self.context, &actor).await;
+            if checked.is_err() {
+                self.remove(&actor.tenant, std::slice::from_ref(&subscription)).await?;
+            }
+            checked
+        };
         let detail = json!({"subscription_id": subscription.id, "conversation_id": conversation});
-        audit(&self.context, &actor, "subscription.create", detail).await;
+        audit::perform(&self.context, &actor, "subscription.create", detail, create).await?;
         let secret = Some(subscription.secret.reveal());
         Ok(Reply::json(201, &SubscriptionView { secret, ..view(subscription) }))
     }
@@ -169,9 +174,11 @@ impl Outgoing {
         let (tenant, subscription) = self.lookup(call).await?;
         let detail = json!({"subscription_id": subscription.id});
         let revocation = Revocation::Subscription { id: subscription.id.clone() };
-        record(&self.context, &tenant, revocation).await?;
-        self.remove(&tenant, &[subscription]).await?;
-        audit(&self.context, &actor, "subscription.delete", detail).await;
+        let delete = async {
+            record(&self.context, &tenant, revocation).await?;
+            self.remove(&tenant, &[subscription]).await
+        };
+        audit::perform(&self.context, &actor, "subscription.delete", detail, delete).await?;
         Ok(Reply::empty())
     }
 

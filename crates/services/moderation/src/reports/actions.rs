@@ -47,33 +47,39 @@ pub(crate) async fn resolve(
     if row.erased.includes_sender {
         row.report.sender = UserId::erased();
     }
-    let audit_action = match action {
-        Action::SuspendUser if row.erased.includes_sender => "report.suspend_user",
+    let detail = row.report.detail(&id);
+    match action {
+        Action::SuspendUser if row.erased.includes_sender => {
+            audit::record(context, moderator, "report.suspend_user", detail).await?;
+        }
         Action::Release if !row.erased.ids.is_empty() => {
             return Err(conflict("the sender or the conversation was erased"));
         }
-        Action::Dismiss => "report.dismiss",
+        Action::Dismiss => audit::record(context, moderator, "report.dismiss", detail).await?,
         Action::DeleteMessage if row.report.has(Action::Release) => {
             return Err(conflict(
                 "the message was released under a new seq; report the new message",
             ));
         }
         Action::DeleteMessage => {
-            remove(context, moderator.clone(), &row.report).await?;
-            "report.delete_message"
+            let removal = Box::pin(remove(context, moderator.clone(), &row.report));
+            audit::perform(context, moderator, "report.delete_message", detail, removal).await?;
         }
         Action::SuspendUser => {
             let reason = reason.unwrap_or_else(|| DEFAULT_REASON.to_owned());
             let (user, request) = (row.report.sender.clone(), SuspendUser { reason, duration_s });
             suspensions::suspend(context, moderator, user, request).await?;
-            "report.suspend_user"
+            audit::record(context, moderator, "report.suspend_user", detail).await?;
+        }
+        Action::Release if row.report.has(Action::Release) => {
+            audit::record(context, moderator, "report.release", detail).await?;
         }
         Action::Release => {
-            Box::pin(release(context, moderator, &id, &row)).await?;
-            "report.release"
+            let evidence = held_message(&reports, &row).await?;
+            let repost = Box::pin(release(context, moderator, &id, &row, evidence));
+            audit::perform(context, moderator, "report.release", detail, repost).await?;
         }
-    };
-    audit::record(context, moderator, audit_action, row.report.detail(&id)).await?;
+    }
     erasure::release(context, &moderator.tenant, &id, &row).await?;
     let decision = Decision { action, by: moderator.user.clone(), ts_ms: unix_ms() };
     let mark = |row: &mut Row| {
@@ -104,22 +110,23 @@ pub(crate) async fn remove(
     }
 }
 
+async fn held_message(reports: &Reports<'_>, row: &Row) -> Result<Evidence, Refusal> {
+    if row.report.verdict != Some(Verdict::Hold) || row.report.has(Action::DeleteMessage) {
+        return Err(conflict("the message is not held"));
+    }
+    let evidence: Option<Evidence> = reports.evidence.get(&row.evidence).await?;
+    evidence.ok_or_else(|| conflict("the evidence was erased"))
+}
+
 /// Reposts a held message on behalf of its sender, because a deletion cannot be undone.
 async fn release(
     context: &ServiceContext,
     moderator: &Actor,
     id: &EntryId,
     row: &Row,
+    evidence: Evidence,
 ) -> Result<(), Refusal> {
     let (reports, report) = (Reports::new(context, &moderator.tenant), &row.report);
-    if report.has(Action::Release) {
-        return Ok(());
-    }
-    if report.verdict != Some(Verdict::Hold) || report.has(Action::DeleteMessage) {
-        return Err(conflict("the message is not held"));
-    }
-    let evidence: Option<Evidence> = reports.evidence.get(&row.evidence).await?;
-    let evidence = evidence.ok_or_else(|| conflict("the evidence was erased"))?;
     reports.update(id, |row| row.is_approved = true).await?;
     let name = ClientMsgId::new(format!("{RELEASE_PREFIX}{id}"))
         .expect("an entry id fits into a client_msg_id");
@@ -182,9 +189,11 @@ pub(crate) async fn erase_evidence(
     if row.erased.includes_sender {
         row.report.sender = UserId::erased();
     }
-    Box::pin(files::release(context, &by.tenant, (id, &row), |_: &mut Row| {})).await?;
-    reports.evidence.delete(&row.evidence).await?;
-    audit::record(context, by, "report.erase_evidence", row.report.detail(id)).await
+    let erase = async {
+        Box::pin(files::release(context, &by.tenant, (id, &row), |_: &mut Row| {})).await?;
+        reports.evidence.delete(&row.evidence).await
+    };
+    audit::perform(context, by, "report.erase_evidence", row.report.detail(id), erase).await
 }
 
 fn conflict(message: &str) -> Refusal {

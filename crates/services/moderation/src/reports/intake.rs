@@ -82,11 +82,21 @@ pub(crate) async fn submit(
     let report =
         Report { reporter: by.clone(), ..Report::new(conversation, message, reason, ts_ms) };
     let evidence = Evidence::new(revealed.as_ref().unwrap_or(message), last.ts_ms, preceding, note);
-    let id =
-        Reports::new(context, tenant).insert(&format!("{name}/{user}"), &report, &evidence).await?;
+    let (reports, name) = (Reports::new(context, tenant), format!("{name}/{user}"));
+    let entry = |id: &EntryId| audit::Entry {
+        ts_ms,
+        by: by.clone(),
+        action: "report.create".to_owned(),
+        detail: report.detail(id),
+    };
+    // The entry comes first, so that a crash leaves no report without one.
+    let expected_id = reports.rows.next_id(ts_ms, &name).await?;
+    audit::append(context, tenant, &entry(&expected_id)).await?;
+    let id = reports.insert(&name, &report, &evidence).await?;
+    if id != expected_id {
+        audit::append(context, tenant, &entry(&id)).await?;
+    }
     Box::pin(files::keep(context, tenant, &id, &evidence)).await?;
-    let (action, detail) = ("report.create".to_owned(), report.detail(&id));
-    audit::append(context, tenant, &audit::Entry { ts_ms, by, action, detail }).await?;
     metrics::counter!("hearth_moderation_reports_total").increment(1);
     Ok(id)
 }
