@@ -3,7 +3,8 @@
 use hearth_stories::events::Events;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::socket::Socket;
-use hearth_stories::{eventually, http};
+use hearth_stories::user::User;
+use hearth_stories::{eventually, http, markers};
 use serde_json::{Value, json};
 
 const ERASED: &str = "mallory-7c3f";
@@ -125,6 +126,71 @@ async fn a_new_edge_rejects_erased_and_suspended_users_without_services_or_other
         if region != "ap-south" {
             mesh.run_ok(&["region", "kill", &region]);
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_mention_by_an_edge_that_was_cut_off_is_removed_before_the_attestation() {
+    let mesh = Mesh::in_world(&small_world());
+    let admin = User::with_roles(&mesh, "demo", "ann", &["tenant_admin"]);
+    let far = admin.in_region(&mesh, "ap-south");
+    let group = far.create_group(far_group()).await;
+    far.send(&group, "zq-control").await;
+    set_links(&mesh, "cut");
+    let erasure = admin.start_job("erasure", json!({"user_id": ERASED})).await;
+    far.mention(&group, "hello", &[ERASED]).await;
+    assert_eq!(far.message(&group, 2).await["mentions"], json!([ERASED]));
+    set_links(&mesh, "heal");
+    admin.until_job(&erasure, "hidden").await;
+    mesh.purge("global");
+    assert_eq!(admin.get(&erasure).await["state"], "purged");
+    markers::assert_absent(mesh.dir(), &[ERASED], "zq-control");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn no_route_returns_a_message_that_a_blocked_erasure_has_not_reached() {
+    let mesh = Mesh::in_world(&small_world());
+    let admin = User::with_roles(&mesh, "demo", "ann", &["tenant_admin", "compliance"]);
+    let user = User::new(&mesh, "eu-west", "demo", ERASED);
+    let near = json!({"name": "near", "members": [ERASED], "durability": "region"});
+    let group = admin.create_group(near).await;
+    let file = user.upload(b"content").await;
+    user.post(&group, "secret", &[&file]).await;
+    admin.expect_hits("secret", &["secret"]).await;
+    let file = format!("/v1/media/{file}");
+    admin.get(&file).await;
+    // The erasure waits for this hold, which waits for the region.
+    let held = admin.create_group(far_group()).await;
+    mesh.run_ok(&["region", "kill", "ap-south"]);
+    let hold = json!({"name": "case", "conversation_ids": [held]});
+    admin.request_ok("POST", "/v1/legal-holds", hold).await;
+    admin.start_job("erasure", json!({"user_id": ERASED})).await;
+
+    admin.until_deleted(&group, 1).await;
+    let changes = format!("/v1/conversations/{group}/changes");
+    for path in [changes.as_str(), "/v1/inbox", "/v1/search?q=secret"] {
+        let body = admin.get(path).await.to_string();
+        assert!(!body.contains("secret") && !body.contains("message.deleted"), "{body}");
+    }
+    eventually("the file to be hidden", || async {
+        (admin.status("GET", &file, Value::Null).await == 404).then_some(())
+    })
+    .await;
+    let scene = Scene { edge: admin.edge, admin: admin.token, erased: user.token, group };
+    let frames = json!(scene.sync().await).to_string();
+    assert!(frames.contains("message.new") && !frames.contains("secret"), "{frames}");
+}
+
+fn far_group() -> Value {
+    json!({"name": "far", "members": [], "home_region": "ap-south", "durability": "region"})
+}
+
+/// Cuts or heals all links of ap-south.
+fn set_links(mesh: &Mesh, command: &str) {
+    for other in ["eu-west", "us-east"] {
+        mesh.run_ok(&["link", command, "ap-south", other]);
     }
 }
 
