@@ -13,6 +13,12 @@ COPY --from=build /rootfs/usr/local/bin/hearth /usr/local/bin/
 COPY --from=build /rootfs/etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 USER 65532:65532
 
+# The image of the Helm chart's purge job: --target purge
+FROM shell AS purge
+COPY --from=registry.k8s.io/kubectl:v1.34.1 /bin/kubectl /usr/local/bin/kubectl
+COPY deploy/purge-cql.sh /usr/local/bin/
+ENTRYPOINT ["purge-cql.sh"]
+
 FROM scratch
 COPY --from=build /rootfs/ /
 ENV PATH=/usr/local/bin

@@ -168,6 +168,21 @@ backup:
   resources:
     requests: { cpu: 250m, memory: 512Mi }
 
+# One CronJob for each zone in `zones`, which compacts and restarts the database's pods. It requires
+# secrets.admin, and accepts the pod settings above except `egress` and `serviceAccountName`.
+purge:
+  # Purge each zone from only one of its regions, and never two zones at the same time.
+  zones: {}
+  #  eu: { schedule: "0 2 1,16 * *", servers: [NAMESPACE/POD, NAMESPACE/POD/CONTEXT] }
+  # Built from deploy/Dockerfile with --target purge.
+  image: ""
+  # The container in the database's pods that has nodetool and cqlsh.
+  container: cassandra
+  # A purge that takes longer is stopped, so that it cannot block later ones.
+  deadlineSeconds: 432000
+  resources:
+    requests: { cpu: 100m, memory: 128Mi }
+
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

@@ -40,6 +40,10 @@ backup:
   destinations: { eu: "file:///backup" }
   volumes: [{ name: backup, persistentVolumeClaim: { claimName: backup } }]
   volumeMounts: [{ name: backup, mountPath: /backup }]
+purge:
+  image: localhost/hearth-purge
+  zones:
+    eu: { schedule: "0 2 1,16 * *", servers: [default/db-0, default/db-1, database/db-0/us-east] }
 networkPolicy:
   meshFrom: [{ ipBlock: { cidr: 10.0.0.0/8 } }]
   clientsFrom: [{ ipBlock: { cidr: 10.1.0.0/16 } }]

@@ -1,10 +1,10 @@
 {{/*
 The pod template of every workload. Takes a dict:
   root       the chart's context
-  component  core, edge, worker, schema or backup
+  component  core, edge, worker, schema, backup or purge
   role       the role whose configuration file it uses
   pod        its pod settings from the values
-  args       the arguments of hearth
+  args       the arguments of hearth, or of the purge script
 */}}
 {{- define "hearth.pod" -}}
 {{- $values := .root.Values }}
@@ -26,7 +26,7 @@ metadata:
     checksum/config: {{ toJson $readAtStart | sha256sum | quote }}
     {{- with .pod.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  automountServiceAccountToken: false
+  automountServiceAccountToken: {{ eq .component "purge" }}
   # Service links would add variables that start with HEARTH_.
   enableServiceLinks: false
   securityContext: {{- toYaml $values.podSecurityContext | nindent 4 }}
@@ -68,11 +68,16 @@ spec:
   {{- end }}
   containers:
     - name: hearth
+      imagePullPolicy: {{ $values.image.pullPolicy }}
+      {{- if eq .component "purge" }}
+      image: {{ quote .pod.image }}
+      args: {{ toJson .args }}
+      {{- else }}
       {{- with $values.image }}
       image: "{{ .repository }}:{{ .tag | default $.root.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end }}"
-      imagePullPolicy: {{ .pullPolicy }}
       {{- end }}
       args: {{ concat .args (list "--config" $file) | toJson }}
+      {{- end }}
       terminationMessagePolicy: FallbackToLogsOnError
       securityContext:
         allowPrivilegeEscalation: false
@@ -127,7 +132,7 @@ mesh: {{ include "hearth.name" .root }}-{{ .role }}-tls
 {{- if eq .role "edge" }}
 keys: {{ quote $values.secrets.keys }}
 {{ with $values.edge.tlsSecret }}tls: {{ quote . }}{{ end }}
-{{- else }}
+{{- else if ne .component "purge" }}
 {{ with $values.secrets.store }}store: {{ quote . }}{{ end }}
 {{- end }}
 {{- range .pod.secrets }}

@@ -38,6 +38,9 @@
     {{- fail (printf "backup.destinations: %s is not a zone of region %s" . $region) }}
   {{- end }}
 {{- end }}
+{{- range keys .Values.purge.zones }}
+  {{- if not (has . $zones) }}{{ fail (printf "purge.zones: %s is not a zone of region %s" . $region) }}{{ end }}
+{{- end }}
 
 {{- /* Without a bucket, files are on one worker's volume, which no other pod can read. */}}
 {{- range $service, $settings := pick .Values.services "media" "compliance" }}
