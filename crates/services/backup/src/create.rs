@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compliance::backup_owner::Identity;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
-use store::Store;
+use store::{Store, StoreError};
 use tasks::clock;
-use wire::{Durability, Position, ShardId};
+use wire::Position;
 
 use crate::cut::{self, LogChanged, ShardCut};
 use crate::files::Copier;
 use crate::inventory::Inventory;
 use crate::logs::{self, Start};
-use crate::manifest::{Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
-use crate::repository::{LATEST, Repository};
+use crate::manifest::{self, Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
+use crate::progress::Progress;
+use crate::repository::{LATEST, PROGRESS, Repository};
 use crate::segment::{Check, Writer};
-use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
+use crate::zone::ZoneAccess;
 use crate::{fork, owner, status};
 
 const ATTEMPTS_MAX: u32 = 5;
@@ -73,15 +73,35 @@ pub async fn create(
             Err(error) => error,
         };
         // If this fails too, pruning removes the segments.
-        let _ = repository.delete_backup(&options.id).await;
-        if !error.is::<LogChanged>() || attempts == ATTEMPTS_MAX {
+        let is_discarded =
+            Box::pin(discard(repository, &options.id, &error)).await.unwrap_or(false);
+        if !is_discarded || !error.is::<LogChanged>() || attempts == ATTEMPTS_MAX {
             return Err(error);
         }
         (parent, attempts) = (None, attempts + 1);
     };
     repository.put(LATEST, options.id.clone().into()).await?;
+    repository.delete(PROGRESS).await?;
     status::record_backup(zone, &backup).await?;
     Ok(backup.manifest().summary())
+}
+
+/// Deletes a failed attempt unless another backup can use its segments. Returns whether it did.
+async fn discard(repository: &Repository, id: &str, error: &anyhow::Error) -> anyhow::Result<bool> {
+    if !error.is::<StoreError>() {
+        // The checkpoint may be the cause, or the destination may be full.
+        repository.delete(PROGRESS).await?;
+    }
+    if Progress::is_saved_by(repository, id).await? {
+        return Ok(false);
+    }
+    // A concurrent backup cannot distinguish this one from an interrupted one.
+    let finished = manifest::all(repository).await?;
+    if finished.iter().any(|manifest| manifest.continues(id)) {
+        return Ok(false);
+    }
+    repository.delete_backup(id).await?;
+    Ok(true)
 }
 
 async fn find_parent(
@@ -117,7 +137,7 @@ impl Attempt<'_> {
             store: zone.bulk.format().to_owned(),
             founding: zone.founding.clone(),
             parent: parent.map(|parent| parent.manifest().id.clone()),
-            base_ms: parent.map_or_else(clock::unix_ms, |parent| parent.manifest().base_ms),
+            base_ms: parent.map_or(0, |parent| parent.manifest().base_ms),
             warnings: options.warnings.clone(),
             writer: identity,
             origin: repository.url.clone(),
@@ -125,14 +145,27 @@ impl Attempt<'_> {
         };
         // Most files are copied first, so that the pass after the cut follows it closely.
         let mut files = Copier::new(repository, id, parent).await?;
-        files.sync(zone, &*unlocked, u64::MAX).await?;
+        let mut check = Check::Sizes;
         let (mut starts, saved) = match parent {
             Some(parent) => {
+                files.sync(zone, &*unlocked, u64::MAX, None).await?;
                 let shards = parent.state().await?.shards.into_iter();
                 let starts = shards.map(|state| (state.shard, Start::Parent(Box::new(state))));
                 (starts.collect::<HashMap<_, _>>(), parent.settings().await?)
             }
-            None => (self.copy_rows(&mut manifest).await?, Settings::new()),
+            None => {
+                let mut progress = Box::pin(Progress::open(zone, repository, id)).await?;
+                if progress.has_segments() {
+                    check = Check::Checksums;
+                    files.resume(&progress).await?;
+                }
+                files.sync(zone, &*unlocked, u64::MAX, Some(&mut progress)).await?;
+                manifest.rows = Box::pin(progress.copy_rows(zone, repository)).await?;
+                manifest.base_ms = progress.base_ms;
+                let starts =
+                    progress.marks.into_iter().map(|(shard, at)| (shard, Start::Scanned(at)));
+                (starts.collect(), Settings::new())
+            }
         };
         let positions = starts.iter().map(|(shard, start)| (*shard, start.position())).collect();
         let mut inventory = Inventory::new(self.writer("inventory"), positions);
@@ -174,7 +207,7 @@ impl Attempt<'_> {
         owner::confirm(repository, identity).await?;
         manifest.write(repository).await?;
         // A concurrent prune may have removed a part of the chain.
-        Backup::open(repository, Some(id), Check::Sizes).await
+        Backup::open(repository, Some(id), check).await
     }
 
     /// Finds a cut, and brings the files and the inventory up to it. Also returns its time.
@@ -185,7 +218,7 @@ impl Attempt<'_> {
         inventory: &mut Inventory<'_>,
     ) -> anyhow::Result<(u64, Vec<ShardCut>)> {
         let (created_ms, cuts) = cut::find(self.zone, unlocked).await?;
-        files.sync(self.zone, &**unlocked, clock::unix_ms()).await?;
+        files.sync(self.zone, &**unlocked, clock::unix_ms(), None).await?;
         for cut in &cuts {
             inventory.follow(unlocked, cut).await?;
         }
@@ -194,30 +227,6 @@ impl Attempt<'_> {
 
     fn writer(&self, stream: &str) -> Writer<'_> {
         Writer::new(self.repository, self.id, stream)
-    }
-
-    async fn copy_rows(&self, manifest: &mut Manifest) -> anyhow::Result<HashMap<ShardId, Start>> {
-        let ZoneAccess { raw, bulk, region, .. } = self.zone;
-        let shards = self.zone.shards();
-        let reads = stream::iter(&shards).map(|shard| cut::projected(raw, *shard, *region));
-        let marks: Vec<Position> = reads.buffered(CONCURRENT_SHARDS_MAX).try_collect().await?;
-        // A class without projected frames needs no scan, because its logs are copied completely.
-        let used = shards.iter().zip(&marks).filter(|(_, mark)| mark.slot.0 > 0);
-        let classes: BTreeSet<Durability> = used.map(|(shard, _)| shard.durability).collect();
-        let mut out = self.writer("rows");
-        for class in classes {
-            let mut cursor = None::<Vec<u8>>;
-            loop {
-                let page = retry(|| bulk.export(class, cursor.clone())).await?;
-                if !page.rows.is_empty() {
-                    out.push(&page.rows).await?;
-                }
-                let Some(next) = page.next else { break };
-                cursor = Some(next);
-            }
-        }
-        manifest.rows = out.finish().await?;
-        Ok(shards.into_iter().zip(marks.into_iter().map(Start::Scanned)).collect())
     }
 
     fn warnings(&self, cuts: &[ShardCut]) -> BTreeSet<String> {

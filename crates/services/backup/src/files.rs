@@ -19,6 +19,7 @@ use wire::command::Refusal;
 
 use crate::inventory::{Expected, Inventory};
 use crate::manifest::{Backup, Manifest};
+use crate::progress::Progress;
 use crate::repository::{Repository, found};
 use crate::segment::{Reader, Writer};
 use crate::zone::{Place, ZoneAccess};
@@ -61,7 +62,11 @@ fn version_of(object: &ObjectMeta) -> Hash {
 }
 
 async fn read_index(backup: &Backup) -> anyhow::Result<Index> {
-    let (mut changes, mut index) = (backup.read(|manifest| &manifest.index), Index::new());
+    replay_index(backup.read(|manifest| &manifest.index)).await
+}
+
+async fn replay_index(mut changes: Reader<'_>) -> anyhow::Result<Index> {
+    let mut index = Index::new();
     while let Some((name, entry)) = changes.next::<(Hash, Option<Entry>)>().await? {
         match entry {
             Some(entry) => index.insert(name, entry),
@@ -72,6 +77,7 @@ async fn read_index(backup: &Backup) -> anyhow::Result<Index> {
 }
 
 pub(crate) struct Copier<'a> {
+    repository: &'a Repository,
     /// The objects that the last pass found.
     index: Index,
     /// The objects that the chain has, but the last pass did not find.
@@ -96,6 +102,7 @@ impl<'a> Copier<'a> {
         let [contents, changes] = ["files", "index"].map(|name| Writer::new(repository, id, name));
         let known_places = parent.iter().flat_map(|it| it.manifest().places.clone()).collect();
         Ok(Self {
+            repository,
             index,
             gone: Index::new(),
             known_places,
@@ -105,6 +112,15 @@ impl<'a> Copier<'a> {
         })
     }
 
+    /// Adopts the objects that an interrupted backup has copied.
+    pub(crate) async fn resume(&mut self, progress: &Progress) -> anyhow::Result<()> {
+        let changes = Reader::new(self.repository, progress.index.iter().collect());
+        self.index = replay_index(changes).await?;
+        self.contents.resume(&progress.files);
+        self.changes.resume(&progress.index);
+        Ok(())
+    }
+
     /// Brings the backup up to date with the places. Files that were created after `until_ms` are
     /// skipped, because no record would refer to them and so no erasure would find them.
     pub(crate) async fn sync(
@@ -112,6 +128,7 @@ impl<'a> Copier<'a> {
         zone: &ZoneAccess,
         unlocked: &dyn Store,
         until_ms: u64,
+        mut progress: Option<&mut Progress>,
     ) -> anyhow::Result<()> {
         self.gone.append(&mut self.index);
         for place in &zone.places {
@@ -124,6 +141,13 @@ impl<'a> Copier<'a> {
                 while let Some(object) = objects.try_next().await.with_context(failed)? {
                     let visit = self.visit(place, decrypting.as_ref(), &object, until_ms);
                     Box::pin(visit).await.with_context(failed)?;
+                    if let Some(progress) = &mut progress
+                        && self.contents.is_checkpoint_due(&progress.files)
+                    {
+                        progress.files = self.contents.checkpoint().await?;
+                        progress.index = self.changes.checkpoint().await?;
+                        progress.save(zone, self.repository).await?;
+                    }
                 }
             }
         }

@@ -14,6 +14,7 @@
 //! | `cut`, `logs` | chooses the end of each shard log, and copies and replays frames |
 //! | `files` | copies the objects of the media and compliance services |
 //! | `inventory` | tracks the files that a complete backup must have |
+//! | `progress` | scans the rows, and saves the checkpoints of a full backup |
 //! | `create`, `prune`, `restore` | the commands |
 //! | `fork` | raises the epochs of a restored zone, and preserves its erasure ledger |
 //! | `decisions` | mirrors, expires and restores the other decisions in the ledger |
@@ -30,6 +31,7 @@ mod inventory;
 mod logs;
 mod manifest;
 mod owner;
+mod progress;
 mod prune;
 mod repository;
 mod restore;

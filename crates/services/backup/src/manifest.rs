@@ -115,6 +115,11 @@ impl Manifest {
         }
     }
 
+    /// Returns whether this backup has continued another one, and needs its directory.
+    pub(crate) fn continues(&self, id: &str) -> bool {
+        self.id != id && self.segments().any(|segment| segment.is_in_directory_of(id))
+    }
+
     fn segments(&self) -> impl Iterator<Item = &Segment> {
         let Self { rows, logs, files, index, inventory, state, settings, required, .. } = self;
         [rows, logs, files, index, inventory, state, settings, required].into_iter().flatten()

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use crate::create::id_prefix;
 use crate::manifest::{self, Backup};
+use crate::progress::UNFINISHED_AGE_MAX;
 use crate::repository::Repository;
 use crate::segment::Check;
-
-/// A backup without a manifest may still be in progress for this long.
-const UNFINISHED_AGE_MAX: Duration = Duration::from_secs(2 * 24 * 60 * 60);
 
 /// The outcome of [`prune`].
 pub struct Pruned {
@@ -50,6 +48,8 @@ pub async fn prune(
                 && newest.chain.iter().all(|manifest| manifest.id != *id)
         }
     });
+    let kept: Vec<_> = manifests.iter().filter(|manifest| !ids.contains(&manifest.id)).collect();
+    ids.retain(|id| !kept.iter().any(|manifest| manifest.continues(id)));
     let mut deleted = Vec::new();
     // Newest first, so that an interruption leaves no backup without its parent.
     for id in ids.into_iter().rev() {

@@ -5,6 +5,7 @@
 //! | `ZONE/backups/ID/STREAM-N` | a segment of a backup |
 //! | `ZONE/backups/ID/manifest` | the checksums of the segments, written after them |
 //! | `ZONE/latest` | the id of the newest backup, so that its loss is noticed |
+//! | `ZONE/progress` | the checkpoint of an unfinished full backup |
 //! | `ZONE/owners/N` | a claim; the newest names the mesh that may write here |
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ use wire::ZoneId;
 
 pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const LATEST: &str = "latest";
+pub(crate) const PROGRESS: &str = "progress";
 
 /// The URL of a folder or bucket. It does not depend on the working directory or the environment,
 /// so it can be passed to another process.

@@ -12,6 +12,8 @@ use crate::repository::{BACKUPS, Repository};
 
 /// A segment ends with the record that takes it to this size before compression.
 const SEGMENT_BYTES: usize = 4 << 20;
+/// A checkpoint lists all segments, so the interval grows by one segment for every this many.
+const CHECKPOINT_DIVISOR: usize = 64;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Segment {
@@ -34,6 +36,10 @@ pub(crate) fn checksum(bytes: &[u8]) -> String {
 }
 
 impl Segment {
+    pub(crate) fn is_in_directory_of(&self, backup: &str) -> bool {
+        self.key.split('/').nth(1) == Some(backup)
+    }
+
     pub(crate) async fn verify(&self, repository: &Repository, check: Check) -> anyhow::Result<()> {
         if check == Check::Sizes && repository.size(&self.key).await? == Some(self.bytes) {
             return Ok(());
@@ -68,11 +74,25 @@ impl<'a> Writer<'a> {
         if self.buffer.len() >= SEGMENT_BYTES { self.flush().await } else { Ok(()) }
     }
 
-    pub(crate) async fn finish(mut self) -> anyhow::Result<Vec<Segment>> {
+    /// Makes a new writer continue the stream of a checkpoint.
+    pub(crate) fn resume(&mut self, saved: &[Segment]) {
+        self.segments = saved.to_vec();
+    }
+
+    pub(crate) fn is_checkpoint_due(&self, saved: &[Segment]) -> bool {
+        self.segments.len() > saved.len() + saved.len() / CHECKPOINT_DIVISOR
+    }
+
+    /// Returns segments that have all records so far.
+    pub(crate) async fn checkpoint(&mut self) -> anyhow::Result<Vec<Segment>> {
         if !self.buffer.is_empty() {
             self.flush().await?;
         }
-        Ok(self.segments)
+        Ok(self.segments.clone())
+    }
+
+    pub(crate) async fn finish(mut self) -> anyhow::Result<Vec<Segment>> {
+        self.checkpoint().await
     }
 
     /// Writes a segment and reads it back.

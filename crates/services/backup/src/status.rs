@@ -82,6 +82,20 @@ pub(crate) async fn is_source_of(zone: &ZoneAccess, backup: &Backup) -> Result<b
     Ok(length.slot.0 == backup.chain.len() as u64)
 }
 
+/// Returns the number of the last checkpoint that an unfinished backup made from this store.
+pub(crate) async fn checkpoints(zone: &ZoneAccess, id: &str) -> Result<u64, StoreError> {
+    Ok(read(&*zone.raw, &zone.zone, &format!("{id}-progress")).await?.slot.0)
+}
+
+pub(crate) async fn record_checkpoints(
+    zone: &ZoneAccess,
+    id: &str,
+    count: u64,
+) -> Result<(), StoreError> {
+    let at = Position { epoch: Epoch(0), slot: Slot(count) };
+    write(&*zone.raw, &zone.zone, &format!("{id}-progress"), at).await
+}
+
 /// Checks that the zone is not partly restored.
 ///
 /// # Errors

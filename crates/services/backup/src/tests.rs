@@ -2,6 +2,7 @@
 
 mod owners;
 mod races;
+mod resumption;
 
 use std::fs;
 use std::path::PathBuf;
@@ -168,7 +169,10 @@ async fn append(store: &Arc<dyn Store>, shard: ShardId, frame: &LogFrame) {
 
 /// Appends a frame of messages, projects it in regions 1 and 2, and advances all marks.
 async fn commit(store: &Arc<dyn Store>, shard: ShardId, slot: u64) {
-    let frame = frame(shard, slot, 1, message);
+    commit_frame(store, shard, frame(shard, slot, 1, message)).await;
+}
+
+async fn commit_frame(store: &Arc<dyn Store>, shard: ShardId, frame: LogFrame) {
     append(store, shard, &frame).await;
     let end = Position { slot: frame.slot.next(), ..frame.at() };
     for region in [RegionId(1), RegionId(2)] {
