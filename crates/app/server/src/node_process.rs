@@ -82,10 +82,6 @@ use crate::traces::Exporter;
 /// Shutdown timeout for monitoring tasks, the admin listener and the runtime.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A node exits if a core rejects its mesh ID this soon after its start. Later, it only refuses the
-/// link, so that a misconfigured node cannot stop a running mesh.
-const JOIN_PERIOD: Duration = Duration::from_secs(10);
-
 // The arguments of all roles. A doc comment would become the description of their commands.
 #[derive(clap::Args, Debug)]
 struct NodeArgs {
@@ -229,12 +225,11 @@ async fn run_process(role: Role) -> anyhow::Result<()> {
         () = stop_signal(&mut signals) => return Ok(()),
     }
     watcher.start(&process);
-    let (mesh, started) = (&process.node()?.mesh, tokio::time::Instant::now());
+    let mut outnumbered = std::pin::pin!(until_outnumbered(process.node()?));
     loop {
-        let rejected = tokio::time::timeout_at(started + JOIN_PERIOD, mesh.rejected_as_foreign());
         let signal = tokio::select! {
             signal = signals.next() => signal,
-            Ok(reason) = rejected, if started.elapsed() < JOIN_PERIOD => bail!("{reason}"),
+            reason = &mut outnumbered => bail!("{reason}"),
         };
         match signal {
             Signal::Stop => break,
@@ -257,6 +252,20 @@ async fn run_process(role: Role) -> anyhow::Result<()> {
     admin.stop(STOP_TIMEOUT).await;
     tracing::info!("shutdown complete");
     Ok(())
+}
+
+/// Waits until most cores use another store than this node, and returns the reason to exit.
+async fn until_outnumbered(node: &Node) -> String {
+    /// Long enough to dial every peer.
+    const INTERVAL: Duration = Duration::from_secs(2);
+    const NEW_PERIOD: Duration = Duration::from_secs(10);
+    let started = tokio::time::Instant::now();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if let Some(reason) = node.mesh.foreign_reason(started.elapsed() < NEW_PERIOD) {
+            return reason;
+        }
+    }
 }
 
 async fn stop_signal(signals: &mut Signals) {

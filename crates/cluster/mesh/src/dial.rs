@@ -217,7 +217,7 @@ async fn connect(ctx: &Arc<NodeContext>, peer: &NodeId) -> Result<(), DialError>
             if close.error_code == codes::STALE_INCARNATION {
                 ctx.peer_feedback.on_superseded(reason);
             } else if close.error_code == codes::FOREIGN && peer.role == NodeRole::Core {
-                ctx.peer_feedback.on_foreign(reason);
+                ctx.peer_feedback.on_foreign(peer, reason);
             }
             Err(ConnectionError::ApplicationClosed(close).into())
         }

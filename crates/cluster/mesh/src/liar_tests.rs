@@ -165,8 +165,15 @@ async fn a_core_with_another_store_is_rejected_by_cores_and_by_their_edges() {
         let error = dial(from, to).await.unwrap_err();
         assert!(error.is_refusal() && error.to_string().contains("[store]"), "{error}");
     }
-    let reason = timeout(DEADLINE, stray.rejected_as_foreign()).await.unwrap();
-    assert!(reason.contains("r1/core/1"), "{reason}");
+    assert!(stray.foreign_reason(true).unwrap().contains("r1/core/1"));
+    assert_eq!(stray.foreign_reason(false), None, "one core cannot stop a running one");
+
+    let second = start("r1/core/2", Some(1));
+    dial(&second, &core).await.unwrap();
+    dial(&second, &stray).await.unwrap_err();
+    dial(&stray, &second).await.unwrap_err();
+    assert_eq!(second.foreign_reason(true), None);
+    assert!(stray.foreign_reason(false).is_some());
 }
 
 #[tokio::test]

@@ -275,10 +275,15 @@ impl Mesh {
         self.ctx().world.send_if_modified(|now| std::mem::replace(now, world.clone()) != world);
     }
 
-    /// Waits until a core has rejected this node because their stores have different mesh IDs, and
-    /// returns its reason. Cancel safe.
-    pub async fn rejected_as_foreign(&self) -> String {
-        self.ctx().peer_feedback.foreign_reason().await
+    /// Returns a rejection message if more cores reject this node's mesh ID than share it. A node
+    /// that `is_new` does not count itself, so it loses a tie.
+    #[must_use]
+    pub fn foreign_reason(&self, is_new: bool) -> Option<String> {
+        let links = self.ctx().peers.links();
+        let agreeing = links.iter().filter(|link| link.peer.role == wire::NodeRole::Core).count();
+        let reasons = self.ctx().peer_feedback.foreign_reasons();
+        let is_outnumbered = reasons.len() > agreeing + usize::from(!is_new);
+        reasons.into_iter().next().filter(|_| is_outnumbered)
     }
 
     /// Returns the world that this node announces to peers.

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::SetOnce;
 use tokio::time::Instant;
 use wire::NodeId;
 
@@ -16,12 +15,12 @@ const FEEDBACK_TTL: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(crate) struct PeerFeedback {
     state: Mutex<FeedbackState>,
-    foreign: SetOnce<String>,
 }
 
 #[derive(Debug, Default)]
 struct FeedbackState {
     dead: BTreeMap<NodeId, Instant>,
+    foreign: BTreeMap<NodeId, (Instant, String)>,
     superseded: Option<(Instant, String)>,
 }
 
@@ -36,13 +35,16 @@ impl PeerFeedback {
         self.state.lock().superseded = Some((Instant::now(), reason));
     }
 
-    /// Records that a core rejected this node's mesh ID. Only the first reason is kept.
-    pub(crate) fn on_foreign(&self, reason: String) {
-        let _ = self.foreign.set(reason);
+    /// Records that a core rejected this node's mesh ID.
+    pub(crate) fn on_foreign(&self, core: &NodeId, reason: String) {
+        self.state.lock().foreign.insert(core.clone(), (Instant::now(), reason));
     }
 
-    pub(crate) async fn foreign_reason(&self) -> String {
-        self.foreign.wait().await.clone()
+    /// Returns the message of each core that has recently rejected this node's mesh ID.
+    pub(crate) fn foreign_reasons(&self) -> Vec<String> {
+        let mut state = self.state.lock();
+        state.foreign.retain(|_, (at, _)| at.elapsed() < FEEDBACK_TTL);
+        state.foreign.values().map(|(_, reason)| reason.clone()).collect()
     }
 
     /// Returns the peers that have recently declared this node dead.
