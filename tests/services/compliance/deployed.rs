@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use auth::DevIssuer;
-use hearth_stories::deployment::{Deployment, REGIONS};
+use hearth_stories::deployment::{Deployment, REGIONS, world};
 use hearth_stories::erasure::{self, ADMIN, CONTROL, DEVICE, MARKERS, Scenario, TEXT, USER};
 use hearth_stories::markers;
 use hearth_stories::media::servers::Server;
@@ -65,6 +65,27 @@ async fn an_erased_user_is_in_no_file_of_cassandra_s3_or_opensearch() {
     let page =
         scenario.admin.request_ok("GET", &format!("/v1/search?q={CONTROL}"), Value::Null).await;
     assert_eq!(page["hits"].as_array().unwrap().len(), 2 * scenario.conversations.len());
+    Box::pin(erase_and_remove_tenant(&deployment, &dirs)).await;
+}
+
+async fn erase_and_remove_tenant(deployment: &Deployment, dirs: &[PathBuf]) {
+    let core = &deployment.nodes[0];
+    let erase = ["admin", "tenant", "erase", "demo", "--confirm", "demo"];
+    let (erasure, _) = deployment.admin_command(core, &erase).await;
+    assert_eq!(erasure["state"], "hidden", "{erasure}");
+    let purge = ["admin", "purge", "--zone", "global", "--compacted"];
+    let (report, _) = deployment.admin_command(core, &purge[..4]).await;
+    compact(&deployment.cluster, report["commands"].as_array().unwrap());
+    let left: Vec<_> = dirs.iter().flat_map(|dir| markers::find(dir, &[CONTROL, ADMIN])).collect();
+    assert!(left.is_empty(), "still on disk: {left:#?}");
+    deployment.until_healthy().await;
+    let (report, is_done) = deployment.admin_command(core, &purge).await;
+    assert!(is_done, "{report}");
+
+    deployment.set_world(&world().replace("name = \"demo\"", "name = \"successor\""));
+    core.kill();
+    deployment.restart_all();
+    deployment.until_healthy().await;
 }
 
 fn services(s3: &Server, opensearch: &OpenSearch) -> String {

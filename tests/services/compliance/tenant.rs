@@ -40,8 +40,7 @@ fn set_world(mesh: &Mesh, world: &str) {
 async fn plant(mesh: &Mesh, admin: &User) -> Vec<&'static str> {
     let token = mesh.run_ok(&["token", "--tenant", "acme", "--user", USER, "--device", DEVICE]);
     let user = User::with_token(admin.edge.clone(), token.trim().to_owned());
-    Box::pin(Scenario::plant(user, admin.clone())).await;
-    let subscription = json!({"url": "http://127.0.0.1:9/zq-url", "events": ["user.erased"]});
+    let subscription = json!({"url": "http://127.0.0.1:9/zq-url", "events": ["message.new"]});
     for (method, path, body) in [
         ("POST", "/v1/bots", json!({"name": "zq-bot"})),
         ("POST", "/v1/subscriptions", subscription),
@@ -49,6 +48,7 @@ async fn plant(mesh: &Mesh, admin: &User) -> Vec<&'static str> {
     ] {
         admin.request_ok(method, path, body).await;
     }
+    Box::pin(Scenario::plant(user, admin.clone())).await;
     let users = [ADMIN, "stranger", "forgiven", "zq-troll"];
     let planted = [MARKERS, &users, &[erasure::CONTROL, "zq-url", "zq-bot", "zq-reason"]].concat();
     markers::assert_present(mesh.dir(), &planted);
@@ -94,12 +94,17 @@ async fn an_erased_tenant_leaves_no_data_and_can_be_removed_from_the_world() {
     let mistyped = mesh.command(&["admin", "tenant", "erase", "demo", "--confirm", "acme"]);
     assert_fails(mistyped, "--confirm").await;
 
+    let backups = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", backups.path().display());
+    mesh.run_ok(&["backup", "create", "--to", &url]);
     let mut session = admin.connect().await;
     let hidden = run(&mesh, &ERASE);
     assert_eq!((&hidden["state"], &hidden["counts"]["messages"]), (&json!("hidden"), &json!(16)));
     assert_eq!(session.until_closed().await, Some(4003));
     let hold = json!({"name": "late", "user_ids": [USER]});
     assert_eq!(admin.code("POST", "/v1/legal-holds", hold).await, "erased");
+    // An incremental backup must not report the tenant's files as lost.
+    mesh.run_ok(&["backup", "create", "--to", &url]);
     mesh.purge("eu");
     markers::assert_absent(mesh.dir(), &planted, CONTROL);
     assert_eq!(erasure::show(&admin, &hidden).await["state"], "purged");

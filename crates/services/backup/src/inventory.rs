@@ -15,8 +15,8 @@ use media::inventory::ReadyFile;
 use objects::ShortHash;
 use serde::{Deserialize, Serialize};
 use store::Store;
-use wire::change::Stored;
-use wire::{ConversationId, ConversationKind, Position, ShardId};
+use wire::change::{Event, Stored};
+use wire::{ConversationId, ConversationKind, Position, ShardId, TenantId};
 
 use crate::cut::ShardCut;
 use crate::manifest::Backup;
@@ -79,7 +79,7 @@ impl<'a> Inventory<'a> {
                 let reads = stream::iter(ids).map(|id| retry(move || store.conversation(id)));
                 let mut tables = reads.buffered(CONCURRENT_TABLES_MAX);
                 while let Some(table) = tables.try_next().await? {
-                    for row in table.unwrap_or_default().entries {
+                    for row in table.filter(|it| it.closed.is_none()).unwrap_or_default().entries {
                         self.apply(&row.stored).await?;
                     }
                 }
@@ -100,14 +100,50 @@ impl<'a> Inventory<'a> {
     ) -> anyhow::Result<()> {
         let starts = &cut.lease.starts;
         let mut next = starts.bound(self.positions.insert(cut.shard, cut.end).unwrap_or_default());
+        let mut closed = BTreeMap::<TenantId, HashSet<[u8; 16]>>::new();
         while next < cut.end.slot {
             for row in &cut.read(store, next).await? {
                 let frame = LogFrame::from_row(row)?;
                 for entry in frame.changes.iter().filter_map(|change| change.event.stored()) {
                     self.apply(entry).await?;
                 }
+                for change in &frame.changes {
+                    if let Event::Closed(it) = &change.event
+                        && change.conversation.kind == ConversationKind::Registry
+                    {
+                        closed
+                            .entry(it.tenant.clone())
+                            .or_default()
+                            .insert(change.conversation.unique);
+                    }
+                }
                 next = frame.slot.next();
             }
+        }
+        for (tenant, tables) in &closed {
+            self.remove_tables(tenant, tables).await?;
+        }
+        Ok(())
+    }
+
+    /// The erasure of a tenant closes its tables instead of deleting each entry.
+    async fn remove_tables(
+        &mut self,
+        tenant: &TenantId,
+        tables: &HashSet<[u8; 16]>,
+    ) -> anyhow::Result<()> {
+        let (prefix, mut removed) = (format!("{tenant}/"), Vec::new());
+        for key in self.items.keys() {
+            let Some(rest) = key.strip_prefix(&prefix) else { continue };
+            // Both the name of a table and its keys can contain slashes.
+            let mut names = rest.match_indices('/').map(|(end, _)| &rest[..end]);
+            if names.any(|name| tables.contains(&ConversationId::table_key(tenant, name))) {
+                removed.push(key.clone());
+            }
+        }
+        for key in removed {
+            self.changes.push(&(&key, &None::<Item>)).await?;
+            self.set(key, None);
         }
         Ok(())
     }

@@ -271,7 +271,8 @@ fn with_removed_tenants(text: String, backups: &[&Backup]) -> String {
         for name in manifest.founding.unerased_tenants(zone) {
             if world.tenants.iter().all(|tenant| tenant.id.as_str() != name) {
                 sections.push(format!(
-                    "\n[[tenant]]\nname = {name:?}\nzone = {zone:?}\ndurability = \"region\"\n"
+                    "\n[[tenant]]\nname = {name:?}\nzone = {zone:?}\ndurability = \"region\"\n\
+                     erasure_grace_s = 0\n"
                 ));
             }
         }
