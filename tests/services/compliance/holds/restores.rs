@@ -313,7 +313,7 @@ async fn skipped_decisions_stay_skipped_in_a_second_restore() {
     assert_eq!(ann.message(&group, late).await["body"], "late");
     assert_eq!(officer.get(&hold).await["state"], "active");
     assert_eq!(show(&admin, &erasure).await["state"], "cancelled");
-    let audited = format!(r#""skipped_since_ms":{}"#, erasure["requested_ms"]);
+    let audited = format!(r#"skipped_since_ms\":{}"#, erasure["requested_ms"]);
     eventually("the audit entry", || async {
         officer.get("/v1/audit").await.to_string().contains(&audited).then_some(())
     })

@@ -86,7 +86,11 @@ impl Replay<'_> {
             return Ok(());
         };
         let client_msg_id = request_id();
-        let amendment = Amendment::Edit(Draft::text(client_msg_id.clone(), LOST_EDIT).into());
+        let notice = Draft::text(client_msg_id.clone(), LOST_EDIT);
+        if message.draft.body == notice.body {
+            return Ok(());
+        }
+        let amendment = Amendment::Edit(notice.into());
         let command = UserCommand::Amend { client_msg_id, seq, amendment };
         match self.send(id, message.sender.clone(), command).await {
             Err(error) if is_final(&error) => self.delete(id, by, seq, sent).await,
