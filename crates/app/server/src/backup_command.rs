@@ -302,13 +302,13 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Names the removed data that a restore makes visible again.
-fn warnings_about(Later { repeated, skipped, pending_again }: &Later) -> Vec<String> {
+/// Names the effects of a restore that an operator may not expect.
+fn warnings_about(Later { repeated, skipped, final_erasures }: &Later) -> Vec<String> {
     let mut warnings = Vec::new();
-    if *pending_again > 0 {
+    if *final_erasures > 0 {
         warnings.push(format!(
-            "erasures that had taken effect and start their grace period again: {pending_again}. \
-             Until it ends, their messages are visible, and `hearth admin erasure cancel` keeps them"
+            "erasures that had taken effect, and are repeated at once: {final_erasures}. If a \
+             stolen token requested them, restore again with --skip-decisions-since"
         ));
     }
     if repeated.contains_key("retention_policies") {

@@ -38,8 +38,8 @@ pub struct Skip {
 pub struct Later {
     pub repeated: Counts,
     pub skipped: Counts,
-    /// The repeated erasures that had taken effect, and are pending again.
-    pub pending_again: u64,
+    /// The repeated erasures that had taken effect, and cannot be cancelled.
+    pub final_erasures: u64,
 }
 
 /// The intact objects that were found anywhere, by key.
@@ -153,6 +153,7 @@ impl Decisions {
                 repeated: Counts::new(),
                 reopened: Vec::new(),
                 skipped_since_ms: skip.map(|it| it.since_ms),
+                skips_tenant_erasure: skip.is_some_and(|it| it.tenant.is_some()),
             };
             self.plan(zone, &tenant.id, erasures, &mut marker, &mut total)?;
             let content = serde_json::to_vec(&marker)?;
@@ -184,17 +185,16 @@ impl Decisions {
         for content in under(&self.objects, &Area::Restores.of_tenant(zone.zone.id, tenant)) {
             markers.push(serde_json::from_slice(content)?);
         }
-        let has_grace = zone.world.tenancy(tenant).is_some_and(|it| it.erasure_grace_s > 0);
         let erased = under(erasures, &ledger_mirror::entries(tenant)).into_iter();
         let erased = erased.filter_map(|content| Reopened::parse(content));
         let mut erased: BTreeMap<_, _> = erased.map(|it| (it.effect(), it)).collect();
         erased.retain(|(_, effective_ms), _| *effective_ms > marker.backup_ms);
         let mut distinct = BTreeSet::new();
         for ((id, _), erasure) in erased {
-            let is_skipped = markers.iter().any(|it| it.skips_time(erasure.requested_ms()));
+            let is_skipped = markers.iter().any(|it| it.skips_erasure(&id, erasure.requested_ms()));
             let is_new = distinct.insert((is_skipped, "erasures", id));
-            total.pending_again += u64::from(is_new && has_grace && !is_skipped);
-            marker.reopened.extend((has_grace || is_skipped).then_some(erasure));
+            total.final_erasures += u64::from(is_new && !is_skipped);
+            marker.reopened.extend(is_skipped.then_some(erasure));
         }
         for content in under(&self.objects, &Area::Decisions.of_tenant(zone.zone.id, tenant)) {
             let entries: Vec<Entry> = serde_json::from_slice(content)?;

@@ -31,7 +31,7 @@ use wire::{ConversationId, ErrorCode, RegionId, TenantId, ZoneId};
 pub(crate) use self::recorder::Recorder;
 use crate::archive::{collect, prefix};
 use crate::backup_owner::Identity;
-use crate::erasure_queue::Request;
+use crate::erasure_queue::{ErasureId, Request};
 use crate::{Shared, ledger_mirror};
 
 /// Decisions from this long before a backup are examined too, because clocks differ and a backup
@@ -55,11 +55,13 @@ pub struct RestoreMarker {
     pub backup_ms: u64,
     pub era: u8,
     pub repeated: Counts,
-    /// The erasures that had taken effect, and that this restore has made pending again. Their
+    /// The erasures that had taken effect, and that this restore cancels. Their
     /// entries stay in the ledgers, but are void.
     pub reopened: Vec<Reopened>,
     /// The decisions from this time until the restore are never repeated.
     pub skipped_since_ms: Option<u64>,
+    /// Whether that includes the erasure of the whole tenant, which no token can request.
+    pub skips_tenant_erasure: bool,
 }
 
 /// See [`RestoreMarker::reopened`].
@@ -86,15 +88,25 @@ impl Reopened {
 }
 
 impl RestoreMarker {
-    /// Returns whether the operator has rejected the decisions of this time.
+    /// Returns whether an erasure's request or cancellation of this time is skipped.
     #[must_use]
-    pub fn skips_time(&self, ts_ms: u64) -> bool {
+    pub fn skips_erasure(&self, id: &str, ts_ms: u64) -> bool {
+        let is_of_tenant = id.parse::<ErasureId>().is_ok_and(|id| id.is_tenant());
+        self.skips_time(ts_ms) && (self.skips_tenant_erasure || !is_of_tenant)
+    }
+
+    fn skips_time(&self, ts_ms: u64) -> bool {
         self.skipped_since_ms.is_some_and(|since_ms| (since_ms..self.restored_ms).contains(&ts_ms))
     }
 
     /// A hold is never skipped, because it destroys nothing and its loss cannot be repaired.
     #[must_use]
     pub fn skips(&self, entry: &Entry) -> bool {
+        if let Decision::Erasure { erasure_id, .. } | Decision::Cancellation { erasure_id } =
+            &entry.decision
+        {
+            return self.skips_erasure(erasure_id, entry.ts_ms);
+        }
         self.skips_time(entry.ts_ms) && !matches!(entry.decision, Decision::Hold { .. })
     }
 }

@@ -182,7 +182,7 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// Returns new requests for the erasures whose ledger entries are void.
+    /// Returns the requests of the erasures whose ledger entries are void. All of them are skipped.
     fn reopened(&self, markers: &[RestoreMarker]) -> Vec<Entry> {
         let tenancy = self.shared.context.world.tenancy(self.tenant);
         let delay_ms = tenancy.map_or(0, |it| u64::from(it.erasure_grace_s) * 1_000);

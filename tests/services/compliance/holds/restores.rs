@@ -254,41 +254,8 @@ async fn a_region_that_has_lost_its_ledger_still_stores_and_mirrors_decisions() 
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
-async fn an_erasure_that_took_effect_after_the_backup_can_be_cancelled_after_a_restore() {
-    let mut mesh = mesh_with_grace(1);
-    let restore = |mesh: &mut Mesh, backups: &Backups, grace: &str| {
-        mesh.kill_9();
-        backups.restore(mesh, "eu");
-        let world = mesh.dir().join("world.toml");
-        let edited = fs::read_to_string(&world).unwrap().replace("grace_s = 1", grace);
-        fs::write(world, edited).unwrap();
-        mesh.start();
-    };
-    let [ann, bob, admin, _] = people(&mesh);
-    let group = bob.group(&["ann"]).await;
-    ann.send(&group, "kept").await;
-    let backups = Backups::of(&mesh);
-    let erasure = request(&admin, json!({"user_id": "ann"})).await;
-    until_state(&admin, &erasure, "hidden").await;
-    restore(&mut mesh, &backups, "grace_s = 1");
-    until_state(&admin, &erasure, "hidden").await;
-    assert_eq!(bob.message(&group, 1).await["deleted"], true);
-
-    restore(&mut mesh, &backups, "grace_s = 3600");
-    assert_eq!(ann.code("GET", "/v1/inbox", Value::Null).await, "erased");
-    assert_eq!(show(&admin, &erasure).await["state"], "pending");
-    mesh.run_ok(&["backup", "create", "--to", &backups.url()]);
-    admin.delete(&path(&erasure)).await;
-    // The mirror still has the entry of the erasure, which is older than the new backup.
-    restore(&mut mesh, &backups, "grace_s = 3600");
-    assert_eq!(ann.message(&group, 1).await["body"], "kept");
-    assert_eq!(show(&admin, &erasure).await["state"], "cancelled");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak: compliance"]
 async fn skipped_decisions_stay_skipped_in_a_second_restore() {
-    let mut mesh = Mesh::for_load("one-region");
+    let mut mesh = mesh_with_grace(1);
     let [ann, bob, admin, officer] = people(&mesh);
     let group = bob.group(&["ann"]).await;
     let (early, late) = (bob.send(&group, "early").await, bob.send(&group, "late").await);
@@ -302,6 +269,10 @@ async fn skipped_decisions_stay_skipped_in_a_second_restore() {
     officer.delete(&hold).await;
     until_state(&admin, &erasure, "hidden").await;
 
+    mesh.kill_9();
+    backups.restore(&mesh, "eu");
+    mesh.start();
+    assert_eq!(show(&admin, &erasure).await["state"], "hidden");
     mesh.kill_9();
     fs::remove_dir_all(mesh.dir()).unwrap();
     let skip = format!("--skip-decisions-since={}", erasure["requested_ms"]);
@@ -321,7 +292,7 @@ async fn skipped_decisions_stay_skipped_in_a_second_restore() {
 
     // The void entry does not mask a new erasure of the same user.
     mesh.run_ok(&["backup", "create", "--to", &backups.url()]);
-    request(&admin, json!({"user_id": "ann"})).await;
+    until_state(&admin, &request(&admin, json!({"user_id": "ann"})).await, "hidden").await;
     mesh.kill_9();
     backups.restore(&mesh, "eu");
     mesh.start();

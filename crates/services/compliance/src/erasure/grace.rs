@@ -154,14 +154,12 @@ impl<'a> Grace<'a> {
     /// Starts every grace period again, except for the erasures that have taken effect.
     #[boxed_async]
     pub(crate) async fn restart(&self) -> Result<(), Refusal> {
-        let tenancy = self.shared.context.world.tenancy(self.tenant);
-        let grace_ms = tenancy.map_or(0, |it| u64::from(it.erasure_grace_s) * 1_000);
         for (id, _) in self.table.all().await? {
             let has_started = self.has_started(&id).await?;
             let restart = |stored: Option<Scheduled>| {
                 let mut stored = stored.filter(|_| !has_started)?;
                 let elapsed_ms = unix_ms().saturating_sub(stored.request.requested_ms);
-                stored.request.delay_ms = elapsed_ms + stored.period_ms.max(grace_ms);
+                stored.request.delay_ms = elapsed_ms + stored.period_ms;
                 // The erasure was not queued, so it has destroyed nothing.
                 if stored.phase == Phase::Due {
                     stored.phase = Phase::Waiting;

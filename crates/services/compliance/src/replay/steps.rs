@@ -43,7 +43,10 @@ impl Replay<'_> {
             Decision::Expiry { id, first_seq } => {
                 let epoch = entry.position.unwrap_or_default().epoch;
                 let expiry = retention::Expiry { first_seq, epoch, ts_ms };
-                Box::pin(retention::repeat_expiry(shared, tenant, id, expiry)).await
+                let repeated = Box::pin(retention::repeat_expiry(shared, tenant, id, expiry)).await;
+                repeated.inspect_err(|error| {
+                    tracing::warn!(%tenant, %error, "a restored tenant waits for an expiry; check that all regions run");
+                })
             }
             Decision::Suspension { user, until_ms } => self.suspend(&user, ts_ms, until_ms).await,
             Decision::Reinstatement { user } => match self.suspension_of(&user).await? {
