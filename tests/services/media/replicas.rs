@@ -98,13 +98,15 @@ async fn assert_damage_is_never_served(world: &str) {
     let part = fetch("GET", &url, &[("range", "bytes=262000-530000")], b"").await;
     assert!(part.body()[..] == content[262_000..=530_000]);
 
-    let lost = ann.upload(&content).await;
-    objects(&mesh, &lost, "full").iter().for_each(|path| flip_bit(path, 300_000));
-    let url = ann.metadata(&lost).await.body["url"].take();
-    let path = url.as_str().unwrap().strip_prefix(&ann.edge).unwrap();
-    let download = || hearth_stories::http::request("GET", &ann.edge, path, None, "");
-    let response = eventually("a complete response", || async { download().await.ok() }).await;
-    assert_eq!((response.status, response.code()), (500, "internal"));
+    for offset in [0, 300_000] {
+        let lost = ann.upload(&content).await;
+        objects(&mesh, &lost, "full").iter().for_each(|path| flip_bit(path, offset));
+        let url = ann.metadata(&lost).await.body["url"].take();
+        let path = url.as_str().unwrap().strip_prefix(&ann.edge).unwrap();
+        let download = || hearth_stories::http::request("GET", &ann.edge, path, None, "");
+        let response = eventually("a complete response", || async { download().await.ok() }).await;
+        assert_eq!((response.status, response.code()), (500, "internal"));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,10 +4,10 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use encryption::ZoneKeys;
 use encryption::object::{
     Decryptor, Encryptor, HEADER_BYTES, SEGMENT_BYTES, STORED_SEGMENT_BYTES, stored_range,
 };
+use encryption::{DecryptError, ZoneKeys};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::ObjectStore;
@@ -41,7 +41,10 @@ pub(super) async fn read(
     let (mut reader, wanted) = (Reader::new(body), range.unwrap_or(0..u64::MAX));
     let header = reader.read(HEADER_BYTES).await?;
     let decryptor = Decryptor::new(keys, key.as_ref(), &header, wanted.start).await;
-    let decryptor = decryptor.map_err(|error| unavailable(&error))?;
+    let decryptor = decryptor.map_err(|error| match error {
+        DecryptError::KeyUnavailable { .. } => unavailable(&error),
+        DecryptError::UnknownVersion(_) | DecryptError::Invalid => damaged(),
+    })?;
     Ok(decrypt(reader, decryptor, wanted))
 }
 
