@@ -85,10 +85,17 @@ async fn a_region_that_has_forgotten_never_issues_a_position_twice() {
     assert_eq!((seq, wire::Era::of(wire::Epoch(epoch)).0), (2, 0));
 
     mesh.kill_9();
+    copy(mesh.dir(), older.path());
     fs::remove_dir_all(mesh.dir()).unwrap();
     mesh.run_ok(&["backup", "restore", "--from", &url]);
     mesh.start();
     assert!(send(&pinned, &sole, "restored").await.1 > highest);
+
+    let (_, restored) = send(&global, &shared, "restored").await;
+    mesh.kill_9();
+    copy(older.path(), mesh.dir());
+    mesh.start();
+    assert!(send(&global, &shared, "put back").await.1 > restored);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -198,8 +205,11 @@ async fn an_older_data_directory_neither_reuses_epochs_nor_undoes_erasures() {
     assert_eq!(ann.code("GET", "/v1/inbox", Value::Null).await, "erased");
     assert_eq!(next_era().await, 1);
 
+    let officer = User::with_roles(&mesh, "demo", "olga", &["compliance"]);
+    officer.start_job("legal_hold", json!({"name": "case", "user_ids": ["keeper"]})).await;
     mesh.kill_9();
     copy(older.path(), mesh.dir());
+    assert_fails(mesh.command(&["up"]), "would undo legal holds").await;
     mesh.start_adding(&[
         "--accept-loss=eu-west",
         "--accept-loss=us-east",

@@ -28,6 +28,7 @@ mod steps;
 mod takeout;
 mod unknown_users;
 mod verify;
+pub mod witness;
 mod zone_scan;
 
 use std::path::{Path, PathBuf};
@@ -61,8 +62,8 @@ config::section! {
     internal {
         /// The directory that contains `ledger` if there is no bucket. Defaults to the services'.
         ledger_parent: Option<PathBuf> = None,
-        /// Directories that record the time of each erasure, which reveals an older copy of `ledger`.
-        erasure_witnesses: Vec<PathBuf> = Vec::new(),
+        /// The directories that record the times of erasures and holds.
+        witnesses: Vec<PathBuf> = Vec::new(),
     }
 }
 

@@ -20,7 +20,7 @@ use super::data::{Data, RESTORE_MARKER, create_private_dir};
 use super::external_files::ExternalFiles;
 use super::replica;
 use super::resources::{Resources, store_options};
-use super::witnesses::{self, WitnessedStore};
+use super::witnesses;
 use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
 use crate::founding;
 use crate::services::Services;
@@ -98,7 +98,8 @@ impl LocalData {
         founding: Founding,
         services: Services,
     ) -> anyhow::Result<Self> {
-        let WitnessedStore { store, report, .. } = witnesses::open(store_options(&data, &world))?;
+        let (store, report) =
+            witnesses::open_offline(store_options(&data, &world), founding.mesh_id)?;
         super::print_recovery_findings(&report);
         ensure!(report.unsettled.is_empty(), "the store has lost data: run `hearth up` first");
         let dir = std::path::absolute(data.dir())?;

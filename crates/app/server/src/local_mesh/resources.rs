@@ -116,10 +116,11 @@ impl Resources {
                 conditions.set_loss(a.0, b.0, loss);
             });
         }
-        let WitnessedStore { store, report, erasures } = open_store(data, &world, settings)?;
+        let WitnessedStore { store, report, decisions } =
+            open_store(data, &world, &founding, settings)?;
         let mut services = settings.services.clone();
         if let Some(compliance) = &mut services.compliance {
-            compliance.erasure_witnesses = erasures;
+            compliance.witnesses = decisions;
         }
         let open_edges = Mutex::default();
         let regional = world.regions.iter().map(|region| (region.id, RegionCache::in_process()));
@@ -257,6 +258,7 @@ pub(super) fn store_options(data: &Data, world: &World) -> EmbeddedOptions {
 fn open_store(
     data: &Data,
     world: &Arc<World>,
+    founding: &Founding,
     settings: &ResourceOptions<'_>,
 ) -> anyhow::Result<WitnessedStore> {
     let topology = Arc::clone(world);
@@ -271,5 +273,5 @@ fn open_store(
     if settings.wan {
         options.delay = Some(Arc::new(move |a, b| topology.delay(a, b)));
     }
-    witnesses::open(options)
+    witnesses::open(options, founding.mesh_id)
 }

@@ -1,9 +1,9 @@
-//! Opens the store, unless it is an older copy that would undo erasures.
+//! Opens the store, unless it is an older copy that would undo erasures or legal holds.
 //!
 //! A data directory cannot show that all of it was rolled back, so it has a record in
-//! [`witness_dir`], named `ID-PATH`: a random id that its copies share, and a hash of its path.
+//! [`witness_dir`], named `ID-PATH`: the id of its mesh, and a hash of its path.
 //! A copy at another path is compared with the record of its original once, and then has its own.
-//! A record has the store's external witnesses and the times of the erasures, but no user data.
+//! A record has the store's external witnesses and the times of those decisions, but no user data.
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt as _;
@@ -12,36 +12,51 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use compliance::decisions::Reopened;
+use compliance::witness::{DIRECTORY, HOLD_PREFIX};
 use control_api::discovery::{WITNESS_DIR, witness_dir};
 use control_api::out;
 use store::embedded::{Embedded, EmbeddedOptions, OpenError, OpenReport};
+use topology::MeshId;
 
 /// The file in a data directory that names the record of its last start.
 const RECORD: &str = "external-witness";
 /// The file in a record that holds the path of its data directory.
 const SOURCE: &str = "data-directory";
-/// The directory, in both of them, with an empty file for the time of each erasure.
-const ERASURES: &str = "erasures.witness";
 /// The record of a deleted data directory is kept for this long after its last write.
 const KEPT: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 pub(super) struct WitnessedStore {
     pub(super) store: Arc<Embedded>,
     pub(super) report: OpenReport,
-    /// The directories in which the compliance service must record its erasures.
-    pub(super) erasures: Vec<PathBuf>,
+    /// The directories in which the compliance service must record its decisions.
+    pub(super) decisions: Vec<PathBuf>,
 }
 
-pub(super) fn open(mut options: EmbeddedOptions) -> anyhow::Result<WitnessedStore> {
+/// Opens a store that will not serve. A copy at another path may then be older than its original.
+pub(super) fn open_offline(
+    options: EmbeddedOptions,
+    mesh_id: MeshId,
+) -> anyhow::Result<(Arc<Embedded>, OpenReport)> {
+    let dir = options.dir.canonicalize()?;
+    if fs::read_to_string(dir.join(RECORD)).is_ok_and(|name| name != record_name(&dir, mesh_id)) {
+        return Ok(Embedded::open(EmbeddedOptions { accept_rollback: false, ..options })?);
+    }
+    open(options, mesh_id).map(|opened| (opened.store, opened.report))
+}
+
+pub(super) fn open(
+    mut options: EmbeddedOptions,
+    mesh_id: MeshId,
+) -> anyhow::Result<WitnessedStore> {
     let dir = options.dir.canonicalize()?;
     let previous = fs::read_to_string(dir.join(RECORD)).unwrap_or_default();
-    let name = record_name(&dir, &previous)?;
-    let mut erasures = vec![dir.join(ERASURES)];
-    match create_record(&dir, &name) {
+    let name = record_name(&dir, mesh_id);
+    let mut decisions = vec![dir.join(DIRECTORY)];
+    match create_record(&dir, &name, previous.is_empty()) {
         Ok(record) => {
-            erasures.push(record.join(ERASURES));
+            decisions.push(record.join(DIRECTORY));
             let is_copy = !previous.is_empty() && previous != name;
             let original = is_copy.then(|| record.with_file_name(&previous));
             options.external_witnesses = [record].into_iter().chain(original).collect();
@@ -54,61 +69,81 @@ pub(super) fn open(mut options: EmbeddedOptions) -> anyhow::Result<WitnessedStor
     let (store, report) =
         match Embedded::open(EmbeddedOptions { accept_rollback: false, ..options.clone() }) {
             Err(OpenError::RolledBack) => {
-                check_erasures(&options)?;
-                out::note(format_args!("warning: {} is an older copy", dir.display()));
+                check_decisions(&options)?;
+                out::note(format_args!(
+                    "warning: {} is an older copy, which undoes later deletions and bans",
+                    dir.display()
+                ));
                 Embedded::open(options.clone())?
             }
             opened => opened?,
         };
     if !report.unsettled.is_empty() && !options.accept_loss.is_empty() {
-        lost_erasures(&options, &erasures).iter().try_for_each(fs::remove_file)?;
+        lost_decisions(&options, &decisions).iter().try_for_each(fs::remove_file)?;
     }
     if name != previous {
         auth::private::replace(&dir.join(RECORD), name.as_bytes()).context(RECORD)?;
     }
-    Ok(WitnessedStore { store, report, erasures })
+    Ok(WitnessedStore { store, report, decisions })
 }
 
-fn check_erasures(options: &EmbeddedOptions) -> anyhow::Result<()> {
+fn check_decisions(options: &EmbeddedOptions) -> anyhow::Result<()> {
     let witnesses = options.external_witnesses.iter().chain([&options.dir]);
-    let witnesses: Vec<_> = witnesses.map(|dir| dir.join(ERASURES)).collect();
-    let is_accepted = options.regions.iter().all(|(id, _)| options.accept_loss.contains(id));
+    let witnesses: Vec<_> = witnesses.map(|dir| dir.join(DIRECTORY)).collect();
+    let lost = lost_decisions(options, &witnesses);
+    if lost.is_empty() || options.regions.iter().all(|(id, _)| options.accept_loss.contains(id)) {
+        return Ok(());
+    }
+    let (dir, evidence) = (options.dir.display(), lost[0].display());
     let names: Vec<_> = options.regions.iter().map(|(_, name)| name.as_str()).collect();
+    let accept = format!("`hearth up --accept-loss {}`", names.join(" --accept-loss "));
+    let drill = "If only a drill at this path made them, delete that witness";
+    // Repeating an erasure without the hold that preceded it would destroy evidence.
     ensure!(
-        is_accepted || lost_erasures(options, &witnesses).is_empty(),
-        "{} is an older copy that would undo erasures. Fix: copy the latest directory `ledger` \
-         into each region's directory, from that region or from ZONE/ledger beside the backups; \
-         or restore a backup; or restart with `hearth up --accept-loss {}` and request the \
-         erasures again",
-        options.dir.display(),
-        names.join(" --accept-loss ")
+        !lost.iter().any(|file| name_of(file).starts_with(HOLD_PREFIX)),
+        "{dir} is an older copy that would undo legal holds (witness: {evidence}). {drill}. Fix: \
+         restore a backup; or keep the copy's own ledgers, restart with {accept}, place the holds \
+         again, and then request any later erasures again"
     );
-    Ok(())
+    bail!(
+        "{dir} is an older copy that would undo erasures (witness: {evidence}). {drill}. Fix: \
+         restore a backup; or copy the latest directory `ledger` into each region's directory, from \
+         that region or from ZONE/ledger beside the backups; or restart with {accept} and request \
+         the erasures again"
+    )
 }
 
-/// Returns the files of the witnessed erasures that no region's ledger has.
-fn lost_erasures(options: &EmbeddedOptions, witnesses: &[PathBuf]) -> Vec<PathBuf> {
-    let ledgers = options.regions.iter().map(|(_, name)| options.dir.join(name).join("ledger"));
-    let entries = ledgers.flat_map(children).flat_map(children).flat_map(fs::read);
-    let erasures = entries.filter_map(|entry| Reopened::parse(&entry));
-    let listed: BTreeSet<u64> = erasures.map(|erasure| erasure.effect().1).collect();
-    let time_of = |file: &Path| file.file_name()?.to_str()?.parse::<u64>().ok();
-    let files = witnesses.iter().flat_map(children);
-    files.filter(|file| time_of(file).is_some_and(|ms| !listed.contains(&ms))).collect()
+/// Returns the files of the witnessed erasures and holds that no region has.
+fn lost_decisions(options: &EmbeddedOptions, witnesses: &[PathBuf]) -> Vec<PathBuf> {
+    let mut known = BTreeSet::new();
+    for region in options.regions.iter().map(|(_, name)| options.dir.join(name)) {
+        let entries = children(region.join("ledger")).into_iter().flat_map(children);
+        let erasures = entries.flat_map(fs::read).filter_map(|entry| Reopened::parse(&entry));
+        known.extend(erasures.map(|erasure| erasure.effect().1.to_string()));
+        let holds = children(region.join("services").join(DIRECTORY));
+        known.extend(holds.iter().map(|file| name_of(file)));
+    }
+    witnesses.iter().flat_map(children).filter(|file| !known.contains(&name_of(file))).collect()
 }
 
-fn record_name(dir: &Path, previous: &str) -> anyhow::Result<String> {
-    let known = previous.split_once('-').and_then(|(id, _)| u64::from_str_radix(id, 16).ok());
-    let id = known.or_else(|| getrandom::u64().ok()).context("cannot generate random bytes")?;
+fn name_of(file: &Path) -> String {
+    file.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+fn record_name(dir: &Path, mesh_id: MeshId) -> String {
     // FNV-1a, because the standard library's hash may change between builds.
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     let path = dir.as_os_str().as_bytes().iter().fold(0xcbf2_9ce4_8422_2325, step);
-    Ok(format!("{id:016x}-{path:016x}"))
+    format!("{mesh_id}-{path:016x}")
 }
 
-fn create_record(dir: &Path, name: &str) -> anyhow::Result<PathBuf> {
+fn create_record(dir: &Path, name: &str, is_new: bool) -> anyhow::Result<PathBuf> {
     let root = witness_dir().context("this user has no home directory")?;
     let record = root.join(name);
+    // A restored backup continues the history of the directory that it replaces.
+    if is_new && record.exists() {
+        fs::remove_dir_all(&record).with_context(|| record.display().to_string())?;
+    }
     auth::private::replace(&record.join(SOURCE), dir.as_os_str().as_bytes())
         .with_context(|| format!("cannot write to {}", root.display()))?;
     for other in children(root) {

@@ -78,24 +78,10 @@ pub(super) async fn write_local(
     if archive.get(&key).await?.is_none() {
         archive.put(&key, to_json(request).into()).await?;
         if !shared.ledgers.has_bucket(tenant) {
-            witness(shared, request).await;
+            crate::witness::erasure(shared, request.effective_ms()).await;
         }
     }
     ledger_mirror::write(shared, tenant, &archive, &key, ledger_mirror::encode(request)).await
-}
-
-/// Records the time of an erasure outside the ledger. A failure must not block the erasure.
-async fn witness(shared: &Shared, request: &Request) {
-    for dir in &shared.config.erasure_witnesses {
-        let create = async {
-            tokio::fs::create_dir_all(dir).await?;
-            tokio::fs::write(dir.join(request.effective_ms().to_string()), "").await?;
-            tokio::fs::File::open(dir).await?.sync_all().await
-        };
-        if let Err(error) = create.await {
-            tracing::warn!(%error, dir = %dir.display(), "failed to record an erasure's witness");
-        }
-    }
 }
 
 /// Lists a tenant's erasures in this region's ledger.

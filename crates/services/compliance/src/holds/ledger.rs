@@ -21,6 +21,7 @@ pub(crate) struct Placement {
 pub(super) async fn record(shared: &Shared, tenant: &TenantId, hold: &Hold) -> Result<(), Refusal> {
     let scope = json!(*Scope::of(shared, tenant, &hold.id).await?);
     let Hold { id, name, is_confidential, placed_ms, .. } = hold.clone();
+    crate::witness::hold(shared, placed_ms).await;
     // The ledger is not encrypted.
     let is_encrypted = shared.context.world.zone_of(tenant).is_some_and(|zone| zone.is_encrypted);
     let name = if is_encrypted { id.clone() } else { name };

@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use wire::{Epoch, RegionId, ZoneId};
+use wire::{Epoch, Era, RegionId, ZoneId};
 
 use super::highwater::{HighWaterFile, HighWaterMark, HighWaterRead, Owner, kernel_boot};
 use super::lineage::Lineage;
@@ -49,7 +49,7 @@ impl<'a> Startup<'a> {
             }
         }
         let mut external = external_marks(replicas, &marks);
-        if !external.iter().any(|witness| this.is_older_than(witness)) {
+        if !external.iter().any(|it| this.is_older_than(it) || has_later_era(it, &marks)) {
             external.clear();
         } else if !accept_rollback {
             return Err(OpenError::RolledBack);
@@ -208,18 +208,26 @@ impl<'a> Startup<'a> {
     }
 }
 
-/// Returns the readable external witnesses of the store that has these marks.
+/// Returns the readable external witnesses of the store that has these marks, and of a restored
+/// backup that had taken its place.
 fn external_marks(replicas: &[Recovery<'_>], own: &[HighWaterMark]) -> Vec<HighWaterMark> {
     let store_id = |mark: &HighWaterMark| mark.owner.map(|owner| owner.store_id);
     let mut marks = Vec::new();
-    for path in replicas.iter().flat_map(|replica| &replica.external) {
-        if let Ok(HighWaterRead::Mark(mark)) = HighWaterFile::read(path)
-            && own.iter().find_map(store_id).is_none_or(|id| Some(id) == store_id(&mark))
-        {
+    for (index, path) in replicas.iter().flat_map(|replica| replica.external.iter().enumerate()) {
+        let Ok(HighWaterRead::Mark(mark)) = HighWaterFile::read(path) else { continue };
+        let is_own = own.iter().find_map(store_id).is_none_or(|id| Some(id) == store_id(&mark));
+        if is_own || (index == 0 && has_later_era(&mark, own)) {
             marks.push(*mark);
         }
     }
     marks
+}
+
+fn has_later_era(witness: &HighWaterMark, own: &[HighWaterMark]) -> bool {
+    witness.epochs.iter().any(|(zone, epoch)| {
+        let highest = own.iter().filter_map(|mark| mark.epochs.get(zone)).max();
+        highest.is_some_and(|highest| Era::of(*epoch) > Era::of(*highest))
+    })
 }
 
 /// Runs `work` for all regions in parallel, because replaying a replica's journals on opening is
