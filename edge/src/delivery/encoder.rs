@@ -244,6 +244,9 @@ impl EncodedEvent {
             }
         }
         let Actor { tenant, user, .. } = &session.actor;
+        if visibility::withheld::replacement(change, user).is_some() {
+            return self.frame_for(user);
+        }
         let redact = || self.encode_without_view(&self.erased.replacement(tenant, change)?);
         self.redacted.get_or_init(redact).clone().or_else(|| self.frame_for(user))
     }
