@@ -1,9 +1,9 @@
-//! The erased users of each tenant. They are known only by [`Subject`], and the sets never shrink.
+//! The erased users of each tenant. They are known by [`Subject`]. Only a restore removes one.
 //! Users whose erasure can still be cancelled are listed separately. They are only rejected.
 //! In both lists, the subject of the reserved id `all:` represents the whole tenant.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use conversation::redact::without_erased;
@@ -31,6 +31,8 @@ pub(super) struct TenantErasures {
     pub(super) cursor: Mutex<Option<String>>,
     pub(super) status: watch::Sender<Status>,
     is_used: AtomicBool,
+    /// The time of the last restore that `subjects` reflects.
+    restored_ms: AtomicU64,
     everyone: OnceLock<Subject>,
 }
 
@@ -164,6 +166,16 @@ impl TenantErasures {
         self.everyone.get_or_init(|| Subject::of(tenant, &UserId::everyone()))
     }
 
+    /// A restore can reopen or skip erasures. The nodes have restarted by then and do not know the
+    /// cursor, so the first page that reports it starts a complete list.
+    pub(super) fn reset_if_restored(&self, restored_ms: u64, page: &[Subject]) {
+        let mut subjects = self.subjects.write();
+        if self.restored_ms.fetch_max(restored_ms, Ordering::Relaxed) < restored_ms {
+            let listed: HashSet<u128> = page.iter().map(number).collect();
+            subjects.retain(|subject| listed.contains(subject));
+        }
+    }
+
     pub(super) fn status(&self) -> Status {
         *self.status.borrow()
     }
@@ -183,6 +195,18 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn only_a_new_restore_removes_an_erased_user() {
+        let (erased, tenant) = (ErasedUsers::default(), TenantId::new("demo").unwrap());
+        let [ann, bob] = ["ann", "bob"].map(|name| UserId::new(name).unwrap());
+        erased.insert(&tenant, &ann);
+        for (restored_ms, is_kept) in [(0, true), (5, false), (5, true), (0, true), (6, false)] {
+            erased.insert(&tenant, &bob);
+            erased.of(&tenant).reset_if_restored(restored_ms, &[Subject::of(&tenant, &ann)]);
+            assert_eq!([&ann, &bob].map(|user| erased.contains(&tenant, user)), [true, is_kept]);
+        }
+    }
 
     #[test]
     fn a_list_with_a_lower_ver_applies_only_if_it_was_read_later() {

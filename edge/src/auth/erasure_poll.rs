@@ -55,6 +55,9 @@ struct Page {
     pending: Pending,
     /// How long ago the node last confirmed that `pending` is current.
     age: Option<Duration>,
+    /// The time of the last restore, or 0 if the node knows of none.
+    #[serde(default)]
+    restored_ms: u64,
 }
 
 /// The targets of all erasures that are in their grace period.
@@ -130,6 +133,7 @@ impl Auth {
             }
             let page = calls::read(&mut response.body, PAGE_BYTES_MAX).await?;
             let page: Page = serde_json::from_slice(&page).map_err(|_| internal())?;
+            list.reset_if_restored(page.restored_ms, &page.subjects);
             self.erased.extend(tenant, &page.subjects);
             let current_at = page.age.and_then(|age| sent_at.checked_sub(age));
             // Without the new cursor, the next poll returns the ignored list again.

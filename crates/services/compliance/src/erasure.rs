@@ -48,6 +48,7 @@ use wire::{ConversationId, ErrorCode, RegionId, Subject, TenantId, UserId, ZoneI
 pub(crate) use self::api::call;
 #[cfg(feature = "schema")]
 pub(crate) use self::api::{CreateErasure, ErasurePage};
+pub(crate) use self::gate::announce_restore;
 pub(crate) use self::grace::{Grace, JOB as GRACE_JOB};
 pub(crate) use self::mentions::LateMentions;
 pub use self::operator::parse_time;

@@ -66,6 +66,7 @@ impl Replay<'_> {
         let permit = permits.acquire().await;
         let markers = decisions::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;
         let Some(last) = markers.last() else { return Ok(()) };
+        erasure::announce_restore(shared, tenant, last.restored_ms);
         if self.local_progress().await?.restored_ms >= last.restored_ms {
             return Ok(());
         }

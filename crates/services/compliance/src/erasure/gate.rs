@@ -40,6 +40,8 @@ struct List {
     pending: Pending,
     /// The start of the last successful refresh. The list reflects every request before it.
     refreshed_at: Option<Instant>,
+    /// The time of the last restore in the ledger. It is set before the first poll succeeds.
+    restored_ms: u64,
     store: StoreState,
     /// Whether erasures that this region has missed are being applied. Only new edges wait for it.
     is_catching_up: bool,
@@ -79,6 +81,7 @@ struct Page {
     pending: Pending,
     /// The time since [`List::refreshed_at`].
     age: Option<Duration>,
+    restored_ms: u64,
     more: bool,
     restoring: bool,
 }
@@ -138,6 +141,7 @@ impl Gate {
                 subjects: list.subjects[from..to].to_vec(),
                 pending: list.pending.clone(),
                 age: list.refreshed_at.map(|at| at.elapsed()),
+                restored_ms: list.restored_ms,
                 more: to < length,
                 restoring,
             })
@@ -151,11 +155,17 @@ impl Gate {
             contained: HashSet::new(),
             pending: Pending::default(),
             refreshed_at: None,
+            restored_ms: 0,
             store: StoreState::Current,
             is_catching_up: false,
             reader: Arc::default(),
         }))
     }
+}
+
+/// Makes the edges discard the subjects that they received before a restore.
+pub(crate) fn announce_restore(shared: &Shared, tenant: &TenantId, restored_ms: u64) {
+    shared.erasures.gate.with(tenant, |list| list.restored_ms = restored_ms);
 }
 
 pub(super) async fn poll(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
