@@ -56,6 +56,7 @@ pub use consumer::{
 pub use context::{FoundingRecord, ServiceContext, ServiceContextOptions};
 pub use egress::{Egress, EgressError, UrlSource, retry_after};
 pub use forget::Unfinished;
+pub use nodes::registers;
 pub use shard_client::calls::{Body, CHUNK_BYTES, body};
 pub use table::Table;
 pub use worker::Worker;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tasks::{Backoff, retry};
+use wire::change::Stored;
 use wire::command::Refusal;
 use wire::service::NAMES;
 use wire::{ErrorCode, NodeId, NodeRole, RegionId, TenantId, ZoneId};
@@ -25,6 +26,14 @@ pub(crate) fn register(context: &ServiceContext, services: &BTreeSet<String>) {
             let _ = retry::forever(BACKOFF, |_: &Refusal| true, write).await;
         });
     }
+}
+
+/// Returns whether an entry of a zone's table records that a node runs this service.
+#[must_use]
+pub fn registers(entry: &Stored, service: &str) -> bool {
+    let value = entry.value.as_deref().unwrap_or_default();
+    entry.key.starts_with(PREFIX)
+        && serde_json::from_slice::<BTreeSet<String>>(value).is_ok_and(|all| all.contains(service))
 }
 
 impl ServiceContext {

@@ -17,7 +17,7 @@ use super::gate::StoreState;
 use super::ledger::{self, Listing, Milestone};
 use super::records::{Record, Records};
 use super::scheduled::Pending;
-use super::{catch_up, gate, no_tenant};
+use super::{catch_up, gate, no_tenant, stored};
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Job, Queue, table_name};
 use crate::jobs::retry;
@@ -26,6 +26,7 @@ use crate::{Shared, restores};
 const JOB_NAME: &str = "erasure-ledger";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const REFILL_INTERVAL: Duration = Duration::from_secs(3_600);
+const MARK_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const CONCURRENT_READS_MAX: usize = 32;
 
 /// Compares this region's ledger with the store. Edges withhold a tenant's data until its lost
@@ -44,6 +45,9 @@ pub(crate) fn start(shared: &Arc<Shared>) {
         let checks = tenants.into_iter().map(|it| check(shared.clone(), it, permits.clone()));
         join_all(checks).await;
         shared.context.is_restoring.store(false, Ordering::Relaxed);
+        while stored::mark_checked(&shared.context).boxed().await.is_err() {
+            sleep(MARK_RETRY_INTERVAL).await;
+        }
     });
 }
 

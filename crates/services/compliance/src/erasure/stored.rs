@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
+use futures_util::FutureExt as _;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -14,7 +15,7 @@ use service::suspensions::{self, Suspension};
 use service::{Call, Forget, Forgotten, Handler, Reply, ServiceContext, erasure_grace};
 use tokio::time::timeout;
 use wire::command::Refusal;
-use wire::{TenantId, ZoneId};
+use wire::{Era, TenantId, ZoneId};
 
 use super::no_tenant;
 use super::records::{INDEX, Listed, Step};
@@ -24,6 +25,20 @@ use crate::erasure_queue::ErasureId;
 
 /// After this time, the region's own replica is read instead.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
+/// The key in a zone's table of the last era in which the store was compared with a ledger.
+const CHECKED_KEY: &str = "restore/checked-era";
+
+/// Records that the store has all decisions of this node's ledger, for each restored zone.
+pub(super) async fn mark_checked(context: &ServiceContext) -> Result<(), Blocked> {
+    let zones: Vec<_> = context.world.zones_of(context.node.region).map(|zone| zone.id).collect();
+    for zone in zones {
+        let era = store::restore::last(&*context.store, zone).await?.era;
+        if era > Era(0) {
+            context.zone_table(zone).update(CHECKED_KEY, |_| Ok(Some(era))).await?;
+        }
+    }
+    Ok(())
+}
 
 /// Returns the handler of [`wire::service::STORED_LISTS`].
 #[must_use]
@@ -49,11 +64,14 @@ impl Handler for StoredLists {
     async fn call(&self, call: Call) -> Result<Reply, Refusal> {
         let tenant = call.head.tenant.clone();
         let PollQuery { cursor } = call.parameters()?;
-        match call.head.operation.as_str() {
-            "erasure.poll" => self.erasures(&tenant, cursor).await,
-            "poll_suspensions" => self.suspensions(&tenant).await,
-            _ => Err(call.unsupported()),
-        }
+        let reply = match call.operation() {
+            "erasure.poll" => self.erasures(&tenant, cursor).boxed(),
+            "poll_suspensions" => self.suspensions(&tenant).boxed(),
+            _ => return Err(call.unsupported()),
+        };
+        let (checked, reply) = tokio::join!(self.require_checked(&tenant), reply);
+        checked?;
+        reply
     }
 
     async fn forget(&self, _: &Forget) -> Result<Forgotten, Refusal> {
@@ -70,6 +88,28 @@ impl Handler for StoredLists {
 }
 
 impl StoredLists {
+    /// Fails while a restored store may lack decisions that the compliance service will repeat.
+    async fn require_checked(&self, tenant: &TenantId) -> Result<(), Blocked> {
+        let context = &self.0;
+        let zone = context.world.tenancy(tenant).ok_or_else(no_tenant)?.zone;
+        let id = context.world.zone_table_id(zone).ok_or_else(no_tenant)?;
+        let rows = context.store.local().conversation(id).await?.unwrap_or_default();
+        if !rows.entries.iter().any(|row| service::registers(&row.stored, "compliance")) {
+            return Ok(());
+        }
+        let era = match timeout(QUORUM_TIMEOUT, store::restore::last(&*context.store, zone)).await {
+            Ok(Ok(restore)) => restore.era,
+            Ok(Err(_)) | Err(_) => rows.head.map_or(Era(0), |head| Era::of(head.epoch)),
+        };
+        let checked = rows.entries.into_iter().find(|row| row.stored.key == CHECKED_KEY);
+        let checked: Option<Era> =
+            checked.and_then(|row| serde_json::from_slice(&row.stored.value?).ok());
+        if era > checked.unwrap_or_default() {
+            return Err(Blocked::by(None, "the zone was restored; start its compliance service"));
+        }
+        Ok(())
+    }
+
     /// Returns one segment of the journal as a page. The cursor is the number of the segment.
     async fn erasures(&self, tenant: &TenantId, cursor: Option<String>) -> Result<Reply, Refusal> {
         let segment: u64 = cursor.and_then(|it| it.parse().ok()).unwrap_or(0);
