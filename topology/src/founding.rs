@@ -148,7 +148,7 @@ impl Founding {
         names.filter(|name| !self.erased.contains_key(*name)).collect()
     }
 
-    /// Requires the tenants again whose data returns with an older backup of a zone.
+    /// Requires the tenants again whose data returns with an older backup or copy of a zone.
     pub fn restore_tenants(&mut self, backup: &Self, zone: &str) {
         for name in backup.unerased_tenants(zone) {
             if self.erased.remove(name).is_some() {

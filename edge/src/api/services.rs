@@ -89,7 +89,7 @@ fn moderation() -> Routes {
 fn compliance() -> Routes {
     let to = |operation| forward("compliance", operation);
     let lasting = |operation| to(operation).for_officers();
-    let download = to("takeout.download").without_token().streaming();
+    let download = lasting("takeout.download").without_token().streaming();
     Router::new()
         .route("/v1/users/me", delete(to("erasure.create_own").own_erasure(OwnErasure::Creates)))
         .route("/v1/erasures", post(to("erasure.create")).get(lasting("erasure.list")))
@@ -101,8 +101,8 @@ fn compliance() -> Routes {
         .route("/v1/retention", get(to("retention.show")).put(to("retention.set")))
         .route("/v1/legal-holds", post(lasting("holds.place")).get(lasting("holds.list")))
         .route("/v1/legal-holds/{id}", get(lasting("holds.show")).delete(lasting("holds.release")))
-        .route("/v1/takeouts", post(to("takeout.create").with_devices()))
-        .route("/v1/takeouts/{id}", get(to("takeout.show")))
+        .route("/v1/takeouts", post(lasting("takeout.create").with_devices()))
+        .route("/v1/takeouts/{id}", get(lasting("takeout.show")))
         .route("/v1/takeout-files/{ticket}", get(download))
         .route("/v1/audit", get(lasting("audit.page")))
         .route("/v1/attestation-keys", get(lasting("signing.keys")))

@@ -97,10 +97,13 @@ async fn an_erased_tenant_leaves_no_data_and_can_be_removed_from_the_world() {
     let backups = tempfile::tempdir().unwrap();
     let url = format!("file://{}", backups.path().display());
     mesh.run_ok(&["backup", "create", "--to", &url]);
+    let regional = mesh.dir().join("eu-west/founding");
+    let older = fs::read(&regional).unwrap();
     let mut session = admin.connect().await;
     let hidden = run(&mesh, &ERASE);
     assert_eq!((&hidden["state"], &hidden["counts"]["messages"]), (&json!("hidden"), &json!(16)));
     assert_eq!(session.until_closed().await, Some(4003));
+    assert_eq!(admin.code("POST", "/v1/takeouts", json!({})).await, "erased");
     let hold = json!({"name": "late", "user_ids": [USER]});
     assert_eq!(admin.code("POST", "/v1/legal-holds", hold).await, "erased");
     // An incremental backup must not report the tenant's files as lost.
@@ -121,6 +124,11 @@ async fn an_erased_tenant_leaves_no_data_and_can_be_removed_from_the_world() {
     }
     let newcomer = User::with_roles(&mesh, "acme", "new", &[]);
     assert_eq!(newcomer.code("POST", "/v1/groups", json!({"name": "g"})).await, "erased");
+
+    mesh.kill_9();
+    fs::write(regional, older).unwrap();
+    set_world(&mesh, &world);
+    assert_fails(mesh.command(&["up"]), "older than the erasure of a tenant").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,6 +150,11 @@ async fn a_hold_stops_the_erasure_of_a_tenant_which_can_then_still_be_cancelled(
     // Nothing marks the end of the grace period while a hold exists.
     tokio::time::sleep(std::time::Duration::from_secs(12)).await;
     assert_eq!(run(&mesh, &STATUS)["legal_hold_ids"], json!([hold]));
+    let takeout = admin.request_ok("POST", "/v1/takeouts", json!({"legal_hold_id": hold})).await;
+    let path = format!("/v1/takeouts/{}", text(&takeout["takeout_id"]));
+    let url =
+        eventually("the takeout", || async { admin.get(&path).await.get("url").cloned() }).await;
+    assert_eq!(hearth_stories::media::fetch("GET", &url, &[], b"").await.status(), 200);
     mesh.run_ok(&["admin", "erasure", "cancel", &text(&pending["erasure_id"])]);
     until_inbox(&ann, "").await;
     let history = ann.get(&format!("/v1/conversations/{id}/messages")).await;

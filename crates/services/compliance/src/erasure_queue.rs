@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use service::Table;
 use wire::command::Refusal;
 use wire::service::LateJoin;
-use wire::{ConversationId, Subject, TenantId, UserId};
+use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
 pub(crate) use self::id::{ErasureId, not_found};
 use crate::Shared;
@@ -190,6 +190,14 @@ pub(crate) async fn is_erased(
     let id = ErasureId::User(user.clone());
     let records = shared.context.table(tenant, &table_name(&id));
     Ok(records.get::<IgnoredAny>(&id.to_string()).await?.is_some())
+}
+
+/// Returns `erased` once the erasure of the whole tenant is final.
+pub(crate) async fn require_tenant(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    if is_tenant_erased(shared, tenant).await? {
+        return Err(Refusal::new(ErrorCode::Erased, "this tenant has been erased"));
+    }
+    Ok(())
 }
 
 /// Returns whether the erasure of the whole tenant can no longer be cancelled.

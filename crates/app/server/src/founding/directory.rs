@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use topology::{Founding, World};
 use wire::TenantId;
 
-use super::{StoredCopy, compare, encode, found};
+use super::{StoredCopy, compare, decode, encode, found};
 
 const FILE: &str = "founding";
 
@@ -39,7 +39,15 @@ pub(crate) fn check(dir: &Path, world: &World) -> anyhow::Result<Option<Founding
         "{} and all its copies are missing: put one back, or restore a backup",
         dir.join(FILE).display()
     );
-    compare(&copies, world)
+    let Some(mut record) = compare(&copies, world)? else { return Ok(None) };
+    // A directory that was put back may have the data of a tenant that has since been erased.
+    for older in copies.iter().filter_map(|copy| decode(&copy.text)) {
+        for zone in &world.zones {
+            record.restore_tenants(&older, &zone.name);
+        }
+    }
+    record.check(world).context("a region's directory is older than the erasure of a tenant")?;
+    Ok(Some(record))
 }
 
 /// Like [`check`], and founds a mesh in a new directory. Returns the record for the world, which

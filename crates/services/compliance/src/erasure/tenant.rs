@@ -102,11 +102,12 @@ pub(super) async fn clear(
 pub(crate) async fn sweep_again(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
     let record = Records::new(shared, tenant).get(&ErasureId::of_tenant(tenant)).await?;
     let record = record.unwrap_or_default();
-    if let Some(hidden_ms) = record.hidden_ms {
+    let Some(hidden_ms) = record.hidden_ms else { return Ok(()) };
+    if record.purged_ms.is_none() {
         clear(Walk { shared, tenant }, hidden_ms, &mut BTreeSet::new()).await?;
-    }
-    if record.purged_ms.is_some() {
-        // A restored founding record may be older than the restored rows.
+    } else if shared.context.regions_away(zone_of(shared, tenant)?.id).is_empty() {
+        // An older copy of a region brings back objects, and withdraws the permission.
+        shared.context.forget_tenant(tenant).await?;
         allow_removal(shared, tenant).await?;
     }
     Ok(())

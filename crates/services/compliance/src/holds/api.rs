@@ -13,7 +13,8 @@ use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
 use super::catalogue::Catalogue;
 use super::{Action, Hold, Phase, Scope, find, key, ledger, live, not_found, repair, table, vault};
-use crate::{Shared, erasure_queue, unknown_users};
+use crate::erasure_queue::require_tenant;
+use crate::{Shared, unknown_users};
 
 const IDS_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 255;
@@ -130,18 +131,15 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
     };
     table(shared, tenant).put(&key(&hold.id), &hold).await?;
     // The erasure reads the holds after it has become due, so one of the two sees the other.
-    Box::pin(require_tenant(shared, tenant)).await?;
+    if let Err(refusal) = Box::pin(require_tenant(shared, tenant)).await {
+        let release = |it: Option<Hold>| Ok(it.map(|it| Hold { phase: Phase::Released, ..it }));
+        Box::pin(table(shared, tenant).update(&key(&hold.id), release)).await?;
+        return Err(refusal);
+    }
     ledger::record(shared, tenant, &hold).await?;
     let named = request.user_ids.iter().filter_map(|id| UserId::new(id).ok()).collect();
     let unknown_user_ids = unknown_users::find(shared, tenant, named).await;
     Ok(Reply::json(202, &LegalHold { unknown_user_ids, ..LegalHold::new(hold, &scope) }))
-}
-
-async fn require_tenant(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
-    if erasure_queue::is_tenant_erased(shared, tenant).await? {
-        return Err(Refusal::new(ErrorCode::Erased, "this tenant has been erased"));
-    }
-    Ok(())
 }
 
 async fn release(shared: &Shared, call: Call) -> Result<Reply, Refusal> {

@@ -89,6 +89,7 @@ pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refu
 async fn create(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
     let (actor, request) = (call.actor()?, call.json::<CreateTakeout>().await?);
     let (tenant, id) = (&actor.tenant, format!("{ID_PREFIX}{}", random_hex()));
+    Box::pin(crate::erasure_queue::require_tenant(shared, tenant)).await?;
     let requester = Subject::of(tenant, &actor.user);
     let devices = call.header(DEVICES_HEADER).and_then(|json| serde_json::from_str(json).ok());
     let devices: Value = devices.unwrap_or_else(|| json!([]));
