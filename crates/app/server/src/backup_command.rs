@@ -113,9 +113,6 @@ pub struct Prune {
     /// Delete full backups that are older than this, together with their incremental ones
     #[arg(long, value_name = "DAYS")]
     keep_days: u16,
-    /// Delete the last complete backup too, if it has expired and all later ones are incomplete
-    #[arg(long)]
-    allow_incomplete: bool,
 }
 
 #[derive(Args, Debug)]
@@ -338,8 +335,7 @@ async fn prune(options: Prune) -> anyhow::Result<()> {
     for repository in options.source.open().await? {
         let zone = &repository.zone;
         let now = tasks::clock::unix_time();
-        let pruned =
-            Box::pin(backup::prune(&repository, keep, now, options.allow_incomplete)).await?;
+        let pruned = Box::pin(backup::prune(&repository, keep, now)).await?;
         if let Some(warning) = pruned.warning {
             out::note(format!("hearth: zone {zone}: {warning}"));
         }

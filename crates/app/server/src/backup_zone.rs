@@ -37,12 +37,10 @@ impl BackupRequest {
             .await
             .map_err(concise)?;
         let (keep, now) = (zone.zone.backups_kept, tasks::clock::unix_time());
-        summary.warnings.extend(
-            match Box::pin(backup::prune(&repository, keep, now, false)).await {
-                Ok(pruned) => pruned.warning,
-                Err(error) => Some(format!("expired backups were not deleted: {error:#}")),
-            },
-        );
+        summary.warnings.extend(match Box::pin(backup::prune(&repository, keep, now)).await {
+            Ok(pruned) => pruned.warning,
+            Err(error) => Some(format!("expired backups were not deleted: {error:#}")),
+        });
         Ok(summary)
     }
 }

@@ -11,13 +11,12 @@ use crate::segment::Check;
 /// The outcome of [`prune`].
 pub struct Pruned {
     pub deleted: Vec<String>,
-    /// Set if an expired backup was kept.
+    /// Set if the last complete backup was deleted, or will be unless a complete one follows.
     pub warning: Option<String>,
 }
 
 /// Deletes the chains whose full backup is older than `keep`, and the remains of interrupted
-/// backups. The chain of the newest backup is always kept. So is that of the newest complete one,
-/// unless `allow_incomplete` is set.
+/// backups. The chain of the newest backup is always kept.
 ///
 /// # Errors
 /// Fails without deleting anything if a part of the newest backup is missing, or any backup has
@@ -26,7 +25,6 @@ pub async fn prune(
     repository: &Repository,
     keep: Duration,
     now: Duration,
-    allow_incomplete: bool,
 ) -> anyhow::Result<Pruned> {
     // Backups that start after this listing are not considered.
     let mut ids = repository.ids().await?;
@@ -35,12 +33,8 @@ pub async fn prune(
     let before_ms = |age| u64::try_from(now.saturating_sub(age).as_millis()).unwrap_or(u64::MAX);
     let expired_ms = before_ms(keep).min(newest.manifest().base_ms);
     let abandoned = id_prefix(before_ms(UNFINISHED_AGE_MAX));
-    let complete = manifests.iter().rfind(|manifest| manifest.missing.is_empty());
-    let spared = complete.filter(|manifest| manifest.base_ms < expired_ms && !allow_incomplete);
     ids.retain(|id| match manifests.iter().find(|manifest| manifest.id == *id) {
-        Some(manifest) => {
-            manifest.base_ms < expired_ms && spared.is_none_or(|it| it.base_ms != manifest.base_ms)
-        }
+        Some(manifest) => manifest.base_ms < expired_ms,
         // Other directories were not created by a backup.
         None => {
             id.get(15..17) == Some("Z-")
@@ -63,12 +57,16 @@ pub async fn prune(
             deleted.push(id);
         }
     }
-    let warning = spared.map(|manifest| {
-        format!(
-            "backup {} has expired and may contain erased data, but was kept because all later \
-             ones are incomplete. To delete it, run `hearth backup prune --allow-incomplete`",
-            manifest.id
-        )
+    // Attestations promise the end of every backup, so not even this one is kept.
+    let complete = manifests.iter().rfind(|manifest| manifest.missing.is_empty());
+    let warning = complete.filter(|_| !newest.manifest().missing.is_empty()).map(|manifest| {
+        let id = &manifest.id;
+        if deleted.contains(id) {
+            return format!("the last complete backup, {id}, has expired and was deleted");
+        }
+        let seconds = (manifest.base_ms / 1000).saturating_add(keep.as_secs());
+        let time = jiff::Timestamp::from_second(seconds.cast_signed()).unwrap_or_default();
+        format!("the last complete backup, {id}, expires at {time}: recover what is missing first")
     });
     Ok(Pruned { deleted, warning })
 }

@@ -332,7 +332,7 @@ async fn a_purge_ends_a_chain_and_pruning_deletes_whole_chains_except_the_newest
         site.repository.put(&format!("backups/{id}/rows-0"), "x".into()).await.unwrap();
     }
     let now = tasks::clock::unix_time();
-    let after = |days: u32| prune(&site.repository, 35 * DAY, now + days * DAY, false);
+    let after = |days: u32| prune(&site.repository, 35 * DAY, now + days * DAY);
     assert!(after(1).await.unwrap().deleted.is_empty());
     assert_eq!(after(34).await.unwrap().deleted, [unfinished]);
     let deleted = after(36).await.unwrap().deleted;
@@ -342,21 +342,22 @@ async fn a_purge_ends_a_chain_and_pruning_deletes_whole_chains_except_the_newest
 }
 
 #[tokio::test]
-async fn incomplete_backups_expire_the_last_complete_one_only_on_request() {
+async fn the_expiry_of_the_last_complete_backup_is_announced_and_reported() {
     let site = Site::used().await;
     let mut ids = Vec::new();
-    for missing in [vec![], vec!["a file".to_owned()], vec!["a file".to_owned()]] {
+    for missing in [vec![], vec!["a file".to_owned()]] {
         // Without this key, the backup starts a new chain.
         site.repository.delete("latest").await.unwrap();
         ids.push(site.back_up().await.backup_id);
         let manifest = Manifest { missing, ..site.newest().await.unwrap().manifest().clone() };
         manifest.write(&site.repository).await.unwrap();
     }
-    let later = tasks::clock::unix_time() + 2 * DAY;
-    let pruned = prune(&site.repository, DAY, later, false).await.unwrap();
-    assert_eq!(pruned.deleted, [ids[1].clone()]);
-    assert!(pruned.warning.unwrap().contains(&ids[0]));
-    assert_eq!(prune(&site.repository, DAY, later, true).await.unwrap().deleted, [ids[0].clone()]);
+    let now = tasks::clock::unix_time();
+    let warning = prune(&site.repository, DAY, now).await.unwrap().warning.unwrap();
+    assert!(warning.contains(&format!("{}, expires at 2", ids[0])), "{warning}");
+    let pruned = prune(&site.repository, DAY, now + 2 * DAY).await.unwrap();
+    assert_eq!(pruned.deleted, ids[..1]);
+    assert!(pruned.warning.unwrap().contains("was deleted"));
 }
 
 #[tokio::test]
@@ -374,7 +375,7 @@ async fn backups_of_an_older_format_are_not_read_extended_or_pruned() {
         site.newest().await.err(),
         list(repository).await.err(),
         Box::pin(create(&site.zone, repository, &options, &Settings::new())).await.err(),
-        prune(repository, DAY, tasks::clock::unix_time() + 100 * DAY, false).await.err(),
+        prune(repository, DAY, tasks::clock::unix_time() + 100 * DAY).await.err(),
     ];
     for error in errors {
         let error = error.unwrap().to_string();
