@@ -168,7 +168,8 @@ impl Attempt<'_> {
             }
         };
         let positions = starts.iter().map(|(shard, start)| (*shard, start.position())).collect();
-        let mut inventory = Inventory::new(self.writer("inventory"), positions);
+        let mut inventory =
+            Inventory::new(self.writer("inventory"), positions, zone.zone.backups_kept);
         match parent {
             Some(parent) => inventory.read_parent(parent).await?,
             None => Box::pin(inventory.read_tables(zone, &unlocked)).await?,

@@ -227,7 +227,7 @@ impl<'a> Copier<'a> {
 
     /// Returns whether the last pass found every file of the inventory.
     pub(crate) fn has_all(&self, inventory: &Inventory<'_>) -> bool {
-        let mut needed = inventory.objects().into_iter().filter(|object| !object.is_derived);
+        let mut needed = inventory.objects().into_iter().filter(|object| !object.is_optional);
         needed.all(|object| self.find(&self.index, object.key, object.hash).is_some())
     }
 
@@ -252,7 +252,7 @@ impl<'a> Copier<'a> {
         manifest: &mut Manifest,
     ) -> anyhow::Result<()> {
         let (mut damaged, mut kept) = (Vec::new(), Vec::new());
-        let (mut derived, mut lost) = (Vec::new(), Vec::new());
+        let (mut optional, mut lost) = (Vec::new(), Vec::new());
         for object in inventory.objects() {
             if self.find(&self.index, object.key, object.hash).is_some() {
                 damaged.extend(self.drop_damaged(&object).then_some(object));
@@ -261,8 +261,8 @@ impl<'a> Copier<'a> {
                 self.used_places.insert(place);
                 self.drop_damaged(&object);
                 kept.push(object);
-            } else if object.is_derived {
-                derived.push(object);
+            } else if object.is_optional {
+                optional.push(object);
             } else {
                 // The damaged copies stay, because together they may have every block.
                 lost.push(object);
@@ -271,9 +271,10 @@ impl<'a> Copier<'a> {
         manifest
             .warnings
             .extend(describe(&damaged, "damaged in one region, and copied from another"));
-        manifest
-            .warnings
-            .extend(describe(&derived, "missing or damaged, but only derived from other data"));
+        manifest.warnings.extend(describe(
+            &optional,
+            "missing or damaged, but either redundant or lost for longer than backup_days",
+        ));
         manifest.warnings.extend(describe(
             &kept,
             "missing from the storage, but kept from an earlier copy in this chain",

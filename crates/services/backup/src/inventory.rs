@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use compliance::inventory::Item as Kept;
@@ -37,8 +38,9 @@ pub(crate) struct Expected<'a> {
     pub(crate) hash: Option<ShortHash>,
     /// The conversation and seq of a message with this object.
     pub(crate) message: Option<(ConversationId, u64)>,
-    /// Whether it only repeats other data of the backup, as takeouts and audit pages do.
-    pub(crate) is_derived: bool,
+    /// Whether the backup is complete without it. Takeouts and audit pages only repeat other data.
+    /// A loss that is older than every backup is final, and must not mask new ones.
+    pub(crate) is_optional: bool,
 }
 
 pub(crate) struct Inventory<'a> {
@@ -47,11 +49,16 @@ pub(crate) struct Inventory<'a> {
     /// The items reflect each log before this position.
     positions: HashMap<ShardId, Position>,
     changes: Writer<'a>,
+    backups_kept: Duration,
 }
 
 impl<'a> Inventory<'a> {
-    pub(crate) fn new(changes: Writer<'a>, positions: HashMap<ShardId, Position>) -> Self {
-        Self { items: BTreeMap::new(), positions, changes }
+    pub(crate) fn new(
+        changes: Writer<'a>,
+        positions: HashMap<ShardId, Position>,
+        backups_kept: Duration,
+    ) -> Self {
+        Self { items: BTreeMap::new(), positions, changes, backups_kept }
     }
 
     pub(crate) async fn read_parent(&mut self, parent: &Backup) -> anyhow::Result<()> {
@@ -171,35 +178,43 @@ impl<'a> Inventory<'a> {
     }
 
     pub(crate) fn objects(&self) -> Vec<Expected<'_>> {
-        let mut holds = HashSet::new();
+        let now_ms = tasks::clock::unix_ms();
+        let (mut holds, mut lost) = (HashSet::new(), HashSet::new());
         for item in self.items.values() {
             if let Item::Compliance(Kept::Hold { id }) = item {
                 holds.insert(id);
+            } else if let Item::Compliance(Kept::Lost { key, since_ms }) = item
+                && Duration::from_millis(now_ms.saturating_sub(*since_ms)) > self.backups_kept
+            {
+                lost.insert(key);
             }
         }
-        let (now_ms, mut objects) = (tasks::clock::unix_ms(), Vec::new());
+        let mut objects = Vec::new();
         for item in self.items.values() {
             match item {
                 Item::File(file) => {
                     for (key, hash) in &file.objects {
                         let (hash, message) = (Some(*hash), file.message);
-                        objects.push(Expected { key, hash, message, is_derived: false });
+                        objects.push(Expected { key, hash, message, is_optional: false });
                     }
                 }
                 Item::Compliance(kept) => {
-                    let (key, hash, is_derived) = match kept {
+                    let (key, hash, is_optional) = match kept {
                         Kept::HeldObject { hold, key, hash } if holds.contains(hold) => {
-                            (key, Some(*hash), false)
+                            (key, Some(*hash), lost.contains(key))
                         }
                         Kept::Takeout { key, hash, kept_until_ms } if now_ms < *kept_until_ms => {
                             (key, Some(*hash), true)
                         }
                         Kept::AuditPage { key } => (key, None, true),
-                        Kept::Hold { .. } | Kept::HeldObject { .. } | Kept::Takeout { .. } => {
+                        Kept::Hold { .. }
+                        | Kept::Lost { .. }
+                        | Kept::HeldObject { .. }
+                        | Kept::Takeout { .. } => {
                             continue;
                         }
                     };
-                    objects.push(Expected { key, hash, message: None, is_derived });
+                    objects.push(Expected { key, hash, message: None, is_optional });
                 }
             }
         }

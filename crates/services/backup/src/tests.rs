@@ -20,7 +20,7 @@ use store::embedded::{Embedded, EmbeddedOptions};
 use store::{Mark, Store};
 use tempfile::TempDir;
 use topology::World;
-use wire::change::{Change, Event, Message};
+use wire::change::{Change, Event, Message, Stored, StreamPosition, TableEvent};
 use wire::command::Draft;
 use wire::{
     ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, Position, RegionId, ShardId,
@@ -398,4 +398,35 @@ async fn a_location_with_mixed_formats_is_restored_but_not_extended() {
     let error = created.err().unwrap().to_string();
     assert!(error.contains("has format 1, but"), "{error}");
     site.restored().await.assert_frames(SHARD, 3).await;
+}
+
+#[tokio::test]
+async fn a_lost_object_of_a_hold_becomes_a_warning_once_no_backup_can_have_it() {
+    use serde_json::json;
+    let site = Site::used().await;
+    let hold = json!({
+        "id": "h", "name": "", "is_confidential": false, "placed_ms": 1, "phase": "active",
+        "unaudited": [],
+    });
+    let object = json!({"key": "files/f", "checksums": objects::Checksums::of(b"f")});
+    let steps = [
+        ("legal-holds", "hold/h", hold, (true, 0)),
+        ("legal-holds/h/objects/0", "0", object, (false, 1)),
+        ("legal-holds/h/lost", "files/f", json!(tasks::clock::unix_ms()), (false, 1)),
+        ("legal-holds/h/lost", "files/f", json!(1), (true, 1)),
+    ];
+    for (slot, (table, key, value, expected)) in (3..).zip(steps) {
+        let event = Event::Table(TableEvent::Stored(Stored {
+            tenant: "demo".parse().unwrap(),
+            table: table.into(),
+            key: key.into(),
+            value: Some(value.to_string().into()),
+            etag: 1,
+            since: StreamPosition { epoch: Epoch(1), ver: 1 },
+            lineage: Default::default(),
+        }));
+        append(&site.zone.raw, SHARD, &frame(SHARD, slot, 1, |_| event.clone())).await;
+        let summary = site.back_up().await;
+        assert_eq!((summary.complete, summary.warnings.len()), expected, "{summary:?}");
+    }
 }

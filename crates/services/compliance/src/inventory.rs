@@ -20,6 +20,11 @@ pub enum Item {
         key: String,
         hash: ShortHash,
     },
+    /// No region has had an intact copy of this object of a hold since that time.
+    Lost {
+        key: String,
+        since_ms: u64,
+    },
     Takeout {
         key: String,
         hash: ShortHash,
@@ -47,6 +52,10 @@ pub fn item(entry: &Stored) -> serde_json::Result<Option<Item>> {
             let key = Path::from(vault::object_key(&entry.tenant, hold, &object.key)).to_string();
             let hash = ShortHash::new(&object.checksums.sha256);
             Some(Item::HeldObject { hold: hold.to_owned(), key, hash })
+        }
+        [legal_holds::TABLE, hold, catalogue::LOST] => {
+            let key = Path::from(vault::object_key(&entry.tenant, hold, &entry.key)).to_string();
+            Some(Item::Lost { key, since_ms: serde_json::from_slice(value)? })
         }
         [takeout::TABLE] if entry.key.starts_with(takeout::ID_PREFIX) => takeout::output(value)?
             .map(|output| Item::Takeout {

@@ -8,6 +8,7 @@ use objects::Checksums;
 use serde::{Deserialize, Serialize};
 use service::Table;
 use service::journal::{EntryId, Journal};
+use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId};
 
@@ -15,6 +16,7 @@ use super::TABLE;
 use crate::Shared;
 
 pub(crate) const JOURNAL: &str = "objects";
+pub(crate) const LOST: &str = "lost";
 const PAGE: u16 = 128;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -28,13 +30,13 @@ pub(crate) struct Catalogue<'a> {
     shared: &'a Shared,
     tenant: &'a TenantId,
     journal: String,
-    /// Has the key of each object without an intact copy.
+    /// For each object without an intact copy, the time at which that was found.
     lost: Table,
 }
 
 impl<'a> Catalogue<'a> {
     pub(super) fn new(shared: &'a Shared, tenant: &'a TenantId, hold: &str) -> Self {
-        let lost = shared.context.table(tenant, &format!("{TABLE}/{hold}/lost"));
+        let lost = shared.context.table(tenant, &format!("{TABLE}/{hold}/{LOST}"));
         Self { shared, tenant, journal: format!("{TABLE}/{hold}/{JOURNAL}"), lost }
     }
 
@@ -56,16 +58,17 @@ impl<'a> Catalogue<'a> {
     }
 
     pub(crate) async fn lost(&self, limit: u16) -> Result<BTreeSet<String>, Refusal> {
-        let entries = self.lost.page::<bool>("", None, limit).await?;
+        let entries = self.lost.page::<u64>("", None, limit).await?;
         Ok(entries.into_iter().map(|(key, _)| key).collect())
     }
 
     pub(crate) async fn mark_lost(&self, key: &str) -> Result<(), Refusal> {
         tracing::error!(tenant = %self.tenant, key, "an object of a legal hold has no intact copy");
-        match self.lost.put(key, &true).await {
+        let keep_first = |since_ms: Option<u64>| Ok(Some(since_ms.unwrap_or_else(unix_ms)));
+        match Box::pin(self.lost.update(key, keep_first)).await {
             // The other entries show that the hold is incomplete.
             Err(refusal) if refusal.code == ErrorCode::QuotaExceeded => Ok(()),
-            result => result,
+            result => result.map(drop),
         }
     }
 
