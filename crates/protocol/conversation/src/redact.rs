@@ -1,8 +1,8 @@
 //! Removes the content of a message and keeps its envelope.
 
-use wire::UserId;
 use wire::change::{Change, Event, Revised};
 use wire::message::{Body, Draft, Message, Revision};
+use wire::{ClientMsgId, UserId};
 
 use crate::dedupe::FORGOTTEN;
 
@@ -37,6 +37,11 @@ pub(crate) fn without_content(mut message: Message) -> Message {
     message.draft.mentions = Vec::new();
     message.draft.meta = None;
     without_text(message)
+}
+
+/// Returns the `client_msg_id` of an erased user's message.
+pub(crate) fn send_id(seq: u64) -> ClientMsgId {
+    ClientMsgId::new(format!("erased-{seq}")).expect("the id is short and alphanumeric")
 }
 
 /// Removes a message's body.

@@ -37,7 +37,7 @@ use crate::inbox::Inbox;
 use crate::people::Person;
 use crate::projection::{ChangeContent, ChangeEntry, LoadedMessage, RequiredMessage, StampedRow};
 
-pub(crate) use anonymize::{erased_count, request_id, send_id};
+pub(crate) use anonymize::{erased_count, request_id};
 pub(crate) use plan::{CurrentState, Plan};
 pub use queries::RowQuery;
 

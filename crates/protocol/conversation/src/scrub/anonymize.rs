@@ -8,16 +8,11 @@ use wire::codec::UnknownFields;
 use wire::{ClientMsgId, UserId};
 
 use crate::dedupe::FORGOTTEN;
-use crate::redact::without_content;
+use crate::redact::{send_id, without_content};
 
 /// Returns the `client_msg_id` of a change by `erased:`.
 pub(crate) fn request_id(ver: u64) -> ClientMsgId {
     ClientMsgId::new(format!("erased-v{ver}")).expect("the id is short and alphanumeric")
-}
-
-/// Returns the `client_msg_id` of an erased user's message.
-pub(crate) fn send_id(seq: u64) -> ClientMsgId {
-    ClientMsgId::new(format!("erased-{seq}")).expect("the id is short and alphanumeric")
 }
 
 /// Returns how often an event names `erased:`.

@@ -12,7 +12,7 @@ use wire::message::{Draft, Message, Revision};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::dedupe::FORGOTTEN;
-use crate::scrub::send_id;
+use crate::redact::send_id;
 
 /// These give a false positive rate below 10⁻⁷ for up to 1,024 users, and 0.2 % for 5,000.
 const BYTES_PER_USER: usize = 16;
