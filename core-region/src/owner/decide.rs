@@ -120,6 +120,9 @@ impl Decider {
         if let Some(change) = recovered.map(|change| maybe_replay_commit(change, stranded)) {
             metrics::counter!("hearth_changes_recovered_total").increment(1);
             self.apply(entry, vec![maybe_clear_recovered(change)]);
+        } else if let Some(change) = entry.conversation.discard(self.context(), stranded, duplicate)
+        {
+            self.apply(entry, vec![change]);
         }
         self.reply(entry, to, Ok(Answer::Noted));
     }

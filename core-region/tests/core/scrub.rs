@@ -364,3 +364,26 @@ async fn stranded_handshakes_are_removed_by_salvage_or_else_by_an_erasure() {
     assert!(job.run(300).await);
     assert_eq!(stored(AWAY, &orphan).await, None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_erased_group_keeps_no_dedupe_row_of_a_stranded_request() {
+    let (mut harness, edge, ann, id) = setup_group("local", Durability::Region).await;
+    let mut job = Job { target: ScrubTarget::Everything, ..Job::new(&mut harness, "local", id) };
+    settle().await;
+    harness.simulated().cut(HOME, AWAY);
+    let edit = super::amendments::edit("e", 4, "y");
+    for command in [send("lost", "x"), edit, amend("d", 4, Amendment::Delete)] {
+        edge.request(&actor("local", "bob"), id, command).await.unwrap();
+    }
+    lose_home(&mut harness).await;
+    edge.send(&ann, id, "new", "x").await;
+    harness.store(AWAY).project(id.shard, written(&harness, HOME, id).await).await.unwrap();
+    job.worker.request(&actor("local", "erased:"), id, MeshCommand::Close).await.unwrap();
+    assert!(traces(&harness, id).await.contains(&Kind::Dedupe));
+
+    harness.simulated().heal(HOME, AWAY);
+    harness.add(&node("r1/core/1"));
+    harness.simulated().repair(HOME);
+    assert!(job.run(300).await);
+    assert_eq!(traces(&harness, id).await, []);
+}

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use wire::change::{Change, Event, Message};
 use wire::{ConversationId, Position};
 
+use super::scrub::request_removal;
 use crate::log::LogFrame;
 
 /// A message, identified by its seq on the lost side.
@@ -35,7 +36,7 @@ impl FinalRevisions {
     }
 
     /// Replaces the content of a stranded message or edit with the final one from
-    /// [that frame](Self::frame_after). Returns `None` for an edit of a message that was deleted.
+    /// [that frame](Self::frame_after). An edit of a message that was deleted is discarded.
     #[must_use]
     pub fn apply(frame: &LogFrame, mut stranded: Change) -> Option<Change> {
         let (key, _) = content(&stranded)?;
@@ -44,7 +45,7 @@ impl FinalRevisions {
         if let Event::Message(message) = &mut stranded.event {
             message.clone_from(last);
         } else if last.is_deleted() {
-            return None;
+            stranded.event = request_removal(&stranded)?;
         } else if let Event::Revised(edit) = &mut stranded.event {
             edit.message.draft.clone_from(&last.draft);
         }

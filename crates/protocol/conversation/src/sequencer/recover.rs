@@ -11,7 +11,7 @@ use wire::{ConversationKind, UserId};
 use wire::command::Draft;
 
 use super::conflicts::{Subject, origin};
-use super::scrub::recover_scrubbed;
+use super::scrub::{recover_scrubbed, request_removal};
 use super::{Conversation, RequiredMessage};
 use crate::dedupe::DedupeEntry;
 use crate::moving::DecisionContext;
@@ -91,6 +91,22 @@ impl Conversation {
             self.recover_event(context, stranded, dedupe_entry, first_seq)?
         };
         Some(self.new_change(context, 0, event))
+    }
+
+    /// For a change that [`Conversation::recover`] skips, returns the change that removes its
+    /// dedupe row, unless the request is present on this side of the fork.
+    #[must_use]
+    pub fn discard(
+        &self,
+        context: DecisionContext<'_>,
+        stranded: &Change,
+        dedupe_entry: Option<&DedupeEntry>,
+    ) -> Option<Change> {
+        let (sender, id) = stranded.event.request()?;
+        if self.head_ver == 0 || self.dedupe.find(sender, id).or(dedupe_entry).is_some() {
+            return None;
+        }
+        Some(self.new_change(context, 0, request_removal(stranded)?))
     }
 
     fn recover_event(

@@ -10,7 +10,7 @@ use wire::{ClientMsgId, ConversationKind, Durability, ErrorCode, Position, UserI
 use super::{Conversation, Facts, LoadedConversation};
 use crate::inbox::Join;
 use crate::moving::{DecisionContext, stamp};
-use crate::projection::{HandshakeRow, Kind};
+use crate::projection::{ClusteringKey, HandshakeRow, Kind, Partition, RowId};
 use crate::scrub::{CurrentState, Cursor, Horizon, Page, Plan, Scrub, Stage, Step};
 use crate::shard::Starts;
 
@@ -213,6 +213,15 @@ pub fn handshake_removal(stranded: &Change, at: Position) -> Option<Change> {
     });
     let scrubbed = Scrubbed { rows: rows.collect(), ..Scrubbed::default() };
     Some(Change { event: Event::Scrubbed(scrubbed), ..*stranded })
+}
+
+/// Returns the event that removes the dedupe row of a stranded request that is dropped. The row
+/// names its sender, and no change would lead an erasure to it.
+pub(super) fn request_removal(stranded: &Change) -> Option<Event> {
+    let (sender, id) = stranded.event.request()?;
+    let partition = Partition::Sender(stranded.conversation, sender.clone());
+    let row = RowId { partition, kind: Kind::Dedupe, key: ClusteringKey::Send(id.clone()) };
+    Some(Event::Scrubbed(Scrubbed { rows: vec![row.removal()], ..Scrubbed::default() }))
 }
 
 /// Returns the part of a stranded scrub that is repeated (R7). The caller starts the scrub again,
