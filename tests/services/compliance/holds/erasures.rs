@@ -27,7 +27,8 @@ async fn a_hold_before_an_erasure_keeps_its_copy_and_a_later_hold_brings_nothing
     until_increased(&mesh, ERASURE_FAILURES, 1).await;
     officer.until_job(&later, "active").await;
     let history = bob.get(&format!("/v1/conversations/{group}/messages")).await;
-    assert!(history.to_string().contains("by ann"), "{history}");
+    // The edge already hides the message, but a deletion would have taken a `ver`.
+    assert_eq!(history["ver"], 3, "{history}");
     assert_eq!(officer.get(&earlier).await["state"], "placing");
     assert_eq!(admin.get(&erasure).await["state"], "pending");
     repair();
