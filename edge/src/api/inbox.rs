@@ -46,6 +46,7 @@ pub(crate) async fn inbox(
     for last in lines.iter_mut().filter_map(|line| line.preview.last.as_mut()) {
         if shared.auth.erased.contains(&user.actor.tenant, &last.sender) {
             last.preview.clear();
+            last.sender = wire::UserId::erased();
         }
     }
     let conversations = lines.into_iter().map(entry).collect();

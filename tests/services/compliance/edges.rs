@@ -169,6 +169,7 @@ async fn no_route_returns_a_message_that_a_blocked_erasure_has_not_reached() {
     admin.start_job("erasure", json!({"user_id": ERASED})).await;
 
     admin.until_deleted(&group, 1).await;
+    assert_eq!(admin.message(&group, 1).await["sender"], "erased:");
     let changes = format!("/v1/conversations/{group}/changes");
     for path in [changes.as_str(), "/v1/inbox", "/v1/search?q=secret"] {
         let body = admin.get(path).await.to_string();

@@ -228,12 +228,11 @@ async fn an_erasure_survives_sigkill_in_every_stage() {
     }
     let erasure = request(&scenario.admin, json!({"user_id": USER})).await;
     // The kills follow the request, the first deletion and the first rewritten id.
-    // Edges show a message as deleted before it is, so the deletion is read from the changes.
+    // Edges show a message as erased before it is, so the progress is read from the changes.
     let first = format!("/v1/conversations/{id}/messages?after=0&limit=1");
     let later = format!("/v1/conversations/{id}/changes?after_ver={MESSAGES}");
-    for (path, field) in
-        [(&first, "seq"), (&later, "message.deleted"), (&first, r#""sender":"erased:""#)]
-    {
+    let last = format!("/v1/conversations/{id}/changes?after_ver={}", 2 * MESSAGES);
+    for (path, field) in [(&first, "seq"), (&later, "message.deleted"), (&last, "rewritten")] {
         eventually(field, || async {
             scenario.admin.get(path).await.to_string().contains(field).then_some(())
         })

@@ -6,15 +6,20 @@ use wire::{ClientMsgId, UserId};
 
 use crate::dedupe::FORGOTTEN;
 
-/// Anticipates an erasure that has not reached a message or an edit yet: deletes it if its sender is
-/// erased, and replaces erased users in its mentions. Returns `None` if it is unaffected.
+/// Anticipates an erasure that has not reached a message or an edit yet: deletes and anonymizes it
+/// if its sender is erased, and replaces erased users in its mentions. Returns `None` if it is
+/// unaffected.
 #[must_use]
 pub fn without_erased(change: &Change, is_erased: impl Fn(&UserId) -> bool) -> Option<Change> {
     let redact = |message: &Message| {
-        if !message.is_deleted() && is_erased(&message.sender) {
+        if is_erased(&message.sender) {
             let (by, ts_ms) = (UserId::erased(), change.ts_ms);
             let revision = Revision { by, ts_ms, deleted: true, sent_fingerprint: FORGOTTEN };
-            return Some(Message { revision: Some(revision), ..without_content(message.clone()) });
+            let mut message = without_content(message.clone());
+            let by_other = message.revision.take().filter(|it| it.deleted && !is_erased(&it.by));
+            message.revision = by_other.or(Some(revision));
+            message.draft.client_msg_id = send_id(message.seq);
+            return Some(Message { sender: UserId::erased(), device: None, ..message });
         }
         let mut message = message.draft.mentions.iter().any(&is_erased).then(|| message.clone())?;
         for user in message.draft.mentions.iter_mut().filter(|user| is_erased(user)) {
@@ -23,6 +28,10 @@ pub fn without_erased(change: &Change, is_erased: impl Fn(&UserId) -> bool) -> O
         Some(message)
     };
     let event = if let Event::Revised(revised) = &change.event {
+        // A deletion has no content, and must identify the message as clients know it.
+        if revised.message.is_deleted() {
+            return None;
+        }
         let message = redact(&revised.message)?;
         Event::Revised(Revised { message, ..revised.clone() })
     } else {
