@@ -92,7 +92,8 @@ pub(super) fn check(
         logged.sort_by_key(|change| change.ver);
         violations.extend(amendments::check(&logged).map(|detail| ("amended", detail)));
         violations.extend(salvage::check_republished(&logged).map(|it| ("republished", it)));
-        let logged = amendments::as_read(logged);
+        let logged =
+            amendments::as_read(logged.into_iter().map(|it| it.bare().unwrap_or(it)).collect());
         let differs = logged.iter().zip(projected).find(|(logged, projected)| logged != projected);
         if let Some((logged, projected)) = differs {
             let detail = format!(
