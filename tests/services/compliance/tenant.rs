@@ -108,13 +108,20 @@ async fn an_erased_tenant_leaves_no_data_and_can_be_removed_from_the_world() {
     assert_eq!(admin.code("POST", "/v1/legal-holds", hold).await, "erased");
     // An incremental backup must not report the tenant's files as lost.
     mesh.run_ok(&["backup", "create", "--to", &url]);
+    let proof = tempfile::NamedTempFile::new().unwrap();
+    let path = proof.path().to_str().unwrap();
+    let verify = ["admin", "verify", path, "--keys", path];
+    fs::write(path, hidden.to_string()).unwrap();
+    assert_fails(mesh.command(&verify), "not purged yet").await;
     mesh.purge("eu");
     markers::assert_absent(mesh.dir(), &planted, CONTROL);
     assert_eq!(erasure::show(&admin, &hidden).await["state"], "purged");
-    let proof = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&proof, mesh.run_ok(&STATUS)).unwrap();
-    let path = proof.path().to_str().unwrap();
-    mesh.run_ok(&["admin", "verify", path, "--keys", path]);
+    let mut status = run(&mesh, &STATUS);
+    fs::write(path, status.to_string()).unwrap();
+    mesh.run_ok(&verify);
+    status["tenant"] = json!("demo");
+    fs::write(path, status.to_string()).unwrap();
+    assert_fails(mesh.command(&verify), "signed for another tenant").await;
 
     for next in [world.clone(), with_acme(&world, "eu", 0)] {
         mesh.kill_9();

@@ -25,6 +25,11 @@ struct Attestation {
 /// # Errors
 /// Names the first attestation or entry that is changed, missing or out of order.
 pub fn verify(document: &Value, keys: &Value) -> Result<String, VerifyError> {
+    // This comes first, because the status of such an erasure has no keys either.
+    let is_unfinished = document["state"] == "pending" || document["state"] == "hidden";
+    if is_unfinished && document["attestations"][0].is_null() {
+        return Err(VerifyError("the erasure is not purged yet, so it has no attestations".into()));
+    }
     let keys = AttestationKeys::deserialize(keys)
         .map_err(|error| VerifyError(format!("invalid key set: {error}")))?;
     let verified = if document.get("entries").is_some() {
@@ -77,14 +82,15 @@ fn erasure(document: &Value, keys: &AttestationKeys) -> Result<String, String> {
                 return Err(invalid(&format!("it was signed for another {field}")));
             }
         }
+        // Only the erasure of a whole tenant names it.
+        if document.get("tenant").is_some_and(|tenant| *tenant != claims["tenant"]) {
+            return Err(invalid("it was signed for another tenant"));
+        }
         required.extend(Vec::<String>::deserialize(&claims["regions"]).unwrap_or_default());
         purged_ms = purged_ms.max(claims["purged_ms"].as_u64());
         attested.push(region);
     }
     if attested.is_empty() {
-        if document["state"] == "pending" || document["state"] == "hidden" {
-            return Err("the erasure is not purged yet, so it has no attestations".into());
-        }
         required.extend(keys.keys.iter().map(|key| key.region.clone()));
     }
     if let Some(region) = required.iter().find(|region| !attested.contains(region)) {
