@@ -98,6 +98,27 @@ async fn verification_detects_the_loss_of_what_followed_the_backup() {
     notes(backups.command(&mesh, "verify"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_is_behind_the_newest_backup_is_refused() {
+    let (mut mesh, backups) = (Mesh::in_world(&small_world()), Destination::new());
+    notes(backups.command(&mesh, "create"));
+    mesh.stop();
+    let older = tempfile::tempdir().unwrap();
+    let mut copy = Command::new("cp");
+    copy.arg("-a").arg(mesh.dir().join(".")).arg(older.path());
+    notes(copy);
+    let [while_current, once_behind] = [(); 2].map(|()| {
+        let mut command = backups.command(&mesh, "create");
+        command.arg("--data").arg(older.path());
+        command
+    });
+    notes(while_current);
+    mesh.start();
+    User::new(&mesh, "eu-west", "demo", "ann").group(&[]).await;
+    notes(backups.command(&mesh, "create"));
+    assert_fails(once_behind, "it lacks changes that backup").await;
+}
+
 /// Returns the paths of all regions' copies of a file.
 fn copies(mesh: &Mesh, id: &str) -> Vec<PathBuf> {
     let dir = |region| mesh.dir().join(format!("{region}/services/media/m/demo/{id}"));

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::ensure;
 use compliance::backup_owner::Identity;
 use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
@@ -62,6 +63,7 @@ pub async fn create(
 ) -> anyhow::Result<Summary> {
     status::ensure_restored(&*zone.raw, &zone.zone).await?;
     let identity = Box::pin(owner::claim(zone, repository)).await?;
+    Box::pin(ensure_not_behind(zone, repository, identity)).await?;
     Box::pin(fork::on_backup(zone, repository, identity)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
     let mut attempts = 1;
@@ -84,6 +86,33 @@ pub async fn create(
     repository.delete(PROGRESS).await?;
     status::record_backup(zone, &backup).await?;
     Ok(backup.manifest().summary())
+}
+
+/// Refuses an older copy of the repository's owner. Its backup would become the newest one, and a
+/// restore would then lose data that was already backed up.
+async fn ensure_not_behind(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    identity: Identity,
+) -> anyhow::Result<()> {
+    // A damaged backup must not prevent its replacement.
+    let Ok(newest) = Backup::open(repository, None, Check::Sizes).await else { return Ok(()) };
+    if newest.manifest().writer != identity || status::is_source_of(zone, &newest).await? {
+        return Ok(());
+    }
+    // The store also lacks the record of a backup that was interrupted at its end, or made from a copy.
+    let Ok(state) = newest.state().await else { return Ok(()) };
+    let unlocked = zone.unlocked().await?;
+    let (_, cuts) = Box::pin(cut::find(zone, &unlocked)).await?;
+    let ends: HashMap<_, _> = cuts.iter().map(|cut| (cut.shard, cut.end.slot.0)).collect();
+    ensure!(
+        state.shards.iter().all(|it| it.end.slot.0 <= ends.get(&it.shard).copied().unwrap_or(0)),
+        "this mesh is an older copy: it lacks changes that backup {} in {} has. Restore that \
+         backup, or back this mesh up to a new destination",
+        newest.manifest().id,
+        repository.describe("")
+    );
+    Ok(())
 }
 
 /// Deletes a failed attempt unless another backup can use its segments. Returns whether it did.
