@@ -174,7 +174,7 @@ async fn an_accepted_loss_recreates_a_head_and_the_key_record() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_data_directory_neither_reuses_epochs_nor_undoes_erasures() {
-    let (mut mesh, _log) = up();
+    let (mut mesh, log) = up();
     let admin = User::with_roles(&mesh, "demo", "keeper", &["tenant_admin"]);
     let (ann, group) = (User::new(&mesh, EU, "demo", "ann"), admin.group(&["ann"]).await);
     let next_era = async || wire::Era::of(wire::Epoch(send(&admin, &group, "hello").await.1)).0;
@@ -197,6 +197,10 @@ async fn an_older_data_directory_neither_reuses_epochs_nor_undoes_erasures() {
     for dir in [mesh.dir(), older.path()] {
         let up = mesh.command(&["up", "--data", dir.to_str().unwrap()]);
         assert_fails(up, "would undo erasures").await;
+        let backups = tempfile::tempdir().unwrap();
+        let mut create = mesh.command(&["backup", "create", "--data", dir.to_str().unwrap()]);
+        create.arg("--to").arg(backups.path());
+        assert_fails(create, "(erasures: 1, legal holds: 0;").await;
     }
     for ledger in mesh.regions().iter().map(|region| format!("{region}/ledger")) {
         copy(&latest.path().join(&ledger), &mesh.dir().join(&ledger));
@@ -216,4 +220,6 @@ async fn an_older_data_directory_neither_reuses_epochs_nor_undoes_erasures() {
         "--accept-loss=ap-south",
     ]);
     assert_eq!(next_era().await, 2);
+    let printed = fs::read_to_string(log.path()).unwrap();
+    assert!(printed.contains("(erasures: 1, legal holds: 1)"), "{printed}");
 }

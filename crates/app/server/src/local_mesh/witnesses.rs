@@ -34,13 +34,17 @@ pub(super) struct WitnessedStore {
     pub(super) decisions: Vec<PathBuf>,
 }
 
-/// Opens a store that will not serve. A copy at another path may then be older than its original.
+/// Opens a store that will not serve. A copy at another path may then be older than its original,
+/// unless it lacks an erasure or hold, which a restore would assume to be in the copy's backup.
 pub(super) fn open_offline(
     options: EmbeddedOptions,
     mesh_id: MeshId,
 ) -> anyhow::Result<(Arc<Embedded>, OpenReport)> {
     let dir = options.dir.canonicalize()?;
-    if fs::read_to_string(dir.join(RECORD)).is_ok_and(|name| name != record_name(&dir, mesh_id)) {
+    let previous = fs::read_to_string(dir.join(RECORD)).ok();
+    if let Some(original) = previous.filter(|name| *name != record_name(&dir, mesh_id)) {
+        let external_witnesses = Vec::from_iter(witness_dir().map(|root| root.join(original)));
+        check_decisions(&EmbeddedOptions { external_witnesses, ..options.clone() })?;
         return Ok(Embedded::open(EmbeddedOptions { accept_rollback: false, ..options })?);
     }
     open(options, mesh_id).map(|opened| (opened.store, opened.report))
@@ -91,22 +95,33 @@ fn check_decisions(options: &EmbeddedOptions) -> anyhow::Result<()> {
     let witnesses = options.external_witnesses.iter().chain([&options.dir]);
     let witnesses: Vec<_> = witnesses.map(|dir| dir.join(DIRECTORY)).collect();
     let lost = lost_decisions(options, &witnesses);
-    if lost.is_empty() || options.regions.iter().all(|(id, _)| options.accept_loss.contains(id)) {
+    if lost.is_empty() {
         return Ok(());
     }
-    let (dir, evidence) = (options.dir.display(), lost[0].display());
+    let distinct: BTreeSet<_> = lost.iter().map(|file| name_of(file)).collect();
+    let holds = distinct.iter().filter(|name| name.starts_with(HOLD_PREFIX)).count();
+    let counts = format!("erasures: {}, legal holds: {holds}", distinct.len() - holds);
+    if options.regions.iter().all(|(id, _)| options.accept_loss.contains(id)) {
+        out::note(format_args!(
+            "warning: --accept-loss undoes later decisions ({counts}). Erased users, conversations \
+             and tenants are served again: place the holds again, and then repeat the erasures"
+        ));
+        return Ok(());
+    }
+    let dir = options.dir.display();
+    let evidence =
+        format!("{counts}; recorded in {}", lost[0].parent().unwrap_or(&lost[0]).display());
     let names: Vec<_> = options.regions.iter().map(|(_, name)| name.as_str()).collect();
     let accept = format!("`hearth up --accept-loss {}`", names.join(" --accept-loss "));
-    let drill = "If only a drill at this path made them, delete that witness";
     // Repeating an erasure without the hold that preceded it would destroy evidence.
     ensure!(
-        !lost.iter().any(|file| name_of(file).starts_with(HOLD_PREFIX)),
-        "{dir} is an older copy that would undo legal holds (witness: {evidence}). {drill}. Fix: \
+        holds == 0,
+        "{dir} is an older copy that would undo legal holds ({evidence}). Fix: \
          restore a backup; or keep the copy's own ledgers, restart with {accept}, place the holds \
          again, and then request any later erasures again"
     );
     bail!(
-        "{dir} is an older copy that would undo erasures (witness: {evidence}). {drill}. Fix: \
+        "{dir} is an older copy that would undo erasures ({evidence}). Fix: \
          restore a backup; or copy the latest directory `ledger` into each region's directory, from \
          that region or from ZONE/ledger beside the backups; or restart with {accept} and request \
          the erasures again"
