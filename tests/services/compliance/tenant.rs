@@ -141,13 +141,16 @@ async fn an_erased_tenant_leaves_no_data_and_can_be_removed_from_the_world() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
 async fn a_hold_stops_the_erasure_of_a_tenant_which_can_then_still_be_cancelled() {
-    let mesh = Mesh::in_world(&with_acme(&load_world("one-region"), "eu", 10));
+    let mut mesh = Mesh::in_world(&with_acme(&load_world("one-region"), "eu", 10));
     let admin = User::with_roles(&mesh, "acme", "zq-admin", &ROLES);
     let (ann, neighbour) =
         (User::with_roles(&mesh, "acme", "zq-ann", &[]), Neighbour::new(&mesh).await);
     let id = group(&ann, json!({"name": "g", "members": []})).await;
     send(&ann, &id, "1", json!({"body": "zq-text"})).await;
 
+    let backups = tempfile::tempdir().unwrap();
+    let destination = backups.path().to_str().unwrap();
+    mesh.run_ok(&["backup", "create", "--to", destination]);
     let pending = run(&mesh, &ERASE);
     until_inbox(&ann, "erased").await;
     let hold = json!({"name": "case", "user_ids": ["zq-ann"]});
@@ -175,6 +178,16 @@ async fn a_hold_stops_the_erasure_of_a_tenant_which_can_then_still_be_cancelled(
     assert_eq!(erasure::show(&admin, &of_ann).await["state"], "purged");
     markers::assert_absent(mesh.dir(), &["zq-admin", "zq-ann", "zq-text"], CONTROL);
     neighbour.assert_untouched().await;
+
+    mesh.kill_9();
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    let skip = format!("--skip-decisions-since={}", pending["requested_ms"]);
+    let restore = ["backup", "restore", "--from", destination, &skip];
+    assert_fails(mesh.command(&restore), "pass --tenant acme").await;
+    mesh.run_ok(&[&restore[..], &["--tenant", "acme"]].concat());
+    mesh.start();
+    until_inbox(&ann, "").await;
+    admin.until_job(&format!("/v1/legal-holds/{hold}"), "active").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

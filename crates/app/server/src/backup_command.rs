@@ -279,7 +279,7 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
         let mut summary = backup.manifest().summary();
         let later = repeated.get(&summary.zone).cloned().unwrap_or_default();
         summary.repeated.clone_from(&later.repeated);
-        summary.warnings.extend(warnings_about(&later));
+        summary.warnings.extend(warnings_about(&later, options.skip.is_some()));
         if skip_decisions_since.is_some_and(|since_ms| since_ms < summary.created_ms) {
             let warning = "it is newer than --skip-decisions-since, and the decisions that it \
                            contains stay in force: choose an older one with --backup";
@@ -300,12 +300,23 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
 }
 
 /// Names the effects of a restore that an operator may not expect.
-fn warnings_about(Later { repeated, skipped, final_erasures }: &Later) -> Vec<String> {
+fn warnings_about(later: &Later, is_skipping: bool) -> Vec<String> {
+    let Later { repeated, skipped, final_erasures, erased_tenants } = later;
     let mut warnings = Vec::new();
     if *final_erasures > 0 {
+        let hint = if is_skipping || *final_erasures == erased_tenants.len() as u64 {
+            ""
+        } else {
+            ". If a stolen token requested them, restore again with --skip-decisions-since"
+        };
         warnings.push(format!(
-            "erasures that had taken effect, and are repeated at once: {final_erasures}. If a \
-             stolen token requested them, restore again with --skip-decisions-since"
+            "erasures that had taken effect, and are repeated at once: {final_erasures}{hint}"
+        ));
+    }
+    for tenant in erased_tenants {
+        warnings.push(format!(
+            "all of tenant {tenant} is erased again. Skipping that needs --tenant {tenant}, and a \
+             --skip-decisions-since before its request"
         ));
     }
     if repeated.contains_key("retention_policies") {

@@ -40,6 +40,8 @@ pub struct Later {
     pub skipped: Counts,
     /// The repeated erasures that had taken effect, and cannot be cancelled.
     pub final_erasures: u64,
+    /// The tenants that those erase as a whole.
+    pub erased_tenants: Vec<TenantId>,
 }
 
 /// The intact objects that were found anywhere, by key.
@@ -138,11 +140,33 @@ impl Decisions {
         erasures: &BTreeMap<String, Bytes>,
         skip: Option<&Skip>,
     ) -> anyhow::Result<Later> {
+        let (markers, total) = self.markers(zone, backup, era, erasures, skip)?;
+        self.objects.extend(markers);
+        for ledger in &zone.ledgers {
+            let put = |(key, content): (String, Bytes)| async move {
+                ledger.objects.put(&Path::parse(key)?, content.into()).await?;
+                anyhow::Ok(())
+            };
+            let writes = stream::iter(self.objects.clone()).map(put);
+            writes.buffer_unordered(CONCURRENT_REQUESTS_MAX).try_collect::<()>().await?;
+        }
+        Ok(total)
+    }
+
+    /// Returns the restore markers by key, and their numbers. Fails if `skip` cannot be honoured.
+    pub(crate) fn markers(
+        &self,
+        zone: &ZoneAccess,
+        backup: &Backup,
+        era: Era,
+        erasures: &BTreeMap<String, Bytes>,
+        skip: Option<&Skip>,
+    ) -> anyhow::Result<(BTreeMap<String, Bytes>, Later)> {
         let (id, backup_ms) = (zone.zone.id, backup.manifest().created_ms);
         // The marker must be the latest one, even if this machine's clock is behind.
         let times = self.objects.keys().filter_map(|key| time_of(key));
         let restored_ms = unix_ms().max(times.fold(backup_ms, u64::max) + 1);
-        let mut total = Later::default();
+        let (mut markers, mut total) = (BTreeMap::new(), Later::default());
         for tenant in zone.world.current_tenants().into_iter().filter(|it| it.zone == id) {
             let skip = skip.filter(|it| it.tenant.as_ref().is_none_or(|only| *only == tenant.id));
             let mut marker = RestoreMarker {
@@ -158,17 +182,9 @@ impl Decisions {
             self.plan(zone, &tenant.id, erasures, &mut marker, &mut total)?;
             let content = serde_json::to_vec(&marker)?;
             let key = key(&Area::Restores.of_tenant(id, &tenant.id), restored_ms, &content);
-            self.objects.insert(key, content.into());
+            markers.insert(key, Bytes::from(content));
         }
-        for ledger in &zone.ledgers {
-            let put = |(key, content): (String, Bytes)| async move {
-                ledger.objects.put(&Path::parse(key)?, content.into()).await?;
-                anyhow::Ok(())
-            };
-            let writes = stream::iter(self.objects.clone()).map(put);
-            writes.buffer_unordered(CONCURRENT_REQUESTS_MAX).try_collect::<()>().await?;
-        }
-        Ok(total)
+        Ok((markers, total))
     }
 
     /// Completes a tenant's marker, and adds its decisions to `total`. It counts distinct ones,
@@ -188,17 +204,36 @@ impl Decisions {
         let erased = under(erasures, &ledger_mirror::entries(tenant)).into_iter();
         let erased = erased.filter_map(|content| Reopened::parse(content));
         let mut erased: BTreeMap<_, _> = erased.map(|it| (it.effect(), it)).collect();
+        let tenant_erasure_ms = erased.iter().find_map(|((id, _), erasure)| {
+            let is_skipped = markers.iter().any(|it| it.skips_erasure(id, erasure.requested_ms()));
+            (erasure.is_of_tenant() && !is_skipped).then_some(erasure.requested_ms())
+        });
         erased.retain(|(_, effective_ms), _| *effective_ms > marker.backup_ms);
         let mut distinct = BTreeSet::new();
         for ((id, _), erasure) in erased {
             let is_skipped = markers.iter().any(|it| it.skips_erasure(&id, erasure.requested_ms()));
             let is_new = distinct.insert((is_skipped, "erasures", id));
             total.final_erasures += u64::from(is_new && !is_skipped);
+            if is_new && !is_skipped && erasure.is_of_tenant() {
+                total.erased_tenants.push(tenant.clone());
+            }
             marker.reopened.extend(is_skipped.then_some(erasure));
         }
         for content in under(&self.objects, &Area::Decisions.of_tenant(zone.zone.id, tenant)) {
             let entries: Vec<Entry> = serde_json::from_slice(content)?;
             for entry in entries.iter().filter(|it| it.ts_ms > marker.backup_ms) {
+                if let Some(requested_ms) = tenant_erasure_ms
+                    && matches!(entry.decision, Decision::Release { .. })
+                    && marker.skips(entry)
+                {
+                    bail!(
+                        "this would skip the release of a legal hold, but repeat the erasure of \
+                         tenant {tenant}, which destroys the hold. To keep both the tenant and the \
+                         hold, pass --tenant {tenant} and skip since {requested_ms} or earlier. To \
+                         erase them, name another tenant, or skip since {} or later",
+                        entry.ts_ms + 1
+                    );
+                }
                 let identity = if let Decision::Erasure { erasure_id, .. } = &entry.decision {
                     erasure_id.clone()
                 } else {

@@ -102,6 +102,7 @@ pub(crate) async fn prepare(
     zone: &ZoneAccess,
     backup: &Backup,
     era_min: Option<u8>,
+    skip: Option<&Skip>,
 ) -> anyhow::Result<Fork> {
     let mut erasures = read_mirror(backup).await?;
     let original = Box::pin(original(zone, backup)).await;
@@ -115,6 +116,10 @@ pub(crate) async fn prepare(
          compliance service, and configure its buckets",
         zone.zone.name
     );
+    // A ledger that has survived may have entries that the mirror and the other regions lack.
+    erasures.extend(unmirrored(zone, &backup.repository).await?);
+    // A refusal must not use up an era.
+    decisions.markers(zone, backup, Era(0), &erasures, skip)?;
     Ok(Fork {
         restore: reserve_era(backup, original.as_ref(), era_min).await?,
         decisions,
@@ -130,8 +135,6 @@ pub(crate) async fn finish(
     skip: Option<&Skip>,
 ) -> anyhow::Result<Later> {
     let Fork { restore, decisions, mut erasures } = fork;
-    // A ledger that has survived may have entries that the mirror and the other regions lack.
-    erasures.extend(unmirrored(zone, &backup.repository).await?);
     let repeated = Box::pin(decisions.restore(zone, backup, restore.era, &erasures, skip)).await?;
     // A pending erasure may have hidden its data already. Nodes withhold a tenant until every
     // erasure that their ledger lists as hidden is hidden again.

@@ -41,7 +41,8 @@ pub async fn restore(
     let pending = pending_zones(zones).await?;
     let mut forks = Vec::new();
     for (zone, backup, _) in &pending {
-        forks.push(Box::pin(fork::prepare(zone, backup, options.era)).await?);
+        forks
+            .push(Box::pin(fork::prepare(zone, backup, options.era, options.skip.as_ref())).await?);
     }
     for (zone, backup, _) in &pending {
         status::set_restore_phase(zone, backup, Phase::Started).await?;

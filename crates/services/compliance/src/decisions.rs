@@ -80,6 +80,11 @@ impl Reopened {
         self.0.requested_ms
     }
 
+    #[must_use]
+    pub fn is_of_tenant(&self) -> bool {
+        self.0.erasure_id.is_tenant()
+    }
+
     /// Returns the id of the erasure, and the time at which it took effect.
     #[must_use]
     pub fn effect(&self) -> (String, u64) {
