@@ -95,7 +95,8 @@ impl Auth {
             Box::pin(timeout(REQUEST_WAIT, loaded)).await.map_err(|_| unavailable())?;
         }
         if self.erased.rejects_tenant(tenant) {
-            return Err(Refusal::new(ErrorCode::Erased, "this tenant has been erased"));
+            let message = "this tenant has been erased, or is closed for a pending erasure";
+            return Err(Refusal::new(ErrorCode::Erased, message));
         }
         if is_erased() { Err(erased()) } else { Ok(()) }
     }

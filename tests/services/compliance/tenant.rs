@@ -160,6 +160,7 @@ async fn a_hold_stops_the_erasure_of_a_tenant_which_can_then_still_be_cancelled(
     // Nothing marks the end of the grace period while a hold exists.
     tokio::time::sleep(std::time::Duration::from_secs(12)).await;
     assert_eq!(run(&mesh, &STATUS)["legal_hold_ids"], json!([hold]));
+    admin.request_ok("POST", "/v1/takeouts", json!({"user_id": "zq-ann"})).await;
     let takeout = admin.request_ok("POST", "/v1/takeouts", json!({"legal_hold_id": hold})).await;
     let path = format!("/v1/takeouts/{}", text(&takeout["takeout_id"]));
     let url =
