@@ -74,8 +74,8 @@ fn survives(world: &World, tenant: &Tenant) -> String {
             let n = (regions.saturating_sub(1)) / 2;
             let any = if n == 1 { "any one region".to_owned() } else { format!("any {n} regions") };
             format!(
-                "an acknowledged message survives the loss of {any} out of {regions}; takeover \
-             is automatic"
+                "an acknowledged message survives the loss of {any} out of {regions}, except in \
+                 groups created with region durability; takeover is automatic"
             )
         }
         Durability::Region => {
