@@ -112,7 +112,6 @@ pub struct WorldDigests {
     /// Digest of each zone's founding values, which must be the same on all nodes.
     pub founding: Vec<(ZoneId, u64)>,
     /// The mesh ID in the node's store, which must be the same on all nodes. Edges have none.
-    #[serde(default)]
     pub mesh_id: Option<u64>,
 }
 
