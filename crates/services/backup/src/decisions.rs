@@ -222,6 +222,9 @@ impl Decisions {
         for content in under(&self.objects, &Area::Decisions.of_tenant(zone.zone.id, tenant)) {
             let entries: Vec<Entry> = serde_json::from_slice(content)?;
             for entry in entries.iter().filter(|it| it.ts_ms > marker.backup_ms) {
+                if matches!(entry.decision, Decision::Coverage { .. }) {
+                    continue;
+                }
                 if let Some(requested_ms) = tenant_erasure_ms
                     && matches!(entry.decision, Decision::Release { .. })
                     && marker.skips(entry)

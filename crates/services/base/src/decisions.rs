@@ -56,6 +56,11 @@ pub enum Decision {
         is_confidential: bool,
         scope: Value,
     },
+    /// Conversations that a hold covers through memberships, which a backup may lack.
+    Coverage {
+        hold: String,
+        conversations: Vec<ConversationId>,
+    },
     Release {
         id: String,
     },
@@ -185,7 +190,7 @@ impl Decision {
         match self {
             Self::Erasure { .. } => "erasures",
             Self::Cancellation { .. } => "cancellations",
-            Self::Hold { .. } => "holds",
+            Self::Hold { .. } | Self::Coverage { .. } => "holds",
             Self::Release { .. } => "releases",
             Self::Retention { .. } => "retention_policies",
             Self::Expiry { .. } => "expiries",

@@ -112,7 +112,8 @@ impl RestoreMarker {
         {
             return self.skips_erasure(erasure_id, entry.ts_ms);
         }
-        self.skips_time(entry.ts_ms) && !matches!(entry.decision, Decision::Hold { .. })
+        self.skips_time(entry.ts_ms)
+            && !matches!(entry.decision, Decision::Hold { .. } | Decision::Coverage { .. })
     }
 }
 

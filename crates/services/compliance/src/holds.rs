@@ -43,7 +43,7 @@ use crate::jobs::Job;
 use crate::{Shared, archive};
 pub(crate) use api::call;
 use index::Index;
-pub(crate) use ledger::{Placement, repeat_placement, repeat_release};
+pub(crate) use ledger::{Placement, repeat_coverage, repeat_placement, repeat_release};
 
 pub(crate) const JOB: Job =
     Job { table: TABLE, run: |shared, tenant| Box::pin(job::run(shared, tenant)) };
@@ -61,6 +61,9 @@ struct Hold {
     is_confidential: bool,
     placed_ms: u64,
     phase: Phase,
+    /// Changes when a restore adds to the index, so that the consumers reload it.
+    #[serde(default)]
+    index_version: u64,
     /// The actions that the job has yet to write to the audit log.
     unaudited: Vec<Action>,
 }

@@ -21,7 +21,7 @@ use tasks::clock::unix_ms;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use wire::command::Refusal;
-use wire::{ErrorCode, TenantId};
+use wire::{ConversationId, ErrorCode, TenantId};
 
 pub(crate) use self::deferred::JOB;
 use crate::barrier::Blocked;
@@ -152,7 +152,10 @@ impl Replay<'_> {
         entries.retain(|entry| entry.ts_ms >= since_ms);
         entries.extend(self.reopened(all));
         let mut entries = without_skipped(entries, all);
-        entries.sort_by_key(|entry| (entry.ts_ms, entry.position));
+        // The first conversations of a hold have the time of its placement.
+        entries.sort_by_key(|it| {
+            (it.ts_ms, it.position, matches!(it.decision, Decision::Coverage { .. }))
+        });
 
         // These jobs wait for the replay. Queueing them keeps their data out of later holds.
         Box::pin(erasure::requeue_lost(shared, tenant)).await?;
@@ -205,17 +208,7 @@ impl Replay<'_> {
         // User ids are read from the streams, which must have received their notes.
         history::wait_for_consumer(shared, tenant, history::INBOX_CONSUMER).await?;
         for run in entries.chunk_by(is_same_run) {
-            let mut lanes = BTreeMap::<_, Vec<Entry>>::new();
-            for entry in run {
-                let lane = if let Decision::Conversation { id, .. } | Decision::Expiry { id, .. } =
-                    entry.decision
-                {
-                    Some(id)
-                } else {
-                    None
-                };
-                lanes.entry(lane).or_default().push(entry.clone());
-            }
+            let lanes = lanes_of(run);
             let changes_conversations = lanes.keys().any(Option::is_some);
             let mut warned_at = tokio::time::Instant::now();
             while changes_conversations && holds::is_placing(shared, tenant).await? {
@@ -275,9 +268,33 @@ fn without_skipped(entries: Vec<Entry>, markers: &[RestoreMarker]) -> Vec<Entry>
     kept
 }
 
+/// Groups entries by the conversation that they concern, if any.
+fn lanes_of(entries: &[Entry]) -> BTreeMap<Option<ConversationId>, Vec<Entry>> {
+    let mut lanes = BTreeMap::<_, Vec<Entry>>::new();
+    for entry in entries {
+        if let Decision::Coverage { hold, conversations } = &entry.decision {
+            for &id in conversations {
+                let decision = Decision::Coverage { hold: hold.clone(), conversations: vec![id] };
+                lanes.entry(Some(id)).or_default().push(Entry { decision, ..*entry });
+            }
+        } else if let Decision::Conversation { id, .. } | Decision::Expiry { id, .. } =
+            entry.decision
+        {
+            lanes.entry(Some(id)).or_default().push(entry.clone());
+        } else {
+            lanes.entry(None).or_default().push(entry.clone());
+        }
+    }
+    lanes
+}
+
 fn is_same_run(a: &Entry, b: &Entry) -> bool {
-    let is_barrier =
-        |it: &Entry| matches!(it.decision, Decision::Hold { .. } | Decision::Retention { .. });
+    let is_barrier = |it: &Entry| {
+        matches!(
+            it.decision,
+            Decision::Hold { .. } | Decision::Release { .. } | Decision::Retention { .. }
+        )
+    };
     is_barrier(a) == is_barrier(b)
 }
 

@@ -363,3 +363,36 @@ async fn a_restore_repeats_edits_settings_and_the_bans_and_blocks_of_unknown_use
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_restored_hold_covers_the_groups_that_its_user_joined_after_the_backup() {
+    let mut mesh = Mesh::for_load("one-region");
+    let [ann, _, _, officer] = people(&mesh);
+    let groups = [ann.group(&[]).await, ann.group(&[]).await];
+    for group in &groups {
+        ann.send(group, "deleted before the hold covered it").await;
+        ann.send(group, "evidence").await;
+    }
+    let backups = Backups::of(&mesh);
+    ann.change_members(&groups[0], json!({"add": ["sus"]})).await;
+    ann.unsend(&groups[0], 1).await;
+    let hold = officer.start_job("legal_hold", json!({"name": "case", "user_ids": ["sus"]})).await;
+    officer.until_job(&hold, "active").await;
+    ann.unsend(&groups[1], 1).await;
+    ann.change_members(&groups[1], json!({"add": ["sus"]})).await;
+    for group in &groups {
+        ann.unsend(group, 2).await;
+        assert_eq!(copy_of(&officer, &hold).await.texts(group), ["evidence"]);
+    }
+
+    mesh.stop();
+    let counts = json!({"erasures": 0, "holds": 1, "message_deletions": 4});
+    assert_eq!(backups.restore(&mesh, "eu"), counts);
+    mesh.start();
+    for group in &groups {
+        assert_eq!(ann.message(group, 2).await["deleted"], true);
+        ann.send(group, "later").await;
+        assert_eq!(copy_of(&officer, &hold).await.texts(group), ["evidence", "later"]);
+    }
+}

@@ -127,6 +127,7 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
         is_confidential: request.confidential,
         placed_ms: ts_ms,
         phase: Phase::Listing,
+        index_version: 0,
         unaudited: vec![Action { name: "legal_hold.place".into(), by: actor.user, ts_ms }],
     };
     table(shared, tenant).put(&key(&hold.id), &hold).await?;

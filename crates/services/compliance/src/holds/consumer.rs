@@ -18,7 +18,7 @@ use wire::{ConversationId, ShardId, TenantId, UserId};
 use super::index::{Entry, Index};
 use super::segment::{Batch, Source};
 use super::vault::Vault;
-use super::{Hold, Scope, cached, snapshot};
+use super::{Hold, Scope, cached, ledger, snapshot};
 use crate::Shared;
 
 /// The consumer stops reading the log while this many bytes are waiting to be written.
@@ -156,6 +156,11 @@ impl Copier {
                 joined_in: Some(shard),
             },
         };
+        // A backup that has a conversation also has its first members.
+        if change.ver > 1 {
+            let ts_ms = change.ts_ms.max(hold.placed_ms);
+            ledger::record_coverage(shared, tenant, hold, &[id], ts_ms).await?;
+        }
         Box::pin(snapshot::complete(shared, tenant, hold, id, entry)).await?;
         self.index.reload(shared, tenant, hold, id).await
     }

@@ -29,10 +29,11 @@ pub(super) struct Entry {
 }
 
 type Entries = Arc<HashMap<String, Entry>>;
+type Version = (Phase, u64);
 
 /// A cache of the index. It is reloaded when a hold enters a new phase. From [`Phase::Copying`] on,
-/// only the consumer of a conversation's shard adds to it.
-pub(super) struct Index(Cache<String, (Phase, Entries)>);
+/// only the consumer of a conversation's shard adds to it, unless [`Hold::index_version`] changes.
+pub(super) struct Index(Cache<String, (Version, Entries)>);
 
 impl Default for Index {
     fn default() -> Self {
@@ -70,15 +71,25 @@ impl Index {
         id: ConversationId,
         may_be_cached: bool,
     ) -> Result<Option<Entry>, Refusal> {
-        let name = table_name(hold, id);
+        let (name, version) = (table_name(hold, id), (hold.phase, hold.index_version));
         let load = async {
             let entries = Box::pin(shared.context.table(tenant, &name).list("")).await?;
-            Ok((hold.phase, Arc::new(entries.into_iter().collect())))
+            Ok((version, Arc::new(entries.into_iter().collect())))
         };
-        let is_valid = |(phase, _): &(Phase, Entries)| may_be_cached && *phase == hold.phase;
+        let is_valid = |(cached, _): &(Version, Entries)| may_be_cached && *cached == version;
         let (_, entries) = self.0.get_matching(name.clone(), is_valid, load).await?;
         Ok(entries.get(&id.to_string()).copied())
     }
+}
+
+/// Reads one entry without a cache.
+pub(super) async fn read(
+    shared: &Shared,
+    tenant: &TenantId,
+    hold: &Hold,
+    id: ConversationId,
+) -> Result<Option<Entry>, Refusal> {
+    shared.context.table(tenant, &table_name(hold, id)).get(&id.to_string()).await
 }
 
 /// Adds a conversation, or records the progress of its snapshot.

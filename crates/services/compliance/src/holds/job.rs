@@ -108,6 +108,8 @@ async fn list(shared: &Shared, tenant: &TenantId, hold: &Hold) -> Result<(), Ref
         Ok(())
     };
     let ids = conversations(shared, &scope).await?;
+    let joined: Vec<ConversationId> = ids.difference(&scope.conversations).copied().collect();
+    ledger::record_coverage(shared, tenant, hold, &joined, hold.placed_ms).await?;
     stream::iter(ids).map(Ok).try_for_each_concurrent(CONCURRENCY, add).await
 }
 

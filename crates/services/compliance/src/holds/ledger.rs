@@ -2,13 +2,16 @@
 
 use serde_json::{Value, json};
 use service::decisions::{self, Decision};
-use wire::TenantId;
 use wire::command::Refusal;
+use wire::{ConversationId, TenantId};
 
-use super::{Hold, Phase, RELEASED_PREFIX, Scope, key, table};
+use super::{Hold, LIST_TTL, Phase, RELEASED_PREFIX, Scope, find, index, key, snapshot, table};
 use crate::Shared;
+use crate::archive::found;
 
 pub(super) const RELEASE_ACTION: &str = "legal_hold.release";
+/// An entry must fit into a table value.
+const CONVERSATIONS_PER_ENTRY: usize = 128;
 
 /// The fields of [`Decision::Hold`].
 pub(crate) struct Placement {
@@ -27,6 +30,21 @@ pub(super) async fn record(shared: &Shared, tenant: &TenantId, hold: &Hold) -> R
     let name = if is_encrypted { id.clone() } else { name };
     let decision = Decision::Hold { id, name, is_confidential, scope };
     decisions::record(&shared.context, tenant, placed_ms, decision).await
+}
+
+/// Records that a hold covers conversations from this time on.
+pub(super) async fn record_coverage(
+    shared: &Shared,
+    tenant: &TenantId,
+    hold: &Hold,
+    ids: &[ConversationId],
+    ts_ms: u64,
+) -> Result<(), Refusal> {
+    for ids in ids.chunks(CONVERSATIONS_PER_ENTRY) {
+        let decision = Decision::Coverage { hold: hold.id.clone(), conversations: ids.to_vec() };
+        decisions::record(&shared.context, tenant, ts_ms, decision).await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn record_release(
@@ -53,8 +71,28 @@ pub(crate) async fn repeat_placement(
     }
     Scope::table(shared, tenant, &id).put(Scope::KEY, &scope).await?;
     let (phase, unaudited) = (Phase::Listing, Vec::new());
-    let hold = Hold { id, name, is_confidential, placed_ms, phase, unaudited };
+    let hold = Hold { id, name, is_confidential, placed_ms, phase, index_version: 0, unaudited };
     table.put(&key(&hold.id), &hold).await
+}
+
+/// Copies a restored conversation into a hold, and makes the consumers follow it.
+pub(crate) async fn repeat_coverage(
+    shared: &Shared,
+    tenant: &TenantId,
+    hold: &str,
+    id: ConversationId,
+) -> Result<(), Refusal> {
+    let Some(hold) = found(find(shared, tenant, hold).await)? else { return Ok(()) };
+    let entry = match index::read(shared, tenant, &hold, id).await? {
+        Some(entry) => Some(entry),
+        None => found(snapshot::entry_at_head(shared, id).await)?,
+    };
+    let Some(entry) = entry.filter(|it| it.snapshot_after.is_some()) else { return Ok(()) };
+    index::write(shared, tenant, &hold, id, entry).await?;
+    let advance = |hold: Hold| Hold { index_version: hold.index_version + 1, ..hold };
+    table(shared, tenant).update(&key(&hold.id), |hold| Ok(hold.map(advance))).await?;
+    tokio::time::sleep(LIST_TTL).await;
+    Box::pin(snapshot::complete(shared, tenant, &hold, id, entry)).await
 }
 
 pub(crate) async fn repeat_release(

@@ -36,6 +36,12 @@ impl Replay<'_> {
                 let placement = holds::Placement { id, name, is_confidential, scope };
                 Box::pin(holds::repeat_placement(shared, tenant, placement, ts_ms)).await
             }
+            Decision::Coverage { hold, conversations } => {
+                for id in conversations {
+                    Box::pin(holds::repeat_coverage(shared, tenant, &hold, id)).await?;
+                }
+                Ok(())
+            }
             Decision::Release { id } => Box::pin(holds::repeat_release(shared, tenant, &id)).await,
             Decision::Retention { policy } => {
                 Box::pin(retention::repeat(shared, tenant, policy, ts_ms)).await
