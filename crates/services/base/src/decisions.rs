@@ -125,6 +125,7 @@ pub enum Action {
     Remove {
         user: Person,
     },
+    /// An owner is also added, because the previous one cannot go without a successor.
     SetRole {
         user: Person,
         role: Role,

@@ -5,9 +5,10 @@
 mod conversations;
 mod deferred;
 mod devices;
+mod owners;
 mod steps;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -222,6 +223,11 @@ impl Replay<'_> {
             for kind in stream::iter(lanes).buffer_unordered(CONCURRENCY).concat().await {
                 *skipped.entry(kind).or_default() += 1;
             }
+        }
+        let groups: BTreeSet<ConversationId> =
+            entries.iter().filter_map(owners::appointment).map(|(id, _)| id).collect();
+        for id in groups {
+            retry(shared, TABLE, tenant, || self.dismiss_stand_in(id, None)).await;
         }
         let has_suspensions =
             entries.iter().any(|it| matches!(it.decision, Decision::Suspension { .. }));

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use wire::change::{Change, Event, UserEvent};
 use wire::command::Refusal;
-use wire::{ConversationId, ConversationKind, Era, TenantId};
+use wire::{ConversationId, ConversationKind, Era, TenantId, UserId};
 
 use crate::{Shared, jobs};
 
@@ -88,7 +88,19 @@ pub(crate) fn arrival(change: &Change) -> Option<ConversationId> {
     matches!(change.event, Event::Created(_)).then_some(change.conversation)
 }
 
-/// Marks a user's deferred decisions as due. `known` is the result of [`arrival`].
+/// If a change erases a user of whom a restored zone has no trace, returns their stream.
+pub(crate) fn unknown_erasure(change: &Change) -> Option<ConversationId> {
+    let is_first = change.conversation.kind == ConversationKind::User && change.ver == 1;
+    (is_first && Era::of(change.epoch) > Era(0) && matches!(change.event, Event::Closed(_)))
+        .then_some(change.conversation)
+}
+
+/// Returns the reserved id that owns a group in place of users whom the backup does not know.
+pub(crate) fn stand_in() -> UserId {
+    UserId::new(format!("{}owner", UserId::ERASED)).expect("a short ASCII id is valid")
+}
+
+/// Marks a user's deferred decisions as due. `known` is a conversation that names their tenant.
 pub(crate) async fn on_arrival(
     shared: Arc<Shared>,
     stream: ConversationId,

@@ -396,3 +396,66 @@ async fn a_restored_hold_covers_the_groups_that_its_user_joined_after_the_backup
         assert_eq!(copy_of(&officer, &hold).await.texts(group), ["evidence", "later"]);
     }
 }
+
+/// Returns an object with the role of each member.
+async fn roles(user: &User, group: &str) -> Value {
+    let view = user.get(&format!("/v1/groups/{group}")).await;
+    let members = view["members"].as_array().unwrap().iter();
+    members.map(|it| (it["user_id"].as_str().unwrap(), it["role"].clone())).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_group_stays_with_an_owner_who_was_added_after_the_backup() {
+    let mut mesh = Mesh::for_load("one-region");
+    let [ann, bob, admin, _] = people(&mesh);
+    bob.direct("known").await;
+    let mut cases = Vec::new();
+    for owner in ["known", "new"] {
+        for ending in ["ban", "demotion", "leave"] {
+            cases.push((owner, ending, ann.group(&["bob"]).await));
+        }
+    }
+    let (shared, orphaned) = (ann.group(&["bob"]).await, ann.group(&["bob"]).await);
+    let backups = Backups::of(&mesh);
+    let appoint = |name: &str| json!({"add": [name], "roles": {name: "owner"}});
+    ann.change_members(&shared, appoint("new")).await;
+    ann.change_members(&orphaned, appoint("gone")).await;
+    ann.change_members(&orphaned, json!({"remove": ["ann"]})).await;
+    let mut expected = Vec::new();
+    for (name, ending, group) in cases {
+        let (owner, path) = (User::new(&mesh, EU, "demo", name), format!("/v1/groups/{group}"));
+        ann.change_members(&group, appoint(name)).await;
+        let (by, method, action, body) = match ending {
+            "ban" => (&owner, "PUT", "bans/ann", json!({"kind": "ban"})),
+            "demotion" => (&owner, "POST", "members", json!({"roles": {"ann": "member"}})),
+            _ => (&ann, "POST", "leave", Value::Null),
+        };
+        by.request_ok(method, &format!("{path}/{action}"), body).await;
+        expected.push((roles(&bob, &group).await, group));
+    }
+    eventually("the decisions in the mirror", || async {
+        let files = fs::read_dir(backups.0.path().join("eu/ledger/decisions.z1/demo")).ok()?;
+        let all: String = files.filter_map(|it| fs::read_to_string(it.ok()?.path()).ok()).collect();
+        (all.matches("remove").count() >= 3).then_some(())
+    })
+    .await;
+
+    mesh.stop();
+    backups.restore(&mesh, "eu");
+    mesh.start();
+    for (members, group) in &expected {
+        let waiting = members.to_string().replace("new", "erased:owner");
+        assert_eq!(roles(&bob, group).await, waiting.parse::<Value>().unwrap());
+    }
+    bob.direct("new").await;
+    admin.start_job("erasure", json!({"user_id": "gone"})).await;
+    expected.push((json!({"bob": "owner"}), orphaned));
+    expected.push((json!({"ann": "owner", "bob": "member"}), shared));
+    for (members, group) in &expected {
+        eventually(&format!("the members {members}"), || async {
+            (roles(&bob, group).await == *members).then_some(())
+        })
+        .await;
+    }
+}

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use service::decisions::{Action, Decision, Entry, OUTBOX_TABLE, Person};
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use topology::World;
-use wire::change::{Change, Event, Restriction, StreamPosition, UserEvent};
+use wire::change::{Change, Event, Restriction, Role, StreamPosition, UserEvent};
 use wire::mqtt::DELETED_DEVICE_KEY;
 use wire::{ConversationKind, TenantId, UserId};
 
@@ -52,7 +52,9 @@ impl Consumer for Recorder {
         let (queue, context, mut has_entries) = (&self.0, &self.0.shared.context, false);
         let mut arrivals = Vec::new();
         for change in &frame.changes {
-            if let Some(known) = restores::arrival(change) {
+            if let Some(known) =
+                restores::arrival(change).or_else(|| restores::unknown_erasure(change))
+            {
                 arrivals.push(restores::on_arrival(
                     queue.shared.clone(),
                     change.conversation,
@@ -126,10 +128,15 @@ fn decided_by(change: &Change) -> Option<&UserId> {
         Event::User(UserEvent::ProfileChanged(it)) => {
             (!settings::of_user(&it.requested).is_empty()).then_some(&it.by)
         }
+        // A repeated erasure could choose another successor, because it lacks the later members.
+        Event::MembersChanged(it) if it.by.is_erased() => {
+            return (!it.roles.is_empty()).then_some(&it.by);
+        }
         Event::MembersChanged(it) => {
+            let adds_owner = it.added.iter().any(|(_, role)| *role == Role::Owner);
             let only_adds =
                 it.removed.is_empty() && it.roles.is_empty() && it.restriction.is_none();
-            (!only_adds).then_some(&it.by)
+            (adds_owner || !only_adds).then_some(&it.by)
         }
         Event::InvitesChanged(it) => it.invites.iter().any(|it| it.revoked).then_some(&it.by),
         Event::Blocked(it) => {
@@ -149,8 +156,12 @@ fn decided_by(change: &Change) -> Option<&UserId> {
         | Event::Table(_)
         | Event::Unknown(_) => None,
     };
-    // An erasure is repeated as a whole.
-    by.filter(|by| !by.is_erased())
+    // An erasure is repeated as a whole, and the stand-in only repeats decisions.
+    by.filter(|by| !is_reserved(by))
+}
+
+fn is_reserved(user: &UserId) -> bool {
+    user.as_str().starts_with(UserId::ERASED)
 }
 
 /// Returns the decisions in a change, or `None` if its tenant was removed.
@@ -179,11 +190,15 @@ fn derive(world: &World, tenant: &TenantId, by: &UserId, change: &Change) -> Opt
     } else if let Event::MembersChanged(changed) = &change.event {
         // A new owner is appointed before the previous one is demoted or removed.
         let mut roles = changed.roles.clone();
+        roles.extend(changed.added.iter().filter(|(_, role)| *role == Role::Owner).cloned());
+        roles.retain(|(user, _)| !is_reserved(user));
         roles.sort_by_key(|(_, role)| Reverse(*role));
         for (user, role) in roles {
             actions.push(Action::SetRole { user: person(&user)?, role });
         }
-        for user in changed.removed.iter().filter(|user| Some(*user) != changed.banned()) {
+        for user in
+            changed.removed.iter().filter(|user| !by.is_erased() && Some(*user) != changed.banned())
+        {
             actions.push(Action::Remove { user: person(user)? });
         }
         if let Some(Restriction { user, kind, until_ms, .. }) = changed.restriction.as_deref() {

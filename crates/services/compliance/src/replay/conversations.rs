@@ -44,9 +44,7 @@ impl Replay<'_> {
             Action::Remove { user } => self.remove(id, by, &user).await,
             Action::SetRole { user, role } => {
                 let Some(user) = self.resolve(&user).await? else { return Ok(()) };
-                let roles = vec![(user, role)];
-                let command = UserCommand::ChangeMembers { add: vec![], remove: vec![], roles };
-                self.administer(id, by, command).await
+                self.administer(id, by, set_role(user, role)).await
             }
             Action::Restrict { user, mut kind, mut until_ms } => {
                 if until_ms.is_some_and(|until_ms| until_ms <= unix_ms()) {
@@ -139,7 +137,7 @@ impl Replay<'_> {
     }
 
     /// Sends a command as its author or, if they lack the right in the backup, as an owner.
-    async fn administer(
+    pub(super) async fn administer(
         &self,
         id: ConversationId,
         by: &Person,
@@ -151,16 +149,39 @@ impl Replay<'_> {
                 outcome => return outcome,
             }
         }
+        // Nobody can ban themselves, and whoever removes themselves may return by a link.
+        let targets = if let UserCommand::Restrict { user, kind: Some(_), .. } = &command {
+            vec![user.clone()]
+        } else if let UserCommand::ChangeMembers { remove, .. } = &command {
+            remove.clone()
+        } else {
+            Vec::new()
+        };
+        let Some(owner) = self.find_owner(id, &targets).await? else {
+            return Err(Refusal::new(ErrorCode::Conflict, "the conversation has no other owner"));
+        };
+        self.send(id, owner, command).await
+    }
+
+    pub(super) async fn find_owner(
+        &self,
+        id: ConversationId,
+        except: &[UserId],
+    ) -> Result<Option<UserId>, Refusal> {
         let mut members_after = None;
         loop {
             let answer = self.shared.context.query(id, None, Query::View { members_after }).await?;
             let Answer::View { view, .. } = answer else { return Err(incomplete()) };
-            if let Some(owner) = view.members.iter().find(|member| member.role == Role::Owner) {
-                return self.send(id, owner.user_id.clone(), command).await;
+            if let Some(owner) = view
+                .members
+                .iter()
+                .find(|it| it.role == Role::Owner && !except.contains(&it.user_id))
+            {
+                return Ok(Some(owner.user_id.clone()));
             }
             members_after = view.members_next;
             if members_after.is_none() {
-                return Err(Refusal::new(ErrorCode::Conflict, "the conversation has no owner"));
+                return Ok(None);
             }
         }
     }
@@ -196,6 +217,11 @@ impl Replay<'_> {
         let change = changes.into_iter().next().ok_or_else(incomplete)?.change.into_change();
         Ok((change.epoch == position.epoch).then_some(change))
     }
+}
+
+pub(super) fn set_role(user: UserId, role: Role) -> UserCommand {
+    let add = if role == Role::Owner { vec![user.clone()] } else { Vec::new() };
+    UserCommand::ChangeMembers { add, remove: vec![], roles: vec![(user, role)] }
 }
 
 fn request_id() -> ClientMsgId {

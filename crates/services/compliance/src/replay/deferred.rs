@@ -10,7 +10,7 @@ use tasks::clock::unix_ms;
 use wire::command::{Answer, Query, Refusal};
 use wire::{ConversationId, TenantId};
 
-use super::Replay;
+use super::{Replay, owners};
 use crate::jobs::{Job, Outcome};
 use crate::restores::{self, DEFERRED_TABLE, DUE_PREFIX};
 use crate::{Shared, erasure};
@@ -33,8 +33,9 @@ async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
             continue;
         }
         for (key, entry) in table.list::<Entry>(&format!("{stream}/")).await? {
-            // The user may have joined since a ban ended, which must not remove them.
-            if !has_ended(&entry) {
+            if let Some((id, owner)) = owners::appointment(&entry) {
+                replay.hand_over(id, owner).await?;
+            } else if !has_ended(&entry) {
                 replay.apply_lane(vec![entry]).await;
             }
             table.delete(&key).await?;
@@ -92,6 +93,7 @@ impl Replay<'_> {
     }
 }
 
+/// The user may have joined since a ban ended, which must not remove them.
 fn has_ended(entry: &Entry) -> bool {
     let Decision::Conversation { action, .. } = &entry.decision else { return false };
     matches!(action, Action::Restrict { until_ms: Some(until_ms), .. } if *until_ms <= unix_ms())

@@ -20,7 +20,11 @@ const SUSPENSION_REASON: &str = "the reason was lost in a restore from a backup"
 impl Replay<'_> {
     pub(super) async fn apply(&self, entry: &Entry) -> Result<(), Refusal> {
         let (&Self { shared, tenant }, ts_ms) = (self, entry.ts_ms);
-        if self.is_in_history(entry).await? || self.defer(entry).await? {
+        if self.is_in_history(entry).await? {
+            return Ok(());
+        }
+        self.track_owner(entry).await?;
+        if self.defer(entry).await? {
             return Ok(());
         }
         match entry.decision.clone() {
