@@ -234,6 +234,12 @@ impl Replay<'_> {
         let caches_expired = sleep(if has_suspensions { SUSPENSION_LAG } else { Duration::ZERO });
         // Notes carry blocks to the direct conversations, and removals to the inboxes.
         history::wait_for_consumer(shared, tenant, history::INBOX_CONSUMER).await?;
+        // The recorder omits the repeated changes only while the lease is held.
+        if let Err(error) =
+            history::wait_for_consumer(shared, tenant, decisions::Recorder::NAME).await
+        {
+            tracing::warn!(%tenant, %error, "repeated decisions may be recorded as new ones");
+        }
         caches_expired.await;
         Ok(skipped)
     }

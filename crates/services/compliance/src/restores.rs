@@ -56,6 +56,10 @@ impl Unchecked {
         self.0.borrow().clone()
     }
 
+    pub(crate) fn contains(&self, tenant: &TenantId) -> bool {
+        self.0.borrow().contains(tenant)
+    }
+
     pub(crate) fn remove(&self, tenant: &TenantId) {
         self.0.send_if_modified(|all| all.remove(tenant));
     }

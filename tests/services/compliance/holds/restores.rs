@@ -459,3 +459,39 @@ async fn a_group_stays_with_an_owner_who_was_added_after_the_backup() {
         .await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn restoring_the_wrong_backup_first_does_not_change_the_right_one() {
+    let mut mesh = Mesh::for_load("one-region");
+    let [ann, bob, _, _] = people(&mesh);
+    let group = ann.group(&["bob", "cat"]).await;
+    let seq = ann.send(&group, "typo").await;
+    let backups = Backups(tempfile::tempdir().unwrap());
+    let back_up = |mesh: &Mesh| {
+        let output = mesh.run_ok(&["backup", "create", "--to", &backups.url(), "--json"]);
+        output.parse::<Value>().unwrap()["backup_id"].as_str().unwrap().to_owned()
+    };
+    let restore = |mesh: &mut Mesh, id: &str| {
+        mesh.stop();
+        fs::remove_dir_all(mesh.dir()).unwrap();
+        mesh.run_ok(&["backup", "restore", "--from", &backups.url(), "--backup", id]);
+        mesh.start();
+    };
+    let wrong = back_up(&mesh);
+    ann.edit(&group, seq, "final").await;
+    ann.change_members(&group, json!({"remove": ["bob"]})).await;
+    ann.change_members(&group, json!({"add": ["bob"]})).await;
+    backups.until_mirrored("remove").await;
+    let right = back_up(&mesh);
+
+    restore(&mut mesh, &wrong);
+    assert_eq!(bob.try_send(&group).await, "not_a_member");
+    // A decision that follows the replay still counts.
+    ann.request_ok("PUT", &format!("/v1/groups/{group}/bans/cat"), json!({"kind": "ban"})).await;
+    back_up(&mesh);
+    backups.until_mirrored("restrict").await;
+    restore(&mut mesh, &right);
+    assert_eq!(ann.message(&group, seq).await["body"], "final");
+    assert_eq!(roles(&ann, &group).await, json!({"ann": "owner", "bob": "member"}));
+}

@@ -13,10 +13,11 @@ use service::decisions::{Action, Decision, Entry, OUTBOX_TABLE, Person};
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use topology::World;
 use wire::change::{Change, Event, Restriction, Role, StreamPosition, UserEvent};
+use wire::command::Refusal;
 use wire::mqtt::DELETED_DEVICE_KEY;
-use wire::{ConversationKind, TenantId, UserId};
+use wire::{ConversationKind, Era, TenantId, UserId};
 
-use super::{device_hash, settings};
+use super::{Area, RestoreMarker, device_hash, settings};
 use crate::{Shared, jobs, restores};
 
 /// The consumer stops reading the log while this many entries are waiting to be written.
@@ -32,6 +33,8 @@ struct Queue {
 }
 
 impl Recorder {
+    pub(crate) const NAME: &str = "compliance-decisions";
+
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         let writing = tokio::sync::Mutex::default();
         Self(Arc::new(Queue { shared, pending: Mutex::default(), writing }))
@@ -41,7 +44,7 @@ impl Recorder {
 #[boxed_async]
 impl Consumer for Recorder {
     fn name(&self) -> &'static str {
-        "compliance-decisions"
+        Self::NAME
     }
 
     async fn on_frame(
@@ -90,11 +93,34 @@ impl Queue {
         let _writing = self.writing.lock().await;
         let batches = std::mem::take(&mut *self.pending.lock());
         for (tenant, entries) in batches {
-            let write = || super::write(&self.shared, &tenant, &entries);
+            let write = || write_new(&self.shared, &tenant, entries.clone());
             jobs::retry(&self.shared, "decisions", &tenant, write).await;
         }
         Ok(())
     }
+}
+
+/// Omits the changes that a replay makes, because a later restore would apply them to a backup that
+/// has the originals. The tenant is not served during a replay, which waits for this consumer.
+#[boxed_async]
+async fn write_new(shared: &Shared, tenant: &TenantId, entries: Vec<Entry>) -> Result<(), Refusal> {
+    let era = replaying_era(shared, tenant).await?;
+    let is_new = |entry: &Entry| entry.position.is_none_or(|at| Some(Era::of(at.epoch)) != era);
+    let entries: Vec<Entry> = entries.into_iter().filter(is_new).collect();
+    if entries.is_empty() { Ok(()) } else { super::write(shared, tenant, &entries).await }
+}
+
+/// Returns the era of the restore that is being replayed, if any.
+#[boxed_async]
+async fn replaying_era(shared: &Shared, tenant: &TenantId) -> Result<Option<Era>, Refusal> {
+    if !shared.restores.contains(tenant) {
+        return Ok(None);
+    }
+    let markers = super::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;
+    let Some(last) = markers.last() else { return Ok(None) };
+    let progress = restores::Progress::load(shared, tenant).await?;
+    let is_replaying = progress.lease.is_some() && progress.restored_ms < last.restored_ms;
+    Ok(is_replaying.then_some(Era(last.era)))
 }
 
 fn from_outbox(change: &Change) -> Option<(TenantId, Entry)> {
