@@ -1,13 +1,13 @@
 //! A destination has one owner, and `hearth backup` reports everything that it lacks.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use hearth_stories::erasure::{self, group, send};
 use hearth_stories::mesh::{Mesh, assert_fails, small_world, with_encryption};
 use hearth_stories::user::User;
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 struct Destination(TempDir);
@@ -21,6 +21,12 @@ impl Destination {
         let direction = if verb == "create" { "--to" } else { "--from" };
         let mut command = mesh.command(&["backup", verb, "--zone", "global", direction]);
         command.arg(self.0.path());
+        command
+    }
+
+    fn create_from(&self, mesh: &Mesh, copy: &TempDir) -> Command {
+        let mut command = self.command(mesh, "create");
+        command.arg("--data").arg(copy.path());
         command
     }
 
@@ -98,25 +104,58 @@ async fn verification_detects_the_loss_of_what_followed_the_backup() {
     notes(backups.command(&mesh, "verify"));
 }
 
+fn copy_into(from: &Path, to: &Path) {
+    let mut copy = Command::new("cp");
+    copy.arg("-a").arg(from.join(".")).arg(to);
+    notes(copy);
+}
+
+fn snapshot(mesh: &Mesh) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    copy_into(mesh.dir(), dir.path());
+    dir
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_is_behind_the_newest_backup_is_refused() {
+async fn a_copy_that_is_behind_the_newest_backup_is_refused_unless_it_replaces_the_original() {
     let (mut mesh, backups) = (Mesh::in_world(&small_world()), Destination::new());
     notes(backups.command(&mesh, "create"));
     mesh.stop();
-    let older = tempfile::tempdir().unwrap();
-    let mut copy = Command::new("cp");
-    copy.arg("-a").arg(mesh.dir().join(".")).arg(older.path());
-    notes(copy);
-    let [while_current, once_behind] = [(); 2].map(|()| {
-        let mut command = backups.command(&mesh, "create");
-        command.arg("--data").arg(older.path());
-        command
-    });
-    notes(while_current);
+    let [older, drill, put_back] = [(); 3].map(|()| snapshot(&mesh));
+    notes(backups.create_from(&mesh, &older));
     mesh.start();
     User::new(&mesh, "eu-west", "demo", "ann").group(&[]).await;
     notes(backups.command(&mesh, "create"));
-    assert_fails(once_behind, "it lacks changes that backup").await;
+    assert_fails(backups.create_from(&mesh, &older), "it lacks changes that backup").await;
+
+    mesh.kill_9();
+    let abandoned = snapshot(&mesh);
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    copy_into(put_back.path(), mesh.dir());
+    mesh.start();
+    let drill = Mesh::up_on(drill);
+    assert_fails(backups.command(&drill, "create"), "runs at another path").await;
+    notes(backups.command(&mesh, "create"));
+    assert_fails(backups.create_from(&mesh, &abandoned), "it lacks changes that backup").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_of_a_snapshot_is_followed_by_the_decisions_since_the_snapshot() {
+    let (mut mesh, backups) = (Mesh::in_world(&small_world()), Destination::new());
+    notes(backups.command(&mesh, "create"));
+    let admin = User::with_roles(&mesh, "demo", "root", &["tenant_admin", "compliance"]);
+    let hold = admin.start_job("legal_hold", json!({"name": "case", "user_ids": ["ann"]})).await;
+    admin.until_job(&hold, "active").await;
+    mesh.kill_9();
+    let older = snapshot(&mesh);
+    mesh.start();
+    admin.delete(&hold).await;
+    notes(backups.create_from(&mesh, &older));
+
+    let target = tempfile::tempdir().unwrap();
+    let output = backups.restore(&mesh, &target).arg("--json").output().unwrap();
+    let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(summary["repeated"], json!({"erasures": 0, "holds": 0, "releases": 1}));
 }
 
 /// Returns the paths of all regions' copies of a file.

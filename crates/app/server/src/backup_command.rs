@@ -205,7 +205,8 @@ impl Create {
             zones = vec![zone.clone()];
         }
         let extend = (!self.full).then_some(check(self.quick));
-        let options = CreateOptions { id: backup::new_id(), zones, extend, warnings: Vec::new() };
+        let options =
+            CreateOptions { id: backup::new_id(), zones, extend, ..CreateOptions::default() };
         let mut failures = Vec::new();
         for zone in &options.zones {
             let (to, options) = (self.to.clone(), options.clone());
@@ -280,7 +281,7 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
         let later = repeated.get(&summary.zone).cloned().unwrap_or_default();
         summary.repeated.clone_from(&later.repeated);
         summary.warnings.extend(warnings_about(&later, options.skip.is_some()));
-        if skip_decisions_since.is_some_and(|since_ms| since_ms < summary.created_ms) {
+        if skip_decisions_since.is_some_and(|since_ms| since_ms < backup.manifest().as_of_ms()) {
             let warning = "it is newer than --skip-decisions-since, and the decisions that it \
                            contains stay in force: choose an older one with --backup";
             summary.warnings.push(warning.to_owned());

@@ -26,7 +26,7 @@ const ATTEMPTS_MAX: u32 = 5;
 /// A chain is extended for at most this long, which bounds the log that a restore replays.
 const CHAIN_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CreateOptions {
     /// See [`new_id`]. The zones of one command share it.
     pub id: String,
@@ -36,6 +36,10 @@ pub struct CreateOptions {
     pub extend: Option<Check>,
     /// See [`Manifest::warnings`].
     pub warnings: Vec<String>,
+    /// Identifies the path at which a local mesh last ran.
+    pub directory: Option<String>,
+    /// Whether the store is a stopped copy, whose original may have run since.
+    pub is_snapshot: bool,
 }
 
 /// Returns a unique id that starts with the current time in UTC.
@@ -63,7 +67,7 @@ pub async fn create(
 ) -> anyhow::Result<Summary> {
     status::ensure_restored(&*zone.raw, &zone.zone).await?;
     let identity = Box::pin(owner::claim(zone, repository)).await?;
-    Box::pin(ensure_not_behind(zone, repository, identity)).await?;
+    Box::pin(ensure_not_behind(zone, repository, identity, options)).await?;
     Box::pin(fork::on_backup(zone, repository, identity)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
     let mut attempts = 1;
@@ -89,30 +93,48 @@ pub async fn create(
 }
 
 /// Refuses an older copy of the repository's owner. Its backup would become the newest one, and a
-/// restore would then lose data that was already backed up.
+/// restore would then lose data that was already backed up. The owner itself may be behind after
+/// a rollback or an accepted loss, which starts an era.
 async fn ensure_not_behind(
     zone: &ZoneAccess,
     repository: &Repository,
     identity: Identity,
+    options: &CreateOptions,
 ) -> anyhow::Result<()> {
     // A damaged backup must not prevent its replacement.
     let Ok(newest) = Backup::open(repository, None, Check::Sizes).await else { return Ok(()) };
-    if newest.manifest().writer != identity || status::is_source_of(zone, &newest).await? {
+    let (manifest, destination) = (newest.manifest(), repository.describe(""));
+    if manifest.writer != identity {
         return Ok(());
     }
+    let (id, era) = (&manifest.id, zone.era().await?);
+    if era > manifest.era {
+        ensure!(
+            options.directory == manifest.directory,
+            "this mesh has lost data, and runs at another path than the one that made backup {id} \
+             in {destination}. If it replaces that mesh, start it at that path, or back it up to a \
+             new destination"
+        );
+        return Ok(());
+    }
+    ensure!(
+        era == manifest.era && Box::pin(has_frames_of(zone, &newest)).await?,
+        "this mesh is an older copy: it lacks changes that backup {id} in {destination} has. \
+         Restore that backup, or back this mesh up to a new destination"
+    );
+    Ok(())
+}
+
+async fn has_frames_of(zone: &ZoneAccess, backup: &Backup) -> anyhow::Result<bool> {
+    if status::is_source_of(zone, backup).await? {
+        return Ok(true);
+    }
     // The store also lacks the record of a backup that was interrupted at its end, or made from a copy.
-    let Ok(state) = newest.state().await else { return Ok(()) };
+    let Ok(state) = backup.state().await else { return Ok(true) };
     let unlocked = zone.unlocked().await?;
     let (_, cuts) = Box::pin(cut::find(zone, &unlocked)).await?;
     let ends: HashMap<_, _> = cuts.iter().map(|cut| (cut.shard, cut.end.slot.0)).collect();
-    ensure!(
-        state.shards.iter().all(|it| it.end.slot.0 <= ends.get(&it.shard).copied().unwrap_or(0)),
-        "this mesh is an older copy: it lacks changes that backup {} in {} has. Restore that \
-         backup, or back this mesh up to a new destination",
-        newest.manifest().id,
-        repository.describe("")
-    );
-    Ok(())
+    Ok(state.shards.iter().all(|it| it.end.slot.0 <= ends.get(&it.shard).copied().unwrap_or(0)))
 }
 
 /// Deletes a failed attempt unless another backup can use its segments. Returns whether it did.
@@ -160,6 +182,8 @@ impl Attempt<'_> {
         let &Self { zone, repository, identity, id, parent } = self;
         let unlocked = zone.unlocked().await?;
         let mut manifest = Manifest {
+            era: zone.era().await?,
+            directory: options.directory.clone(),
             id: id.to_owned(),
             zone: zone.zone.name.clone(),
             zones: options.zones.clone(),
@@ -212,6 +236,9 @@ impl Attempt<'_> {
         files.finish(&inventory, &mut manifest).await?;
         manifest.inventory = inventory.finish().await?;
         manifest.created_ms = created_ms;
+        if options.is_snapshot {
+            manifest.snapshot_ms = Some(Box::pin(cut::newest_frame_ms(&unlocked, &cuts)).await?);
+        }
         manifest.highest_epoch = cuts.iter().map(|cut| cut.lease.epoch).max().unwrap_or_default();
         manifest.warnings.extend(self.warnings(&cuts));
 

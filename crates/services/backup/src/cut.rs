@@ -121,6 +121,23 @@ pub(crate) async fn find(
     bail!("found no consistent end of the logs: synchronise the clocks of the cores")
 }
 
+/// Returns the time of the newest frame, or 1 if the logs are empty. `store` must decrypt frames.
+pub(crate) async fn newest_frame_ms(
+    store: &Arc<dyn Store>,
+    cuts: &[ShardCut],
+) -> anyhow::Result<u64> {
+    // The record of a restore cannot hold the time 0.
+    let mut newest_ms = 1;
+    for cut in cuts {
+        let (replica, last) = (store.at(cut.source), Slot(cut.end.slot.0.saturating_sub(1)));
+        let (rows, _) = read_page(&*replica, cut.shard, &cut.lease.starts, last).await?;
+        if let Some(row) = rows.first() {
+            newest_ms = LogFrame::from_row(row)?.ts_ms.max(newest_ms);
+        }
+    }
+    Ok(newest_ms)
+}
+
 /// Runs one pass, and returns the causes of the frames that it has added.
 async fn extend_all(
     cuts: &mut [ShardCut],

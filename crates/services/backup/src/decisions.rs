@@ -54,7 +54,7 @@ pub(crate) struct Decisions {
 /// Completes the mirror, and deletes the decisions that precede every backup that may still exist.
 pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<()> {
     let kept_ms = u64::try_from(zone.zone.backups_kept.as_millis()).unwrap_or(u64::MAX);
-    let backups = manifest::list(repository).await?.into_iter().map(|it| it.created_ms);
+    let backups = manifest::all(repository).await?.into_iter().map(|it| it.as_of_ms());
     let oldest_ms = backups.fold(unix_ms().saturating_sub(kept_ms), u64::min);
     let is_expired = |key: &String| !is_needed(key, oldest_ms);
     for key in spare_keys(repository).await? {
@@ -98,7 +98,7 @@ pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> any
 /// Fails if a mirrored decision that a restore of this backup needs is damaged.
 pub(crate) async fn verify(backup: &Backup) -> anyhow::Result<()> {
     let mut decisions = Decisions::default();
-    decisions.read_mirror(&backup.repository, backup.manifest().created_ms).await?;
+    decisions.read_mirror(&backup.repository, backup.manifest().as_of_ms()).await?;
     decisions.check(backup)
 }
 
@@ -162,7 +162,7 @@ impl Decisions {
         erasures: &BTreeMap<String, Bytes>,
         skip: Option<&Skip>,
     ) -> anyhow::Result<(BTreeMap<String, Bytes>, Later)> {
-        let (id, backup_ms) = (zone.zone.id, backup.manifest().created_ms);
+        let (id, backup_ms) = (zone.zone.id, backup.manifest().as_of_ms());
         // The marker must be the latest one, even if this machine's clock is behind.
         let times = self.objects.keys().filter_map(|key| time_of(key));
         let restored_ms = unix_ms().max(times.fold(backup_ms, u64::max) + 1);
@@ -280,7 +280,7 @@ impl Decisions {
     }
 
     fn check(&self, backup: &Backup) -> anyhow::Result<()> {
-        let backup_ms = backup.manifest().created_ms;
+        let backup_ms = backup.manifest().as_of_ms();
         if let Some(key) = self.damaged.iter().find(|key| is_needed(key, backup_ms)) {
             bail!(
                 "{} is damaged or missing: copy it from {SPARES}/ or a region's ledger, or delete \

@@ -277,7 +277,7 @@ async fn reserve_era(
             let Some(era) = era_of(&key) else { continue };
             last = last.max(era);
             let created_ms = read_marker(repository, &key).await?;
-            others_ms.extend(created_ms.filter(|ms| *ms != own.created_ms));
+            others_ms.extend(created_ms.filter(|ms| *ms != own.as_of_ms()));
         }
     }
     if own.store == "embedded" && era_min.is_none() {
@@ -293,7 +293,7 @@ async fn reserve_era(
         // The original comes last and does not decide, because both URLs may name the same place.
         let targets = [Some(&backup.repository), original.filter(|_| era_min.is_none())];
         for (index, repository) in targets.into_iter().flatten().enumerate() {
-            match write_marker(repository, last, own.created_ms).await {
+            match write_marker(repository, last, own.as_of_ms()).await {
                 Ok(is_written) => is_new &= is_written || index > 0,
                 Err(_) if era_min.is_some() => {}
                 Err(error) => bail!(

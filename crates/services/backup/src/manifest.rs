@@ -9,7 +9,7 @@ use conversation::shard::Lease;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use wire::version::FORMAT;
-use wire::{Epoch, Position, ShardId, Slot};
+use wire::{Epoch, Era, Position, ShardId, Slot};
 
 use crate::repository::{BACKUPS, LATEST, Repository};
 use crate::segment::{Check, Reader, Segment, checksum};
@@ -35,13 +35,19 @@ pub struct Manifest {
     pub founding: topology::Founding,
     /// The backup that this one extends, or `None` for a full backup.
     pub(crate) parent: Option<String>,
-    /// The time of the cut. Every change that was acknowledged before it is included.
+    /// The time of the cut.
     pub(crate) created_ms: u64,
+    /// For the backup of a stopped copy, the time of its newest frame.
+    pub(crate) snapshot_ms: Option<u64>,
     /// The time at which the chain's full backup started. Data deleted before it is not included.
     pub(crate) base_ms: u64,
     pub(crate) highest_epoch: Epoch,
     /// The mesh that wrote the backup.
     pub(crate) writer: Identity,
+    /// The zone's era. Unlike that of `writer`, it also rises with a rollback or an accepted loss.
+    pub(crate) era: Era,
+    /// Identifies the path at which a local mesh last ran.
+    pub(crate) directory: Option<String>,
     /// The URL to which the backup was written.
     pub(crate) origin: String,
     /// The names of the places that have files.
@@ -100,6 +106,12 @@ pub struct Summary {
 }
 
 impl Manifest {
+    /// Returns the time before which every acknowledged change is included.
+    #[must_use]
+    pub fn as_of_ms(&self) -> u64 {
+        self.snapshot_ms.unwrap_or(self.created_ms)
+    }
+
     #[must_use]
     pub fn summary(&self) -> Summary {
         let segments: u64 = self.segments().map(|segment| segment.bytes).sum();

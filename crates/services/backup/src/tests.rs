@@ -91,7 +91,7 @@ impl Site {
 
     async fn back_up_to(&self, repository: &Repository) -> anyhow::Result<Summary> {
         let extend = Some(Check::Checksums);
-        let options = CreateOptions { id: new_id(), zones: vec![], extend, warnings: vec![] };
+        let options = CreateOptions { id: new_id(), extend, ..CreateOptions::default() };
         Box::pin(create(&self.zone, repository, &options, &Settings::new())).await
     }
 
@@ -370,7 +370,7 @@ async fn backups_of_an_older_format_are_not_read_extended_or_pruned() {
     let (_, rest) = str::from_utf8(&current).unwrap().split_once(' ').unwrap();
     repository.put(&key, format!("hearth-backup-1 {rest}").into()).await.unwrap();
 
-    let options = CreateOptions { id: new_id(), zones: vec![], extend: None, warnings: vec![] };
+    let options = CreateOptions { id: new_id(), ..CreateOptions::default() };
     let errors = [
         site.newest().await.err(),
         list(repository).await.err(),
@@ -393,7 +393,7 @@ async fn a_location_with_mixed_formats_is_restored_but_not_extended() {
     let older = manifest::key("20200101T000000Z-00000000");
     site.repository.put(&older, "hearth-backup-1 0\n{}".into()).await.unwrap();
 
-    let options = CreateOptions { id: new_id(), zones: vec![], extend: None, warnings: vec![] };
+    let options = CreateOptions { id: new_id(), ..CreateOptions::default() };
     let created = Box::pin(create(&site.zone, &site.repository, &options, &Settings::new())).await;
     let error = created.err().unwrap().to_string();
     assert!(error.contains("has format 1, but"), "{error}");

@@ -8,7 +8,7 @@ use objects::{Path, Storage};
 use store::{Bulk, Store, StoreError};
 use topology::World;
 use topology::world::Zone;
-use wire::{RegionId, ShardId};
+use wire::{Era, RegionId, ShardId};
 
 pub(crate) const CONCURRENT_SHARDS_MAX: usize = 16;
 const STORE_RETRIES: u32 = 5;
@@ -43,6 +43,10 @@ pub struct Place {
 impl ZoneAccess {
     pub(crate) fn shards(&self) -> Vec<ShardId> {
         self.world.all_shards().into_iter().filter(|shard| shard.zone == self.zone.id).collect()
+    }
+
+    pub(crate) async fn era(&self) -> Result<Era, StoreError> {
+        Ok(retry(|| store::restore::last(&*self.raw, self.zone.id)).await?.era)
     }
 
     /// Returns the store with the keys of this zone. Those of other zones must not be touched,

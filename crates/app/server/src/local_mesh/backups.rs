@@ -50,6 +50,8 @@ pub(crate) struct LocalData {
     founding: Founding,
     store: Arc<Embedded>,
     services: Services,
+    /// See [`witnesses::may_be_snapshot`].
+    is_snapshot: bool,
     /// The lock of the directory, unless a mesh in this process holds it.
     _lock: Option<Data>,
 }
@@ -67,6 +69,7 @@ pub(super) async fn serve(
         founding: founding::directory::open(&resources.data_dir, &resources.world)?,
         store: resources.store.clone(),
         services: resources.services.clone().with_defaults(),
+        is_snapshot: false,
         _lock: None,
     };
     let (runtime, cancel) = (tokio::runtime::Handle::current(), CancellationToken::new());
@@ -98,13 +101,14 @@ impl LocalData {
         founding: Founding,
         services: Services,
     ) -> anyhow::Result<Self> {
+        let is_snapshot = witnesses::may_be_snapshot(data.dir(), founding.mesh_id)?;
         let (store, report) =
             witnesses::open_offline(store_options(&data, &world), founding.mesh_id)?;
         super::print_recovery_findings(&report);
         ensure!(report.unsettled.is_empty(), "the store has lost data: run `hearth up` first");
         let dir = std::path::absolute(data.dir())?;
         founding::directory::save(&dir, &world, &founding)?;
-        Ok(Self { dir, world, founding, store, services, _lock: Some(data) })
+        Ok(Self { dir, world, founding, store, services, is_snapshot, _lock: Some(data) })
     }
 
     async fn zone(
@@ -138,7 +142,7 @@ impl LocalData {
         Ok((access, warnings))
     }
 
-    pub(crate) async fn back_up(&self, request: BackupRequest) -> anyhow::Result<Summary> {
+    pub(crate) async fn back_up(&self, mut request: BackupRequest) -> anyhow::Result<Summary> {
         if let Some(folder) = request.to.url.strip_prefix("file://") {
             let existing = Path::new(folder).ancestors().find_map(|it| it.canonicalize().ok());
             let (existing, dir) = (existing.unwrap_or_default(), self.dir.canonicalize()?);
@@ -174,6 +178,8 @@ impl LocalData {
                            can decrypt it; use a key in kms.toml to prevent that";
             warnings.push(warning.to_owned());
         }
+        request.options.directory = witnesses::last_record(&self.dir);
+        request.options.is_snapshot = self.is_snapshot;
         request.execute(&zone, warnings, &settings).await
     }
 }

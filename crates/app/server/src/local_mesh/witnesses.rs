@@ -34,15 +34,26 @@ pub(super) struct WitnessedStore {
     pub(super) decisions: Vec<PathBuf>,
 }
 
-/// Opens a store that will not serve. A copy at another path may then be older than its original,
+/// Returns the name of the record that a data directory had at its last start.
+pub(super) fn last_record(dir: &Path) -> Option<String> {
+    fs::read_to_string(dir.join(RECORD)).ok()
+}
+
+/// Returns whether a data directory last ran at another path, or has no record on this machine.
+pub(super) fn may_be_snapshot(dir: &Path, mesh_id: MeshId) -> io::Result<bool> {
+    let name = record_name(&dir.canonicalize()?, mesh_id);
+    let has_record = witness_dir().is_some_and(|root| root.join(&name).exists());
+    Ok(last_record(dir).is_some_and(|last| last != name || !has_record))
+}
+
+/// Opens a store that will not serve. A snapshot may then be older than its original,
 /// unless it lacks an erasure or hold, which a restore would assume to be in the copy's backup.
 pub(super) fn open_offline(
     options: EmbeddedOptions,
     mesh_id: MeshId,
 ) -> anyhow::Result<(Arc<Embedded>, OpenReport)> {
-    let dir = options.dir.canonicalize()?;
-    let previous = fs::read_to_string(dir.join(RECORD)).ok();
-    if let Some(original) = previous.filter(|name| *name != record_name(&dir, mesh_id)) {
+    if may_be_snapshot(&options.dir, mesh_id)? {
+        let original = last_record(&options.dir).unwrap_or_default();
         let external_witnesses = Vec::from_iter(witness_dir().map(|root| root.join(original)));
         check_decisions(&EmbeddedOptions { external_witnesses, ..options.clone() })?;
         return Ok(Embedded::open(EmbeddedOptions { accept_rollback: false, ..options })?);
@@ -55,7 +66,7 @@ pub(super) fn open(
     mesh_id: MeshId,
 ) -> anyhow::Result<WitnessedStore> {
     let dir = options.dir.canonicalize()?;
-    let previous = fs::read_to_string(dir.join(RECORD)).unwrap_or_default();
+    let previous = last_record(&dir).unwrap_or_default();
     let name = record_name(&dir, mesh_id);
     let mut decisions = vec![dir.join(DIRECTORY)];
     match create_record(&dir, &name, previous.is_empty()) {
