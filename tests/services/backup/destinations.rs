@@ -147,8 +147,13 @@ async fn the_backup_of_a_snapshot_is_followed_by_the_decisions_since_the_snapsho
     let hold = admin.start_job("legal_hold", json!({"name": "case", "user_ids": ["ann"]})).await;
     admin.until_job(&hold, "active").await;
     mesh.kill_9();
+    // A region that is rebuilt has the hold, but not its mark.
+    let marks = |region| mesh.dir().join(format!("{region}/services/decisions.witness"));
+    let marks: Vec<_> = mesh.regions().into_iter().map(marks).filter(|it| it.exists()).collect();
+    marks.iter().try_for_each(fs::remove_dir_all).unwrap();
     let older = snapshot(&mesh);
     mesh.start();
+    assert_eq!(fs::read_dir(&marks[0]).unwrap().count(), 1);
     admin.delete(&hold).await;
     notes(backups.create_from(&mesh, &older));
 

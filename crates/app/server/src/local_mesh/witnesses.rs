@@ -55,7 +55,9 @@ pub(super) fn open_offline(
     if may_be_snapshot(&options.dir, mesh_id)? {
         let original = last_record(&options.dir).unwrap_or_default();
         let external_witnesses = Vec::from_iter(witness_dir().map(|root| root.join(original)));
-        check_decisions(&EmbeddedOptions { external_witnesses, ..options.clone() })?;
+        // The store refuses regions that are older than their data directory, so they have its holds.
+        let holds = witnessed_holds(&options.dir);
+        check_decisions(&EmbeddedOptions { external_witnesses, ..options.clone() }, &holds)?;
         return Ok(Embedded::open(EmbeddedOptions { accept_rollback: false, ..options })?);
     }
     open(options, mesh_id).map(|opened| (opened.store, opened.report))
@@ -84,7 +86,7 @@ pub(super) fn open(
     let (store, report) =
         match Embedded::open(EmbeddedOptions { accept_rollback: false, ..options.clone() }) {
             Err(OpenError::RolledBack) => {
-                check_decisions(&options)?;
+                check_decisions(&options, &[])?;
                 out::note(format_args!(
                     "warning: {} is an older copy, which undoes later deletions and bans",
                     dir.display()
@@ -96,16 +98,38 @@ pub(super) fn open(
     if !report.unsettled.is_empty() && !options.accept_loss.is_empty() {
         lost_decisions(&options, &decisions).iter().try_for_each(fs::remove_file)?;
     }
+    if report.unsettled.is_empty() {
+        mark_holds(&options);
+    }
     if name != previous {
         auth::private::replace(&dir.join(RECORD), name.as_bytes()).context(RECORD)?;
     }
     Ok(WitnessedStore { store, report, decisions })
 }
 
-fn check_decisions(options: &EmbeddedOptions) -> anyhow::Result<()> {
+fn witnessed_holds(dir: &Path) -> Vec<String> {
+    let files = children(dir.join(DIRECTORY));
+    files.iter().map(|file| name_of(file)).filter(|name| name.starts_with(HOLD_PREFIX)).collect()
+}
+
+/// Marks the holds of a current store in every region, because those that placed them may be lost.
+fn mark_holds(options: &EmbeddedOptions) {
+    for hold in witnessed_holds(&options.dir) {
+        for (_, region) in &options.regions {
+            let marks = options.dir.join(region).join("services").join(DIRECTORY);
+            // A failed disk must not stop the other regions, and one mark is enough.
+            _ = fs::create_dir(&marks);
+            _ = fs::File::create_new(marks.join(&hold));
+        }
+    }
+}
+
+/// `kept` names the decisions that the store is known to have.
+fn check_decisions(options: &EmbeddedOptions, kept: &[String]) -> anyhow::Result<()> {
     let witnesses = options.external_witnesses.iter().chain([&options.dir]);
     let witnesses: Vec<_> = witnesses.map(|dir| dir.join(DIRECTORY)).collect();
-    let lost = lost_decisions(options, &witnesses);
+    let mut lost = lost_decisions(options, &witnesses);
+    lost.retain(|file| !kept.contains(&name_of(file)));
     if lost.is_empty() {
         return Ok(());
     }
