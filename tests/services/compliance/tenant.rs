@@ -99,11 +99,15 @@ async fn an_erased_tenant_leaves_no_data_and_can_be_removed_from_the_world() {
     mesh.run_ok(&["backup", "create", "--to", &url]);
     let regional = mesh.dir().join("eu-west/founding");
     let older = fs::read(&regional).unwrap();
+    let takeout = admin.start_job("takeout", json!({})).await;
+    let ready = admin.until_job(&takeout, "ready").await;
     let mut session = admin.connect().await;
     let hidden = run(&mesh, &ERASE);
     assert_eq!((&hidden["state"], &hidden["counts"]["messages"]), (&json!("hidden"), &json!(16)));
     assert_eq!(session.until_closed().await, Some(4003));
     assert_eq!(admin.code("POST", "/v1/takeouts", json!({})).await, "erased");
+    assert_eq!(admin.code("GET", &takeout, Value::Null).await, "erased");
+    assert_eq!(hearth_stories::media::fetch("GET", &ready["url"], &[], b"").await.status(), 403);
     let hold = json!({"name": "late", "user_ids": [USER]});
     assert_eq!(admin.code("POST", "/v1/legal-holds", hold).await, "erased");
     // An incremental backup must not report the tenant's files as lost.

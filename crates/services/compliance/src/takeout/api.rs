@@ -20,6 +20,7 @@ use super::{
     DAY_MS, ID_PREFIX, Input, Origin, Output, Phase, Takeout, checksums_key, find, latest_key,
     prefix, random_hex, table,
 };
+use crate::erasure_queue::require_tenant;
 use crate::{Shared, unknown_users};
 
 const URL_TTL_MS: u64 = 5 * 60 * 1000;
@@ -89,7 +90,7 @@ pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refu
 async fn create(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
     let (actor, request) = (call.actor()?, call.json::<CreateTakeout>().await?);
     let (tenant, id) = (&actor.tenant, format!("{ID_PREFIX}{}", random_hex()));
-    Box::pin(crate::erasure_queue::require_tenant(shared, tenant)).await?;
+    Box::pin(require_tenant(shared, tenant)).await?;
     let requester = Subject::of(tenant, &actor.user);
     let devices = call.header(DEVICES_HEADER).and_then(|json| serde_json::from_str(json).ok());
     let devices: Value = devices.unwrap_or_else(|| json!([]));
@@ -155,6 +156,7 @@ async fn claim_day(
 
 async fn show(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
     let (actor, id) = (call.actor()?, call.path(0)?);
+    Box::pin(require_tenant(shared, &actor.tenant)).await?;
     let caller = Subject::of(&actor.tenant, &actor.user);
     let takeout = find(shared, &actor.tenant, id).await?;
     let takeout = takeout.filter(|it| it.requester == caller).ok_or_else(not_found)?;
@@ -185,6 +187,7 @@ async fn download(shared: Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let (tenant, (.., ticket)) =
         (&call.head.tenant, parse_locator(call.path(0)?).ok_or_else(invalid)?);
     let (id, range) = (ticket.split_once('.').ok_or_else(invalid)?.0, call.header("range"));
+    Box::pin(require_tenant(&shared, tenant)).await?;
     let takeout = find(&shared, tenant, id).await?.ok_or_else(not_found)?;
     let Phase::Ready(output) = &takeout.phase else { return Err(invalid()) };
     verify(ticket, &output.secret, unix_ms()).ok_or_else(invalid)?;
