@@ -116,6 +116,7 @@ impl Scenario {
             let history = format!("/v1/conversations/{id}/messages");
             let after = self.admin.request_ok("GET", &history, Value::Null).await;
             assert_history(before, after["messages"].as_array().unwrap());
+            assert_scrubbed(&self.admin, id).await;
             let changes = format!("/v1/conversations/{id}/changes?after_ver=0");
             paths.extend([history, changes, format!("/v1/groups/{id}")]);
         }
@@ -134,6 +135,14 @@ impl Scenario {
             json!({"conversation_id": self.conversations[4], "client_msg_id": "late", "body": "?"});
         assert_eq!(self.admin.request("POST", "/v1/messages", send).await.code(), "forbidden");
     }
+}
+
+/// Checks that an erasure has changed a short conversation in the store. History cannot show that,
+/// because edges mask the messages of erased users.
+pub async fn assert_scrubbed(reader: &User, conversation: &str) {
+    let path = format!("/v1/conversations/{conversation}/changes?after_ver=0");
+    let changes = reader.request_ok("GET", &path, Value::Null).await.to_string();
+    assert!(changes.contains("message.deleted") && changes.contains("rewritten"), "{changes}");
 }
 
 /// Requests an erasure, and returns the fields that [`show`] also returns.

@@ -95,6 +95,7 @@ impl Drill {
         let path = format!("/v1/conversations/{conversation}/messages");
         let page = self.ann.request_ok("GET", &path, Value::Null).await;
         assert_eq!(page["messages"][0]["sender"], "erased:", "{page}");
+        erasure::assert_scrubbed(&self.ann, conversation).await;
         assert_eq!(eve.request("GET", "/v1/inbox", Value::Null).await.code(), "erased");
     }
 
