@@ -3141,7 +3141,7 @@ components:
       enum: ["mls"]
     Erasure:
       type: "object"
-      description: "The erasure of a user or a conversation."
+      description: "The erasure of a user, a conversation or the whole tenant."
       required: ["erasure_id", "state", "requested_ms", "effective_ms", "waiting_for", "counts", "kept", "attestations"]
       properties:
         attestations: {"type": "array", "items": {"$ref": "#/components/schemas/Attestation"}}
@@ -3155,6 +3155,7 @@ components:
         requested_ms: {"type": "integer", "description": "When the erasure was first requested, in Unix milliseconds.", "minimum": 0}
         state: {"$ref": "#/components/schemas/ErasureState"}
         subject: {"type": "string", "description": "The pseudonym of the erased user."}
+        tenant: {"type": "string", "description": "The erased tenant, if the erasure covers all of it."}
         unknown_user_ids: {"type": "array", "description": "The named ids of which the tenant has no trace. Only in the response to `POST`, and absent if an outage prevented the check.", "items": {"type": "string"}}
         waiting_for: {"type": "array", "description": "The regions that delay the next state.", "items": {"type": "string"}}
       examples:
@@ -3382,6 +3383,7 @@ components:
         confidential: {"type": "boolean"}
         conversation_ids: {"type": "array", "description": "The named conversations.", "items": {"type": "string"}}
         legal_hold_id: {"type": "string"}
+        lost_objects: {"type": "array", "description": "Up to 20 files and record segments that are missing or damaged in every region. Absent unless the copy is known to be incomplete. The manifest of a takeout describes all of them.", "items": {"type": "string"}}
         name: {"type": "string"}
         placed_ms: {"type": "integer", "description": "When the hold was requested, in Unix milliseconds.", "minimum": 0}
         state: {"$ref": "#/components/schemas/LegalHoldState"}

@@ -2674,7 +2674,7 @@ export interface components {
             pinned?: boolean | null;
         };
         /**
-         * @description The erasure of a user or a conversation.
+         * @description The erasure of a user, a conversation or the whole tenant.
          * @example {
          *       "attestations": [],
          *       "counts": {
@@ -2713,6 +2713,8 @@ export interface components {
             state: components["schemas"]["ErasureState"];
             /** @description The pseudonym of the erased user. */
             subject?: string;
+            /** @description The erased tenant, if the erasure covers all of it. */
+            tenant?: string;
             /** @description The named ids of which the tenant has no trace. Only in the response to `POST`, and absent if an outage prevented the check. */
             unknown_user_ids?: string[];
             /** @description The regions that delay the next state. */
@@ -4345,6 +4347,8 @@ export interface components {
             /** @description The named conversations. */
             conversation_ids: string[];
             legal_hold_id: string;
+            /** @description Up to 20 files and record segments that are missing or damaged in every region. Absent unless the copy is known to be incomplete. The manifest of a takeout describes all of them. */
+            lost_objects?: string[];
             name: string;
             /** @description When the hold was requested, in Unix milliseconds. */
             placed_ms: number;
