@@ -1,8 +1,9 @@
 //! Tests of a local mesh whose region directories were damaged, deleted or replaced.
 
 use std::fs;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use conversation::projection::Kind;
 use hearth_stories::mesh::{Mesh, assert_fails, load_world, small_world, with_encryption};
@@ -34,6 +35,15 @@ async fn history(user: &User, conversation: &str) -> Vec<Value> {
 fn copy(from: &Path, to: &Path) {
     _ = fs::remove_dir_all(to);
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+}
+
+fn start_without_services_and_kill(mesh: &Mesh) {
+    let mut up = mesh.command(&["up", "--json", "--no-services"]);
+    let mut process = up.stdout(Stdio::piped()).spawn().unwrap();
+    let ready = process.stdout.as_mut().unwrap().read_exact(&mut [0]);
+    process.kill().unwrap();
+    process.wait().unwrap();
+    ready.unwrap();
 }
 
 /// Destroys the first occurrence of `text` in the region's database.
@@ -222,4 +232,48 @@ async fn an_older_data_directory_neither_reuses_epochs_nor_undoes_erasures() {
     assert_eq!(next_era().await, 2);
     let printed = fs::read_to_string(log.path()).unwrap();
     assert!(printed.contains("(erasures: 1, legal holds: 1)"), "{printed}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_restarts_the_grace_periods_once_and_repeats_a_kept_cancellation() {
+    let world = |grace_s: u32| {
+        let keys = format!("erasure_grace_s = 3600\nretention_grace_s = {grace_s}");
+        load_world("one-region").replace("erasure_grace_s = 0", &keys)
+    };
+    let mut mesh = Mesh::in_world(&world(0));
+    let admin = User::with_roles(&mesh, "demo", "keeper", &["tenant_admin"]);
+    let [older, backups] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    // The ledger records cancellations only in a zone that has a backup.
+    mesh.run_ok(&["backup", "create", "--to", backups.path().to_str().unwrap()]);
+    let in_force = admin.request_ok("PUT", "/v1/retention", json!({"keep_s": 60})).await;
+    let request = erasure::request(&admin, json!({"user_id": "ann"})).await;
+    let path = format!("/v1/erasures/{}", request["erasure_id"].as_str().unwrap());
+    mesh.kill_9();
+    fs::write(mesh.dir().join("world.toml"), world(3_600)).unwrap();
+    copy(mesh.dir(), older.path());
+    mesh.start();
+    admin.delete(&path).await;
+    mesh.kill_9();
+
+    copy(older.path(), mesh.dir());
+    // The start that detects the rollback ends before the compliance service has run.
+    start_without_services_and_kill(&mesh);
+    mesh.start();
+    let effective_ms = |it: &Value| it["effective_ms"].as_u64().unwrap();
+    let (restarted, paused) = (admin.get(&path).await, admin.get("/v1/retention").await);
+    assert!(effective_ms(&restarted) > effective_ms(&request), "{restarted}");
+    assert!(effective_ms(&paused) > effective_ms(&in_force) + 3_600_000, "{paused}");
+    mesh.kill_9();
+    mesh.start();
+    assert_eq!((admin.get(&path).await, admin.get("/v1/retention").await), (restarted, paused));
+
+    admin.delete(&path).await;
+    admin.request_ok("PUT", "/v1/retention", json!({"keep_s": 500})).await;
+    mesh.kill_9();
+    let (region, older) = (mesh.dir().join(EU), older.path().join(EU));
+    copy(&region.join("ledger"), &older.join("ledger"));
+    copy(&older, &region);
+    mesh.start_adding(&["--accept-loss", EU]);
+    assert_eq!(admin.get(&path).await["state"], "cancelled");
+    assert_eq!(admin.get("/v1/retention").await["keep_s"], 500);
 }

@@ -16,6 +16,7 @@ mod doctor;
 pub(crate) mod export;
 mod external_files;
 mod growth;
+mod losses;
 mod node;
 mod region;
 mod replica;
@@ -174,7 +175,7 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     let (mut resources, report) = Resources::open(&data, world, founding, ports, &settings)?;
     print_recovery_findings(&report);
     control.block_on(resources.unlock())?;
-    control.block_on(settle_losses(&resources, &report))?;
+    control.block_on(losses::settle(&mut resources, &report))?;
     let (otlp, trace_ratio) = (options.otlp.clone(), options.trace_ratio);
     let telemetry = traces::Config { otlp, trace_ratio, ..traces::Config::default() };
     let traces =
@@ -207,18 +208,6 @@ fn print_recovery_findings(report: &OpenReport) {
             out::note(format_args!("{}: {finding}", region.name));
         }
     }
-}
-
-/// Starts a new era in each zone that has lost data, and prints what is left of it.
-async fn settle_losses(resources: &Resources, report: &OpenReport) -> anyhow::Result<()> {
-    let shards = resources.world.all_shards();
-    for zone in resources.world.zones.iter().filter(|it| report.unsettled.contains(&it.id)) {
-        let store = resources.region_store(zone.regions[0]);
-        let settled = resources.store.settle(zone.id, store, &shards).await;
-        let settled = settled.with_context(|| format!("cannot recover zone {}", zone.name))?;
-        out::note(format_args!("zone {} has lost data: {settled}", zone.name));
-    }
-    Ok(())
 }
 
 /// Starts the control API and the admin listeners, announces the mesh when it is ready, and waits

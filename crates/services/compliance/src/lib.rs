@@ -31,6 +31,7 @@ mod verify;
 pub mod witness;
 mod zone_scan;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -64,6 +65,9 @@ config::section! {
         ledger_parent: Option<PathBuf> = None,
         /// The directories that record the times of erasures and holds.
         witnesses: Vec<PathBuf> = Vec::new(),
+        /// When each tenant's store last started after a rollback or an accepted loss, in Unix
+        /// milliseconds.
+        losses: BTreeMap<wire::TenantId, u64> = BTreeMap::new(),
     }
 }
 

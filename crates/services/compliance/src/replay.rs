@@ -5,6 +5,7 @@
 mod conversations;
 mod deferred;
 mod devices;
+mod loss;
 mod owners;
 mod steps;
 
@@ -61,20 +62,23 @@ struct Replay<'a> {
 
 #[boxed_async]
 impl Replay<'_> {
-    /// Returns when this node or another has replayed the last restore in the ledger.
+    /// Returns when this node or another has replayed the last restore and the last [loss].
     async fn complete(&self, permits: &Semaphore) -> Result<(), Refusal> {
         let &Self { shared, tenant } = self;
         let permit = permits.acquire().await;
         let markers = decisions::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;
-        let Some(last) = markers.last() else { return Ok(()) };
-        erasure::announce_restore(shared, tenant, last.restored_ms);
-        if self.local_progress().await?.restored_ms >= last.restored_ms {
+        let (last, lost_ms) = (markers.last(), shared.config.losses.get(tenant).copied());
+        let Some(restored_ms) = last.map(|it| it.restored_ms).max(lost_ms) else { return Ok(()) };
+        if let Some(last) = last {
+            erasure::announce_restore(shared, tenant, last.restored_ms);
+        }
+        if self.local_progress().await?.restored_ms >= restored_ms {
             return Ok(());
         }
         drop(permit);
         let done_ms = loop {
-            let progress = self.acquire(last.restored_ms).await?;
-            if progress.restored_ms >= last.restored_ms {
+            let progress = self.acquire(restored_ms).await?;
+            if progress.restored_ms >= restored_ms {
                 return Ok(());
             }
             erasure::withhold(shared, tenant);
@@ -83,9 +87,17 @@ impl Replay<'_> {
             }
             sleep(POLL_INTERVAL).await;
         };
-        let restored_ms = last.restored_ms;
+        let replay = async {
+            if let Some(last) = last.filter(|it| it.restored_ms > done_ms) {
+                self.run(&markers, last, done_ms).await?;
+            }
+            if lost_ms > Some(done_ms) {
+                self.recover_from_loss(&markers, done_ms).await?;
+            }
+            Ok::<(), Refusal>(())
+        };
         tokio::select! {
-            replayed = self.run(&markers, last, done_ms) => replayed?,
+            replayed = replay => replayed?,
             lost = self.renew(restored_ms) => return Err(lost),
         }
         shared.context.table(tenant, TABLE).put(KEY, &Progress { restored_ms, lease: None }).await
@@ -148,24 +160,7 @@ impl Replay<'_> {
         let backup_ms = markers.iter().map(|it| it.backup_ms).min().unwrap_or_default();
         // Repeating that replay would undo the changes that followed it.
         let since_ms = backup_ms.saturating_sub(OVERLAP_MS).max(done_ms.min(backup_ms));
-        let batches = decisions::read::<Vec<Entry>>(shared, tenant, Area::Decisions, since_ms);
-        let mut entries = batches.await?.concat();
-        entries.retain(|entry| entry.ts_ms >= since_ms);
-        entries.extend(self.reopened(all));
-        let mut entries = without_skipped(entries, all);
-        // The first conversations of a hold have the time of its placement.
-        entries.sort_by_key(|it| {
-            (it.ts_ms, it.position, matches!(it.decision, Decision::Coverage { .. }))
-        });
-
-        // These jobs wait for the replay. Queueing them keeps their data out of later holds.
-        Box::pin(erasure::requeue_lost(shared, tenant)).await?;
-        if Grace::new(shared, tenant).has_started(&ErasureId::of_tenant(tenant)).await? {
-            // The other decisions concern only data that is about to be erased.
-            entries.retain(|it| {
-                matches!(it.decision, Decision::Erasure { .. } | Decision::Cancellation { .. })
-            });
-        }
+        let entries = self.prepare(all, since_ms).await?;
         Box::pin(retention::restart_grace(shared, tenant, backup_ms)).await?;
         let skipped = self.apply_all(&entries).await?;
         Grace::new(shared, tenant).restart().await?;
@@ -185,6 +180,30 @@ impl Replay<'_> {
         }
         tracing::info!(%tenant, ?skipped, "repeated the decisions that followed the backup");
         Ok(())
+    }
+
+    /// Queues the erasures that have taken effect, and returns the entries to apply, in order.
+    async fn prepare(&self, all: &[RestoreMarker], since_ms: u64) -> Result<Vec<Entry>, Refusal> {
+        let &Self { shared, tenant } = self;
+        let batches = decisions::read::<Vec<Entry>>(shared, tenant, Area::Decisions, since_ms);
+        let mut entries = batches.await?.concat();
+        entries.retain(|entry| entry.ts_ms >= since_ms);
+        entries.extend(self.reopened(all));
+        let mut entries = without_skipped(entries, all);
+        // The first conversations of a hold have the time of its placement.
+        entries.sort_by_key(|it| {
+            (it.ts_ms, it.position, matches!(it.decision, Decision::Coverage { .. }))
+        });
+
+        // These jobs wait for the replay. Queueing them keeps their data out of later holds.
+        Box::pin(erasure::requeue_lost(shared, tenant)).await?;
+        if Grace::new(shared, tenant).has_started(&ErasureId::of_tenant(tenant)).await? {
+            // The other decisions concern only data that is about to be erased.
+            entries.retain(|it| {
+                matches!(it.decision, Decision::Erasure { .. } | Decision::Cancellation { .. })
+            });
+        }
+        Ok(entries)
     }
 
     /// Returns the requests of the erasures whose ledger entries are void. All of them are skipped.

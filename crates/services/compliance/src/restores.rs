@@ -25,7 +25,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Progress {
-    /// The time of the last restore whose replay is complete.
+    /// The time of the last restore or loss whose replay is complete.
     pub(crate) restored_ms: u64,
     /// Present from the start of a replay to its end.
     pub(crate) lease: Option<Lease>,

@@ -183,6 +183,20 @@ pub(crate) async fn restart_grace(
     shared.context.table(tenant, TABLE).update(KEY, |old| Ok(old.map(restart))).await.map(drop)
 }
 
+/// Keeps every message for one grace period, even under a policy that is already in force.
+pub(crate) async fn pause(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    let effective_ms = unix_ms() + grace_ms(shared, tenant)?;
+    let pause = |old: Schedule| {
+        let unlimited = Policy::default();
+        if old.policy.shortens(&unlimited) {
+            Schedule { previous: Some(unlimited), effective_ms, ..old }
+        } else {
+            old
+        }
+    };
+    shared.context.table(tenant, TABLE).update(KEY, |old| Ok(old.map(pause))).await.map(drop)
+}
+
 fn grace_ms(shared: &Shared, tenant: &TenantId) -> Result<u64, Refusal> {
     let tenancy = shared.context.world.tenancy(tenant);
     let tenancy = tenancy.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))?;

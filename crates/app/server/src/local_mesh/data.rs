@@ -10,6 +10,7 @@
 //! | `founding` | the founding record, of which each region has a copy |
 //! | `files-copied` | exists once the files have been copied to added regions |
 //! | `external-witness`, `decisions.witness/` | the records that reveal an older copy |
+//! | `losses.json` | the time of each tenant's last rollback or accepted loss |
 //! | `ports.json` | the ports of all nodes, so that clients can reconnect after a restart |
 //! | `external-files.json` | the paths of the other configuration files of the last start |
 //! | `restore-unfinished` | exists while a backup is being restored, and keeps a mesh from starting |
