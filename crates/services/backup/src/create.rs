@@ -17,7 +17,7 @@ use crate::inventory::Inventory;
 use crate::logs::{self, Start};
 use crate::manifest::{self, Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
 use crate::progress::Progress;
-use crate::repository::{LATEST, PROGRESS, Repository};
+use crate::repository::{LATEST, PROGRESS, Repository, is_outage};
 use crate::segment::{Check, Writer};
 use crate::zone::ZoneAccess;
 use crate::{fork, owner, status};
@@ -138,8 +138,12 @@ async fn has_frames_of(zone: &ZoneAccess, backup: &Backup) -> anyhow::Result<boo
 }
 
 /// Deletes a failed attempt unless another backup can use its segments. Returns whether it did.
-async fn discard(repository: &Repository, id: &str, error: &anyhow::Error) -> anyhow::Result<bool> {
-    if !error.is::<StoreError>() {
+pub(crate) async fn discard(
+    repository: &Repository,
+    id: &str,
+    error: &anyhow::Error,
+) -> anyhow::Result<bool> {
+    if !error.is::<StoreError>() && !is_outage(error) {
         // The checkpoint may be the cause, or the destination may be full.
         repository.delete(PROGRESS).await?;
     }

@@ -13,7 +13,7 @@ use tasks::clock;
 use wire::version::FORMAT;
 use wire::{Durability, Position, RegionId, ShardId};
 
-use crate::repository::{PROGRESS, Repository};
+use crate::repository::{PROGRESS, Repository, is_outage};
 use crate::segment::{Check, Segment, Writer, checksum};
 use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
 use crate::{cut, status};
@@ -112,8 +112,8 @@ impl Progress {
             (&self.rows, Check::Sizes),
         ] {
             for segment in segments {
-                if segment.verify(repository, check).await.is_err() {
-                    return Ok(false);
+                if let Err(error) = segment.verify(repository, check).await {
+                    return if is_outage(&error) { Err(error) } else { Ok(false) };
                 }
             }
         }

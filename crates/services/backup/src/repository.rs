@@ -24,6 +24,7 @@ use service::Egress;
 use topology::world::Zone;
 use url::Url;
 use wire::ZoneId;
+use wire::command::Refusal;
 
 pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const LATEST: &str = "latest";
@@ -135,7 +136,13 @@ impl Repository {
     /// Returns the claim of the current owner.
     pub(crate) async fn claim(&self) -> anyhow::Result<Option<Claim>> {
         let claim = Claim::read(&self.storage, &self.prefix).await;
-        claim.map_err(|error| anyhow!("{}: {error}", self.describe("")))
+        claim.map_err(|error| {
+            if error.code.is_retryable() {
+                anyhow::Error::new(error).context(self.describe(""))
+            } else {
+                anyhow!("{}: {}", self.describe(""), error.message)
+            }
+        })
     }
 
     fn path(&self, key: &str) -> anyhow::Result<Path> {
@@ -224,4 +231,14 @@ pub(crate) fn found<T>(result: object_store::Result<T>) -> anyhow::Result<Option
         // The message already includes its causes.
         Err(error) => Err(anyhow!("{error}")),
     }
+}
+
+/// Returns whether a bucket was unreachable or overloaded, as opposed to full or damaged.
+pub(crate) fn is_outage(error: &anyhow::Error) -> bool {
+    // `object_store` exposes the status of a response only in its message.
+    let message = format!("{error:#}");
+    let has_status = |status: u16| message.contains(&format!("status code: {status}"));
+    error.downcast_ref::<Refusal>().is_some_and(|it| it.code.is_retryable())
+        || message.contains("HTTP error: ")
+        || [408, 429, 500, 502, 503, 504].into_iter().any(has_status)
 }

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use store::{Store, StoreError};
 use topology::world::Zone;
-use wire::{Durability, Epoch, Era, NodeId, ShardId};
+use wire::command::Refusal;
+use wire::{Durability, Epoch, Era, ErrorCode, NodeId, ShardId};
 
 use crate::archive::collect;
 
@@ -85,15 +86,17 @@ impl Claim {
     ///
     /// # Errors
     /// Fails if it is unreadable or damaged.
-    pub async fn read(storage: &Storage, root: &Path) -> Result<Option<Self>, String> {
+    pub async fn read(storage: &Storage, root: &Path) -> Result<Option<Self>, Refusal> {
         let dir = root.clone().join(OWNERS);
-        let objects = storage.list(&dir).await.map_err(|error| error.message)?;
+        let objects = storage.list(&dir).await?;
         let numbers = objects.iter().filter_map(|it| it.location.filename()?.parse::<u64>().ok());
         let Some(number) = numbers.max() else { return Ok(None) };
         let content = storage.read(vec![dir.join(number.to_string())]);
-        let bytes = collect(content).await.map_err(|error| error.message)?;
+        let bytes = collect(content).await?;
         let owner = Identity::decode(&bytes).ok_or_else(|| {
-            format!("{OWNERS}/{number} is damaged: delete it, and the next backup replaces it")
+            let message =
+                format!("{OWNERS}/{number} is damaged: delete it, and the next backup replaces it");
+            Refusal::new(ErrorCode::Internal, message)
         })?;
         Ok(Some(Self { number, owner }))
     }

@@ -146,7 +146,8 @@ async fn write_to(
 ) -> Result<(), String> {
     let options = BTreeMap::new();
     let (storage, root) = objects::open_url(url, &options, &shared.context.egress, zone).await?;
-    let claim = Claim::read(&storage, &root).await?.ok_or("the destination has no owner")?;
+    let claim = Claim::read(&storage, &root).await.map_err(|error| error.message)?;
+    let claim = claim.ok_or("the destination has no owner")?;
     if claim.owner != identity {
         tracing::warn!(url, "another mesh has taken over a backup destination, not mirroring");
         return Ok(());

@@ -8,6 +8,8 @@ use conversation::shard::Lease;
 use store::{Bulk, ExportPage, StoreError};
 
 use super::*;
+use crate::create::discard;
+use crate::repository::found;
 
 /// More than a segment.
 const FILE_BYTES: usize = 5 << 20;
@@ -111,5 +113,21 @@ async fn a_backup_starts_anew_after_a_purge_or_damage_to_the_interrupted_one() {
         site.back_up().await;
         assert_eq!(bulk.scans.load(Ordering::SeqCst), 2);
         site.newest().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_outage_of_a_bucket_leaves_the_checkpoint_but_a_full_one_does_not() {
+    let (site, _) = Box::pin(interrupted()).await;
+    let id = site.repository.ids().await.unwrap().remove(0);
+    for (cause, is_discarded) in [
+        ("HTTP error: connection refused", false),
+        ("Server returned non-2xx status code: 503 Service Unavailable", false),
+        ("Server returned non-2xx status code: 507 Insufficient Storage", true),
+    ] {
+        let error = object_store::Error::Generic { store: "S3", source: cause.into() };
+        let error = found::<()>(Err(error)).unwrap_err().context("cannot copy the files");
+        let discarded = Box::pin(discard(&site.repository, &id, &error)).await;
+        assert_eq!(discarded.unwrap(), is_discarded, "{cause}");
     }
 }
