@@ -64,7 +64,8 @@ fn overview(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::
     for tenant in &local.tenants {
         let guarantee = match tenant.durability {
             wire::Durability::MultiRegion => {
-                "an acknowledged message survives the loss of any region"
+                "an acknowledged message survives the loss of any one region, except in groups \
+                 created with region durability"
             }
             wire::Durability::Region => "an acknowledged message is durable in its home region",
         };
