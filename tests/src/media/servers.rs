@@ -131,8 +131,7 @@ impl Server {
         format!(
             "[[media.bucket]]\nzone = '{zone}'\nregion = '{region}'\nurl = 's3://{bucket}'\n\
              [media.bucket.options]\nendpoint = 'http://127.0.0.1:{}'\nregion = 'us-east-1'\n\
-             access_key_id = 'story'\nsecret_access_key = 'story-secret'\n\
-             disable_bulk_delete = 'true'\n",
+             access_key_id = 'story'\nsecret_access_key = 'story-secret'\n",
             self.port
         )
     }

@@ -73,9 +73,9 @@ pub(super) fn open(
     let client = connector.connect(&ClientOptions::new())?;
     // A macro is needed because the builders have the same methods but no common trait.
     macro_rules! build {
-        ($builder:ty, $signer:ident) => {{
+        ($builder:expr, $signer:ident) => {{
             let retry = RetryConfig { max_retries: 3, ..RetryConfig::default() };
-            let mut builder = <$builder>::from_env().with_url(&config.url).with_retry(retry);
+            let mut builder = $builder.with_url(&config.url).with_retry(retry);
             for (key, value) in &config.options {
                 builder = builder.with_config(key.parse()?, value);
             }
@@ -86,11 +86,13 @@ pub(super) fn open(
     }
     match config.url.split_once("://") {
         Some(("s3", _)) => {
-            let (storage, store) = build!(AmazonS3Builder, S3Signer);
+            // Objects are deleted one at a time, and some compatible servers reject `DeleteObjects`.
+            let builder = AmazonS3Builder::from_env().with_disable_bulk_delete(true);
+            let (storage, store) = build!(builder, S3Signer);
             Ok(Storage { lock: Some(Arc::new(S3Lock { store, client })), ..storage })
         }
-        Some(("gs", _)) => Ok(build!(GoogleCloudStorageBuilder, DownloadSigner).0),
-        Some(("az", _)) => Ok(build!(MicrosoftAzureBuilder, DownloadSigner).0),
+        Some(("gs", _)) => Ok(build!(GoogleCloudStorageBuilder::from_env(), DownloadSigner).0),
+        Some(("az", _)) => Ok(build!(MicrosoftAzureBuilder::from_env(), DownloadSigner).0),
         _ => Err("url must start with s3://, gs:// or az://".into()),
     }
 }
