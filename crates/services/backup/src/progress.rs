@@ -30,7 +30,7 @@ pub(crate) struct Progress {
     region: RegionId,
     /// See [`Manifest::base_ms`](crate::Manifest::base_ms).
     pub(crate) base_ms: u64,
-    /// How far each shard was projected before anything was copied.
+    /// Each shard's projected position when the copy started.
     pub(crate) marks: Vec<(ShardId, Position)>,
     pub(crate) files: Vec<Segment>,
     pub(crate) index: Vec<Segment>,

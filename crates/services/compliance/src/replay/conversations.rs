@@ -149,7 +149,8 @@ impl Replay<'_> {
                 outcome => return outcome,
             }
         }
-        // Nobody can ban themselves, and whoever removes themselves may return by a link.
+        // The actor must differ from the target: a self-ban is rejected, and a member who leaves
+        // can rejoin by a link.
         let targets = if let UserCommand::Restrict { user, kind: Some(_), .. } = &command {
             vec![user.clone()]
         } else if let UserCommand::ChangeMembers { remove, .. } = &command {
