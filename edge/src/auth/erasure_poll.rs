@@ -53,7 +53,7 @@ struct Page {
     restoring: bool,
     #[serde(default)]
     pending: Pending,
-    /// How long ago the node last confirmed that `pending` is current.
+    /// The time since the node last refreshed `pending`.
     age: Option<Duration>,
     /// The time of the last restore, or 0 if the node knows of none.
     #[serde(default)]
