@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use conversation::projection::Kind;
 use hearth_stories::mesh::{Mesh, assert_fails, load_world, small_world, with_encryption};
 use hearth_stories::user::User;
-use hearth_stories::{erasure, http, markers};
+use hearth_stories::{erasure, eventually, http, markers};
 use serde_json::{Value, json};
 
 const EU: &str = "eu-west";
@@ -37,8 +37,8 @@ fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
 
-fn start_without_services_and_kill(mesh: &Mesh) {
-    let mut up = mesh.command(&["up", "--json", "--no-services"]);
+fn accept_loss_without_services_and_kill(mesh: &Mesh) {
+    let mut up = mesh.command(&["up", "--json", "--no-services", "--accept-loss", EU]);
     let mut process = up.stdout(Stdio::piped()).spawn().unwrap();
     let ready = process.stdout.as_mut().unwrap().read_exact(&mut [0]);
     process.kill().unwrap();
@@ -242,9 +242,7 @@ async fn a_rollback_restarts_the_grace_periods_once_and_repeats_a_kept_cancellat
     };
     let mut mesh = Mesh::in_world(&world(0));
     let admin = User::with_roles(&mesh, "demo", "keeper", &["tenant_admin"]);
-    let [older, backups] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    // The ledger records cancellations only in a zone that has a backup.
-    mesh.run_ok(&["backup", "create", "--to", backups.path().to_str().unwrap()]);
+    let older = tempfile::tempdir().unwrap();
     let in_force = admin.request_ok("PUT", "/v1/retention", json!({"keep_s": 60})).await;
     let request = erasure::request(&admin, json!({"user_id": "ann"})).await;
     let path = format!("/v1/erasures/{}", request["erasure_id"].as_str().unwrap());
@@ -257,7 +255,7 @@ async fn a_rollback_restarts_the_grace_periods_once_and_repeats_a_kept_cancellat
 
     copy(older.path(), mesh.dir());
     // The start that detects the rollback ends before the compliance service has run.
-    start_without_services_and_kill(&mesh);
+    accept_loss_without_services_and_kill(&mesh);
     mesh.start();
     let effective_ms = |it: &Value| it["effective_ms"].as_u64().unwrap();
     let (restarted, paused) = (admin.get(&path).await, admin.get("/v1/retention").await);
@@ -276,4 +274,94 @@ async fn a_rollback_restarts_the_grace_periods_once_and_repeats_a_kept_cancellat
     mesh.start_adding(&["--accept-loss", EU]);
     assert_eq!(admin.get(&path).await["state"], "cancelled");
     assert_eq!(admin.get("/v1/retention").await["keep_s"], 500);
+}
+
+/// Waits until a ledger or its mirror has a decision whose entry contains this word.
+async fn until_recorded(ledger: &Path, word: &str) {
+    let is_recorded = || async { markers::find(ledger, &[word]).contains_key(word).then_some(()) };
+    eventually("the decision to be recorded", is_recorded).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_repeats_later_deletions_bans_and_revocations_or_is_refused() {
+    let (mut mesh, _log) = up();
+    let admin = User::with_roles(&mesh, "demo", "keeper", &["tenant_admin"]);
+    let [banned, back] = ["banned", "back"].map(|name| User::new(&mesh, EU, "demo", name));
+    let group = admin.group(&["banned", "back"]).await;
+    let (secret, edited) = (admin.send(&group, "secret").await, admin.send(&group, "typo").await);
+    let bot = admin.request_ok("POST", "/v1/bots", json!({})).await;
+    // The copy has these decisions, so they must not be repeated.
+    admin.edit(&group, edited, "corrected").await;
+    admin.change_members(&group, json!({"remove": ["back"]})).await;
+    admin.change_members(&group, json!({"add": ["back"]})).await;
+    let [older, kept] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    mesh.kill_9();
+    copy(mesh.dir(), older.path());
+    mesh.start();
+    admin.unsend(&group, secret).await;
+    let ban = format!("/v1/groups/{group}/bans/banned");
+    admin.request_ok("PUT", &ban, json!({"kind": "ban"})).await;
+    let ledger = mesh.dir().join("ap-south/ledger");
+    until_recorded(&ledger, "restrict").await;
+    admin.delete(&format!("/v1/bots/{}", bot["user_id"].as_str().unwrap())).await;
+    mesh.stop();
+    copy(&ledger, kept.path());
+
+    copy(older.path(), mesh.dir());
+    assert_fails(mesh.command(&["up"]), "would undo deletions, bans or revocations").await;
+    copy(kept.path(), &ledger);
+    mesh.start();
+    let messages = history(&back, &group).await;
+    assert_eq!(messages[0]["deleted"], true, "{messages:?}");
+    assert_eq!(messages[1]["body"], "corrected");
+    assert_eq!(banned.try_send(&group).await, "not_a_member");
+    assert_eq!(admin.get("/v1/bots").await["bots"], json!([]));
+}
+
+/// Returns the directory of a mesh's external witness.
+fn external_witness(mesh: &Mesh) -> PathBuf {
+    let record = fs::read_to_string(mesh.dir().join("external-witness")).unwrap();
+    let default = || std::env::home_dir().unwrap().join(".local/state/hearth");
+    std::env::var_os("HEARTH_WITNESS_DIR").map_or_else(default, PathBuf::from).join(record)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backups_reveal_the_rollback_of_a_whole_machine() {
+    let mut mesh = Mesh::up_with(&["--world", "one-region"]);
+    let ann = User::new(&mesh, EU, "demo", "ann");
+    let group = ann.group(&[]).await;
+    let secret = ann.send(&group, "secret").await;
+    let [data, witness, backups] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let back_up = ["backup", "create", "--to", backups.path().to_str().unwrap()];
+    let roll_back = |mesh: &mut Mesh| {
+        mesh.kill_9();
+        copy(data.path(), mesh.dir());
+        copy(witness.path(), &external_witness(mesh));
+    };
+    mesh.run_ok(&back_up);
+    mesh.kill_9();
+    copy(mesh.dir(), data.path());
+    copy(&external_witness(&mesh), witness.path());
+    mesh.start();
+    ann.unsend(&group, secret).await;
+    let zone = backups.path().join(mesh.ready["tenants"][0]["zone"].as_str().unwrap());
+    until_recorded(&zone, "\"delete\"").await;
+    // A current mesh is not behind its own decisions.
+    mesh.kill_9();
+    mesh.start();
+
+    roll_back(&mut mesh);
+    assert_fails(mesh.command(&["up"]), "it lacks erasures, deletions or other decisions").await;
+    mesh.start_adding(&["--accept-loss", EU]);
+    assert_eq!(history(&ann, &group).await[0]["deleted"], true);
+    let next_era = async || wire::Era::of(wire::Epoch(send(&ann, &group, "hello").await.1)).0;
+    mesh.kill_9();
+    mesh.start();
+    assert_eq!(next_era().await, 1, "the loss is accepted only once");
+
+    mesh.run_ok(&back_up);
+    roll_back(&mut mesh);
+    assert_fails(mesh.command(&["up"]), "it lacks changes of backup").await;
+    mesh.start();
+    assert_eq!(next_era().await, 2);
 }

@@ -140,6 +140,20 @@ async fn a_copy_that_is_behind_the_newest_backup_is_refused_unless_it_replaces_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_file_copy_writes_nothing_to_the_destination_until_it_replaces_the_original() {
+    let (mut original, backups) = (Mesh::in_world(&small_world()), Destination::new());
+    notes(backups.command(&original, "create"));
+    original.stop();
+    let copy = Mesh::up_on(snapshot(&original));
+    assert_fails(backups.command(&copy, "create"), "belongs to the copy of this mesh").await;
+    assert!(!backups.mirrors_erasure(&copy, "ann").await);
+
+    fs::remove_dir_all(original.dir()).unwrap();
+    notes(backups.command(&copy, "create"));
+    assert!(backups.mirrors_erasure(&copy, "bob").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_backup_of_a_snapshot_is_followed_by_the_decisions_since_the_snapshot() {
     let (mut mesh, backups) = (Mesh::in_world(&small_world()), Destination::new());
     notes(backups.command(&mesh, "create"));
@@ -153,7 +167,8 @@ async fn the_backup_of_a_snapshot_is_followed_by_the_decisions_since_the_snapsho
     marks.iter().try_for_each(fs::remove_dir_all).unwrap();
     let older = snapshot(&mesh);
     mesh.start();
-    assert_eq!(fs::read_dir(&marks[0]).unwrap().count(), 1);
+    let names = fs::read_dir(&marks[0]).unwrap().map(|it| it.unwrap().file_name());
+    assert_eq!(names.filter(|name| name.to_string_lossy().starts_with("hold-")).count(), 1);
     admin.delete(&hold).await;
     notes(backups.create_from(&mesh, &older));
 

@@ -175,7 +175,7 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     let (mut resources, report) = Resources::open(&data, world, founding, ports, &settings)?;
     print_recovery_findings(&report);
     control.block_on(resources.unlock())?;
-    control.block_on(losses::settle(&mut resources, &report))?;
+    control.block_on(losses::settle(&mut resources, &report, accept_loss))?;
     let (otlp, trace_ratio) = (options.otlp.clone(), options.trace_ratio);
     let telemetry = traces::Config { otlp, trace_ratio, ..traces::Config::default() };
     let traces =

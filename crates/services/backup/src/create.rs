@@ -1,10 +1,10 @@
 //! Creates a backup.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::ensure;
 use compliance::backup_owner::Identity;
 use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
@@ -20,7 +20,7 @@ use crate::progress::Progress;
 use crate::repository::{LATEST, PROGRESS, Repository, is_outage};
 use crate::segment::{Check, Writer};
 use crate::zone::ZoneAccess;
-use crate::{fork, owner, status};
+use crate::{fork, owner, rollback, status};
 
 const ATTEMPTS_MAX: u32 = 5;
 /// A chain is extended for at most this long, which bounds the log that a restore replays.
@@ -38,6 +38,8 @@ pub struct CreateOptions {
     pub warnings: Vec<String>,
     /// Identifies the path at which a local mesh last ran.
     pub directory: Option<String>,
+    /// The other copies of its data directory on this machine, by their `directory`.
+    pub copies: BTreeMap<String, PathBuf>,
     /// Whether the store is a stopped copy, whose original may have run since.
     pub is_snapshot: bool,
 }
@@ -67,7 +69,7 @@ pub async fn create(
 ) -> anyhow::Result<Summary> {
     status::ensure_restored(&*zone.raw, &zone.zone).await?;
     let identity = Box::pin(owner::claim(zone, repository)).await?;
-    Box::pin(ensure_not_behind(zone, repository, identity, options)).await?;
+    Box::pin(rollback::ensure_not_behind(zone, repository, identity, options)).await?;
     Box::pin(fork::on_backup(zone, repository, identity)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
     let mut attempts = 1;
@@ -90,51 +92,6 @@ pub async fn create(
     repository.delete(PROGRESS).await?;
     status::record_backup(zone, &backup).await?;
     Ok(backup.manifest().summary())
-}
-
-/// Refuses an older copy of the repository's owner. Its backup would become the newest one, and a
-/// restore would then lose data that was already backed up. The owner itself may be behind after
-/// a rollback or an accepted loss, which starts an era.
-async fn ensure_not_behind(
-    zone: &ZoneAccess,
-    repository: &Repository,
-    identity: Identity,
-    options: &CreateOptions,
-) -> anyhow::Result<()> {
-    // A damaged backup must not prevent its replacement.
-    let Ok(newest) = Backup::open(repository, None, Check::Sizes).await else { return Ok(()) };
-    let (manifest, destination) = (newest.manifest(), repository.describe(""));
-    if manifest.writer != identity {
-        return Ok(());
-    }
-    let (id, era) = (&manifest.id, zone.era().await?);
-    if era > manifest.era {
-        ensure!(
-            options.directory == manifest.directory,
-            "this mesh has lost data, and runs at another path than the one that made backup {id} \
-             in {destination}. If it replaces that mesh, start it at that path, or back it up to a \
-             new destination"
-        );
-        return Ok(());
-    }
-    ensure!(
-        era == manifest.era && Box::pin(has_frames_of(zone, &newest)).await?,
-        "this mesh is an older copy: it lacks changes that backup {id} in {destination} has. \
-         Restore that backup, or back this mesh up to a new destination"
-    );
-    Ok(())
-}
-
-async fn has_frames_of(zone: &ZoneAccess, backup: &Backup) -> anyhow::Result<bool> {
-    if status::is_source_of(zone, backup).await? {
-        return Ok(true);
-    }
-    // The store also lacks the record of a backup that was interrupted at its end, or made from a copy.
-    let Ok(state) = backup.state().await else { return Ok(true) };
-    let unlocked = zone.unlocked().await?;
-    let (_, cuts) = Box::pin(cut::find(zone, &unlocked)).await?;
-    let ends: HashMap<_, _> = cuts.iter().map(|cut| (cut.shard, cut.end.slot.0)).collect();
-    Ok(state.shards.iter().all(|it| it.end.slot.0 <= ends.get(&it.shard).copied().unwrap_or(0)))
 }
 
 /// Deletes a failed attempt unless another backup can use its segments. Returns whether it did.

@@ -95,6 +95,22 @@ pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> any
     Ok(())
 }
 
+/// Gives every ledger of a zone the decisions of the others, because any node may repeat them.
+///
+/// # Errors
+/// Fails if a ledger is inaccessible, or if an entry has no intact copy.
+pub async fn merge_ledgers(zone: &ZoneAccess) -> anyhow::Result<()> {
+    let mut all = Decisions::default();
+    all.read_ledgers(zone).await?;
+    if let Some(key) = all.damaged.first() {
+        bail!(
+            "{key} is damaged: copy it from the backups, or delete it in every region to give up \
+             its decisions"
+        );
+    }
+    all.write_ledgers(zone).await
+}
+
 /// Fails if a mirrored decision that a restore of this backup needs is damaged.
 pub(crate) async fn verify(backup: &Backup) -> anyhow::Result<()> {
     let mut decisions = Decisions::default();
@@ -115,15 +131,20 @@ impl Decisions {
         if let Some(original) = original {
             all.read_mirror(original, 0).await?;
         }
+        all.read_ledgers(zone).await?;
+        all.check(backup).map(|()| all)
+    }
+
+    async fn read_ledgers(&mut self, zone: &ZoneAccess) -> anyhow::Result<()> {
         for ledger in &zone.ledgers {
             for key in list(ledger, zone.zone.id).await? {
-                if !all.objects.contains_key(&key) {
+                if !self.objects.contains_key(&key) {
                     let content = get(ledger, &key).await?;
-                    all.insert(key, content);
+                    self.insert(key, content);
                 }
             }
         }
-        all.check(backup).map(|()| all)
+        Ok(())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -142,6 +163,10 @@ impl Decisions {
     ) -> anyhow::Result<Later> {
         let (markers, total) = self.markers(zone, backup, era, erasures, skip)?;
         self.objects.extend(markers);
+        self.write_ledgers(zone).await.map(|()| total)
+    }
+
+    pub(crate) async fn write_ledgers(&self, zone: &ZoneAccess) -> anyhow::Result<()> {
         for ledger in &zone.ledgers {
             let put = |(key, content): (String, Bytes)| async move {
                 ledger.objects.put(&Path::parse(key)?, content.into()).await?;
@@ -150,7 +175,7 @@ impl Decisions {
             let writes = stream::iter(self.objects.clone()).map(put);
             writes.buffer_unordered(CONCURRENT_REQUESTS_MAX).try_collect::<()>().await?;
         }
-        Ok(total)
+        Ok(())
     }
 
     /// Returns the restore markers by key, and their numbers. Fails if `skip` cannot be honoured.
@@ -298,7 +323,7 @@ fn is_needed(key: &str, backup_ms: u64) -> bool {
         .is_some_and(|ts_ms| is_marker(key) || ts_ms >= backup_ms.saturating_sub(OVERLAP_MS))
 }
 
-fn is_marker(key: &str) -> bool {
+pub(crate) fn is_marker(key: &str) -> bool {
     key.starts_with("ledger/restores.")
 }
 
@@ -324,6 +349,6 @@ async fn list(ledger: &Storage, zone: ZoneId) -> anyhow::Result<Vec<String>> {
     Ok(keys)
 }
 
-async fn get(ledger: &Storage, key: &str) -> anyhow::Result<Bytes> {
+pub(crate) async fn get(ledger: &Storage, key: &str) -> anyhow::Result<Bytes> {
     Ok(ledger.objects.get(&Path::parse(key)?).await?.bytes().await?)
 }

@@ -31,7 +31,7 @@ use crate::zone::{ZoneAccess, retry};
 /// restore assumes that there were at most this many since.
 const UNRECORDED_ERAS_MAX: usize = 2;
 const ERAS: &str = "eras";
-const LEDGER: &str = "ledger";
+pub(crate) const LEDGER: &str = "ledger";
 /// The content of an era marker that does not have the time of its backup.
 const UNKNOWN_TIME: &str = "unknown";
 
@@ -134,8 +134,19 @@ pub(crate) async fn finish(
     fork: Fork,
     skip: Option<&Skip>,
 ) -> anyhow::Result<Later> {
-    let Fork { restore, decisions, mut erasures } = fork;
+    let Fork { restore, decisions, erasures } = fork;
     let repeated = Box::pin(decisions.restore(zone, backup, restore.era, &erasures, skip)).await?;
+    write_erasures(zone, erasures).await?;
+    owner::start_incarnation(zone, backup.manifest().writer.lineage, restore.era).await?;
+    retry(|| store::restore::record(&*zone.raw, zone.zone.id, restore)).await?;
+    Ok(repeated)
+}
+
+/// Adds erasures to the ledgers that lack them.
+pub(crate) async fn write_erasures(
+    zone: &ZoneAccess,
+    mut erasures: BTreeMap<String, Bytes>,
+) -> anyhow::Result<()> {
     // A pending erasure may have hidden its data already. Nodes withhold a tenant until every
     // erasure that their ledger lists as hidden is hidden again.
     for (key, entry) in erasures.clone() {
@@ -148,9 +159,7 @@ pub(crate) async fn finish(
             ledger.objects.put(&Path::parse(key)?, entry.clone().into()).await?;
         }
     }
-    owner::start_incarnation(zone, backup.manifest().writer.lineage, restore.era).await?;
-    retry(|| store::restore::record(&*zone.raw, zone.zone.id, restore)).await?;
-    Ok(repeated)
+    Ok(())
 }
 
 /// Returns the entries of the mirrored ledger by key.

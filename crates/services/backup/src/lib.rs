@@ -11,6 +11,7 @@
 //! | `zone` | access to the store and the files of a zone |
 //! | `repository`, `segment`, `manifest` | the layout, the checksums and the chains of backups |
 //! | `owner` | decides whether a mesh may write to a destination |
+//! | [`rollback`] | detects a store that is older than its backups |
 //! | `cut`, `logs` | chooses the end of each shard log, and copies and replays frames |
 //! | `files` | copies the objects of the media and compliance services |
 //! | `inventory` | tracks the files that a complete backup must have |
@@ -35,12 +36,13 @@ mod progress;
 mod prune;
 mod repository;
 mod restore;
+pub mod rollback;
 mod segment;
 pub mod status;
 mod zone;
 
 pub use create::{CreateOptions, create, new_id};
-pub use decisions::{Later, Skip};
+pub use decisions::{Later, Skip, merge_ledgers};
 pub use fork::read_mirror;
 pub use manifest::{Backup, Manifest, Settings, Summary, list};
 pub use prune::{Pruned, prune};

@@ -96,7 +96,7 @@ impl Location {
         Ok(found)
     }
 
-    async fn root(&self, egress: &Egress, zone: ZoneId) -> anyhow::Result<Repository> {
+    pub(crate) async fn root(&self, egress: &Egress, zone: ZoneId) -> anyhow::Result<Repository> {
         let opened = objects::open_url(&self.url, &self.options, egress, zone).await;
         let (storage, prefix) = opened.map_err(|error| anyhow!("{}: {error}", self.url))?;
         Ok(Repository {
@@ -122,7 +122,7 @@ pub struct Repository {
 }
 
 impl Repository {
-    fn of_zone(&self, zone: &str) -> Self {
+    pub(crate) fn of_zone(&self, zone: &str) -> Self {
         Self { zone: zone.to_owned(), prefix: self.root.clone().join(zone), ..self.clone() }
     }
 

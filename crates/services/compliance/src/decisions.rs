@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use service::decisions::{Decision, Entry, RECORD_OPERATION};
 use service::{Call, Reply, bad_request};
 use sha2::{Digest as _, Sha256};
+use tasks::clock::unix_ms;
 use tokio::sync::Semaphore;
 use topology::world::Zone;
 use wire::command::Refusal;
@@ -32,7 +33,7 @@ pub(crate) use self::recorder::Recorder;
 use crate::archive::{collect, prefix};
 use crate::backup_owner::Identity;
 use crate::erasure_queue::{ErasureId, Request};
-use crate::{Shared, ledger_mirror};
+use crate::{Shared, ledger_mirror, witness};
 
 /// Decisions from this long before a backup are examined too, because clocks differ and a backup
 /// may have read a replica that was behind.
@@ -223,25 +224,46 @@ pub(crate) async fn write_everywhere(
 async fn write_local(shared: &Shared, tenant: &TenantId, content: Bytes) -> Result<(), Refusal> {
     let entries: Vec<Entry> = serde_json::from_slice(&content).map_err(bad_request)?;
     let zone = zone_of(shared, tenant)?;
-    // Without a backup, nothing can undo a decision, and nothing would ever delete its entry.
-    if !may_have_backup(shared, tenant, zone).await? {
+    // Only a restore, or the rollback of a local mesh, can undo a decision.
+    if shared.config.witnesses.is_empty() && !may_have_backup(shared, tenant).await? {
         return Ok(());
     }
     let ts_ms = entries.iter().map(|entry| entry.ts_ms).max().unwrap_or_default();
     let key = key(&Area::Decisions.of_tenant(zone.id, tenant), ts_ms, &content);
     let ledger = shared.ledgers.of(tenant).await?;
     ledger.put(&key, content.clone()).await?;
+    witness::decision(shared, tenant, zone.id, ts_ms).await;
     ledger_mirror::write(shared, tenant, &ledger, &key, content).await
 }
 
 /// Only the store can rule a backup out, because this ledger may be new, or unknown to the command.
-async fn may_have_backup(shared: &Shared, tenant: &TenantId, zone: &Zone) -> Result<bool, Refusal> {
+pub(crate) async fn may_have_backup(shared: &Shared, tenant: &TenantId) -> Result<bool, Refusal> {
+    let zone = zone_of(shared, tenant)?;
     let ledger = shared.ledgers.for_reading(tenant).await?;
     if ledger_mirror::is_registered(&ledger, zone.id).await? {
         return Ok(true);
     }
     let identity = Identity::read(&*shared.context.store, zone);
     Ok(!matches!(tokio::time::timeout(IDENTITY_TIMEOUT, identity).await, Ok(Ok(None))))
+}
+
+/// Deletes this region's decisions after `backup_days`, unless the zone has backups, which do that.
+#[boxed_async]
+pub(crate) async fn expire(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    let (zone, ledger) = (zone_of(shared, tenant)?, shared.ledgers.for_reading(tenant).await?);
+    let age = |ts_ms: u64| Duration::from_millis(unix_ms().saturating_sub(ts_ms));
+    if ledger_mirror::is_registered(&ledger, zone.id).await? {
+        return Ok(());
+    }
+    let mut keys = ledger.list(&Area::Decisions.of_tenant(zone.id, tenant)).await?;
+    keys.retain(|key| time_of(key).map(age) > Some(zone.backups_kept));
+    if keys.is_empty() || may_have_backup(shared, tenant).await? {
+        return Ok(());
+    }
+    for key in keys {
+        ledger.storage.delete(&key.into()).await?;
+    }
+    Ok(())
 }
 
 /// Reads the objects of this region's ledger from a time on, oldest first.

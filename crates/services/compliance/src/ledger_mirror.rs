@@ -45,7 +45,8 @@ pub fn entries(tenant: &TenantId) -> String {
 }
 
 /// Returns the directory of a ledger whose objects each hold the URL of a zone's mirror.
-fn registry(zone: ZoneId) -> String {
+#[must_use]
+pub fn registry(zone: ZoneId) -> String {
     format!("ledger/mirrors.z{}", zone.0)
 }
 
@@ -128,7 +129,7 @@ async fn try_write(
             return Ok(());
         };
         let own = registration_prefix(zone.id, identity);
-        mirrors.retain(|it| it.key.starts_with(&own));
+        mirrors.retain(|it| it.key.starts_with(&own) && it.used_ms >= shared.config.copied_ms);
         let recent: Vec<_> = mirrors.into_iter().map(|it| (it.url, identity)).collect();
         join_all(recent.into_iter().map(copy)).await.into_iter().collect::<Result<(), Refusal>>()
     };

@@ -63,8 +63,11 @@ config::section! {
     internal {
         /// The directory that contains `ledger` if there is no bucket. Defaults to the services'.
         ledger_parent: Option<PathBuf> = None,
-        /// The directories that record the times of erasures and holds.
+        /// The directories that record the times of decisions. Only a local mesh has them.
         witnesses: Vec<PathBuf> = Vec::new(),
+        /// When this copy of a data directory first started, in Unix milliseconds. The backup
+        /// destinations that were registered before belong to its original.
+        copied_ms: u64 = 0,
         /// When each tenant's store last started after a rollback or an accepted loss, in Unix
         /// milliseconds.
         losses: BTreeMap<wire::TenantId, u64> = BTreeMap::new(),

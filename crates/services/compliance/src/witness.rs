@@ -1,18 +1,47 @@
-//! Records the times of erasures and legal holds outside the region's directory, as the names of
-//! empty files. A local mesh compares them with an older copy before it starts from one.
+//! Records the times of decisions outside the region's directory, as the names of empty files.
+//! A local mesh compares them with an older copy before it starts from one.
+//!
+//! Each erasure and legal hold has a file. Other decisions are frequent, so only the last one of
+//! each day and zone keeps its file. It shows whether a ledger was rolled back too.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use wire::{TenantId, ZoneId};
 
 use crate::Shared;
 
-/// The directory of these files. The services directory has one too, for the holds that it knows.
+/// The directory of these files. The services directory has one too, for what its region knows.
 pub const DIRECTORY: &str = "decisions.witness";
 /// Starts the name of a hold's file. That of an erasure is only a time.
 pub const HOLD_PREFIX: &str = "hold-";
+/// Starts the name of the file of a day's last decision.
+pub const DAY_PREFIX: &str = "day-";
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
-pub(crate) async fn erasure(shared: &Shared, effective_ms: u64) {
-    for dir in &shared.config.witnesses {
-        create(dir, &effective_ms.to_string()).await;
+/// Returns the name of the file for the ledger object of this time.
+#[must_use]
+pub fn day_name(zone: ZoneId, ts_ms: u64) -> String {
+    format!("{}{ts_ms}", day_prefix(zone, ts_ms))
+}
+
+/// Returns the time in the name of any file.
+#[must_use]
+pub fn time_of(name: &str) -> Option<u64> {
+    name.rsplit('-').next()?.parse().ok()
+}
+
+pub(crate) async fn erasure(shared: &Shared, tenant: &TenantId, effective_ms: u64) {
+    for dir in directories(shared, tenant) {
+        create(&dir, &effective_ms.to_string()).await;
+    }
+}
+
+pub(crate) async fn decision(shared: &Shared, tenant: &TenantId, zone: ZoneId, ts_ms: u64) {
+    for dir in directories(shared, tenant) {
+        create(&dir, &day_name(zone, ts_ms)).await;
+        // The next decision tries again.
+        _ = keep_last(&dir, &day_prefix(zone, ts_ms)).await;
     }
 }
 
@@ -24,6 +53,31 @@ pub(crate) async fn hold(shared: &Shared, placed_ms: u64) {
     for dir in &shared.config.witnesses {
         create(dir, &name).await;
     }
+}
+
+/// A ledger in a bucket is not rolled back with the data directory, so it needs no outer witness.
+fn directories(shared: &Shared, tenant: &TenantId) -> Vec<PathBuf> {
+    let outer = &shared.config.witnesses;
+    let own = (!outer.is_empty()).then(|| shared.context.dir.join(DIRECTORY));
+    let outer = outer.iter().filter(|_| !shared.ledgers.has_bucket(tenant));
+    own.into_iter().chain(outer.cloned()).collect()
+}
+
+fn day_prefix(zone: ZoneId, ts_ms: u64) -> String {
+    format!("{DAY_PREFIX}{}-z{}-", ts_ms / DAY_MS, zone.0)
+}
+
+async fn keep_last(dir: &Path, prefix: &str) -> std::io::Result<()> {
+    let (mut files, mut names) = (tokio::fs::read_dir(dir).await?, BTreeSet::new());
+    while let Some(file) = files.next_entry().await? {
+        names.extend(file.file_name().into_string().ok().filter(|name| name.starts_with(prefix)));
+    }
+    names.pop_last();
+    for name in names {
+        // Another region may have deleted it.
+        _ = tokio::fs::remove_file(dir.join(name)).await;
+    }
+    Ok(())
 }
 
 /// A failure is only logged, because it must not block the decision.

@@ -283,15 +283,30 @@ impl Embedded {
         };
         let highest = self.unsettled.get(&zone).copied().unwrap_or_default();
         let settlement = Box::pin(lossy.settle(shards, highest)).await?;
+        self.set_unsettled(zone, false).await?;
+        Ok(settlement)
+    }
+
+    /// Records a loss that the store could not detect itself. The zone is reported as unsettled at
+    /// every startup until [`Embedded::settle`] succeeds.
+    ///
+    /// # Errors
+    /// Fails if a replica cannot be written. The call can be repeated.
+    pub async fn accept_loss(&self, zone: ZoneId) -> Result<(), StoreError> {
+        self.set_unsettled(zone, true).await
+    }
+
+    async fn set_unsettled(&self, zone: ZoneId, is_unsettled: bool) -> Result<(), StoreError> {
         let shared = Arc::clone(&self.shared);
-        let recorded = tokio::task::spawn_blocking(move || {
-            let finish =
-                |it: &RegionReplica| it.edit_mark(move |it| _ = it.unsettled.remove(&zone));
-            shared.replicas().try_for_each(finish)
-        });
-        match recorded.await {
-            Ok(Ok(())) => Ok(settlement),
-            Ok(Err(_)) | Err(_) => Err(StoreError::Unknown.into()),
+        let edit = move |replica: &RegionReplica| {
+            replica.edit_mark(move |mark| {
+                mark.unsettled.remove(&zone);
+                mark.unsettled.extend(is_unsettled.then_some(zone));
+            })
+        };
+        match tokio::task::spawn_blocking(move || shared.replicas().try_for_each(edit)).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(StoreError::Unknown),
         }
     }
 

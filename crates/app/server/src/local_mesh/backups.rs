@@ -62,16 +62,7 @@ pub(super) async fn serve(
     resources: &Resources,
     request: BackupRequest,
 ) -> anyhow::Result<Summary> {
-    let data = LocalData {
-        dir: resources.data_dir.clone(),
-        world: resources.world.clone(),
-        // A tenant may have been erased since the start.
-        founding: founding::directory::open(&resources.data_dir, &resources.world)?,
-        store: resources.store.clone(),
-        services: resources.services.clone().with_defaults(),
-        is_snapshot: false,
-        _lock: None,
-    };
+    let data = LocalData::of_running(resources)?;
     let (runtime, cancel) = (tokio::runtime::Handle::current(), CancellationToken::new());
     let _guard = cancel.clone().drop_guard();
     let work =
@@ -80,6 +71,25 @@ pub(super) async fn serve(
 }
 
 impl LocalData {
+    pub(super) fn of_running(resources: &Resources) -> anyhow::Result<Self> {
+        Ok(Self {
+            dir: resources.data_dir.clone(),
+            world: resources.world.clone(),
+            // A tenant may have been erased since the start.
+            founding: founding::directory::open(&resources.data_dir, &resources.world)?,
+            store: resources.store.clone(),
+            services: resources.services.clone().with_defaults(),
+            is_snapshot: false,
+            _lock: None,
+        })
+    }
+
+    /// Opens a zone without its media files.
+    pub(super) async fn ledgers(mut self, zone: &Zone) -> anyhow::Result<ZoneAccess> {
+        self.services.media = None;
+        Ok(self.zone(&zone.name, Purpose::Backup).await?.0)
+    }
+
     /// Opens a data directory. Returns `None` if a mesh is running there.
     pub(crate) fn open_stopped(
         dir: &Path,
@@ -179,6 +189,7 @@ impl LocalData {
             warnings.push(warning.to_owned());
         }
         request.options.directory = witnesses::last_record(&self.dir);
+        request.options.copies = witnesses::other_copies(&self.dir, self.founding.mesh_id);
         request.options.is_snapshot = self.is_snapshot;
         request.execute(&zone, warnings, &settings).await
     }

@@ -1,11 +1,11 @@
-//! Opens the store, unless it is an older copy that would undo erasures or legal holds.
+//! Opens the store, unless it is an older copy that would undo erasures or other decisions.
 //!
 //! A data directory cannot show that all of it was rolled back, so it has a record in
 //! [`witness_dir`], named `ID-PATH`: the id of its mesh, and a hash of its path.
 //! A copy at another path is compared with the record of its original once, and then has its own.
 //! A record has the store's external witnesses and the times of those decisions, but no user data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,17 +13,21 @@ use std::time::Duration;
 use std::{fs, io};
 
 use anyhow::{Context as _, bail, ensure};
-use compliance::decisions::Reopened;
-use compliance::witness::{DIRECTORY, HOLD_PREFIX};
+use compliance::decisions::{self, Area, Reopened};
+use compliance::witness::{self, DAY_PREFIX, DIRECTORY, HOLD_PREFIX};
 use control_api::discovery::{WITNESS_DIR, witness_dir};
 use control_api::out;
 use store::embedded::{Embedded, EmbeddedOptions, OpenError, OpenReport};
-use topology::MeshId;
+use tasks::clock::unix_ms;
+use topology::{MeshId, World};
 
 /// The file in a data directory that names the record of its last start.
 const RECORD: &str = "external-witness";
 /// The file in a record that holds the path of its data directory.
 const SOURCE: &str = "data-directory";
+/// The file in a copy of a data directory that holds the time of its first start. It is empty
+/// until the copy has been compared with the backups of its original.
+const COPIED: &str = "copied-at";
 /// The record of a deleted data directory is kept for this long after its last write.
 const KEPT: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
@@ -46,6 +50,40 @@ pub(super) fn may_be_snapshot(dir: &Path, mesh_id: MeshId) -> io::Result<bool> {
     Ok(last_record(dir).is_some_and(|last| last != name || !has_record))
 }
 
+/// Returns the time at which a data directory first started beside its original, or 0.
+pub(super) fn copied_ms(dir: &Path) -> u64 {
+    fs::read_to_string(dir.join(COPIED)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
+}
+
+/// Makes a new copy ignore the backup destinations of its original. Returns [`copied_ms`].
+pub(super) fn detach_copy(dir: &Path) -> anyhow::Result<u64> {
+    let file = dir.join(COPIED);
+    if file.exists() && copied_ms(dir) == 0 {
+        auth::private::replace(&file, unix_ms().to_string().as_bytes()).context(COPIED)?;
+        out::note(format_args!(
+            "warning: {} is a copy, so it mirrors no erasures or other decisions to the backups of \
+             its original. If it replaces the original, create a backup now",
+            dir.display()
+        ));
+    }
+    Ok(copied_ms(dir))
+}
+
+/// Returns the mesh's other data directories that still exist where they ran, by their records.
+pub(super) fn other_copies(dir: &Path, mesh_id: MeshId) -> BTreeMap<String, PathBuf> {
+    let (own, prefix) = (last_record(dir), format!("{mesh_id}-"));
+    let records = witness_dir().into_iter().flat_map(children);
+    let records = records.filter(|it| name_of(it).starts_with(&prefix) && Some(name_of(it)) != own);
+    records.filter_map(|record| Some((name_of(&record), directory_of(&record)?))).collect()
+}
+
+/// Returns the time of the last decision that was made in a data directory.
+pub(super) fn last_decision_ms(dir: &Path, world: &World) -> Option<u64> {
+    let regions = world.regions.iter().map(|region| marks_of(&dir.join(&region.name)));
+    let files = regions.chain([dir.join(DIRECTORY)]).flat_map(children);
+    files.filter_map(|file| witness::time_of(&name_of(&file))).max()
+}
+
 /// Opens a store that will not serve. A snapshot may then be older than its original,
 /// unless it lacks an erasure or hold, which a restore would assume to be in the copy's backup.
 pub(super) fn open_offline(
@@ -56,8 +94,12 @@ pub(super) fn open_offline(
         let original = last_record(&options.dir).unwrap_or_default();
         let external_witnesses = Vec::from_iter(witness_dir().map(|root| root.join(original)));
         // The store refuses regions that are older than their data directory, so they have its holds.
-        let holds = witnessed_holds(&options.dir);
-        check_decisions(&EmbeddedOptions { external_witnesses, ..options.clone() }, &holds)?;
+        let own = options.dir.join(DIRECTORY);
+        let is_kept = |name: &str| {
+            name.starts_with(DAY_PREFIX)
+                || (name.starts_with(HOLD_PREFIX) && own.join(name).exists())
+        };
+        check_decisions(&EmbeddedOptions { external_witnesses, ..options.clone() }, is_kept)?;
         return Ok(Embedded::open(EmbeddedOptions { accept_rollback: false, ..options })?);
     }
     open(options, mesh_id).map(|opened| (opened.store, opened.report))
@@ -86,20 +128,25 @@ pub(super) fn open(
     let (store, report) =
         match Embedded::open(EmbeddedOptions { accept_rollback: false, ..options.clone() }) {
             Err(OpenError::RolledBack) => {
-                check_decisions(&options, &[])?;
-                out::note(format_args!(
-                    "warning: {} is an older copy, which undoes later deletions and bans",
-                    dir.display()
-                ));
+                check_decisions(&options, |_| false)?;
+                out::note(format_args!("warning: {} is an older copy", dir.display()));
                 Embedded::open(options.clone())?
             }
             opened => opened?,
         };
+    let region_marks: Vec<_> =
+        options.regions.iter().map(|(_, it)| marks_of(&dir.join(it))).collect();
     if !report.unsettled.is_empty() && !options.accept_loss.is_empty() {
         lost_decisions(&options, &decisions).iter().try_for_each(fs::remove_file)?;
+        // The removed file of a day had replaced that of its last surviving decision.
+        copy_marks(&region_marks, &decisions);
     }
     if report.unsettled.is_empty() {
-        mark_holds(&options);
+        // The regions that marked a decision may be lost.
+        copy_marks(&decisions, &region_marks);
+    }
+    if !previous.is_empty() && name != previous && !was_moved(&previous, &dir, mesh_id) {
+        auth::private::replace(&dir.join(COPIED), b"").context(COPIED)?;
     }
     if name != previous {
         auth::private::replace(&dir.join(RECORD), name.as_bytes()).context(RECORD)?;
@@ -107,39 +154,62 @@ pub(super) fn open(
     Ok(WitnessedStore { store, report, decisions })
 }
 
-fn witnessed_holds(dir: &Path) -> Vec<String> {
-    let files = children(dir.join(DIRECTORY));
-    files.iter().map(|file| name_of(file)).filter(|name| name.starts_with(HOLD_PREFIX)).collect()
+/// Returns the data directory of a record, if it is still where it last ran.
+fn directory_of(record: &Path) -> Option<PathBuf> {
+    let dir = Path::new(&fs::read_to_string(record.join(SOURCE)).ok()?).canonicalize().ok()?;
+    (last_record(&dir)? == name_of(record)).then_some(dir)
 }
 
-/// Marks the holds of a current store in every region, because those that placed them may be lost.
-fn mark_holds(options: &EmbeddedOptions) {
-    for hold in witnessed_holds(&options.dir) {
-        for (_, region) in &options.regions {
-            let marks = options.dir.join(region).join("services").join(DIRECTORY);
+/// Returns whether a record's data directory is known to exist only at this new path.
+fn was_moved(record: &str, dir: &Path, mesh_id: MeshId) -> bool {
+    let record = witness_dir().map(|root| root.join(record)).filter(|record| record.exists());
+    record.is_some_and(|record| directory_of(&record).is_none_or(|original| original == dir))
+        && other_copies(dir, mesh_id).is_empty()
+}
+
+fn marks_of(region: &Path) -> PathBuf {
+    region.join("services").join(DIRECTORY)
+}
+
+fn copy_marks(sources: &[PathBuf], targets: &[PathBuf]) {
+    let names = sources.iter().flat_map(children).map(|file| name_of(&file));
+    for name in names.filter(|name| !is_erasure(name)) {
+        for target in targets {
             // A failed disk must not stop the other regions, and one mark is enough.
-            _ = fs::create_dir(&marks);
-            _ = fs::File::create_new(marks.join(&hold));
+            _ = fs::create_dir(target);
+            _ = fs::File::create_new(target.join(&name));
         }
     }
 }
 
-/// `kept` names the decisions that the store is known to have.
-fn check_decisions(options: &EmbeddedOptions, kept: &[String]) -> anyhow::Result<()> {
+fn is_erasure(name: &str) -> bool {
+    !name.starts_with(HOLD_PREFIX) && !name.starts_with(DAY_PREFIX)
+}
+
+/// `is_kept` selects the witnesses whose decisions are safe without a ledger.
+fn check_decisions(
+    options: &EmbeddedOptions,
+    is_kept: impl Fn(&str) -> bool,
+) -> anyhow::Result<()> {
     let witnesses = options.external_witnesses.iter().chain([&options.dir]);
     let witnesses: Vec<_> = witnesses.map(|dir| dir.join(DIRECTORY)).collect();
     let mut lost = lost_decisions(options, &witnesses);
-    lost.retain(|file| !kept.contains(&name_of(file)));
+    lost.retain(|file| !is_kept(&name_of(file)));
     if lost.is_empty() {
         return Ok(());
     }
     let distinct: BTreeSet<_> = lost.iter().map(|file| name_of(file)).collect();
     let holds = distinct.iter().filter(|name| name.starts_with(HOLD_PREFIX)).count();
-    let counts = format!("erasures: {}, legal holds: {holds}", distinct.len() - holds);
+    let erasures = distinct.iter().filter(|name| is_erasure(name)).count();
+    let (undone, counts) = match (erasures, holds) {
+        (0, 0) => ("deletions, bans or revocations", "no erasure or legal hold".to_owned()),
+        _ => ("erasures", format!("erasures: {erasures}, legal holds: {holds}")),
+    };
     if options.regions.iter().all(|(id, _)| options.accept_loss.contains(id)) {
         out::note(format_args!(
-            "warning: --accept-loss undoes later decisions ({counts}). Erased users, conversations \
-             and tenants are served again: place the holds again, and then repeat the erasures"
+            "warning: --accept-loss undoes later decisions ({counts}), unless a backup destination has \
+             them. Erased and deleted data is then served again: place any holds again, and then \
+             repeat the erasures, deletions, bans and revocations"
         ));
         return Ok(());
     }
@@ -156,22 +226,29 @@ fn check_decisions(options: &EmbeddedOptions, kept: &[String]) -> anyhow::Result
          again, and then request any later erasures again"
     );
     bail!(
-        "{dir} is an older copy that would undo erasures ({evidence}). Fix: \
+        "{dir} is an older copy that would undo {undone} ({evidence}). Fix: \
          restore a backup; or copy the latest directory `ledger` into each region's directory, from \
-         that region or from ZONE/ledger beside the backups; or restart with {accept} and request \
-         the erasures again"
+         that region or from ZONE/ledger beside the backups; or restart with {accept} and repeat \
+         them yourself"
     )
 }
 
-/// Returns the files of the witnessed erasures and holds that no region has.
+/// Returns the files of the witnessed decisions that no region has.
 fn lost_decisions(options: &EmbeddedOptions, witnesses: &[PathBuf]) -> Vec<PathBuf> {
     let mut known = BTreeSet::new();
     for region in options.regions.iter().map(|(_, name)| options.dir.join(name)) {
         let entries = children(region.join("ledger")).into_iter().flat_map(children);
         let erasures = entries.flat_map(fs::read).filter_map(|entry| Reopened::parse(&entry));
         known.extend(erasures.map(|erasure| erasure.effect().1.to_string()));
-        let holds = children(region.join("services").join(DIRECTORY));
-        known.extend(holds.iter().map(|file| name_of(file)));
+        for (zone, _) in &options.zones {
+            let tenants = children(region.join(Area::Decisions.of_zone(*zone)));
+            let objects = tenants.iter().flat_map(children);
+            let times = objects.filter_map(|object| decisions::time_of(&name_of(&object)));
+            known.extend(times.map(|ts_ms| witness::day_name(*zone, ts_ms)));
+        }
+        // Only the ledger can complete an erasure.
+        let marks = children(marks_of(&region));
+        known.extend(marks.iter().map(|file| name_of(file)).filter(|name| !is_erasure(name)));
     }
     witnesses.iter().flat_map(children).filter(|file| !known.contains(&name_of(file))).collect()
 }

@@ -18,6 +18,7 @@ use wire::mqtt::DELETED_DEVICE_KEY;
 use wire::{ConversationKind, Era, TenantId, UserId};
 
 use super::{Area, RestoreMarker, device_hash, settings};
+use crate::barrier::Blocked;
 use crate::{Shared, jobs, restores};
 
 /// The consumer stops reading the log while this many entries are waiting to be written.
@@ -110,17 +111,23 @@ async fn write_new(shared: &Shared, tenant: &TenantId, entries: Vec<Entry>) -> R
     if entries.is_empty() { Ok(()) } else { super::write(shared, tenant, &entries).await }
 }
 
-/// Returns the era of the restore that is being replayed, if any.
+/// Returns the era of the restore or loss that is being replayed, if any.
 #[boxed_async]
 async fn replaying_era(shared: &Shared, tenant: &TenantId) -> Result<Option<Era>, Refusal> {
     if !shared.restores.contains(tenant) {
         return Ok(None);
     }
     let markers = super::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;
-    let Some(last) = markers.last() else { return Ok(None) };
+    let lost_ms = shared.config.losses.get(tenant).copied();
+    let Some(due_ms) = markers.last().map(|it| it.restored_ms).max(lost_ms) else {
+        return Ok(None);
+    };
     let progress = restores::Progress::load(shared, tenant).await?;
-    let is_replaying = progress.lease.is_some() && progress.restored_ms < last.restored_ms;
-    Ok(is_replaying.then_some(Era(last.era)))
+    if progress.lease.is_none() || progress.restored_ms >= due_ms {
+        return Ok(None);
+    }
+    let last = store::restore::last(&*shared.context.store, super::zone_of(shared, tenant)?.id);
+    Ok(Some(last.await.map_err(Blocked::from)?.era))
 }
 
 fn from_outbox(change: &Change) -> Option<(TenantId, Entry)> {

@@ -77,10 +77,8 @@ pub(super) async fn write_local(
     let (archive, key) = (shared.ledgers.of(tenant).await?, key(tenant, request, milestone));
     if archive.get(&key).await?.is_none() {
         archive.put(&key, to_json(request).into()).await?;
-        if !shared.ledgers.has_bucket(tenant) {
-            crate::witness::erasure(shared, request.effective_ms()).await;
-        }
     }
+    crate::witness::erasure(shared, tenant, request.effective_ms()).await;
     ledger_mirror::write(shared, tenant, &archive, &key, ledger_mirror::encode(request)).await
 }
 

@@ -21,7 +21,7 @@ use super::{catch_up, gate, no_tenant, stored};
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Job, Queue, table_name};
 use crate::jobs::retry;
-use crate::{Shared, restores};
+use crate::{Shared, decisions, restores};
 
 const JOB_NAME: &str = "erasure-ledger";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -68,17 +68,19 @@ async fn check(shared: Arc<Shared>, tenant: TenantId, permits: Arc<Semaphore>) {
     join(retry(&shared, JOB_NAME, &tenant, compare), caught_up).await;
     let tasks = shared.context.tasks.clone();
     tasks.spawn_until_stop("erasure ledger refill", async move {
-        let refill = || refill(&shared, &tenant, &permits).boxed();
-        while retry(&shared, JOB_NAME, &tenant, refill).await.is_some() {
+        let maintain = || maintain(&shared, &tenant, &permits).boxed();
+        while retry(&shared, JOB_NAME, &tenant, maintain).await.is_some() {
             sleep(REFILL_INTERVAL).await;
         }
     });
 }
 
-/// A ledger can also be lost while its nodes keep running.
-async fn refill(shared: &Shared, tenant: &TenantId, permits: &Semaphore) -> Result<(), Refusal> {
+/// Refills the ledger, which can also be lost while its nodes run, and deletes its expired entries.
+async fn maintain(shared: &Shared, tenant: &TenantId, permits: &Semaphore) -> Result<(), Refusal> {
     let listing = load_ledger(shared, tenant, permits).await?;
-    catch_up::refill_ledger(shared, tenant, &listing, permits).await
+    catch_up::refill_ledger(shared, tenant, &listing, permits).await?;
+    let _permit = permits.acquire().await;
+    decisions::expire(shared, tenant).await
 }
 
 /// Makes the edges stop serving a tenant until its lost erasures are hidden again.

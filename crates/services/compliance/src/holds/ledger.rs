@@ -8,6 +8,7 @@ use wire::{ConversationId, TenantId};
 use super::{Hold, LIST_TTL, Phase, RELEASED_PREFIX, Scope, find, index, key, snapshot, table};
 use crate::Shared;
 use crate::archive::found;
+use crate::decisions::may_have_backup;
 
 pub(super) const RELEASE_ACTION: &str = "legal_hold.release";
 /// An entry must fit into a table value.
@@ -25,9 +26,10 @@ pub(super) async fn record(shared: &Shared, tenant: &TenantId, hold: &Hold) -> R
     let scope = json!(*Scope::of(shared, tenant, &hold.id).await?);
     let Hold { id, name, is_confidential, placed_ms, .. } = hold.clone();
     crate::witness::hold(shared, placed_ms).await;
-    // The ledger is not encrypted.
+    // The ledger is neither encrypted nor purged, so it gets no text that a backup could not have.
     let is_encrypted = shared.context.world.zone_of(tenant).is_some_and(|zone| zone.is_encrypted);
-    let name = if is_encrypted { id.clone() } else { name };
+    let keeps_name = !is_encrypted && may_have_backup(shared, tenant).await.unwrap_or(true);
+    let name = if keeps_name { name } else { id.clone() };
     let decision = Decision::Hold { id, name, is_confidential, scope };
     decisions::record(&shared.context, tenant, placed_ms, decision).await
 }

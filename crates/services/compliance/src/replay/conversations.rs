@@ -17,12 +17,7 @@ const LOST_EDIT: &str = "[This message was edited. Its new text was lost in a re
 impl Replay<'_> {
     /// Returns whether the backup contains the change that an entry was derived from.
     pub(super) async fn is_in_history(&self, entry: &Entry) -> Result<bool, Refusal> {
-        let (Decision::Conversation { id, .. } | Decision::DeviceDeletion { stream: id, .. }) =
-            entry.decision
-        else {
-            return Ok(false);
-        };
-        let Some(position) = entry.position else { return Ok(false) };
+        let Some((id, position)) = origin(entry) else { return Ok(false) };
         Ok(self.change_at(id, position).await?.is_some())
     }
 
@@ -218,6 +213,16 @@ impl Replay<'_> {
         let change = changes.into_iter().next().ok_or_else(incomplete)?.change.into_change();
         Ok((change.epoch == position.epoch).then_some(change))
     }
+}
+
+/// Returns the change that a user's decision was derived from.
+pub(super) fn origin(entry: &Entry) -> Option<(ConversationId, StreamPosition)> {
+    let (Decision::Conversation { id, .. } | Decision::DeviceDeletion { stream: id, .. }) =
+        entry.decision
+    else {
+        return None;
+    };
+    Some((id, entry.position?))
 }
 
 pub(super) fn set_role(user: UserId, role: Role) -> UserCommand {

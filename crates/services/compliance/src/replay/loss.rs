@@ -1,11 +1,14 @@
-//! Protects a store that was rolled back or has lost records. It may lack the cancellation, hold or
-//! policy that forbids an overdue job, and so may the ledger.
+//! Repeats the decisions that a store lacks because it was rolled back or has lost records. The ledger
+//! may lack the cancellation, hold or policy that forbids an overdue job, so every grace period restarts.
 
 use boxed_async::boxed_async;
-use service::decisions::Decision;
-use wire::command::Refusal;
+use futures_util::future::try_join_all;
+use service::decisions::Entry;
+use wire::Era;
+use wire::command::{Answer, Query, Refusal};
 
-use super::Replay;
+use super::conversations::{incomplete, origin};
+use super::{CONCURRENCY, Replay, is_final};
 use crate::decisions::RestoreMarker;
 use crate::erasure::Grace;
 use crate::erasure_queue::ErasureId;
@@ -20,28 +23,37 @@ impl Replay<'_> {
         done_ms: u64,
     ) -> Result<(), Refusal> {
         let &Self { shared, tenant } = self;
-        let mut entries = self.prepare(markers, done_ms).await?;
-        let grace = Grace::new(shared, tenant);
-        let is_erased = grace.has_started(&ErasureId::of_tenant(tenant)).await?;
-        entries.retain(|entry| !is_erased && is_repeatable(&entry.decision));
-        let skipped = self.apply_all(&entries).await?;
+        let entries = self.prepare(markers, done_ms).await?;
+        let (grace, mut lost) = (Grace::new(shared, tenant), Vec::new());
+        if !grace.has_started(&ErasureId::of_tenant(tenant)).await? {
+            for batch in entries.chunks(CONCURRENCY) {
+                let checks: Vec<_> = batch.iter().map(|entry| self.may_be_lost(entry)).collect();
+                for (entry, is_lost) in batch.iter().zip(try_join_all(checks).await?) {
+                    lost.extend(is_lost.then(|| entry.clone()));
+                }
+            }
+        }
+        let skipped = self.apply_all(&lost).await?;
         Box::pin(retention::pause(shared, tenant)).await?;
         grace.restart().await?;
-        tracing::info!(%tenant, ?skipped, "restarted the grace periods after a loss");
+        tracing::info!(%tenant, ?skipped, "repeated the decisions after a loss");
         Ok(())
     }
-}
 
-/// Unlike a backup, such a store has no time after which everything is missing. These decisions need
-/// none, because they yield to later ones in the store. The removal of a member would not.
-fn is_repeatable(decision: &Decision) -> bool {
-    matches!(
-        decision,
-        Decision::Erasure { .. }
-            | Decision::Cancellation { .. }
-            | Decision::Hold { .. }
-            | Decision::Coverage { .. }
-            | Decision::Release { .. }
-            | Decision::Retention { .. }
-    )
+    /// Unlike a backup, such a store has no time after which everything is missing. A change is lost
+    /// unless its conversation has passed it, possibly through a failover that discarded it.
+    /// The decisions of services yield to later ones, so all of them can be repeated.
+    async fn may_be_lost(&self, entry: &Entry) -> Result<bool, Refusal> {
+        let Some((id, position)) = origin(entry) else { return Ok(true) };
+        let query = Query::Changes { after_ver: position.ver.saturating_sub(1), limit: 1 };
+        let answer = match self.shared.context.query(id, None, query).await {
+            Err(error) if is_final(&error) => return Ok(true),
+            answer => answer?,
+        };
+        let Answer::Changes { changes, head_ver } = answer else { return Err(incomplete()) };
+        let Some(stored) = changes.first().map(|it| it.change.epoch) else {
+            return Ok(head_ver < position.ver);
+        };
+        Ok(stored < position.epoch || Era::of(stored) != Era::of(position.epoch))
+    }
 }

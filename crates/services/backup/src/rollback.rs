@@ -1,0 +1,180 @@
+//! Compares a store with its backup destinations, which show that it is an older copy even if its
+//! whole machine was rolled back.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use compliance::backup_owner::Identity;
+use compliance::ledger_mirror;
+use tasks::clock::unix_ms;
+use wire::Restore;
+
+use crate::create::CreateOptions;
+use crate::decisions::{self, Decisions};
+use crate::fork::{self, LEDGER};
+use crate::manifest::Backup;
+use crate::repository::{Location, Repository};
+use crate::segment::Check;
+use crate::zone::{ZoneAccess, retry};
+use crate::{cut, status};
+
+/// The evidence that a store is older than a destination.
+pub struct Rollback {
+    /// Describes what the store lacks, and names the destination.
+    pub missing: String,
+    newest: Backup,
+}
+
+impl Rollback {
+    /// Copies the destination's decisions into the ledgers, and records its era so that the next one
+    /// exceeds it. The caller must then start that era. No node may be running.
+    ///
+    /// # Errors
+    /// Fails if the mirror is damaged. The call can be repeated.
+    pub async fn catch_up(&self, zone: &ZoneAccess) -> anyhow::Result<()> {
+        let era = self.newest.manifest().era;
+        if era > zone.era().await? {
+            // It is unknown how much history that era shares with this copy.
+            let restore = Restore { era, shared_until_ms: Some(1) };
+            retry(|| store::restore::record(&*zone.raw, zone.zone.id, restore)).await?;
+        }
+        // An erasure must not arrive without the holds that preceded it.
+        Box::pin(Decisions::read(zone, &self.newest, None)).await?.write_ledgers(zone).await?;
+        fork::write_erasures(zone, fork::read_mirror(&self.newest).await?).await
+    }
+}
+
+/// Returns the destinations to which a zone has been backed up since a time, with the zone's directory.
+///
+/// # Errors
+/// Fails if a ledger cannot be read.
+pub async fn destinations(zone: &ZoneAccess, since_ms: u64) -> anyhow::Result<BTreeSet<String>> {
+    let mut urls = BTreeSet::new();
+    for ledger in &zone.ledgers {
+        for object in ledger.list(&ledger_mirror::registry(zone.zone.id).into()).await? {
+            if object.last_modified.timestamp_millis() >= since_ms.cast_signed() {
+                let url = decisions::get(ledger, object.location.as_ref()).await?;
+                urls.insert(String::from_utf8_lossy(&url).into_owned());
+            }
+        }
+    }
+    Ok(urls)
+}
+
+/// Checks whether this mesh has written more to one of its [`destinations`] than its store shows.
+/// `known_ms` is the time of the last decision that the store has or will repeat.
+///
+/// # Errors
+/// Fails if the destination or its newest backup cannot be read.
+pub async fn detect(
+    zone: &ZoneAccess,
+    url: &str,
+    known_ms: u64,
+) -> anyhow::Result<Option<Rollback>> {
+    let location = url.strip_suffix(&format!("/{}/", zone.zone.name)).unwrap_or(url);
+    let root = location.parse::<Location>()?.root(&zone.kms.egress, zone.zone.id).await?;
+    let repository = root.of_zone(&zone.zone.name);
+    let newest = Backup::open(&repository, None, Check::Sizes).await?;
+    let (manifest, era) = (newest.manifest(), zone.era().await?);
+    let identity = retry(|| Identity::read(&*zone.raw, &zone.zone)).await?;
+    let owner = repository.claim().await?.map(|claim| claim.owner);
+    if identity != Some(manifest.writer) || identity != owner {
+        return Ok(None);
+    }
+    let missing = if lacks_decisions(zone, &newest, known_ms).await? {
+        format!("erasures, deletions or other decisions in {url}")
+    } else if era < manifest.era
+        || (era == manifest.era && !Box::pin(has_frames_of(zone, &newest)).await?)
+    {
+        format!("changes of backup {} in {url}", manifest.id)
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(Rollback { missing, newest }))
+}
+
+/// Neither check is enough alone: the ledgers may have survived the rollback, and the store may have
+/// made later decisions while the destination was unreachable.
+async fn lacks_decisions(
+    zone: &ZoneAccess,
+    newest: &Backup,
+    known_ms: u64,
+) -> anyhow::Result<bool> {
+    let mut keys = BTreeSet::from_iter(newest.repository.list(LEDGER).await?);
+    keys.retain(|key| decided_ms(key) > Some(newest.manifest().as_of_ms()));
+    if keys.iter().any(|key| decided_ms(key) > Some(known_ms)) {
+        return Ok(true);
+    }
+    for ledger in &zone.ledgers {
+        for object in ledger.list(&LEDGER.into()).await? {
+            keys.remove::<str>(object.location.as_ref());
+        }
+    }
+    // Backups to another destination delete older decisions from the ledgers.
+    let age = |ts_ms: u64| Duration::from_millis(unix_ms().saturating_sub(ts_ms));
+    Ok(keys
+        .iter()
+        .filter_map(|key| decided_ms(key))
+        .any(|ts_ms| age(ts_ms) < zone.zone.backups_kept))
+}
+
+/// Returns the time in the key of an erasure or of other decisions.
+fn decided_ms(key: &str) -> Option<u64> {
+    if let Some(erasure) = key.strip_suffix(".json") {
+        return erasure.rsplit('.').next()?.parse().ok();
+    }
+    compliance::decisions::time_of(key).filter(|_| !decisions::is_marker(key))
+}
+
+/// Refuses an older copy of the repository's owner. Its backup would become the newest one, and a
+/// restore would then lose data that was already backed up. The owner itself may be behind after
+/// a rollback or an accepted loss, which starts an era.
+pub(crate) async fn ensure_not_behind(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    identity: Identity,
+    options: &CreateOptions,
+) -> anyhow::Result<()> {
+    // A damaged backup must not prevent its replacement.
+    let Ok(newest) = Backup::open(repository, None, Check::Sizes).await else { return Ok(()) };
+    let (manifest, destination) = (newest.manifest(), repository.describe(""));
+    if manifest.writer != identity {
+        return Ok(());
+    }
+    let (id, era) = (&manifest.id, zone.era().await?);
+    if era > manifest.era {
+        ensure!(
+            options.directory == manifest.directory,
+            "this mesh has lost data, and runs at another path than the one that made backup {id} \
+             in {destination}. If it replaces that mesh, start it at that path, or back it up to a \
+             new destination"
+        );
+        return Ok(());
+    }
+    ensure!(
+        era == manifest.era && Box::pin(has_frames_of(zone, &newest)).await?,
+        "this mesh is an older copy: it lacks changes that backup {id} in {destination} has. \
+         Restore that backup, or back this mesh up to a new destination"
+    );
+    if let Some(original) = manifest.directory.as_ref().and_then(|it| options.copies.get(it)) {
+        bail!(
+            "{destination} belongs to the copy of this mesh in {}. If this mesh replaces that one, \
+             delete or rename that directory. Otherwise use a new destination",
+            original.display()
+        );
+    }
+    Ok(())
+}
+
+async fn has_frames_of(zone: &ZoneAccess, backup: &Backup) -> anyhow::Result<bool> {
+    if status::is_source_of(zone, backup).await? {
+        return Ok(true);
+    }
+    // The store also lacks the record of a backup that was interrupted at its end, or made from a copy.
+    let Ok(state) = backup.state().await else { return Ok(true) };
+    let unlocked = zone.unlocked().await?;
+    let (_, cuts) = Box::pin(cut::find(zone, &unlocked)).await?;
+    let ends: HashMap<_, _> = cuts.iter().map(|cut| (cut.shard, cut.end.slot.0)).collect();
+    Ok(state.shards.iter().all(|it| it.end.slot.0 <= ends.get(&it.shard).copied().unwrap_or(0)))
+}
