@@ -182,8 +182,7 @@ async fn project(store: Arc<dyn Store>, shard: ShardId, frames: Vec<Arc<LogFrame
 }
 
 /// Converts frames to rows. The fail points are for the simulator's mutation tests and have no
-/// effect in other builds: one stamps receipts like other rows, and the other gives edits a later
-/// stamp than they should have.
+/// effect in other builds. They give receipts or edits a wrong stamp.
 fn rows<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
     fail::fail_point!("cursor-moves-back", |_| {
         let last = frames.last().map(|frame| frame.borrow().at()).unwrap_or_default();
@@ -191,6 +190,15 @@ fn rows<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
         for row in &mut rows {
             if row.read::<projection::ReadReceiptRow>().is_some() {
                 row.stamp = last;
+            }
+        }
+        rows
+    });
+    fail::fail_point!("receipt-ignores-epoch", |_| {
+        let mut rows = projection::project_all(frames);
+        for row in &mut rows {
+            if let Some(receipt) = row.read::<projection::ReadReceiptRow>() {
+                row.stamp = projection::stamp_of_receipt(receipt.seq);
             }
         }
         rows

@@ -117,6 +117,7 @@ impl Decider {
         first_seq: u64,
     ) {
         let recovered = entry.conversation.recover(self.context(), stranded, duplicate, first_seq);
+        let recovered = recovered.filter(|change| !spares_owner(entry, change));
         if let Some(change) = recovered.map(|change| maybe_replay_commit(change, stranded)) {
             metrics::counter!("hearth_changes_recovered_total").increment(1);
             self.apply(entry, vec![maybe_clear_recovered(change)]);
@@ -207,7 +208,25 @@ fn maybe_clear_recovered(change: Change) -> Change {
         }
         change
     });
+    fail::fail_point!("salvage-not-withheld", |_| {
+        let mut change = change.clone();
+        if let wire::change::Event::Message(message) = &mut change.event {
+            message.withheld_from = None;
+        }
+        change
+    });
     change
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn spares_owner(_entry: &Entry, _change: &Change) -> bool {
+    fail::fail_point!("salvage-spares-owner", |_| {
+        let wire::change::Event::MembersChanged(changed) = &_change.event else { return false };
+        let members = _entry.conversation.members();
+        let mut removed = changed.removed.iter().filter_map(|user| members.get(user));
+        removed.any(|member| member.role == wire::change::Role::Owner)
+    });
+    false
 }
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.

@@ -190,7 +190,7 @@ impl Replica {
         as_of: AsOf,
     ) -> Result<bool, StoreError> {
         let Answer::History { messages, .. } = answer else { return Ok(false) };
-        if id.shard.durability == Durability::MultiRegion {
+        if id.shard.durability == Durability::MultiRegion || serves_lost_messages() {
             return Ok(false);
         }
         // A term loses only its last changes, so one message of each earlier term is checked.
@@ -399,7 +399,7 @@ impl ExpectedContent {
         match (self, answer) {
             _ if skips_completeness_check() => true,
             (Self::Messages(page), Answer::History { messages, has_more, .. }) => {
-                page.is_contiguous(messages, *has_more)
+                page.is_contiguous(messages, *has_more || assumes_truncation())
             }
             (Self::Changes { after_ver }, Answer::Changes { changes, .. }) => {
                 let has_views = changes.iter().any(|it| needs_view(&it.change.event));
@@ -413,5 +413,17 @@ impl ExpectedContent {
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
 fn skips_completeness_check() -> bool {
     fail::fail_point!("incomplete-page-served", |_| true);
+    false
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn assumes_truncation() -> bool {
+    fail::fail_point!("short-page-served", |_| true);
+    false
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn serves_lost_messages() -> bool {
+    fail::fail_point!("lost-message-served", |_| true);
     false
 }

@@ -146,7 +146,7 @@ impl Salvager {
                     SalvageResult::OldRows(rows)
                 }
                 SalvageOp::Recover { rows } => {
-                    for row in &rows {
+                    for row in rows.iter().take(observed_rows_max()) {
                         revisions.observe(&LogFrame::from_row(row)?);
                     }
                     SalvageResult::Recovered
@@ -257,4 +257,10 @@ fn requests(
         first_seq,
     });
     requests.collect()
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn observed_rows_max() -> usize {
+    fail::fail_point!("salvage-misses-late-edits", |_| 4);
+    usize::MAX
 }

@@ -247,6 +247,7 @@ impl<'a> ScenarioRng<'a> {
             region_moves_per_s: 0.0,
             erasures: 0,
             commit_races: false,
+            fork_scripts: false,
             erase_at_s: 5.0,
             resend: self.hundredths(0..=40),
             body_bytes: self.inner.random_range(40..=400),

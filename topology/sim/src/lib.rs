@@ -35,6 +35,7 @@ pub mod outcome;
 pub mod panics;
 pub mod report;
 pub mod run;
+mod salvage;
 pub mod scenario;
 pub mod timeline;
 pub mod verdict;

@@ -110,6 +110,20 @@ pub enum Mutant {
     OpeningIgnored,
     /// A new owner uses a read that may have missed the previous owner's last frames.
     EarlyReadUncorrected,
+    /// A replica serves a page whose last row has not arrived.
+    ShortPageServed,
+    /// A replica serves a lost message in place of the one that reuses its seq.
+    LostMessageServed,
+    /// A retention floor is committed before every region has stored it.
+    FloorNotReplicated,
+    /// A receipt for a lost message masks later receipts with a lower seq.
+    ReceiptIgnoresEpoch,
+    /// A recovered message is shown to members who joined after it was first sent.
+    SalvageNotWithheld,
+    /// Salvage looks for the final text of messages in only the first stranded frames.
+    SalvageMissesLateEdits,
+    /// Salvage drops the ban or removal of a user who has since become an owner.
+    SalvageSparesOwner,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.
@@ -151,6 +165,13 @@ impl Mutant {
             Self::SalvageReplaysCommit => Some("salvage-replays-commit"),
             Self::DeliveredWithoutMajority => Some("delivered-without-majority"),
             Self::EarlyReadUncorrected => Some("early-read-uncorrected"),
+            Self::ShortPageServed => Some("short-page-served"),
+            Self::LostMessageServed => Some("lost-message-served"),
+            Self::FloorNotReplicated => Some("floor-not-replicated"),
+            Self::ReceiptIgnoresEpoch => Some("receipt-ignores-epoch"),
+            Self::SalvageNotWithheld => Some("salvage-not-withheld"),
+            Self::SalvageMissesLateEdits => Some("salvage-misses-late-edits"),
+            Self::SalvageSparesOwner => Some("salvage-spares-owner"),
             _ => None,
         }
     }

@@ -260,7 +260,7 @@ fn start_compliance(
     let options =
         ServiceContextOptions { world, mesh_id, mesh, store, net, egress, dir, config_dir };
     let context = ServiceContext::new(options);
-    let service = compliance::start_erasure_only(context.clone(), objects);
+    let service = compliance::start_for_simulation(context.clone(), objects);
     let handlers = service.handler.into_iter().map(|handler| (COMPLIANCE, handler));
     service::server::start(&context, handlers.collect());
     Ok(service.consumers)

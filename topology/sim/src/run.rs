@@ -3,6 +3,7 @@
 
 mod clients;
 mod erasures;
+mod forks;
 mod mls;
 
 use std::collections::BTreeMap;
@@ -157,7 +158,7 @@ impl<'a> Run<'a> {
         let mut rng = SmallRng::seed_from_u64(options.seed);
         let tick = Duration::from_millis(scenario.tick_ms.max(1));
         let mut cluster = Cluster::new(&scenario.world, rng.random(), tick, options.mutant)?;
-        if scenario.load.erasures > 0 {
+        if scenario.load.erasures > 0 || scenario.load.fork_scripts {
             cluster.enable_compliance();
         }
         if scenario.is_upgrade() {
@@ -225,6 +226,7 @@ impl<'a> Run<'a> {
         }
         let erasures = self.start_erasures()?;
         let races = self.start_commit_races();
+        let scripts = self.start_fork_scripts()?;
         let movable = [&conversations[..], &erasures.lock().conversations].concat();
         let invitations = Invitations::default();
         self.start_clients(&population, &conversations, &invitations);
@@ -237,6 +239,7 @@ impl<'a> Run<'a> {
         self.phase.send_replace(Phase::Quiesce);
         self.finish_erasures(&erasures)?;
         self.finish_commit_races(&races)?;
+        self.finish_fork_scripts(&scripts)?;
         self.converge()?;
         self.read_all(&population, &conversations)?;
         // Every observer must also have received all messages that the histories contain.

@@ -94,13 +94,16 @@ config::section! {
         /// Moves of single-region conversations per second.
         region_moves_per_s: f64 = default("0.0") in 0..=100,
         /// Number of additional users who are erased, spread over the tenants. Cores run the
-        /// compliance service only if there are any.
+        /// compliance service if there are any.
         erasures: u16 = default("0") in 0..=50,
         /// Seconds after the start of the load at which their erasures are requested.
         erase_at_s: f64 = default("5.0") in 0..=3_600,
         /// Whether two devices race MLS commits in an encrypted group of every tenant and home,
         /// while key packages are claimed.
         commit_races: bool = default("false"),
+        /// Whether scripted requests are made on both sides of a fork. They require the world and
+        /// the faults of `tests/fork-scripts.toml`.
+        fork_scripts: bool = default("false"),
         /// Fraction of messages that are sent again, unchanged, some time after their ack.
         resend: f64 = default("0.1") in 0..=1,
         /// Approximate size of a message body in bytes.

@@ -9,7 +9,6 @@ mod agreements;
 mod amendments;
 pub mod durable;
 pub mod figures;
-mod salvage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,6 +29,7 @@ use crate::machine;
 use crate::observe::{OBSERVE_INTERVAL, Observer, millis, panicked};
 use crate::outcome::Outcome;
 use crate::panics;
+use crate::salvage;
 use crate::scenario::Scenario;
 use crate::workload::operations::Invitations;
 use crate::workload::population::Population;

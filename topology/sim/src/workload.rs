@@ -11,12 +11,14 @@
 //! | [`amendments`] | Edits, deletes and reacts to messages |
 //! | [`agreements`] | Renames groups and pins messages |
 //! | [`erasures`] | Erases users and checks that nothing of them remains |
+//! | [`forks`] | Makes scripted requests on both sides of a fork |
 //! | [`mls`] | Races MLS commits and claims key packages |
 //! | [`probes`] | Provokes rejections and requests without effect |
 
 pub mod agreements;
 pub mod amendments;
 pub mod erasures;
+pub mod forks;
 pub mod mls;
 pub mod operations;
 pub mod population;

@@ -23,7 +23,11 @@ use topology::world::Fence;
 #[ignore = "soak: mutants"]
 fn every_mutant_is_detected() {
     let mut undetected = Vec::new();
-    for &mutant in Mutant::value_variants() {
+    let mutants: Vec<Mutant> = match std::env::var("HEARTH_MUTANTS") {
+        Ok(names) => names.split(',').map(|name| Mutant::from_str(name, false).unwrap()).collect(),
+        Err(_) => Mutant::value_variants().to_vec(),
+    };
+    for mutant in mutants {
         Mutant::enable(Some(mutant)).unwrap();
         match detect(mutant) {
             Some(output) => println!("{mutant}: {output}"),
@@ -88,6 +92,13 @@ fn detect(mutant: Mutant) -> Option<String> {
             Mutant::TwoCommitsAccepted
             | Mutant::CommitLostAtTakeover
             | Mutant::SalvageReplaysCommit => in_small_world(include_str!("commit-races.toml")),
+            Mutant::ShortPageServed
+            | Mutant::LostMessageServed
+            | Mutant::FloorNotReplicated
+            | Mutant::ReceiptIgnoresEpoch
+            | Mutant::SalvageNotWithheld
+            | Mutant::SalvageMissesLateEdits
+            | Mutant::SalvageSparesOwner => in_small_world(include_str!("fork-scripts.toml")),
             Mutant::RepairSkipped => {
                 let world = |_: &str| {
                     Ok(World::parse(include_str!("../worlds/one-to-three.toml")).unwrap())

@@ -171,6 +171,15 @@ fn racing_mls_commits_survive_a_takeover_a_failover_and_its_salvage() {
     assert!(races.iter().any(|it| !it.ends_with(", 0 requests lost")), "nothing was stranded");
 }
 
+#[test]
+#[ignore = "ci: scenarios"]
+fn scripted_conflicts_across_a_fork_are_resolved() {
+    let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
+    let scenario = Scenario::parse(include_str!("fork-scripts.toml"), &world).unwrap();
+    let outcome = run_seed(&scenario, 1);
+    assert!(outcome.held, "{:#?}", outcome.broken);
+}
+
 fn erasure_scenario() -> Scenario {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     Scenario::parse(include_str!("erasure.toml"), &world).unwrap()

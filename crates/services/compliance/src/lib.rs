@@ -185,14 +185,14 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     Ok(service.consumer(move || Scheduler::new(shared.clone(), JOBS)))
 }
 
-/// Starts the service with erasure as its only job, and with all objects in `storage`. The simulator
-/// uses this, because its other invariants assume that history is never rewritten.
+/// Starts the service with erasure and retention as its only jobs, and with all objects in
+/// `storage`. The simulator's other invariants assume that history is never rewritten.
 #[must_use]
-pub fn start_erasure_only(context: ServiceContext, storage: &Arc<objects::Storage>) -> Service {
+pub fn start_for_simulation(context: ServiceContext, storage: &Arc<objects::Storage>) -> Service {
     let [archives, ledgers] = [Scope::Files, Scope::Ledger]
         .map(|scope| archive::Archives::with_storage(&context, storage, scope));
     let shared = Shared::new(context, Config::default(), archives, ledgers);
     erasure::start(&shared);
     let service = Service::new().handler(api::Api(shared.clone()));
-    service.consumer(move || Scheduler::new(shared.clone(), &[erasure::JOB]))
+    service.consumer(move || Scheduler::new(shared.clone(), &[erasure::JOB, retention::JOB]))
 }

@@ -11,7 +11,8 @@ use topology::World;
 use wire::change::Change;
 use wire::{ConversationId, Durability, RegionId, ShardId};
 
-use super::{Logs, amendments, salvage};
+use super::{Logs, amendments};
+use crate::salvage;
 
 /// Number of log rows per read.
 const ROWS_PER_READ: usize = 4_096;

@@ -217,7 +217,7 @@ impl Sweep<'_> {
         let entry = entries.first().filter(|entry| entry.seq() == Some(batch.end_seq - 1));
         let entry = entry.ok_or_else(|| postponed("a change has not been replicated yet"))?;
         let last_stamp = stamp(last, entry.at);
-        if id.shard.durability == Durability::Region {
+        if id.shard.durability == Durability::Region && !skips_floor_replication() {
             self.submit(id, dry_run(last_stamp)).await?;
             self.with_timeout(id, Box::pin(self.replicate_floor(id, batch.end_seq))).await?;
         }
@@ -271,4 +271,10 @@ fn is_due(policy: &Policy, sent: &Recorded, now_ms: u64) -> bool {
 
 fn postponed(reason: &str) -> Refusal {
     Refusal::new(ErrorCode::HomeUnavailable, reason)
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn skips_floor_replication() -> bool {
+    fail::fail_point!("floor-not-replicated", |_| true);
+    false
 }

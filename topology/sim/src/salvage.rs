@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use wire::change::{Change, Event, StreamPosition};
 
 /// Describes the first recovered change whose subject had already been changed more recently.
-pub(super) fn check(log: &[Change]) -> Option<String> {
+pub(crate) fn check(log: &[Change]) -> Option<String> {
     let mut latest: BTreeMap<String, StreamPosition> = BTreeMap::new();
     for change in log {
         let (subjects, recovered_from) = match &change.event {
@@ -39,7 +39,7 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
 
 /// Describes the first recovered message whose text had already been replaced in the lost region.
 /// `log` must come from the shard log, because the projections keep only the final text.
-pub(super) fn check_republished(log: &[Change]) -> Option<String> {
+pub(crate) fn check_republished(log: &[Change]) -> Option<String> {
     let mut recovered = BTreeMap::new();
     log.iter().find_map(|change| {
         if let Some(message) = change.event.message().filter(|message| message.recovered) {

@@ -1,0 +1,58 @@
+//! Starts the [fork scripts](crate::workload::forks) of a run and waits for their end.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail};
+use wire::{Durability, RegionId};
+
+use super::{Run, SETTLE_TIMEOUT};
+use crate::observe::millis;
+use crate::workload::forks::{Regions, Script, Site};
+
+const INVARIANT: &str = "forked";
+
+impl Run<'_> {
+    /// Returns a token that each script holds until it ends.
+    pub(super) fn start_fork_scripts(&mut self) -> anyhow::Result<Arc<()>> {
+        let (world, running) = (Arc::clone(&self.scenario.world), Arc::new(()));
+        if !self.scenario.load.fork_scripts {
+            return Ok(running);
+        }
+        let [successor, home, third] = &world.regions[..] else {
+            bail!("fork scripts require three regions");
+        };
+        let tenant = world.tenants.iter().find(|it| it.durability == Durability::Region);
+        let tenant = tenant.context("fork scripts require a single-region tenant")?;
+        for script in Script::ALL {
+            let regions = Regions {
+                home: self.site(home.id)?,
+                successor: self.site(successor.id)?,
+                third: self.site(third.id)?,
+            };
+            let workload = regions.home.workload.clone();
+            let (tenant, running) = (tenant.id.clone(), Arc::clone(&running));
+            self.spawn(home.id, async move {
+                if let Err(error) = Box::pin(script.run(regions, tenant)).await {
+                    let detail = format!("{script:?}: {error:#}");
+                    workload.ledger.record_violation(INVARIANT, workload.now_ms(), detail);
+                }
+                drop(running);
+            });
+        }
+        Ok(running)
+    }
+
+    pub(super) fn finish_fork_scripts(&mut self, running: &Arc<()>) -> anyhow::Result<()> {
+        let is_finished = |_: &mut Self| Arc::strong_count(running) == 1;
+        if !is_finished(self) && !self.poll_until(SETTLE_TIMEOUT, is_finished)? {
+            let detail = "a fork script did not finish".to_owned();
+            self.ledger.record_violation(INVARIANT, millis(self.cluster.now()), detail);
+        }
+        Ok(())
+    }
+
+    fn site(&self, region: RegionId) -> anyhow::Result<Site> {
+        let workload = self.workloads.get(&region).context("the region has no clients")?.clone();
+        Ok(Site { workload, store: self.cluster.store_of(region)?.local() })
+    }
+}
