@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use auth::DevIssuer;
-use hearth_stories::deployment::{Deployment, REGIONS, world};
+use hearth_stories::deployment::{Deployment, REGIONS};
 use hearth_stories::erasure::{self, ADMIN, CONTROL, DEVICE, MARKERS, Scenario, TEXT, USER};
 use hearth_stories::markers;
 use hearth_stories::media::servers::Server;
@@ -82,7 +82,8 @@ async fn erase_and_remove_tenant(deployment: &Deployment, dirs: &[PathBuf]) {
     let (report, is_done) = deployment.admin_command(core, &purge).await;
     assert!(is_done, "{report}");
 
-    deployment.set_world(&world().replace("name = \"demo\"", "name = \"successor\""));
+    let world = std::fs::read_to_string(deployment.dir().join("world.toml")).unwrap();
+    deployment.set_world(&world.replace("name = \"demo\"", "name = \"successor\""));
     core.kill();
     deployment.restart_all();
     deployment.until_healthy().await;
