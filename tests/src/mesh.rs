@@ -158,8 +158,13 @@ impl Mesh {
     /// Starts a mesh with additional arguments for `hearth up`.
     #[must_use]
     pub fn up_with(args: &[&str]) -> Self {
-        let args = args.iter().map(ToString::to_string).collect();
-        Self::started(tempfile::tempdir().expect("a directory"), args, None)
+        Self::up_on_with(tempfile::tempdir().expect("a directory"), args)
+    }
+
+    /// Like [`Mesh::up_with`], in `dir`.
+    #[must_use]
+    pub fn up_on_with(dir: TempDir, args: &[&str]) -> Self {
+        Self::started(dir, args.iter().map(ToString::to_string).collect(), None)
     }
 
     /// Starts the default world in `dir`.

@@ -365,3 +365,45 @@ async fn the_backups_reveal_the_rollback_of_a_whole_machine() {
     mesh.start();
     assert_eq!(next_era().await, 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_move_nor_a_restore_makes_the_witness_forget_a_hold() {
+    let mut first = Mesh::up_with(&["--world", "one-region"]);
+    let [moved, older, backups] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    first.kill_9();
+    copy(first.dir(), older.path());
+    fs::rename(first.dir(), moved.path()).unwrap();
+    let mut mesh = Mesh::up_on(moved);
+    let officer = User::with_roles(&mesh, "demo", "olga", &["compliance"]);
+    officer.start_job("legal_hold", json!({"name": "case", "user_ids": ["ann"]})).await;
+    mesh.run_ok(&["backup", "create", "--to", backups.path().to_str().unwrap()]);
+    mesh.kill_9();
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    mesh.run_ok(&["backup", "restore", "--from", backups.path().to_str().unwrap()]);
+    mesh.start();
+    copy(older.path(), first.dir());
+    assert_fails(first.command(&["up"]), "would undo legal holds").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ledger_that_is_found_after_an_accepted_loss_brings_its_holds_too() {
+    let mut mesh = Mesh::up_with(&["--world", "one-region"]);
+    let officer = User::with_roles(&mesh, "demo", "olga", &["compliance", "tenant_admin"]);
+    officer.group(&["ann"]).await;
+    let [older, ledger] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    mesh.kill_9();
+    copy(mesh.dir(), older.path());
+    mesh.start();
+    let hold = officer.start_job("legal_hold", json!({"name": "case", "user_ids": ["ann"]})).await;
+    let request = erasure::request(&officer, json!({"user_id": "ann"})).await;
+    erasure::until_state(&officer, &request, "hidden").await;
+    mesh.kill_9();
+    copy(&mesh.dir().join(EU).join("ledger"), ledger.path());
+    copy(older.path(), mesh.dir());
+    mesh.start_adding(&["--accept-loss", EU]);
+    assert_eq!(officer.code("GET", &hold, Value::Null).await, "not_found");
+    mesh.kill_9();
+    copy(ledger.path(), &mesh.dir().join(EU).join("ledger"));
+    mesh.start();
+    officer.until_job(&hold, "active").await;
+}

@@ -132,8 +132,10 @@ async fn a_copy_that_is_behind_the_newest_backup_is_refused_unless_it_replaces_t
     let abandoned = snapshot(&mesh);
     fs::remove_dir_all(mesh.dir()).unwrap();
     copy_into(put_back.path(), mesh.dir());
-    mesh.start();
-    let drill = Mesh::up_on(drill);
+    assert_fails(mesh.command(&["up"]), "it lacks changes of backup").await;
+    let accept = ["--accept-loss=eu-west", "--accept-loss=us-east", "--accept-loss=ap-south"];
+    mesh.start_adding(&accept);
+    let drill = Mesh::up_on_with(drill, &accept);
     assert_fails(backups.command(&drill, "create"), "runs at another path").await;
     notes(backups.command(&mesh, "create"));
     assert_fails(backups.create_from(&mesh, &abandoned), "it lacks changes that backup").await;
@@ -146,6 +148,11 @@ async fn a_file_copy_writes_nothing_to_the_destination_until_it_replaces_the_ori
     original.stop();
     let copy = Mesh::up_on(snapshot(&original));
     assert_fails(backups.command(&copy, "create"), "belongs to the copy of this mesh").await;
+    for ledger in original.regions().iter().map(|region| format!("{region}/ledger")) {
+        let mut refresh = Command::new("cp");
+        refresh.arg("-rT").args([original.dir().join(&ledger), copy.dir().join(&ledger)]);
+        notes(refresh);
+    }
     assert!(!backups.mirrors_erasure(&copy, "ann").await);
 
     fs::remove_dir_all(original.dir()).unwrap();

@@ -11,6 +11,7 @@ mod banner;
 mod certificates;
 mod console;
 mod control;
+mod copies;
 mod data;
 mod doctor;
 pub(crate) mod export;

@@ -38,6 +38,8 @@ pub struct CreateOptions {
     pub warnings: Vec<String>,
     /// Identifies the path at which a local mesh last ran.
     pub directory: Option<String>,
+    /// See [`compliance::ledger_mirror::registration_prefix`].
+    pub copy: u64,
     /// The other copies of its data directory on this machine, by their `directory`.
     pub copies: BTreeMap<String, PathBuf>,
     /// Whether the store is a stopped copy, whose original may have run since.
@@ -70,7 +72,7 @@ pub async fn create(
     status::ensure_restored(&*zone.raw, &zone.zone).await?;
     let identity = Box::pin(owner::claim(zone, repository)).await?;
     Box::pin(rollback::ensure_not_behind(zone, repository, identity, options)).await?;
-    Box::pin(fork::on_backup(zone, repository, identity)).await?;
+    Box::pin(fork::on_backup(zone, repository, identity, options.copy)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
     let mut attempts = 1;
     let backup = loop {

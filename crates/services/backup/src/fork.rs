@@ -46,9 +46,10 @@ pub(crate) async fn on_backup(
     zone: &ZoneAccess,
     repository: &Repository,
     identity: Identity,
+    copy: u64,
 ) -> anyhow::Result<()> {
     // In this order, no concurrent erasure is missed.
-    register_mirror(zone, repository, identity).await?;
+    register_mirror(zone, repository, identity, copy).await?;
     repair_from_spares(repository).await?;
     let era = identity.era;
     if era > Era(0) {
@@ -205,9 +206,10 @@ async fn register_mirror(
     zone: &ZoneAccess,
     repository: &Repository,
     identity: Identity,
+    copy: u64,
 ) -> anyhow::Result<()> {
     let url = repository.describe("");
-    let prefix = ledger_mirror::registration_prefix(zone.zone.id, identity);
+    let prefix = ledger_mirror::registration_prefix(zone.zone.id, identity, copy);
     let registration = Path::from(format!("{prefix}{}", checksum(url.as_bytes())));
     for ledger in &zone.ledgers {
         ledger.objects.put(&registration, url.clone().into()).await?;

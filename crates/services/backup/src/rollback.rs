@@ -1,7 +1,7 @@
 //! Compares a store with its backup destinations, which show that it is an older copy even if its
 //! whole machine was rolled back.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
@@ -13,16 +13,34 @@ use wire::Restore;
 use crate::create::CreateOptions;
 use crate::decisions::{self, Decisions};
 use crate::fork::{self, LEDGER};
-use crate::manifest::Backup;
+use crate::manifest::{Backup, Manifest};
 use crate::repository::{Location, Repository};
 use crate::segment::Check;
 use crate::zone::{ZoneAccess, retry};
 use crate::{cut, status};
 
+/// The relation of a store to a destination that its ledger lists.
+pub enum Comparison {
+    Current,
+    Behind(Box<Rollback>),
+    /// Another copy of the mesh writes to the destination, and this one does not.
+    Foreign,
+}
+
+/// A destination that a ledger lists.
+pub struct Destination {
+    /// Ends with the zone's directory.
+    pub url: String,
+    /// The keys of its registrations.
+    pub keys: BTreeSet<String>,
+}
+
 /// The evidence that a store is older than a destination.
 pub struct Rollback {
     /// Describes what the store lacks, and names the destination.
     pub missing: String,
+    /// Whether that includes messages which a restore would bring back.
+    pub lacks_backup: bool,
     newest: Backup,
 }
 
@@ -33,7 +51,8 @@ impl Rollback {
     /// # Errors
     /// Fails if the mirror is damaged. The call can be repeated.
     pub async fn catch_up(&self, zone: &ZoneAccess) -> anyhow::Result<()> {
-        let era = self.newest.manifest().era;
+        let Manifest { era, writer, .. } = *self.newest.manifest();
+        retry(|| writer.record(&*zone.raw, &zone.zone)).await?;
         if era > zone.era().await? {
             // It is unknown how much history that era shares with this copy.
             let restore = Restore { era, shared_until_ms: Some(1) };
@@ -45,53 +64,61 @@ impl Rollback {
     }
 }
 
-/// Returns the destinations to which a zone has been backed up since a time, with the zone's directory.
+/// Returns the destinations in a zone's ledgers.
 ///
 /// # Errors
 /// Fails if a ledger cannot be read.
-pub async fn destinations(zone: &ZoneAccess, since_ms: u64) -> anyhow::Result<BTreeSet<String>> {
-    let mut urls = BTreeSet::new();
+pub async fn destinations(zone: &ZoneAccess) -> anyhow::Result<Vec<Destination>> {
+    let mut found = BTreeMap::<String, BTreeSet<String>>::new();
     for ledger in &zone.ledgers {
         for object in ledger.list(&ledger_mirror::registry(zone.zone.id).into()).await? {
-            if object.last_modified.timestamp_millis() >= since_ms.cast_signed() {
-                let url = decisions::get(ledger, object.location.as_ref()).await?;
-                urls.insert(String::from_utf8_lossy(&url).into_owned());
-            }
+            let key = String::from(object.location);
+            let url = decisions::get(ledger, &key).await?;
+            found.entry(String::from_utf8_lossy(&url).into_owned()).or_default().insert(key);
         }
     }
-    Ok(urls)
+    Ok(found.into_iter().map(|(url, keys)| Destination { url, keys }).collect())
 }
 
-/// Checks whether this mesh has written more to one of its [`destinations`] than its store shows.
-/// `known_ms` is the time of the last decision that the store has or will repeat.
+/// Checks whether this mesh has written more to a destination than its store shows. `known_ms` is
+/// the time of the last decision that the store has or will repeat. `copy` is as in [`CreateOptions`].
 ///
 /// # Errors
 /// Fails if the destination or its newest backup cannot be read.
-pub async fn detect(
+pub async fn compare(
     zone: &ZoneAccess,
-    url: &str,
+    Destination { url, keys }: &Destination,
+    copy: u64,
     known_ms: u64,
-) -> anyhow::Result<Option<Rollback>> {
+) -> anyhow::Result<Comparison> {
     let location = url.strip_suffix(&format!("/{}/", zone.zone.name)).unwrap_or(url);
     let root = location.parse::<Location>()?.root(&zone.kms.egress, zone.zone.id).await?;
     let repository = root.of_zone(&zone.zone.name);
     let newest = Backup::open(&repository, None, Check::Sizes).await?;
     let (manifest, era) = (newest.manifest(), zone.era().await?);
+    // A copy from before the first backup has no identity yet.
     let identity = retry(|| Identity::read(&*zone.raw, &zone.zone)).await?;
+    let own = identity.unwrap_or(manifest.writer);
+    let prefix = ledger_mirror::registration_prefix(zone.zone.id, own, copy);
     let owner = repository.claim().await?.map(|claim| claim.owner);
-    if identity != Some(manifest.writer) || identity != owner {
-        return Ok(None);
+    if owner != Some(own) || !keys.iter().any(|key| key.starts_with(&prefix)) {
+        return Ok(Comparison::Foreign);
     }
-    let missing = if lacks_decisions(zone, &newest, known_ms).await? {
-        format!("erasures, deletions or other decisions in {url}")
-    } else if era < manifest.era
-        || (era == manifest.era && !Box::pin(has_frames_of(zone, &newest)).await?)
-    {
+    if manifest.writer != own {
+        // The backup that took the destination over has not finished.
+        return Ok(Comparison::Current);
+    }
+    let lacks_backup = identity.is_none()
+        || era < manifest.era
+        || (era == manifest.era && !Box::pin(has_frames_of(zone, &newest)).await?);
+    let missing = if lacks_backup {
         format!("changes of backup {} in {url}", manifest.id)
+    } else if lacks_decisions(zone, &newest, known_ms).await? {
+        format!("erasures, deletions or other decisions in {url}")
     } else {
-        return Ok(None);
+        return Ok(Comparison::Current);
     };
-    Ok(Some(Rollback { missing, newest }))
+    Ok(Comparison::Behind(Box::new(Rollback { missing, lacks_backup, newest })))
 }
 
 /// Neither check is enough alone: the ledgers may have survived the rollback, and the store may have

@@ -51,10 +51,11 @@ pub fn registry(zone: ZoneId) -> String {
 }
 
 /// Returns the start of the keys of a mesh's own registrations. A ledger that was carried over to a
-/// restored copy also has those of the original.
+/// copy also has those of the original. `copy` distinguishes the file copies of a data directory,
+/// which share their identity, and is otherwise 0.
 #[must_use]
-pub fn registration_prefix(zone: ZoneId, identity: Identity) -> String {
-    format!("{}/{:016x}-", registry(zone), identity.incarnation)
+pub fn registration_prefix(zone: ZoneId, identity: Identity, copy: u64) -> String {
+    format!("{}/{:016x}-", registry(zone), identity.incarnation ^ copy)
 }
 
 /// Converts a ledger's entry for a mirror. Returns `None` if it does not belong at this key.
@@ -128,8 +129,8 @@ async fn try_write(
         let Some(identity) = identity.map_err(|error| failed(&error.to_string()))? else {
             return Ok(());
         };
-        let own = registration_prefix(zone.id, identity);
-        mirrors.retain(|it| it.key.starts_with(&own) && it.used_ms >= shared.config.copied_ms);
+        let own = registration_prefix(zone.id, identity, shared.config.copy);
+        mirrors.retain(|it| it.key.starts_with(&own));
         let recent: Vec<_> = mirrors.into_iter().map(|it| (it.url, identity)).collect();
         join_all(recent.into_iter().map(copy)).await.into_iter().collect::<Result<(), Refusal>>()
     };

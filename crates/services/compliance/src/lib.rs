@@ -65,9 +65,8 @@ config::section! {
         ledger_parent: Option<PathBuf> = None,
         /// The directories that record the times of decisions. Only a local mesh has them.
         witnesses: Vec<PathBuf> = Vec::new(),
-        /// When this copy of a data directory first started, in Unix milliseconds. The backup
-        /// destinations that were registered before belong to its original.
-        copied_ms: u64 = 0,
+        /// See [`ledger_mirror::registration_prefix`].
+        copy: u64 = 0,
         /// When each tenant's store last started after a rollback or an accepted loss, in Unix
         /// milliseconds.
         losses: BTreeMap<wire::TenantId, u64> = BTreeMap::new(),

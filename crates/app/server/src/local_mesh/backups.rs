@@ -20,7 +20,7 @@ use super::data::{Data, RESTORE_MARKER, create_private_dir};
 use super::external_files::ExternalFiles;
 use super::replica;
 use super::resources::{Resources, store_options};
-use super::witnesses;
+use super::{copies, witnesses};
 use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
 use crate::founding;
 use crate::services::Services;
@@ -113,7 +113,7 @@ impl LocalData {
     ) -> anyhow::Result<Self> {
         let is_snapshot = witnesses::may_be_snapshot(data.dir(), founding.mesh_id)?;
         let (store, report) =
-            witnesses::open_offline(store_options(&data, &world), founding.mesh_id)?;
+            witnesses::open_offline(store_options(data.dir(), &world), founding.mesh_id)?;
         super::print_recovery_findings(&report);
         ensure!(report.unsettled.is_empty(), "the store has lost data: run `hearth up` first");
         let dir = std::path::absolute(data.dir())?;
@@ -189,6 +189,7 @@ impl LocalData {
             warnings.push(warning.to_owned());
         }
         request.options.directory = witnesses::last_record(&self.dir);
+        request.options.copy = copies::id(&self.dir);
         request.options.copies = witnesses::other_copies(&self.dir, self.founding.mesh_id);
         request.options.is_snapshot = self.is_snapshot;
         request.execute(&zone, warnings, &settings).await
@@ -266,6 +267,8 @@ pub(crate) async fn restore(
     }
     let repeated = Box::pin(backup::restore(&zones, options)).await?;
     target.store.close();
+    copies::assign_id(dir)?;
+    witnesses::check_restored(&store_options(dir, &target.world))?;
     for zone in &target.world.zones {
         if zones.iter().all(|(restored, _)| restored.zone.id != zone.id) {
             out::note(format_args!(

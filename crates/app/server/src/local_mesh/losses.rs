@@ -7,8 +7,9 @@ use std::{fs, io};
 
 use anyhow::{Context as _, ensure};
 use backup::ZoneAccess;
-use backup::rollback::{self, Rollback};
+use backup::rollback::{self, Comparison, Destination, Rollback};
 use compliance::backup_owner::Identity;
+use compliance::ledger_mirror;
 use control_api::out;
 use futures_util::future::join_all;
 use store::embedded::OpenReport;
@@ -17,8 +18,8 @@ use topology::world::Zone;
 use wire::{TenantId, ZoneId};
 
 use super::backups::LocalData;
-use super::resources::Resources;
-use super::witnesses;
+use super::resources::{Resources, store_options};
+use super::{copies, witnesses};
 
 const FILE: &str = "losses.json";
 /// An unreachable backup destination or bucket delays the start for this long.
@@ -38,26 +39,35 @@ pub(super) async fn settle(
     let file = resources.data_dir.join(FILE);
     let mut losses = read(&file).with_context(|| format!("cannot use {}", file.display()))?;
     let unsettled = Box::pin(check_backups(resources, report, &losses, accepted)).await?;
-    for zone in resources.world.zones.iter().filter(|it| unsettled.contains(&it.id)) {
-        // This comes first, because the store reports a zone only until it is settled.
-        for tenant in resources.world.tenants.iter().filter(|it| it.zone == zone.id) {
+    let (dir, world) = (&resources.data_dir, &resources.world);
+    // This comes first, because the store reports a zone only until it is settled.
+    let regained = witnesses::regained_decisions(&store_options(dir, world));
+    if !unsettled.is_empty() || !regained.is_empty() {
+        let is_affected = |zone: ZoneId| unsettled.contains(&zone) || !regained.is_empty();
+        for tenant in world.tenants.iter().filter(|it| is_affected(it.zone)) {
             let lost_ms = losses.entry(tenant.id.clone()).or_default();
             *lost_ms = unix_ms().max(*lost_ms + 1);
         }
         auth::private::replace(&file, &serde_json::to_vec_pretty(&losses)?).context(FILE)?;
+        for zone in world.zones.iter().filter(|it| is_affected(it.id)) {
+            let access = Box::pin(LocalData::of_running(resources)?.ledgers(zone)).await?;
+            backup::merge_ledgers(&access).await?;
+        }
+        regained.iter().try_for_each(fs::remove_file)?;
+    }
+    for zone in world.zones.iter().filter(|it| unsettled.contains(&it.id)) {
         let recovered = Box::pin(recover(resources, zone)).await;
         recovered.with_context(|| format!("cannot recover zone {}", zone.name))?;
     }
-    let copied_ms = witnesses::detach_copy(&resources.data_dir)?;
+    let copy = copies::detach(dir)?;
     if let Some(compliance) = &mut resources.services.compliance {
         compliance.losses = losses;
-        compliance.copied_ms = copied_ms;
+        compliance.copy = copy;
     }
     Ok(())
 }
 
 async fn recover(resources: &Resources, zone: &Zone) -> anyhow::Result<()> {
-    backup::merge_ledgers(&LocalData::of_running(resources)?.ledgers(zone).await?).await?;
     let store = resources.region_store(zone.regions[0]);
     let settled = resources.store.settle(zone.id, store, &resources.world.all_shards()).await?;
     out::note(format_args!("zone {} has lost data: {settled}", zone.name));
@@ -80,18 +90,23 @@ async fn check_backups(
     let (world, mut unsettled) = (&resources.world, report.unsettled.clone());
     let checks = world.zones.iter().map(|zone| find_rollbacks(resources, zone, losses));
     let found: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
-    let unexplained = found.iter().filter(|(access, _)| !unsettled.contains(&access.zone.id));
-    let missing: Vec<_> = unexplained.flat_map(|(_, all)| all).map(|it| &*it.missing).collect();
-    if !missing.is_empty() {
-        let regions: Vec<_> = world.regions.iter().map(|it| it.name.clone()).collect();
-        ensure!(
-            regions.iter().all(|region| accepted.contains(region)),
-            "{} is an older copy: it lacks {}. Fix: restore the newest backup; or restart with \
-             `hearth up --accept-loss {}`, which repeats the decisions but loses the later messages",
-            resources.data_dir.display(),
-            missing.join(", and "),
-            regions.join(" --accept-loss ")
-        );
+    let all = || found.iter().flat_map(|(access, all)| all.iter().map(|it| (access.zone.id, it)));
+    let regions: Vec<_> = world.regions.iter().map(|it| it.name.clone()).collect();
+    let is_undetected = all().any(|(zone, _)| !unsettled.contains(&zone));
+    let may_start = if is_undetected {
+        regions.iter().all(|region| accepted.contains(region))
+    } else {
+        !accepted.is_empty() || all().all(|(_, it)| !it.lacks_backup)
+    };
+    ensure!(
+        may_start,
+        "{} is an older copy: it lacks {}. Fix: move it away and run `hearth backup restore`; or \
+         add `--accept-loss {}`, which repeats the later decisions but loses the later messages",
+        resources.data_dir.display(),
+        all().map(|(_, it)| &*it.missing).collect::<Vec<_>>().join(", and "),
+        regions.join(" --accept-loss ")
+    );
+    if is_undetected {
         // The other zones are in the same directory, so they were rolled back too.
         unsettled = world.zones.iter().map(|zone| zone.id).collect();
         for &zone in &unsettled {
@@ -112,32 +127,53 @@ async fn find_rollbacks(
     zone: &Zone,
     losses: &Losses,
 ) -> Option<(ZoneAccess, Vec<Rollback>)> {
-    let dir = &resources.data_dir;
-    let warn = |place: &str, error: anyhow::Error| {
-        out::note(format_args!(
-            "warning: cannot check that zone {} is not older than {place}: {error:#}",
-            zone.name
-        ));
-    };
-    let list = async {
-        if Identity::read(&*resources.store.store(zone.regions[0]), zone).await?.is_none() {
-            return Ok(None);
-        }
-        let access = LocalData::of_running(resources)?.ledgers(zone).await?;
-        let urls = rollback::destinations(&access, witnesses::copied_ms(dir)).await?;
-        Ok(Some((access, urls)))
-    };
-    let listed = in_time(Box::pin(list)).await;
-    let (access, urls) = listed.map_err(|error| warn("its backups", error)).ok()??;
+    let (dir, name) = (&resources.data_dir, &zone.name);
+    let listed = in_time(Box::pin(destinations(resources, zone))).await.inspect_err(|error| {
+        out::note(format_args!("warning: cannot compare zone {name} with its backups: {error:#}"));
+    });
+    let (access, destinations) = listed.ok()??;
     let tenants = resources.world.tenants.iter().filter(|it| it.zone == zone.id);
     let lost_ms = tenants.filter_map(|it| losses.get(&it.id).copied()).max();
     let known_ms = witnesses::last_decision_ms(dir, &resources.world).max(lost_ms).unwrap_or(0);
-    let checks = urls.iter().map(|url| in_time(Box::pin(rollback::detect(&access, url, known_ms))));
-    let outcomes = urls.iter().zip(join_all(checks).await);
-    let found =
-        outcomes.filter_map(|(url, outcome)| outcome.map_err(|error| warn(url, error)).ok()?);
-    let found = found.collect();
+    let (copy, mut found) = (copies::id(dir), Vec::new());
+    let checks = destinations
+        .iter()
+        .map(|it| in_time(Box::pin(rollback::compare(&access, it, copy, known_ms))));
+    for (Destination { url, keys }, outcome) in destinations.iter().zip(join_all(checks).await) {
+        let problem = match outcome {
+            Ok(Comparison::Current) => continue,
+            Ok(Comparison::Behind(rollback)) => {
+                found.push(*rollback);
+                continue;
+            }
+            Ok(Comparison::Foreign) => format!(
+                "{url} belongs to another copy of this mesh. This one may serve what was erased \
+                 there, and a restore from there would undo what is erased here"
+            ),
+            Err(error) => format!("cannot compare zone {name} with {url}: {error:#}"),
+        };
+        out::note(format_args!(
+            "warning: {problem}. If this mesh no longer uses that destination, delete {} in each region",
+            Vec::from_iter(keys.iter().cloned()).join(" and ")
+        ));
+    }
     Some((access, found))
+}
+
+/// Opens no bucket if the zone was never backed up.
+async fn destinations(
+    resources: &Resources,
+    zone: &Zone,
+) -> anyhow::Result<Option<(ZoneAccess, Vec<Destination>)>> {
+    let mut homes = resources.world.regions.iter().map(|it| resources.data_dir.join(&it.name));
+    if !homes.any(|home| home.join(ledger_mirror::registry(zone.id)).exists())
+        && Identity::read(&*resources.store.store(zone.regions[0]), zone).await?.is_none()
+    {
+        return Ok(None);
+    }
+    let access = LocalData::of_running(resources)?.ledgers(zone).await?;
+    let destinations = rollback::destinations(&access).await?;
+    Ok(Some((access, destinations)))
 }
 
 async fn in_time<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {

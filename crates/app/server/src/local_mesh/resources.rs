@@ -249,10 +249,10 @@ fn for_each_pair(world: &World, mut f: impl FnMut(RegionId, RegionId, Duration, 
     }
 }
 
-pub(super) fn store_options(data: &Data, world: &World) -> EmbeddedOptions {
+pub(super) fn store_options(dir: &Path, world: &World) -> EmbeddedOptions {
     let regions = world.regions.iter().map(|region| (region.id, region.name.clone())).collect();
     let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
-    EmbeddedOptions::new(data.dir(), regions, zones)
+    EmbeddedOptions::new(dir, regions, zones)
 }
 
 fn open_store(
@@ -262,7 +262,7 @@ fn open_store(
     settings: &ResourceOptions<'_>,
 ) -> anyhow::Result<WitnessedStore> {
     let topology = Arc::clone(world);
-    let mut options = store_options(data, world);
+    let mut options = store_options(data.dir(), world);
     options.reserve = settings.limits.reserve;
     for name in settings.accept_loss {
         let region = world

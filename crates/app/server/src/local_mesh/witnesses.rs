@@ -18,16 +18,19 @@ use compliance::witness::{self, DAY_PREFIX, DIRECTORY, HOLD_PREFIX};
 use control_api::discovery::{WITNESS_DIR, witness_dir};
 use control_api::out;
 use store::embedded::{Embedded, EmbeddedOptions, OpenError, OpenReport};
-use tasks::clock::unix_ms;
 use topology::{MeshId, World};
+
+use super::copies;
 
 /// The file in a data directory that names the record of its last start.
 const RECORD: &str = "external-witness";
 /// The file in a record that holds the path of its data directory.
 const SOURCE: &str = "data-directory";
-/// The file in a copy of a data directory that holds the time of its first start. It is empty
-/// until the copy has been compared with the backups of its original.
-const COPIED: &str = "copied-at";
+/// The file in a record that names its successor, after the data directory was moved.
+const MOVED_TO: &str = "moved-to";
+const MOVES_MAX: usize = 64;
+/// The directory in a data directory with the witnesses of decisions whose loss was accepted.
+const GIVEN_UP: &str = "given-up.witness";
 /// The record of a deleted data directory is kept for this long after its last write.
 const KEPT: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
@@ -50,23 +53,30 @@ pub(super) fn may_be_snapshot(dir: &Path, mesh_id: MeshId) -> io::Result<bool> {
     Ok(last_record(dir).is_some_and(|last| last != name || !has_record))
 }
 
-/// Returns the time at which a data directory first started beside its original, or 0.
-pub(super) fn copied_ms(dir: &Path) -> u64 {
-    fs::read_to_string(dir.join(COPIED)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
+/// Returns the witnesses of decisions whose loss was accepted, but which a ledger has again.
+pub(super) fn regained_decisions(options: &EmbeddedOptions) -> Vec<PathBuf> {
+    let mut files = children(options.dir.join(GIVEN_UP));
+    if !files.is_empty() {
+        let lost = lost_decisions(options, &[options.dir.join(GIVEN_UP)]);
+        files.retain(|file| !lost.contains(file));
+    }
+    files
 }
 
-/// Makes a new copy ignore the backup destinations of its original. Returns [`copied_ms`].
-pub(super) fn detach_copy(dir: &Path) -> anyhow::Result<u64> {
-    let file = dir.join(COPIED);
-    if file.exists() && copied_ms(dir) == 0 {
-        auth::private::replace(&file, unix_ms().to_string().as_bytes()).context(COPIED)?;
+/// Reports the erasures that were witnessed at the path of a restore, but that it did not find.
+pub(super) fn check_restored(options: &EmbeddedOptions) -> anyhow::Result<()> {
+    let Some((root, name)) = witness_dir().zip(last_record(&options.dir)) else { return Ok(()) };
+    let mut lost = lost_decisions(options, &[root.join(name).join(DIRECTORY)]);
+    lost.retain(|file| is_erasure(&name_of(file)));
+    if !lost.is_empty() {
         out::note(format_args!(
-            "warning: {} is a copy, so it mirrors no erasures or other decisions to the backups of \
-             its original. If it replaces the original, create a backup now",
-            dir.display()
+            "warning: these backups lack erasures of the mesh that ran here ({}). Unless those were \
+             in another zone, they are undone: restore from the original destination instead, or \
+             place any later holds and request the erasures again",
+            lost.len()
         ));
     }
-    Ok(copied_ms(dir))
+    give_up(&options.dir, &lost)
 }
 
 /// Returns the mesh's other data directories that still exist where they ran, by their records.
@@ -92,7 +102,7 @@ pub(super) fn open_offline(
 ) -> anyhow::Result<(Arc<Embedded>, OpenReport)> {
     if may_be_snapshot(&options.dir, mesh_id)? {
         let original = last_record(&options.dir).unwrap_or_default();
-        let external_witnesses = Vec::from_iter(witness_dir().map(|root| root.join(original)));
+        let external_witnesses = with_successors(&original);
         // The store refuses regions that are older than their data directory, so they have its holds.
         let own = options.dir.join(DIRECTORY);
         let is_kept = |name: &str| {
@@ -112,13 +122,13 @@ pub(super) fn open(
     let dir = options.dir.canonicalize()?;
     let previous = last_record(&dir).unwrap_or_default();
     let name = record_name(&dir, mesh_id);
+    let ancestry = with_successors(&previous);
     let mut decisions = vec![dir.join(DIRECTORY)];
     match create_record(&dir, &name, previous.is_empty()) {
         Ok(record) => {
             decisions.push(record.join(DIRECTORY));
-            let is_copy = !previous.is_empty() && previous != name;
-            let original = is_copy.then(|| record.with_file_name(&previous));
-            options.external_witnesses = [record].into_iter().chain(original).collect();
+            let others = ancestry.iter().filter(|it| **it != record).cloned();
+            options.external_witnesses = [record.clone()].into_iter().chain(others).collect();
         }
         Err(error) => out::note(format_args!(
             "warning: an older copy of the data directory would not be detected: {error:#}. Set \
@@ -129,7 +139,10 @@ pub(super) fn open(
         match Embedded::open(EmbeddedOptions { accept_rollback: false, ..options.clone() }) {
             Err(OpenError::RolledBack) => {
                 check_decisions(&options, |_| false)?;
-                out::note(format_args!("warning: {} is an older copy", dir.display()));
+                out::note(format_args!(
+                    "warning: {} is an older copy, which lacks the later messages",
+                    dir.display()
+                ));
                 Embedded::open(options.clone())?
             }
             opened => opened?,
@@ -137,7 +150,7 @@ pub(super) fn open(
     let region_marks: Vec<_> =
         options.regions.iter().map(|(_, it)| marks_of(&dir.join(it))).collect();
     if !report.unsettled.is_empty() && !options.accept_loss.is_empty() {
-        lost_decisions(&options, &decisions).iter().try_for_each(fs::remove_file)?;
+        give_up(&dir, &lost_decisions(&options, &decisions))?;
         // The removed file of a day had replaced that of its last surviving decision.
         copy_marks(&region_marks, &decisions);
     }
@@ -145,8 +158,8 @@ pub(super) fn open(
         // The regions that marked a decision may be lost.
         copy_marks(&decisions, &region_marks);
     }
-    if !previous.is_empty() && name != previous && !was_moved(&previous, &dir, mesh_id) {
-        auth::private::replace(&dir.join(COPIED), b"").context(COPIED)?;
+    if !previous.is_empty() && (name != previous || ancestry.len() > 1) {
+        relocate(&dir, mesh_id, &ancestry)?;
     }
     if name != previous {
         auth::private::replace(&dir.join(RECORD), name.as_bytes()).context(RECORD)?;
@@ -160,11 +173,35 @@ fn directory_of(record: &Path) -> Option<PathBuf> {
     (last_record(&dir)? == name_of(record)).then_some(dir)
 }
 
-/// Returns whether a record's data directory is known to exist only at this new path.
-fn was_moved(record: &str, dir: &Path, mesh_id: MeshId) -> bool {
-    let record = witness_dir().map(|root| root.join(record)).filter(|record| record.exists());
-    record.is_some_and(|record| directory_of(&record).is_none_or(|original| original == dir))
-        && other_copies(dir, mesh_id).is_empty()
+/// Returns a record, followed by those of the paths to which its data directory was moved.
+fn with_successors(name: &str) -> Vec<PathBuf> {
+    let first = witness_dir().filter(|_| !name.is_empty()).map(|root| root.join(name));
+    let next = |it: &PathBuf| Some(it.with_file_name(fs::read_to_string(it.join(MOVED_TO)).ok()?));
+    std::iter::successors(first, next).take(MOVES_MAX).collect()
+}
+
+/// Records the move of a data directory. It is a copy instead if its original may still exist.
+fn relocate(dir: &Path, mesh_id: MeshId, ancestry: &[PathBuf]) -> anyhow::Result<()> {
+    let Some(last) = ancestry.last().filter(|it| it.exists()) else { return copies::mark_new(dir) };
+    let name = record_name(dir, mesh_id);
+    // This path is in use again.
+    _ = fs::remove_file(last.with_file_name(&name).join(MOVED_TO));
+    let mut others = other_copies(dir, mesh_id).into_values().chain(directory_of(&ancestry[0]));
+    if others.any(|other| other != dir && copies::id(&other) == copies::id(dir)) {
+        return copies::mark_new(dir);
+    }
+    if name_of(last) != name && directory_of(last).is_none_or(|it| it == dir) {
+        auth::private::replace(&last.join(MOVED_TO), name.as_bytes()).context(MOVED_TO)?;
+    }
+    Ok(())
+}
+
+fn give_up(dir: &Path, witnesses: &[PathBuf]) -> anyhow::Result<()> {
+    for file in witnesses {
+        auth::private::replace(&dir.join(GIVEN_UP).join(name_of(file)), b"").context(GIVEN_UP)?;
+        fs::remove_file(file)?;
+    }
+    Ok(())
 }
 
 fn marks_of(region: &Path) -> PathBuf {
@@ -217,7 +254,7 @@ fn check_decisions(
     let evidence =
         format!("{counts}; recorded in {}", lost[0].parent().unwrap_or(&lost[0]).display());
     let names: Vec<_> = options.regions.iter().map(|(_, name)| name.as_str()).collect();
-    let accept = format!("`hearth up --accept-loss {}`", names.join(" --accept-loss "));
+    let accept = format!("`--accept-loss {}`", names.join(" --accept-loss "));
     // Repeating an erasure without the hold that preceded it would destroy evidence.
     ensure!(
         holds == 0,
@@ -267,9 +304,9 @@ fn record_name(dir: &Path, mesh_id: MeshId) -> String {
 fn create_record(dir: &Path, name: &str, is_new: bool) -> anyhow::Result<PathBuf> {
     let root = witness_dir().context("this user has no home directory")?;
     let record = root.join(name);
-    // A restored backup continues the history of the directory that it replaces.
-    if is_new && record.exists() {
-        fs::remove_dir_all(&record).with_context(|| record.display().to_string())?;
+    // A restored backup replaces the commits of the previous directory, but keeps its decisions.
+    for file in children(&record).into_iter().filter(|file| is_new && file.is_file()) {
+        fs::remove_file(&file).with_context(|| file.display().to_string())?;
     }
     auth::private::replace(&record.join(SOURCE), dir.as_os_str().as_bytes())
         .with_context(|| format!("cannot write to {}", root.display()))?;

@@ -27,7 +27,7 @@ const EXCHANGE_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) struct Registration {
     pub(super) key: String,
     pub(super) url: String,
-    pub(super) used_ms: u64,
+    used_ms: u64,
 }
 
 /// This node's copy of the published registrations, most recently used first.

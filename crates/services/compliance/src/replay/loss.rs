@@ -3,7 +3,7 @@
 
 use boxed_async::boxed_async;
 use futures_util::future::try_join_all;
-use service::decisions::Entry;
+use service::decisions::{Action, Decision, Entry};
 use wire::Era;
 use wire::command::{Answer, Query, Refusal};
 
@@ -23,7 +23,8 @@ impl Replay<'_> {
         done_ms: u64,
     ) -> Result<(), Refusal> {
         let &Self { shared, tenant } = self;
-        let entries = self.prepare(markers, done_ms).await?;
+        let mut entries = self.prepare(markers, 0).await?;
+        entries.retain(|entry| entry.ts_ms >= done_ms || is_timeless(&entry.decision));
         let (grace, mut lost) = (Grace::new(shared, tenant), Vec::new());
         if !grace.has_started(&ErasureId::of_tenant(tenant)).await? {
             for batch in entries.chunks(CONCURRENCY) {
@@ -56,4 +57,19 @@ impl Replay<'_> {
         };
         Ok(stored < position.epoch || Era::of(stored) != Era::of(position.epoch))
     }
+}
+
+/// Returns whether a decision is safe to repeat although an earlier replay may have done so. That one
+/// may have had an older ledger, and no erasure must be repeated without the holds before it.
+fn is_timeless(decision: &Decision) -> bool {
+    matches!(
+        decision,
+        Decision::Erasure { .. }
+            | Decision::Cancellation { .. }
+            | Decision::Hold { .. }
+            | Decision::Coverage { .. }
+            | Decision::Release { .. }
+            | Decision::Retention { .. }
+            | Decision::Conversation { action: Action::Delete { .. }, .. }
+    )
 }

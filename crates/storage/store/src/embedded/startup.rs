@@ -213,10 +213,10 @@ impl<'a> Startup<'a> {
 fn external_marks(replicas: &[Recovery<'_>], own: &[HighWaterMark]) -> Vec<HighWaterMark> {
     let store_id = |mark: &HighWaterMark| mark.owner.map(|owner| owner.store_id);
     let mut marks = Vec::new();
-    for (index, path) in replicas.iter().flat_map(|replica| replica.external.iter().enumerate()) {
+    for path in replicas.iter().flat_map(|replica| &replica.external) {
         let Ok(HighWaterRead::Mark(mark)) = HighWaterFile::read(path) else { continue };
         let is_own = own.iter().find_map(store_id).is_none_or(|id| Some(id) == store_id(&mark));
-        if is_own || (index == 0 && has_later_era(&mark, own)) {
+        if is_own || has_later_era(&mark, own) {
             marks.push(*mark);
         }
     }
