@@ -152,9 +152,8 @@ impl Archive {
         self.writer(key).using_reserve().put(bytes).await
     }
 
-    /// Like [`Archive::put`]. With Object Lock, nobody can delete it for `audit_lock_days`.
-    pub(crate) async fn put_retained(&self, key: &str, bytes: Bytes) -> Result<(), Refusal> {
-        self.put(key, bytes).await?;
+    /// With Object Lock, keeps everyone from deleting an object for `audit_lock_days`.
+    pub(crate) async fn retain(&self, key: &str) -> Result<(), Refusal> {
         let Some(lock) = &self.lock else { return Ok(()) };
         lock.retain(&key.into(), self.retention).await
     }

@@ -179,7 +179,8 @@ impl<'a> Chain<'a> {
             let prefix = crate::archive::prefix(crate::archive::AUDIT, self.tenant);
             let key = format!("{prefix}/{first:012}-{last:012}.json");
             let page = json!(self.sign(before, links).await?);
-            archive.put_retained(&key, page.to_string().into()).await?;
+            archive.put(&key, page.to_string().into()).await?;
+            archive.retain(&key).await?;
             let table = format!("{PAGES_TABLE}/{}", first / LINKS_PER_TABLE);
             self.shared.context.table(self.tenant, &table).put(&key_of(first), &key).await?;
         }

@@ -5,6 +5,7 @@
 mod conversations;
 mod deferred;
 mod devices;
+mod locks;
 mod loss;
 mod owners;
 mod steps;
@@ -50,6 +51,7 @@ pub(crate) fn start(shared: &Arc<Shared>) {
             let replay = Replay { shared, tenant: &tenant };
             retry(shared, TABLE, &tenant, || replay.complete(permits)).await;
             shared.restores.remove(&tenant);
+            retry(shared, TABLE, &tenant, || replay.lock_restored_objects()).await;
         };
         join_all(shared.restores.all().into_iter().map(check)).await;
     });
@@ -254,11 +256,11 @@ impl Replay<'_> {
         // Notes carry blocks to the direct conversations, and removals to the inboxes.
         history::wait_for_consumer(shared, tenant, history::INBOX_CONSUMER).await?;
         // The recorder omits the repeated changes only while the lease is held.
-        if let Err(error) =
-            history::wait_for_consumer(shared, tenant, decisions::Recorder::NAME).await
-        {
-            tracing::warn!(%tenant, %error, "repeated decisions may be recorded as new ones");
-        }
+        let recorded = || async {
+            history::wait_for_consumer(shared, tenant, decisions::Recorder::NAME).await?;
+            Ok::<(), Refusal>(())
+        };
+        retry(shared, TABLE, tenant, recorded).await;
         caches_expired.await;
         Ok(skipped)
     }

@@ -6,16 +6,29 @@ use hearth_stories::media::servers::Server;
 
 use super::*;
 
-struct Bucket(Server);
+struct Bucket<'a> {
+    server: &'a Server,
+    name: &'static str,
+}
 
-impl Bucket {
+impl<'a> Bucket<'a> {
+    /// Creates a bucket with Object Lock, and writes a services file that uses it.
+    fn create(server: &'a Server, name: &'static str, services: &str) -> Self {
+        let bucket = Self { server, name };
+        assert_eq!(bucket.request("PUT", "", &["x-amz-bucket-object-lock-enabled: true"]).0, 200);
+        let config = server.bucket_config("eu", EU, name).replace("media.", "compliance.");
+        fs::write(services, format!("[compliance]\nobject_lock = true\n{config}")).unwrap();
+        bucket
+    }
+
     /// Sends a request with the administrator's key, and returns the status and the body.
     fn request(&self, method: &str, path: &str, headers: &[&str]) -> (u16, String) {
         let mut curl = Command::new("curl");
         curl.args(["-sS", "--noproxy", "*", "-w", "\n%{http_code}", "-X", method]);
         curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "story:story-secret"]);
         curl.args(headers.iter().flat_map(|header| ["-H", header]));
-        let output = curl.arg(format!("http://127.0.0.1:{}/worm{path}", self.0.port)).output();
+        let output =
+            curl.arg(format!("http://127.0.0.1:{}/{}{path}", self.server.port, self.name)).output();
         let output = String::from_utf8(output.unwrap().stdout).unwrap();
         let (body, status) = output.rsplit_once('\n').unwrap();
         (status.parse().unwrap(), body.to_owned())
@@ -39,15 +52,13 @@ impl Bucket {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: object-lock"]
 async fn object_lock_protects_a_hold_until_its_release_and_the_audit_log_beyond() {
-    let Some(bucket) = Server::seaweedfs().await.map(Bucket) else { return };
-    assert_eq!(bucket.request("PUT", "", &["x-amz-bucket-object-lock-enabled: true"]).0, 200);
+    let Some(server) = Server::seaweedfs().await else { return };
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let services = file.path().to_str().unwrap();
+    let bucket = Bucket::create(&server, "worm", services);
     assert_eq!(bucket.request("PUT", "/control/unlocked", &[]).0, 200);
     assert_eq!(bucket.destroy(&bucket.versions("control")[0]), 204);
-    let services = tempfile::NamedTempFile::new().unwrap();
-    let buckets = bucket.0.bucket_config("eu", EU, "worm").replace("media.", "compliance.");
-    fs::write(&services, format!("[compliance]\nobject_lock = true\n{buckets}")).unwrap();
-    let mesh =
-        Mesh::for_load_with("one-region", &["--services", services.path().to_str().unwrap()]);
+    let mut mesh = Mesh::for_load_with("one-region", &["--services", services]);
     let [ann, _, _, officer] = people(&mesh);
     // This size needs a multipart upload.
     let (group, large) = (ann.group(&[]).await, "x".repeat(6 << 20));
@@ -71,4 +82,19 @@ async fn object_lock_protects_a_hold_until_its_release_and_the_audit_log_beyond(
     let audit = bucket.versions("audit");
     assert!(bucket.request("GET", &audit[0], &[]).1.contains("legal_hold.place"));
     assert_eq!(bucket.destroy(&audit[0]), 403);
+
+    let hold = officer.start_job("legal_hold", json!({"name": "next", "user_ids": ["ann"]})).await;
+    officer.until_job(&hold, "active").await;
+    let backups = tempfile::tempdir().unwrap();
+    let url = backups.path().to_str().unwrap();
+    mesh.run_ok(&["backup", "create", "--to", url]);
+    mesh.kill_9();
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    let bucket = Bucket::create(&server, "restored", services);
+    mesh.run_ok(&["backup", "restore", "--from", url, "--services", services]);
+    let restored = ["legal-holds", "audit"].map(|area| bucket.versions(area).remove(0));
+    mesh.start();
+    let locked = || async { bucket.versions("ledger%2Flocked.restores").pop() };
+    eventually("the restored objects to be locked", locked).await;
+    assert_eq!(restored.map(|version| bucket.destroy(&version)), [403; 2]);
 }
