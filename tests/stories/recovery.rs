@@ -294,20 +294,25 @@ async fn a_rollback_repeats_later_deletions_bans_and_revocations_or_is_refused()
     admin.edit(&group, edited, "corrected").await;
     admin.change_members(&group, json!({"remove": ["back"]})).await;
     admin.change_members(&group, json!({"add": ["back"]})).await;
-    let [older, kept] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [older, kept, partial] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     mesh.kill_9();
     copy(mesh.dir(), older.path());
     mesh.start();
+    mesh.run_ok(&["region", "kill", "us-east"]);
     admin.unsend(&group, secret).await;
     let ban = format!("/v1/groups/{group}/bans/banned");
     admin.request_ok("PUT", &ban, json!({"kind": "ban"})).await;
     let ledger = mesh.dir().join("ap-south/ledger");
     until_recorded(&ledger, "restrict").await;
+    mesh.run_ok(&["region", "restore", "us-east"]);
     admin.delete(&format!("/v1/bots/{}", bot["user_id"].as_str().unwrap())).await;
     mesh.stop();
     copy(&ledger, kept.path());
+    copy(&mesh.dir().join("us-east/ledger"), partial.path());
 
     copy(older.path(), mesh.dir());
+    assert_fails(mesh.command(&["up"]), "would undo deletions, bans or revocations").await;
+    copy(partial.path(), &ledger);
     assert_fails(mesh.command(&["up"]), "would undo deletions, bans or revocations").await;
     copy(kept.path(), &ledger);
     mesh.start();

@@ -196,7 +196,14 @@ async fn write(shared: &Shared, tenant: &TenantId, entries: &[Entry]) -> Result<
     if failed.len() == zone_of(shared, tenant)?.regions.len() {
         return Err(Refusal::new(ErrorCode::HomeUnavailable, "no ledger can be written"));
     }
+    for region in failed {
+        witness::decision(shared, tenant, last_ms(entries), Some(region)).await;
+    }
     Ok(())
+}
+
+fn last_ms(entries: &[Entry]) -> u64 {
+    entries.iter().map(|entry| entry.ts_ms).max().unwrap_or_default()
 }
 
 /// Calls an operation that writes a ledger in every region. Returns the regions that failed.
@@ -228,11 +235,11 @@ async fn write_local(shared: &Shared, tenant: &TenantId, content: Bytes) -> Resu
     if shared.config.witnesses.is_empty() && !may_have_backup(shared, tenant).await? {
         return Ok(());
     }
-    let ts_ms = entries.iter().map(|entry| entry.ts_ms).max().unwrap_or_default();
+    let ts_ms = last_ms(&entries);
     let key = key(&Area::Decisions.of_tenant(zone.id, tenant), ts_ms, &content);
     let ledger = shared.ledgers.of(tenant).await?;
     ledger.put(&key, content.clone()).await?;
-    witness::decision(shared, tenant, zone.id, ts_ms).await;
+    witness::decision(shared, tenant, ts_ms, None).await;
     ledger_mirror::write(shared, tenant, &ledger, &key, content).await
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use wire::{TenantId, ZoneId};
+use wire::{RegionId, TenantId};
 
 use crate::Shared;
 
@@ -18,12 +18,6 @@ pub const HOLD_PREFIX: &str = "hold-";
 /// Starts the name of the file of a day's last decision.
 pub const DAY_PREFIX: &str = "day-";
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
-
-/// Returns the name of the file for the ledger object of this time.
-#[must_use]
-pub fn day_name(zone: ZoneId, ts_ms: u64) -> String {
-    format!("{}{ts_ms}", day_prefix(zone, ts_ms))
-}
 
 /// Returns the time in the name of any file.
 #[must_use]
@@ -37,11 +31,21 @@ pub(crate) async fn erasure(shared: &Shared, tenant: &TenantId, effective_ms: u6
     }
 }
 
-pub(crate) async fn decision(shared: &Shared, tenant: &TenantId, zone: ZoneId, ts_ms: u64) {
+/// The last decision that a region has `missed` keeps its own file, because that region's ledger may
+/// have later ones.
+pub(crate) async fn decision(
+    shared: &Shared,
+    tenant: &TenantId,
+    ts_ms: u64,
+    missed: Option<RegionId>,
+) {
+    let Some(zone) = shared.context.world.zone_of(tenant) else { return };
+    let region = missed.map(|it| format!("r{}", it.0)).unwrap_or_default();
+    let prefix = format!("{DAY_PREFIX}{}-z{}{region}-", ts_ms / DAY_MS, zone.id.0);
     for dir in directories(shared, tenant) {
-        create(&dir, &day_name(zone, ts_ms)).await;
+        create(&dir, &format!("{prefix}{ts_ms}")).await;
         // The next decision tries again.
-        _ = keep_last(&dir, &day_prefix(zone, ts_ms)).await;
+        _ = keep_last(&dir, &prefix).await;
     }
 }
 
@@ -61,10 +65,6 @@ fn directories(shared: &Shared, tenant: &TenantId) -> Vec<PathBuf> {
     let own = (!outer.is_empty()).then(|| shared.context.dir.join(DIRECTORY));
     let outer = outer.iter().filter(|_| !shared.ledgers.has_bucket(tenant));
     own.into_iter().chain(outer.cloned()).collect()
-}
-
-fn day_prefix(zone: ZoneId, ts_ms: u64) -> String {
-    format!("{DAY_PREFIX}{}-z{}-", ts_ms / DAY_MS, zone.0)
 }
 
 async fn keep_last(dir: &Path, prefix: &str) -> std::io::Result<()> {

@@ -16,6 +16,11 @@ pub(super) fn id(dir: &Path) -> u64 {
     fs::read_to_string(dir.join(ID)).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
+/// Returns whether a directory has this id, and will keep it.
+pub(super) fn has_id(dir: &Path, wanted: u64) -> bool {
+    id(dir) == wanted && !dir.join(NEW).exists()
+}
+
 pub(super) fn mark_new(dir: &Path) -> anyhow::Result<()> {
     auth::private::replace(&dir.join(NEW), b"").context(NEW)
 }

@@ -43,6 +43,12 @@ pub(super) async fn settle(
     // This comes first, because the store reports a zone only until it is settled.
     let regained = witnesses::regained_decisions(&store_options(dir, world));
     if !unsettled.is_empty() || !regained.is_empty() {
+        if !losses.is_empty() {
+            out::note(
+                "warning: if the previous loss has undone bans, blocks, edits, settings or changes \
+                 of members or devices, repeat them yourself, even if a ledger has them now",
+            );
+        }
         let is_affected = |zone: ZoneId| unsettled.contains(&zone) || !regained.is_empty();
         for tenant in world.tenants.iter().filter(|it| is_affected(it.zone)) {
             let lost_ms = losses.entry(tenant.id.clone()).or_default();

@@ -187,11 +187,16 @@ fn relocate(dir: &Path, mesh_id: MeshId, ancestry: &[PathBuf]) -> anyhow::Result
     // This path is in use again.
     _ = fs::remove_file(last.with_file_name(&name).join(MOVED_TO));
     let mut others = other_copies(dir, mesh_id).into_values().chain(directory_of(&ancestry[0]));
-    if others.any(|other| other != dir && copies::id(&other) == copies::id(dir)) {
+    if others.any(|other| other != dir && copies::has_id(&other, copies::id(dir))) {
         return copies::mark_new(dir);
     }
     if name_of(last) != name && directory_of(last).is_none_or(|it| it == dir) {
         auth::private::replace(&last.join(MOVED_TO), name.as_bytes()).context(MOVED_TO)?;
+        out::note(format_args!(
+            "{} has moved here, and keeps its backup destinations. For a drill, stop it and \
+             restore a backup instead",
+            fs::read_to_string(last.join(SOURCE)).unwrap_or_default()
+        ));
     }
     Ok(())
 }
@@ -272,7 +277,7 @@ fn check_decisions(
 
 /// Returns the files of the witnessed decisions that no region has.
 fn lost_decisions(options: &EmbeddedOptions, witnesses: &[PathBuf]) -> Vec<PathBuf> {
-    let mut known = BTreeSet::new();
+    let (mut known, mut times) = (BTreeSet::new(), BTreeSet::new());
     for region in options.regions.iter().map(|(_, name)| options.dir.join(name)) {
         let entries = children(region.join("ledger")).into_iter().flat_map(children);
         let erasures = entries.flat_map(fs::read).filter_map(|entry| Reopened::parse(&entry));
@@ -280,14 +285,17 @@ fn lost_decisions(options: &EmbeddedOptions, witnesses: &[PathBuf]) -> Vec<PathB
         for (zone, _) in &options.zones {
             let tenants = children(region.join(Area::Decisions.of_zone(*zone)));
             let objects = tenants.iter().flat_map(children);
-            let times = objects.filter_map(|object| decisions::time_of(&name_of(&object)));
-            known.extend(times.map(|ts_ms| witness::day_name(*zone, ts_ms)));
+            times.extend(objects.filter_map(|object| decisions::time_of(&name_of(&object))));
         }
         // Only the ledger can complete an erasure.
         let marks = children(marks_of(&region));
         known.extend(marks.iter().map(|file| name_of(file)).filter(|name| !is_erasure(name)));
     }
-    witnesses.iter().flat_map(children).filter(|file| !known.contains(&name_of(file))).collect()
+    let is_known = |name: String| {
+        let day_ms = witness::time_of(&name).filter(|_| name.starts_with(DAY_PREFIX));
+        known.contains(&name) || day_ms.is_some_and(|ts_ms| times.contains(&ts_ms))
+    };
+    witnesses.iter().flat_map(children).filter(|file| !is_known(name_of(file))).collect()
 }
 
 fn name_of(file: &Path) -> String {

@@ -24,7 +24,7 @@ impl Replay<'_> {
     ) -> Result<(), Refusal> {
         let &Self { shared, tenant } = self;
         let mut entries = self.prepare(markers, 0).await?;
-        entries.retain(|entry| entry.ts_ms >= done_ms || is_timeless(&entry.decision));
+        entries.retain(|entry| entry.ts_ms >= done_ms || is_timeless(entry));
         let (grace, mut lost) = (Grace::new(shared, tenant), Vec::new());
         if !grace.has_started(&ErasureId::of_tenant(tenant)).await? {
             for batch in entries.chunks(CONCURRENCY) {
@@ -61,15 +61,9 @@ impl Replay<'_> {
 
 /// Returns whether a decision is safe to repeat although an earlier replay may have done so. That one
 /// may have had an older ledger, and no erasure must be repeated without the holds before it.
-fn is_timeless(decision: &Decision) -> bool {
-    matches!(
-        decision,
-        Decision::Erasure { .. }
-            | Decision::Cancellation { .. }
-            | Decision::Hold { .. }
-            | Decision::Coverage { .. }
-            | Decision::Release { .. }
-            | Decision::Retention { .. }
-            | Decision::Conversation { action: Action::Delete { .. }, .. }
-    )
+fn is_timeless(entry: &Entry) -> bool {
+    let Decision::Conversation { action, .. } = &entry.decision else {
+        return entry.position.is_none();
+    };
+    matches!(action, Action::Delete { .. } | Action::RevokeInvite { .. })
 }
