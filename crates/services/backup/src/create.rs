@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{bail, ensure};
 use compliance::backup_owner::Identity;
 use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
@@ -71,7 +72,7 @@ pub async fn create(
 ) -> anyhow::Result<Summary> {
     status::ensure_restored(&*zone.raw, &zone.zone).await?;
     let identity = Box::pin(owner::claim(zone, repository)).await?;
-    Box::pin(rollback::ensure_not_behind(zone, repository, identity, options)).await?;
+    Box::pin(ensure_not_behind(zone, repository, identity, options)).await?;
     Box::pin(fork::on_backup(zone, repository, identity, options.copy)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
     let mut attempts = 1;
@@ -94,6 +95,46 @@ pub async fn create(
     repository.delete(PROGRESS).await?;
     status::record_backup(zone, &backup).await?;
     Ok(backup.manifest().summary())
+}
+
+/// Refuses an older copy of the repository's owner. Its backup would become the newest one, and a
+/// restore would then lose data that was already backed up. The owner itself may be behind after
+/// a rollback or an accepted loss, which starts an era.
+async fn ensure_not_behind(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    identity: Identity,
+    options: &CreateOptions,
+) -> anyhow::Result<()> {
+    // A damaged backup must not prevent its replacement.
+    let Ok(newest) = Backup::open(repository, None, Check::Sizes).await else { return Ok(()) };
+    let (manifest, destination) = (newest.manifest(), repository.describe(""));
+    if manifest.writer != identity {
+        return Ok(());
+    }
+    let (id, era) = (&manifest.id, zone.era().await?);
+    if era > manifest.era {
+        ensure!(
+            options.directory == manifest.directory,
+            "this mesh has lost data, and runs at another path than the one that made backup {id} \
+             in {destination}. If it replaces that mesh, start it at that path, or back it up to a \
+             new destination"
+        );
+        return Ok(());
+    }
+    ensure!(
+        era == manifest.era && Box::pin(rollback::has_frames_of(zone, &newest)).await?,
+        "this mesh is an older copy: it lacks changes that backup {id} in {destination} has. \
+         Restore that backup, or back this mesh up to a new destination"
+    );
+    if let Some(original) = manifest.directory.as_ref().and_then(|it| options.copies.get(it)) {
+        bail!(
+            "{destination} belongs to the copy of this mesh in {}. If this mesh replaces that one, \
+             delete or rename that directory. Otherwise use a new destination",
+            original.display()
+        );
+    }
+    Ok(())
 }
 
 /// Deletes a failed attempt unless another backup can use its segments. Returns whether it did.

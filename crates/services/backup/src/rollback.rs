@@ -4,17 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
 use compliance::backup_owner::Identity;
 use compliance::ledger_mirror;
 use tasks::clock::unix_ms;
 use wire::Restore;
 
-use crate::create::CreateOptions;
 use crate::decisions::{self, Decisions};
 use crate::fork::{self, LEDGER};
 use crate::manifest::{Backup, Manifest};
-use crate::repository::{Location, Repository};
+use crate::repository::Location;
 use crate::segment::Check;
 use crate::zone::{ZoneAccess, retry};
 use crate::{cut, status};
@@ -81,7 +79,8 @@ pub async fn destinations(zone: &ZoneAccess) -> anyhow::Result<Vec<Destination>>
 }
 
 /// Checks whether this mesh has written more to a destination than its store shows. `known_ms` is
-/// the time of the last decision that the store has or will repeat. `copy` is as in [`CreateOptions`].
+/// the time of the last decision that the store has or will repeat.
+/// For `copy`, see [`ledger_mirror::registration_prefix`].
 ///
 /// # Errors
 /// Fails if the destination or its newest backup cannot be read.
@@ -154,47 +153,7 @@ fn decided_ms(key: &str) -> Option<u64> {
     compliance::decisions::time_of(key).filter(|_| !decisions::is_marker(key))
 }
 
-/// Refuses an older copy of the repository's owner. Its backup would become the newest one, and a
-/// restore would then lose data that was already backed up. The owner itself may be behind after
-/// a rollback or an accepted loss, which starts an era.
-pub(crate) async fn ensure_not_behind(
-    zone: &ZoneAccess,
-    repository: &Repository,
-    identity: Identity,
-    options: &CreateOptions,
-) -> anyhow::Result<()> {
-    // A damaged backup must not prevent its replacement.
-    let Ok(newest) = Backup::open(repository, None, Check::Sizes).await else { return Ok(()) };
-    let (manifest, destination) = (newest.manifest(), repository.describe(""));
-    if manifest.writer != identity {
-        return Ok(());
-    }
-    let (id, era) = (&manifest.id, zone.era().await?);
-    if era > manifest.era {
-        ensure!(
-            options.directory == manifest.directory,
-            "this mesh has lost data, and runs at another path than the one that made backup {id} \
-             in {destination}. If it replaces that mesh, start it at that path, or back it up to a \
-             new destination"
-        );
-        return Ok(());
-    }
-    ensure!(
-        era == manifest.era && Box::pin(has_frames_of(zone, &newest)).await?,
-        "this mesh is an older copy: it lacks changes that backup {id} in {destination} has. \
-         Restore that backup, or back this mesh up to a new destination"
-    );
-    if let Some(original) = manifest.directory.as_ref().and_then(|it| options.copies.get(it)) {
-        bail!(
-            "{destination} belongs to the copy of this mesh in {}. If this mesh replaces that one, \
-             delete or rename that directory. Otherwise use a new destination",
-            original.display()
-        );
-    }
-    Ok(())
-}
-
-async fn has_frames_of(zone: &ZoneAccess, backup: &Backup) -> anyhow::Result<bool> {
+pub(crate) async fn has_frames_of(zone: &ZoneAccess, backup: &Backup) -> anyhow::Result<bool> {
     if status::is_source_of(zone, backup).await? {
         return Ok(true);
     }
