@@ -351,12 +351,24 @@ async fn the_backups_reveal_the_rollback_of_a_whole_machine() {
     ann.unsend(&group, secret).await;
     let zone = backups.path().join(mesh.ready["tenants"][0]["zone"].as_str().unwrap());
     until_recorded(&zone, "\"delete\"").await;
-    // A current mesh is not behind its own decisions.
+    // A current mesh is not behind its own decisions, even if its build did not witness them.
     mesh.kill_9();
+    mesh.start();
+    mesh.kill_9();
+    _ = fs::remove_file(mesh.dir().join("witnessed-since"));
+    for dir in [mesh.dir(), &mesh.dir().join(EU).join("services"), &external_witness(&mesh)] {
+        fs::remove_dir_all(dir.join("decisions.witness")).unwrap();
+    }
     mesh.start();
 
     roll_back(&mut mesh);
-    assert_fails(mesh.command(&["up"]), "it lacks erasures, deletions or other decisions").await;
+    let refusal = "it lacks erasures, deletions or other decisions";
+    assert_fails(mesh.command(&["up"]), refusal).await;
+    let backup = fs::read_dir(zone.join("backups")).unwrap().next().unwrap().unwrap().path();
+    fs::remove_file(backup.join("logs-0")).unwrap();
+    assert_fails(mesh.command(&["up"]), refusal).await;
+    fs::remove_dir_all(backup).unwrap();
+    assert_fails(mesh.command(&["up"]), refusal).await;
     mesh.start_adding(&["--accept-loss", EU]);
     assert_eq!(history(&ann, &group).await[0]["deleted"], true);
     let next_era = async || wire::Era::of(wire::Epoch(send(&ann, &group, "hello").await.1)).0;

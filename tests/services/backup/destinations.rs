@@ -161,6 +161,19 @@ async fn a_file_copy_writes_nothing_to_the_destination_until_it_replaces_the_ori
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_drill_while_the_original_is_renamed_affects_neither_it_nor_its_backups() {
+    let (mut original, backups) = (Mesh::in_world(&small_world()), Destination::new());
+    notes(backups.command(&original, "create"));
+    original.stop();
+    let (copy, renamed) = (snapshot(&original), tempfile::tempdir().unwrap());
+    fs::rename(original.dir(), renamed.path()).unwrap();
+    let mut drill = Mesh::up_on(copy);
+    assert!(!backups.mirrors_erasure(&drill, "ann").await);
+    drill.stop();
+    assert!(backups.mirrors_erasure(&Mesh::up_on(renamed), "ann").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_backup_of_a_snapshot_is_followed_by_the_decisions_since_the_snapshot() {
     let (mut mesh, backups) = (Mesh::in_world(&small_world()), Destination::new());
     notes(backups.command(&mesh, "create"));

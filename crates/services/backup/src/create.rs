@@ -107,7 +107,7 @@ async fn ensure_not_behind(
     options: &CreateOptions,
 ) -> anyhow::Result<()> {
     // A damaged backup must not prevent its replacement.
-    let Ok(newest) = Backup::open(repository, None, Check::Sizes).await else { return Ok(()) };
+    let Ok(Some(newest)) = Backup::newest_unverified(repository).await else { return Ok(()) };
     let (manifest, destination) = (newest.manifest(), repository.describe(""));
     if manifest.writer != identity {
         return Ok(());

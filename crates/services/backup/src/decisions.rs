@@ -115,7 +115,7 @@ pub async fn merge_ledgers(zone: &ZoneAccess) -> anyhow::Result<()> {
 pub(crate) async fn verify(backup: &Backup) -> anyhow::Result<()> {
     let mut decisions = Decisions::default();
     decisions.read_mirror(&backup.repository, backup.manifest().as_of_ms()).await?;
-    decisions.check(backup)
+    decisions.check(&backup.repository, backup.manifest().as_of_ms())
 }
 
 impl Decisions {
@@ -123,16 +123,17 @@ impl Decisions {
     /// which it lacks if it was made between an earlier restore and its replay.
     pub(crate) async fn read(
         zone: &ZoneAccess,
-        backup: &Backup,
+        repository: &Repository,
+        backup_ms: u64,
         original: Option<&Repository>,
     ) -> anyhow::Result<Self> {
         let mut all = Self::default();
-        all.read_mirror(&backup.repository, 0).await?;
+        all.read_mirror(repository, 0).await?;
         if let Some(original) = original {
             all.read_mirror(original, 0).await?;
         }
         all.read_ledgers(zone).await?;
-        all.check(backup).map(|()| all)
+        all.check(repository, backup_ms).map(|()| all)
     }
 
     async fn read_ledgers(&mut self, zone: &ZoneAccess) -> anyhow::Result<()> {
@@ -304,13 +305,12 @@ impl Decisions {
         }
     }
 
-    fn check(&self, backup: &Backup) -> anyhow::Result<()> {
-        let backup_ms = backup.manifest().as_of_ms();
+    fn check(&self, repository: &Repository, backup_ms: u64) -> anyhow::Result<()> {
         if let Some(key) = self.damaged.iter().find(|key| is_needed(key, backup_ms)) {
             bail!(
                 "{} is damaged or missing: copy it from {SPARES}/ or a region's ledger, or delete \
                  all its copies to give up its decisions",
-                backup.repository.describe(key)
+                repository.describe(key)
             );
         }
         Ok(())

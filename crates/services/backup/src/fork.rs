@@ -110,7 +110,9 @@ pub(crate) async fn prepare(
     if let Some(original) = &original {
         read_missing(original, &mut erasures).await?;
     }
-    let decisions = Box::pin(Decisions::read(zone, backup, original.as_ref())).await?;
+    let as_of_ms = backup.manifest().as_of_ms();
+    let decisions =
+        Box::pin(Decisions::read(zone, &backup.repository, as_of_ms, original.as_ref())).await?;
     ensure!(
         (erasures.is_empty() && decisions.is_empty()) || !zone.ledgers.is_empty(),
         "the decisions of zone {} must be repeated, but no ledger is accessible: enable the \
@@ -169,12 +171,7 @@ pub(crate) async fn write_erasures(
 /// Fails if an entry or an era marker is missing or damaged.
 pub async fn read_mirror(backup: &Backup) -> anyhow::Result<BTreeMap<String, Bytes>> {
     let repository = &backup.repository;
-    // A spare is written after its original, so it is listed first.
-    let spares = spare_keys(repository).await?;
-    let present = list_keys(repository).await?;
-    if let Some(key) = spares.iter().find(|key| !present.contains(*key)) {
-        bail!("{} is missing: replace it with {SPARES}/{key}", repository.describe(key));
-    }
+    let present = list_checked(repository).await?;
     for key in present.iter().filter(|key| era_of(key).is_some()) {
         read_marker(repository, key).await?;
     }
@@ -185,6 +182,26 @@ pub async fn read_mirror(backup: &Backup) -> anyhow::Result<BTreeMap<String, Byt
     Box::pin(decisions::verify(backup)).await?;
     let mut erasures = BTreeMap::new();
     read_missing(repository, &mut erasures).await.map(|()| erasures)
+}
+
+/// Reads the mirrored erasures without relying on any backup.
+pub(crate) async fn read_erasures(
+    repository: &Repository,
+) -> anyhow::Result<BTreeMap<String, Bytes>> {
+    list_checked(repository).await?;
+    let mut erasures = BTreeMap::new();
+    read_missing(repository, &mut erasures).await.map(|()| erasures)
+}
+
+/// Like [`list_keys`], but fails if an object is left only as a spare.
+async fn list_checked(repository: &Repository) -> anyhow::Result<BTreeSet<String>> {
+    // A spare is written after its original, so it is listed first.
+    let spares = spare_keys(repository).await?;
+    let present = list_keys(repository).await?;
+    if let Some(key) = spares.iter().find(|key| !present.contains(*key)) {
+        bail!("{} is missing: replace it with {SPARES}/{key}", repository.describe(key));
+    }
+    Ok(present)
 }
 
 async fn read_missing(

@@ -234,6 +234,26 @@ impl Backup {
         id: Option<&str>,
         check: Check,
     ) -> anyhow::Result<Self> {
+        let backup = Self::read_chain(repository, id).await?;
+        stream::iter(backup.chain.iter().flat_map(Manifest::segments))
+            .map(|segment| segment.verify(repository, check))
+            .buffered(CONCURRENT_CHECKS_MAX)
+            .try_collect::<()>()
+            .await?;
+        Ok(backup)
+    }
+
+    /// Returns the newest backup that has an intact manifest, for a comparison with a store. It may
+    /// lack segments and parents, so it must not be restored or extended.
+    pub(crate) async fn newest_unverified(repository: &Repository) -> anyhow::Result<Option<Self>> {
+        if let Ok(backup) = Self::read_chain(repository, None).await {
+            return Ok(Some(backup));
+        }
+        let newest = all(repository).await?.pop();
+        Ok(newest.map(|manifest| Self { repository: repository.clone(), chain: vec![manifest] }))
+    }
+
+    async fn read_chain(repository: &Repository, id: Option<&str>) -> anyhow::Result<Self> {
         let missing = |key: &str| {
             format!("the backup is incomplete: {:?} is missing", repository.describe(key))
         };
@@ -251,11 +271,6 @@ impl Backup {
             chain.push(manifest);
         }
         chain.reverse();
-        stream::iter(chain.iter().flat_map(Manifest::segments))
-            .map(|segment| segment.verify(repository, check))
-            .buffered(CONCURRENT_CHECKS_MAX)
-            .try_collect::<()>()
-            .await?;
         Ok(Self { repository: repository.clone(), chain })
     }
 

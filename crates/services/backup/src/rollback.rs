@@ -7,13 +7,12 @@ use std::time::Duration;
 use compliance::backup_owner::Identity;
 use compliance::ledger_mirror;
 use tasks::clock::unix_ms;
-use wire::Restore;
+use wire::{Era, Restore};
 
 use crate::decisions::{self, Decisions};
 use crate::fork::{self, LEDGER};
 use crate::manifest::{Backup, Manifest};
-use crate::repository::Location;
-use crate::segment::Check;
+use crate::repository::{Location, Repository};
 use crate::zone::{ZoneAccess, retry};
 use crate::{cut, status};
 
@@ -39,7 +38,11 @@ pub struct Rollback {
     pub missing: String,
     /// Whether that includes messages which a restore would bring back.
     pub lacks_backup: bool,
-    newest: Backup,
+    repository: Repository,
+    owner: Identity,
+    /// The era and time of the newest backup that has an intact manifest.
+    era: Era,
+    backup_ms: u64,
 }
 
 impl Rollback {
@@ -49,16 +52,19 @@ impl Rollback {
     /// # Errors
     /// Fails if the mirror is damaged. The call can be repeated.
     pub async fn catch_up(&self, zone: &ZoneAccess) -> anyhow::Result<()> {
-        let Manifest { era, writer, .. } = *self.newest.manifest();
-        retry(|| writer.record(&*zone.raw, &zone.zone)).await?;
+        let Self { ref repository, owner, era, backup_ms, .. } = *self;
+        retry(|| owner.record(&*zone.raw, &zone.zone)).await?;
         if era > zone.era().await? {
             // It is unknown how much history that era shares with this copy.
             let restore = Restore { era, shared_until_ms: Some(1) };
             retry(|| store::restore::record(&*zone.raw, zone.zone.id, restore)).await?;
         }
         // An erasure must not arrive without the holds that preceded it.
-        Box::pin(Decisions::read(zone, &self.newest, None)).await?.write_ledgers(zone).await?;
-        fork::write_erasures(zone, fork::read_mirror(&self.newest).await?).await
+        Box::pin(Decisions::read(zone, repository, backup_ms, None))
+            .await?
+            .write_ledgers(zone)
+            .await?;
+        fork::write_erasures(zone, fork::read_erasures(repository).await?).await
     }
 }
 
@@ -83,7 +89,7 @@ pub async fn destinations(zone: &ZoneAccess) -> anyhow::Result<Vec<Destination>>
 /// For `copy`, see [`ledger_mirror::registration_prefix`].
 ///
 /// # Errors
-/// Fails if the destination or its newest backup cannot be read.
+/// Fails if the destination cannot be read. Its backups may be damaged.
 pub async fn compare(
     zone: &ZoneAccess,
     Destination { url, keys }: &Destination,
@@ -93,42 +99,52 @@ pub async fn compare(
     let location = url.strip_suffix(&format!("/{}/", zone.zone.name)).unwrap_or(url);
     let root = location.parse::<Location>()?.root(&zone.kms.egress, zone.zone.id).await?;
     let repository = root.of_zone(&zone.zone.name);
-    let newest = Backup::open(&repository, None, Check::Sizes).await?;
-    let (manifest, era) = (newest.manifest(), zone.era().await?);
+    let Some(owner) = repository.claim().await?.map(|claim| claim.owner) else {
+        anyhow::bail!("it has no owner, so it may have been emptied or unmounted");
+    };
     // A copy from before the first backup has no identity yet.
     let identity = retry(|| Identity::read(&*zone.raw, &zone.zone)).await?;
-    let own = identity.unwrap_or(manifest.writer);
-    let prefix = ledger_mirror::registration_prefix(zone.zone.id, own, copy);
-    let owner = repository.claim().await?.map(|claim| claim.owner);
-    if owner != Some(own) || !keys.iter().any(|key| key.starts_with(&prefix)) {
+    let prefix = ledger_mirror::registration_prefix(zone.zone.id, owner, copy);
+    if identity.is_some_and(|own| own != owner) || !keys.iter().any(|key| key.starts_with(&prefix))
+    {
         return Ok(Comparison::Foreign);
     }
-    if manifest.writer != own {
+    let newest = Backup::newest_unverified(&repository).await?;
+    let manifest = newest.as_ref().map(Backup::manifest);
+    if manifest.is_some_and(|it| it.writer != owner) {
         // The backup that took the destination over has not finished.
         return Ok(Comparison::Current);
     }
-    let lacks_backup = identity.is_none()
-        || era < manifest.era
-        || (era == manifest.era && !Box::pin(has_frames_of(zone, &newest)).await?);
-    let missing = if lacks_backup {
-        format!("changes of backup {} in {url}", manifest.id)
-    } else if lacks_decisions(zone, &newest, known_ms).await? {
-        format!("erasures, deletions or other decisions in {url}")
+    let era = manifest.map_or(owner.era, |it| it.era);
+    let backup_ms = manifest.map_or(0, Manifest::as_of_ms);
+    let (missing, lacks_backup) = if let Some(newest) = &newest
+        && (identity.is_none() || Box::pin(lacks_backup(zone, newest)).await?)
+    {
+        (format!("changes of backup {} in {url}", newest.manifest().id), true)
+    } else if lacks_decisions(zone, &repository, backup_ms, known_ms).await? {
+        (format!("erasures, deletions or other decisions in {url}"), false)
     } else {
         return Ok(Comparison::Current);
     };
-    Ok(Comparison::Behind(Box::new(Rollback { missing, lacks_backup, newest })))
+    let rollback = Rollback { missing, lacks_backup, repository, owner, era, backup_ms };
+    Ok(Comparison::Behind(Box::new(rollback)))
+}
+
+async fn lacks_backup(zone: &ZoneAccess, backup: &Backup) -> anyhow::Result<bool> {
+    let (era, backup_era) = (zone.era().await?, backup.manifest().era);
+    Ok(era < backup_era || (era == backup_era && !has_frames_of(zone, backup).await?))
 }
 
 /// Neither check is enough alone: the ledgers may have survived the rollback, and the store may have
 /// made later decisions while the destination was unreachable.
 async fn lacks_decisions(
     zone: &ZoneAccess,
-    newest: &Backup,
+    repository: &Repository,
+    backup_ms: u64,
     known_ms: u64,
 ) -> anyhow::Result<bool> {
-    let mut keys = BTreeSet::from_iter(newest.repository.list(LEDGER).await?);
-    keys.retain(|key| decided_ms(key) > Some(newest.manifest().as_of_ms()));
+    let mut keys = BTreeSet::from_iter(repository.list(LEDGER).await?);
+    keys.retain(|key| decided_ms(key) > Some(backup_ms));
     if keys.iter().any(|key| decided_ms(key) > Some(known_ms)) {
         return Ok(true);
     }

@@ -7,9 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
 use anyhow::{Context as _, bail, ensure};
@@ -18,6 +19,7 @@ use compliance::witness::{self, DAY_PREFIX, DIRECTORY, HOLD_PREFIX};
 use control_api::discovery::{WITNESS_DIR, witness_dir};
 use control_api::out;
 use store::embedded::{Embedded, EmbeddedOptions, OpenError, OpenReport};
+use tasks::clock::unix_ms;
 use topology::{MeshId, World};
 
 use super::copies;
@@ -26,7 +28,11 @@ use super::copies;
 const RECORD: &str = "external-witness";
 /// The file in a record that holds the path of its data directory.
 const SOURCE: &str = "data-directory";
-/// The file in a record that names its successor, after the data directory was moved.
+/// The file in a record that identifies its data directory, whatever its path.
+const INODE: &str = "inode";
+/// The file in a data directory with the time from which its decisions have witnesses.
+const SINCE: &str = "witnessed-since";
+/// The file in a record that names its successor, which started when the data directory was gone.
 const MOVED_TO: &str = "moved-to";
 const MOVES_MAX: usize = 64;
 /// The directory in a data directory with the witnesses of decisions whose loss was accepted.
@@ -87,11 +93,13 @@ pub(super) fn other_copies(dir: &Path, mesh_id: MeshId) -> BTreeMap<String, Path
     records.filter_map(|record| Some((name_of(&record), directory_of(&record)?))).collect()
 }
 
-/// Returns the time of the last decision that was made in a data directory.
+/// Returns the time of the last decision that was made in a data directory. One that was restored or
+/// upgraded has earlier decisions without witnesses, so the result is at least the time of that start.
 pub(super) fn last_decision_ms(dir: &Path, world: &World) -> Option<u64> {
     let regions = world.regions.iter().map(|region| marks_of(&dir.join(&region.name)));
     let files = regions.chain([dir.join(DIRECTORY)]).flat_map(children);
-    files.filter_map(|file| witness::time_of(&name_of(&file))).max()
+    let since_ms = fs::read_to_string(dir.join(SINCE)).ok().and_then(|text| text.parse().ok());
+    files.filter_map(|file| witness::time_of(&name_of(&file))).chain(since_ms).max()
 }
 
 /// Opens a store that will not serve. A snapshot may then be older than its original,
@@ -102,7 +110,7 @@ pub(super) fn open_offline(
 ) -> anyhow::Result<(Arc<Embedded>, OpenReport)> {
     if may_be_snapshot(&options.dir, mesh_id)? {
         let original = last_record(&options.dir).unwrap_or_default();
-        let external_witnesses = with_successors(&original);
+        let external_witnesses = with_successors(&original, &options.dir);
         // The store refuses regions that are older than their data directory, so they have its holds.
         let own = options.dir.join(DIRECTORY);
         let is_kept = |name: &str| {
@@ -122,7 +130,7 @@ pub(super) fn open(
     let dir = options.dir.canonicalize()?;
     let previous = last_record(&dir).unwrap_or_default();
     let name = record_name(&dir, mesh_id);
-    let ancestry = with_successors(&previous);
+    let ancestry = with_successors(&previous, &dir);
     let mut decisions = vec![dir.join(DIRECTORY)];
     match create_record(&dir, &name, previous.is_empty()) {
         Ok(record) => {
@@ -161,6 +169,15 @@ pub(super) fn open(
     if !previous.is_empty() && (name != previous || ancestry.len() > 1) {
         relocate(&dir, mesh_id, &ancestry)?;
     }
+    if let Some(record) = options.external_witnesses.first() {
+        // This path is in use again.
+        _ = fs::remove_file(record.join(MOVED_TO));
+        auth::private::replace(&record.join(INODE), inode(&dir)?.as_bytes()).context(INODE)?;
+    }
+    if !dir.join(SINCE).exists() {
+        auth::private::replace(&dir.join(SINCE), unix_ms().to_string().as_bytes())
+            .context(SINCE)?;
+    }
     if name != previous {
         auth::private::replace(&dir.join(RECORD), name.as_bytes()).context(RECORD)?;
     }
@@ -173,32 +190,44 @@ fn directory_of(record: &Path) -> Option<PathBuf> {
     (last_record(&dir)? == name_of(record)).then_some(dir)
 }
 
-/// Returns a record, followed by those of the paths to which its data directory was moved.
-fn with_successors(name: &str) -> Vec<PathBuf> {
-    let first = witness_dir().filter(|_| !name.is_empty()).map(|root| root.join(name));
-    let next = |it: &PathBuf| Some(it.with_file_name(fs::read_to_string(it.join(MOVED_TO)).ok()?));
-    std::iter::successors(first, next).take(MOVES_MAX).collect()
+/// Includes the time of creation, because file systems reuse the numbers of deleted inodes.
+fn inode(dir: &Path) -> io::Result<String> {
+    let metadata = dir.metadata()?;
+    let created = metadata.created().ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    Ok(format!("{} {} {}", metadata.dev(), metadata.ino(), created.unwrap_or_default().as_nanos()))
 }
 
-/// Records the move of a data directory. It is a copy instead if its original may still exist.
+/// Returns whether a record is that of this very directory, and not of its original or a copy.
+fn is_record_of(record: &Path, dir: &Path) -> bool {
+    let recorded = fs::read_to_string(record.join(INODE));
+    inode(dir).is_ok_and(|inode| recorded.is_ok_and(|it| it == inode))
+}
+
+/// Returns a record, followed by its successors. If `dir` is an original that has returned, the
+/// copies that ran in its absence were drills, and are left out.
+fn with_successors(name: &str, dir: &Path) -> Vec<PathBuf> {
+    let first = witness_dir().filter(|_| !name.is_empty()).map(|root| root.join(name));
+    let next = |it: &PathBuf| Some(it.with_file_name(fs::read_to_string(it.join(MOVED_TO)).ok()?));
+    let mut records: Vec<_> = std::iter::successors(first, next).take(MOVES_MAX).collect();
+    if let Some(last) = records.iter().rposition(|record| is_record_of(record, dir)) {
+        records.truncate(last + 1);
+    }
+    records
+}
+
+/// Records the new path of a data directory. Only a renamed one keeps its backup destinations,
+/// because the original of a copy may just be unmounted.
 fn relocate(dir: &Path, mesh_id: MeshId, ancestry: &[PathBuf]) -> anyhow::Result<()> {
     let Some(last) = ancestry.last().filter(|it| it.exists()) else { return copies::mark_new(dir) };
     let name = record_name(dir, mesh_id);
-    // This path is in use again.
-    _ = fs::remove_file(last.with_file_name(&name).join(MOVED_TO));
     let mut others = other_copies(dir, mesh_id).into_values().chain(directory_of(&ancestry[0]));
     if others.any(|other| other != dir && copies::has_id(&other, copies::id(dir))) {
         return copies::mark_new(dir);
     }
     if name_of(last) != name && directory_of(last).is_none_or(|it| it == dir) {
         auth::private::replace(&last.join(MOVED_TO), name.as_bytes()).context(MOVED_TO)?;
-        out::note(format_args!(
-            "{} has moved here, and keeps its backup destinations. For a drill, stop it and \
-             restore a backup instead",
-            fs::read_to_string(last.join(SOURCE)).unwrap_or_default()
-        ));
     }
-    Ok(())
+    if is_record_of(last, dir) { Ok(()) } else { copies::mark_new(dir) }
 }
 
 fn give_up(dir: &Path, witnesses: &[PathBuf]) -> anyhow::Result<()> {
