@@ -217,8 +217,9 @@ struct PortReservations {
 impl PortReservations {
     /// Assigns `previous` if possible, and otherwise a port of a reserved block or of a new one.
     async fn assign(&mut self, previous: Option<&u16>) -> anyhow::Result<u16> {
-        // Starting at a random block makes it unlikely to take the ports of a stopped mesh.
-        let skipped = getrandom::u32().unwrap_or_default() as usize % BLOCKS.len();
+        // The first block follows the clock, so it is unlikely to be that of a stopped mesh, least
+        // of all one that a concurrent test has just created.
+        let skipped = (tasks::clock::unix_ms() / 200) as usize % BLOCKS.len();
         let mut blocks: Vec<u16> = self.blocks.keys().copied().collect();
         blocks.extend(BLOCKS.cycle().skip(skipped).take(BLOCKS.len()));
         blocks.retain(|block| BLOCKS.contains(block));
