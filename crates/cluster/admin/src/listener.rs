@@ -10,20 +10,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::telemetry::requests::{ADMIN, Outcome};
-use axum::extract::Request;
-use axum::extract::connect_info::Connected;
-use axum::http::{StatusCode, header};
+use axum::extract::{ConnectInfo, Request};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::serve::IncomingStream;
 use axum::{Json, Router};
+use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
 use serde::Serialize;
 use tasks::{Stopped, Tasks};
+use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use crate::access::{self, Caller};
+use crate::access::{self, Caller, problem};
 use crate::console::{self, Console};
 use crate::operator::{self, NodeControl};
 use crate::telemetry;
@@ -33,6 +36,11 @@ use crate::telemetry;
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay after a failed accept, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
+/// The time limit for the head of a request, including idle time before it, and again for its body.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Further connections wait in the kernel's queue.
+const CONNECTIONS_MAX: usize = 1_024;
+const BODY_BYTES_MAX: usize = 256 * 1024;
 
 /// Whether a node should receive work.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -103,15 +111,63 @@ impl Admin {
 
 /// Serves `router` until `stop` is cancelled, then finishes the requests in flight. Intended for
 /// operators and local tools; the edge has its own server for client traffic.
-pub async fn serve(listener: net::Listener, router: Router, stop: CancellationToken) {
-    let router = router.layer(middleware::from_fn(measure));
-    let service = router.into_make_service_with_connect_info::<Caller>();
-    let served = axum::serve(AxumListener(listener), service)
-        .with_graceful_shutdown(stop.cancelled_owned())
-        .await;
-    if let Err(error) = served {
-        tracing::error!(%error, "admin listener failed");
+pub async fn serve(mut listener: net::Listener, router: Router, stop: CancellationToken) {
+    let router = router.layer(middleware::from_fn(measure)).layer(middleware::from_fn(guard));
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => break,
+            Some(_) = connections.join_next() => {}
+            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok((stream, peer)) => {
+                    connections.spawn(serve_connection(stream, peer, router.clone(), stop.clone()));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "accept failed");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            },
+        }
     }
+    drop(listener);
+    while connections.join_next().await.is_some() {}
+}
+
+async fn serve_connection(
+    stream: net::Stream,
+    peer: SocketAddr,
+    router: Router,
+    stop: CancellationToken,
+) {
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(move |mut request: Request<hyper::body::Incoming>| {
+        request.extensions_mut().insert(ConnectInfo(Caller(peer.ip())));
+        router.call(request)
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(READ_TIMEOUT)
+        .serve_connection(TokioIo::new(stream), service);
+    let mut connection = std::pin::pin!(connection);
+    // An error concerns only the client that caused it.
+    if stop.run_until_cancelled(connection.as_mut()).await.is_none() {
+        connection.as_mut().graceful_shutdown();
+        _ = connection.await;
+    }
+}
+
+/// Reads the body within its limits, and keeps the response out of caches.
+async fn guard(request: Request, next: Next) -> Response {
+    let (head, body) = request.into_parts();
+    let body = tokio::time::timeout(READ_TIMEOUT, axum::body::to_bytes(body, BODY_BYTES_MAX));
+    let mut response = match body.await {
+        Ok(Ok(body)) => next.run(Request::from_parts(head, body.into())).await,
+        Ok(Err(_)) => problem(StatusCode::PAYLOAD_TOO_LARGE, "the body is too large or incomplete"),
+        Err(_) => problem(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time"),
+    };
+    let no_store = HeaderValue::from_static("no-store");
+    response.headers_mut().entry(header::CACHE_CONTROL).or_insert(no_store);
+    response
 }
 
 /// Wraps `readiness` so that a panic in one of the listener's own tasks also makes the node
@@ -182,35 +238,6 @@ async fn upkeep() {
     loop {
         tick.tick().await;
         telemetry::upkeep().await;
-    }
-}
-
-struct AxumListener(net::Listener);
-
-impl axum::serve::Listener for AxumListener {
-    type Io = net::Stream;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (net::Stream, SocketAddr) {
-        loop {
-            match self.0.accept().await {
-                Ok(accepted) => return accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "accept failed");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.0.local_addr()
-    }
-}
-
-impl Connected<IncomingStream<'_, AxumListener>> for Caller {
-    fn connect_info(stream: IncomingStream<'_, AxumListener>) -> Self {
-        Self(stream.remote_addr().ip())
     }
 }
 

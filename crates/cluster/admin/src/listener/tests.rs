@@ -207,3 +207,17 @@ async fn a_node_without_a_token_rejects_commands_with_a_hint() {
     assert!(status == 403 && text.contains("[admin] token_file"), "{status} {text}");
     assert_eq!(fetch(&admin, "/healthz").await.0, 200);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unfinished_request_is_closed() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let admin = start(Readiness::default).await;
+    let unfinished_body = "GET /healthz HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\n1";
+    for request in ["", "GET /healthz HTTP/1.1\r\nho", unfinished_body] {
+        let mut stream = net::OsNet.connect(admin.local_addr()).await.unwrap();
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let closed = async { stream.read_to_end(&mut Vec::new()).await };
+        assert!(tokio::time::timeout(READ_TIMEOUT * 1_000, closed).await.is_ok(), "{request:?}");
+    }
+}
