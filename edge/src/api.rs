@@ -98,6 +98,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
             refused.status(StatusCode::METHOD_NOT_ALLOWED).into_response()
         })
         .layer(middleware::from_fn(browsers::require_single_host))
+        .layer(middleware::map_response(browsers::forbid_caching))
         .layer(browsers::cors(&shared))
         .with_state(shared)
 }

@@ -1,4 +1,4 @@
-//! Middleware for every request: `Host` header validation (RFC 9112) and CORS.
+//! Middleware for every request: `Host` header validation (RFC 9112), CORS and caching.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use http::header::{CONTENT_RANGE, HOST, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::header::{CACHE_CONTROL, CONTENT_RANGE, HOST, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::uri::Authority;
 use http::{HeaderValue, Method, Version};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
@@ -47,6 +47,12 @@ pub(super) async fn require_single_host(request: Request, next: Next) -> Respons
         "a request must have exactly one valid Host header (RFC 9112, section 3.2)",
     )
     .into_response()
+}
+
+/// Keeps a response out of caches, unless its route has chosen a policy.
+pub(super) async fn forbid_caching(mut response: Response) -> Response {
+    response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    response
 }
 
 fn is_host(host: &HeaderValue) -> bool {

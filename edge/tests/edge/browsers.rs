@@ -56,6 +56,7 @@ async fn every_status_has_cors_headers_for_allowed_origins_only() {
         assert!(
             header(&response, "access-control-expose-headers").unwrap().contains("retry-after")
         );
+        assert_eq!(header(&response, "cache-control"), Some("no-store"), "{path}");
         let other = format!("host: x\r\norigin: https://evil.example\r\n{authorization}");
         let response = request(&harness, "GET", path, &other).await;
         assert_eq!(
