@@ -534,6 +534,8 @@ async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
         assert!(!(line["level"] == "WARN" && text.contains("refused")), "{text}");
         assert!(!text.contains("r1/core/"), "logs name nodes by their region: {text}");
     }
+    let mut lines = deployment.nodes.iter().flat_map(|node| node.logged_since(0));
+    assert!(lines.any(|line| line["level"] == "WARN" && line.to_string().contains("dev_tokens")));
     println!("all nodes were upgraded: the longest pause of a writer was {longest:.2?}");
     let (response, is_done) =
         deployment.admin_command(core, &["conversation", "move", &conversation, "--to", to]).await;

@@ -28,6 +28,10 @@ impl TrustAnchors {
         let dev = if auth.dev_tokens {
             let issuer = DevIssuer::load(&auth.keys)
                 .map_err(|error| with_hint(error, &auth.keys, " --dev"))?;
+            tracing::warn!(
+                "[auth] dev_tokens is on: whoever has the development key can act as any user of \
+                 any tenant. Turn it off in production"
+            );
             Some(issuer.public_key())
         } else {
             None
