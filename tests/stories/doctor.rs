@@ -101,3 +101,24 @@ async fn the_doctor_tells_right_from_wrong_settings_on_real_servers() {
     mesh.start();
     assert_eq!(failed(&mesh), "redis bucket push");
 }
+
+#[test]
+fn the_commands_that_are_printed_work_for_any_data_directory() {
+    use std::io::{BufRead as _, BufReader};
+    use std::process::{Command, Stdio};
+
+    let dir = tempfile::Builder::new().prefix("ann's data").tempdir().unwrap();
+    std::fs::write(dir.path().join("world.toml"), hearth_stories::mesh::small_world()).unwrap();
+    let mut up = Command::new(hearth_stories::mesh::hearth());
+    let mut up = up.args(["up", "--data"]).arg(dir.path()).stdout(Stdio::piped()).spawn().unwrap();
+    let lines = BufReader::new(up.stdout.take().unwrap());
+    let mut lines = lines.lines().map(Result::unwrap);
+    let banner: Vec<_> = lines.by_ref().take_while(|line| !line.contains("Ctrl-C")).collect();
+    let run = |line: &String| Command::new("sh").args(["-c", line]).status().unwrap().success();
+    let outcomes: Vec<_> =
+        banner.iter().filter(|it| it.contains("hearth region")).map(run).collect();
+    up.kill().unwrap();
+    up.wait().unwrap();
+    assert_eq!(outcomes, [true, true], "{banner:#?}");
+    assert_eq!(banner.iter().filter(|line| line.contains(" --data ")).count(), 5);
+}

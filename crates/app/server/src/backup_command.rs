@@ -292,11 +292,15 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
             out::line(format!("  later decisions, repeated when the nodes start: {counts}"))?;
         }
     }
-    out::note(
+    let target = match &mesh.config {
+        Some(file) => format!(" --config {}", file.display()),
+        None => control_api::discovery::data_argument(&mesh.data.path()?),
+    };
+    out::note(format_args!(
         "hearth: the restored mesh writes nothing to these backups, not even its erasures. If it \
-         replaces the original, run `hearth backup create` now to take the destination over. Do \
-         not do that in a drill",
-    );
+         replaces the original, run `hearth backup create{target} --to URL` now to take the \
+         destination over. Do not do that in a drill"
+    ));
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
-use control_api::discovery::DataDir;
+use control_api::discovery::{DataDir, with_data_argument};
 use control_api::out;
 use http_body_util::BodyExt as _;
 
@@ -43,7 +43,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 }
 
 async fn execute(Options { data, config, node, advertise, json }: Options) -> anyhow::Result<()> {
-    let checks = if let Some(file) = config {
+    let dir = data.path().ok().filter(|_| config.is_none());
+    let mut checks = if let Some(file) = config {
         let checks = Box::pin(node_process::doctor::run(&file, node.as_deref(), advertise)).await;
         let hint = "correct this first, because the other checks need the node's files";
         checks.unwrap_or_else(|error| vec![Check::failed("config", error, hint)])
@@ -56,7 +57,10 @@ async fn execute(Options { data, config, node, advertise, json }: Options) -> an
             world.into_iter().chain([Check::failed("node", error, hint)]).collect()
         })
     };
-    for check in &checks {
+    for check in &mut checks {
+        if let Some((hint, dir)) = check.hint.as_mut().zip(dir.as_ref()) {
+            *hint = with_data_argument(hint, dir);
+        }
         if json {
             out::json(check)?;
             continue;

@@ -124,8 +124,9 @@ impl Control {
         })?;
         let (status, body) = response.map_err(|error| {
             anyhow::anyhow!(
-                "the mesh in {} is not responding ({error}): restart it with `hearth up`",
-                self.dir
+                "the mesh in {} is not responding ({error}): restart it with `hearth up{}`",
+                self.dir,
+                crate::discovery::data_argument(self.dir.as_ref())
             )
         })?;
         parse_response("the mesh", status, &body)

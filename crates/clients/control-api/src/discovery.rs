@@ -43,6 +43,31 @@ impl DataDir {
     }
 }
 
+/// Returns what a suggested command must end with to use this data directory from any shell.
+#[must_use]
+pub fn data_argument(dir: &Path) -> String {
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    if (DataDir { dir: None }).path().is_ok_and(|default| default == dir) {
+        return String::new();
+    }
+    let text = dir.display().to_string();
+    if text.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it)) {
+        format!(" --data {text}")
+    } else {
+        format!(" --data '{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+/// Adds the [`data_argument`] to each `hearth` command that a hint has in backticks.
+#[must_use]
+pub fn with_data_argument(hint: &str, dir: &Path) -> String {
+    let complete = |(index, part): (usize, &str)| {
+        let needs_it = index % 2 == 1 && part.starts_with("hearth ") && !part.contains("--data");
+        if needs_it { part.to_owned() + &data_argument(dir) } else { part.to_owned() }
+    };
+    hint.split('`').enumerate().map(complete).collect::<Vec<_>>().join("`")
+}
+
 /// The environment variable that overrides [`witness_dir`].
 pub const WITNESS_DIR: &str = "HEARTH_WITNESS_DIR";
 
@@ -132,8 +157,9 @@ pub struct Ready {
 pub enum FindError {
     /// The discovery file does not exist: no mesh was started there, or it shut down gracefully.
     #[error(
-        "no mesh is running in {dir}: start one with `hearth up`, or specify its directory \
-         with --data DIR"
+        "no mesh is running in {dir}: start one with `hearth up{}`, or specify its directory \
+         with --data DIR",
+        data_argument(Path::new(.dir))
     )]
     NotRunning {
         /// The data directory that was searched.

@@ -115,7 +115,11 @@ impl LocalData {
         let (store, report) =
             witnesses::open_offline(store_options(data.dir(), &world), founding.mesh_id)?;
         super::print_recovery_findings(&report);
-        ensure!(report.unsettled.is_empty(), "the store has lost data: run `hearth up` first");
+        ensure!(
+            report.unsettled.is_empty(),
+            "the store has lost data: run `hearth up{}` first",
+            control_api::discovery::data_argument(data.dir())
+        );
         let dir = std::path::absolute(data.dir())?;
         founding::directory::save(&dir, &world, &founding)?;
         Ok(Self { dir, world, founding, store, services, is_snapshot, _lock: Some(data) })

@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use control_api::discovery::LocalMesh;
+use control_api::discovery::{LocalMesh, data_argument};
 use control_api::out;
 
 use super::LocalWorld;
@@ -20,7 +20,7 @@ pub(super) fn print(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool)
         out::line("\n  Hearth is up. The development login is off; --dev-login enables it.")?;
     }
     overview(mesh, local, dir, wan)?;
-    commands(local)
+    commands(local, dir)
 }
 
 /// Prints login URLs for two users, in the first and the last region.
@@ -86,21 +86,22 @@ fn overview(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::
     Ok(())
 }
 
-fn commands(local: &LocalMesh) -> io::Result<()> {
+fn commands(local: &LocalMesh, dir: &Path) -> io::Result<()> {
     let [near, far] = [local.regions.first(), local.regions.last()]
         .map(|region| region.map(|region| region.name.as_str()).unwrap_or_default());
     let hearth = program();
+    let data = data_argument(dir);
     out::line(format_args!(
         "\n  Try these commands, each in its own terminal:\n\
-         \x20   {hearth} console        view the mesh on a map\n\
-         \x20   {hearth} chat --user ann --region {near} @bob\n\
-         \x20   {hearth} chat --user bob --region {far} @ann"
+         \x20   {hearth} console{data}    # view the mesh on a map\n\
+         \x20   {hearth} chat{data} --user ann --region {near} @bob\n\
+         \x20   {hearth} chat{data} --user bob --region {far} @ann"
     ))?;
     // With a single region, no other region could take over.
     if near != far {
         out::line(format_args!(
-            "    {hearth} region kill {near}        simulate an outage and keep chatting, then:\n\
-             \x20   {hearth} region restore {near}"
+            "    {hearth} region kill {near}{data}    # simulate an outage and keep chatting, then:\n\
+             \x20   {hearth} region restore {near}{data}"
         ))?;
     }
     out::line("\n  Press Ctrl-C to shut down.\n")
