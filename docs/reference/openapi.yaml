@@ -2045,8 +2045,7 @@ paths:
       tags: [admin]
       summary: Drain the node
       description: The node hands over its shards or sessions and accepts no new work. `/status` reports progress. Not available under `hearth up`.
-      security: &operators
-        - operatorToken: []
+      security: [{ operatorToken: [] }]
       responses:
         "202":
           description: Draining has started or was already in progress.
@@ -2057,31 +2056,23 @@ paths:
                 required: [draining]
                 properties:
                   draining: { type: boolean }
-        "401": &refused
-          description: The request failed. The message gives the reason and a remedy.
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [message]
-                properties:
-                  message: { type: string }
-        "403": *refused
-        "409": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /undrain:
     servers: *admin
     post:
       operationId: undrainNode
       tags: [admin]
       summary: Stop draining and accept work again
-      security: *operators
+      security: [{ operatorToken: [] }]
       responses:
         "200":
           description: The request succeeded.
           content: *draining
-        "401": *refused
-        "403": *refused
-        "409": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /conversations/{id}/move/{region}:
     servers: *admin
     post:
@@ -2089,7 +2080,7 @@ paths:
       tags: [admin]
       summary: Move a conversation to another home region without downtime
       description: Send this to any core in the conversation's zone. Returns once the new home serves the conversation. A move that takes longer than 60 seconds continues in the background.
-      security: *operators
+      security: [{ operatorToken: [] }]
       parameters:
         - name: id
           in: path
@@ -2113,9 +2104,9 @@ paths:
                   region: { type: string }
                   shard: { type: string }
                   moves: { type: integer, description: Number of times the conversation has moved. }
-        "401": *refused
-        "403": *refused
-        "409": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /regions/{region}/failover:
     servers: *admin
     post:
@@ -2123,7 +2114,7 @@ paths:
       tags: [admin]
       summary: Fail over a region's single-region conversations
       description: Send this to a core in another region. Returns once other regions serve the conversations. If the region is down and `accept_loss` is not set, returns the possible data loss instead.
-      security: *operators
+      security: [{ operatorToken: [] }]
       parameters:
         - name: region
           in: path
@@ -2158,9 +2149,9 @@ paths:
                         missing_frames_min: { type: integer, description: A lower bound on the number of acknowledged frames that are missing. }
                         window_ms: { type: [integer, "null"], description: "Time since the last replication, in milliseconds." }
                         since_ms: { type: [integer, "null"], description: "The start of that window, in Unix milliseconds." }
-        "401": *refused
-        "403": *refused
-        "409": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /regions/{region}/failback:
     servers: *admin
     post:
@@ -2168,7 +2159,7 @@ paths:
       tags: [admin]
       summary: Return a failed-over region's conversations to it
       description: Send this to a core in another region. Waits until the region has caught up, so no data is lost.
-      security: *operators
+      security: [{ operatorToken: [] }]
       parameters:
         - name: region
           in: path
@@ -2177,16 +2168,16 @@ paths:
           schema: { type: string }
       responses:
         "200": *failed
-        "401": *refused
-        "403": *refused
-        "409": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /reload:
     servers: *admin
     post:
       operationId: reloadNode
       tags: [admin]
       summary: Reload the node's configuration files
-      security: *operators
+      security: [{ operatorToken: [] }]
       responses:
         "200":
           description: All changes were applied.
@@ -2198,8 +2189,8 @@ paths:
                 properties:
                   taken: { type: array, items: { type: string }, description: The changes that were applied. }
                   refused: { type: array, items: { type: string }, description: "The changes that were rejected, each with a reason and a remedy." }
-        "401": *refused
-        "403": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
         "409":
           description: At least one change was rejected.
           content: *reloaded
@@ -2209,7 +2200,7 @@ paths:
       operationId: endSessions
       tags: [admin]
       summary: End the sessions of a tenant or user at this edge
-      security: *operators
+      security: [{ operatorToken: [] }]
       parameters:
         - { name: tenant, in: query, required: true, schema: { type: string } }
         - { name: user, in: query, schema: { type: string } }
@@ -2223,32 +2214,32 @@ paths:
                 required: [sessions]
                 properties:
                   sessions: { type: integer, description: Number of closed sessions. }
-        "401": *refused
-        "403": *refused
-        "409": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /rollout:
     servers: *admin
     post:
       operationId: inspectRollout
       tags: [admin]
       summary: Report which nodes run with this node's world
-      security: *operators
+      security: [{ operatorToken: [] }]
       responses:
         "200":
           description: Input for `hearth region add` and `hearth region remove`.
           content:
             application/json:
               schema: { type: object }
-        "401": *refused
-        "403": *refused
-        "409": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /zones/{zone}/copy-files:
     servers: *admin
     post:
       operationId: copyZoneFiles
       tags: [admin]
       summary: Copy a zone's files and legal holds for a region change
-      security: *operators
+      security: [{ operatorToken: [] }]
       parameters:
         - { name: zone, in: path, required: true, schema: { type: string } }
       responses:
@@ -2257,32 +2248,32 @@ paths:
           content:
             application/json:
               schema: { type: [boolean, "null"] }
-        "401": *refused
-        "403": *refused
-        "409": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /residency:
     servers: *admin
     post:
       operationId: inspectResidency
       tags: [admin]
       summary: Search the storage that this node can reach for data outside its tenant's zone
-      security: *operators
+      security: [{ operatorToken: [] }]
       responses:
         "200":
           description: One object for each tenant, as printed by `hearth admin residency --json`.
           content:
             application/json:
               schema: { type: array, items: { type: object } }
-        "401": *refused
-        "403": *refused
-        "409": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /compliance/{operation}:
     servers: *admin
     post:
       operationId: runComplianceOperation
       tags: [admin]
       summary: Run an operator's operation of the compliance service, such as `purge`
-      security: *operators
+      security: [{ operatorToken: [] }]
       parameters:
         - { name: operation, in: path, required: true, schema: { type: string } }
         - { name: zone, in: query, schema: { type: string } }
@@ -2295,9 +2286,9 @@ paths:
           content:
             application/json:
               schema: {}
-        "401": *refused
-        "403": *refused
-        "409": *refused
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /metrics:
     servers: *admin
     get:
@@ -2321,7 +2312,7 @@ paths:
       responses:
         "307":
           description: Redirects to `/console/`.
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /console/:
     servers: *admin
     get:
@@ -2335,7 +2326,7 @@ paths:
           content:
             text/html:
               schema: { type: string }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /console/{file}:
     servers: *admin
     get:
@@ -2348,7 +2339,7 @@ paths:
       responses:
         "200":
           description: "The file."
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /v1/mesh:
     servers: *admin
     get:
@@ -2362,7 +2353,7 @@ paths:
           content:
             application/json:
               schema: { type: object }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /v1/mesh/stream:
     servers: *admin
     get:
@@ -2376,7 +2367,7 @@ paths:
           content:
             text/event-stream:
               schema: { type: string }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /v1/mesh/events:
     servers: *admin
     get:
@@ -2393,7 +2384,7 @@ paths:
           content:
             application/json:
               schema: { type: array, items: { type: object } }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /v1/mesh/history:
     servers: *admin
     get:
@@ -2409,7 +2400,7 @@ paths:
           content:
             application/json:
               schema: { type: array, items: { type: object } }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /v1/mesh/latency:
     servers: *admin
     get:
@@ -2423,14 +2414,14 @@ paths:
           content:
             application/json:
               schema: { type: array, items: { type: object } }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /v1/mesh/conversations/{id}:
     servers: *admin
     get:
       operationId: lookUpConversation
       tags: [admin]
       summary: Find where a conversation is served
-      security: *operators
+      security: [{ operatorToken: [] }]
       parameters:
         - { name: id, in: path, required: true, schema: { type: string } }
       responses:
@@ -2439,7 +2430,7 @@ paths:
           content:
             application/json:
               schema: { type: object }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /v1/drill:
     servers: *admin
     get:
@@ -2453,12 +2444,12 @@ paths:
           content:
             application/json:
               schema: { type: object }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
     post:
       operationId: startDrill
       tags: [admin]
       summary: Start demo traffic in a local mesh
-      security: *operators
+      security: [{ operatorToken: [] }]
       requestBody:
         required: true
         content:
@@ -2474,21 +2465,21 @@ paths:
           content:
             application/json:
               schema: { type: object }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /v1/drill/stop:
     servers: *admin
     post:
       operationId: stopDrill
       tags: [admin]
       summary: Stop the demo traffic and check its messages
-      security: *operators
+      security: [{ operatorToken: [] }]
       responses:
         "200":
           description: The console API reference describes the fields.
           content:
             application/json:
               schema: { type: object }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /v1/orders/{id}:
     servers: *admin
     get:
@@ -2504,7 +2495,7 @@ paths:
           content:
             application/json:
               schema: { type: object }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
   /v1/orders:
     servers: *admin
     get:
@@ -2518,12 +2509,12 @@ paths:
           content:
             application/json:
               schema: { type: array, items: { type: object } }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
     post:
       operationId: giveOrder
       tags: [admin]
       summary: Submit an admin command, or preview it with a dry run
-      security: *operators
+      security: [{ operatorToken: [] }]
       requestBody:
         required: true
         content:
@@ -2544,7 +2535,7 @@ paths:
       responses:
         "200": { description: "The result of a dry run, `{plan}`. Nothing was changed." }
         "202": { description: "The command was accepted and is running. The body is `{order}`." }
-        default: *refused
+        default: { $ref: "#/components/responses/OperatorError" }
 components:
   securitySchemes:
     identityToken:
@@ -2652,6 +2643,15 @@ components:
       in: query
       schema: { type: integer, minimum: 1, maximum: 200, default: 50 }
   responses:
+    OperatorError:
+      description: The request failed. The message gives the reason and a remedy.
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [message]
+            properties:
+              message: { type: string }
     Ack:
       description: The change was committed with the durability stated in the response.
       content:
@@ -3185,7 +3185,7 @@ components:
     ErrorCode:
       type: "string"
       description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation, or a user being added to a group, has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation.\n- `erased`: The user has been erased, and the user id can never be used again.\n- `mls_stale_epoch`: The commit or ciphertext was made for an MLS epoch that the group is not in.\n- `mls_client_mismatch`: The devices in the MLS group would not match the members of the conversation.\n- `mls_lost`: The commit or ciphertext was acknowledged, but its MLS epoch was lost with a region."
-      enum: ["bad_frame", "unknown_type", "too_large", "unauthenticated", "token_expired", "forbidden", "not_a_member", "blocked", "not_found", "bad_request", "rate_limited", "quota_exceeded", "client_msg_id_reused", "invite_expired", "invite_used_up", "conflict", "resume_invalid", "cursor_expired", "home_unavailable", "residency_denied", "wrong_zone", "draining", "overloaded", "internal", "unsupported", "erased", "mls_stale_epoch", "mls_client_mismatch", "mls_lost"]
+      x-extensible-enum: ["bad_frame", "unknown_type", "too_large", "unauthenticated", "token_expired", "forbidden", "not_a_member", "blocked", "not_found", "bad_request", "rate_limited", "quota_exceeded", "client_msg_id_reused", "invite_expired", "invite_used_up", "conflict", "resume_invalid", "cursor_expired", "home_unavailable", "residency_denied", "wrong_zone", "draining", "overloaded", "internal", "unsupported", "erased", "mls_stale_epoch", "mls_client_mismatch", "mls_lost"]
     Franking:
       type: "object"
       description: "The content of an end-to-end encrypted message, as its recipient decrypted it."

@@ -62,6 +62,7 @@ const roots = {
   Problem: http.components.schemas.Problem,
 };
 const schemas = { ...http.components.schemas, ...stream.components.schemas };
+schemas.ErrorCode.enum = schemas.ErrorCode["x-extensible-enum"];
 const components = referenced([paths, roots], { ...http.components, schemas }, { schemas: roots });
 const types = await openapiTS(
   { openapi: http.openapi, info: http.info, paths, components },

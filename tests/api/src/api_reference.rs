@@ -37,6 +37,15 @@ fn generated_files_are_current() {
     }
 }
 
+/// OpenAPI Generator parses with SnakeYAML, which rejects more than 50 aliases.
+#[test]
+fn the_description_suits_client_generators() {
+    let text = read("openapi.yaml");
+    let aliases = [": *", "- *", "[*", ", *"].map(|prefix| text.matches(prefix).count());
+    assert!(aliases.iter().sum::<usize>() <= 50, "use $ref instead of a YAML alias");
+    assert_eq!(schemas()["ErrorCode"].get("enum"), None);
+}
+
 #[test]
 fn every_object_has_an_example_and_client_examples_round_trip() {
     let mut errors = Vec::new();
