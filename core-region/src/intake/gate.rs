@@ -356,6 +356,10 @@ fn check_mesh_command(
             check_tenant_zone(world, shard, actor)?;
             id.kind.has_roles()
         }
+        MeshCommand::ResetText { .. } => {
+            check_tenant_zone(world, shard, actor)?;
+            id.kind.has_roles() || world.user_stream_id(&actor.tenant, &actor.user) == Some(*id)
+        }
         MeshCommand::Close => {
             check_tenant_zone(world, shard, actor)?;
             world.zone_table_id(shard.zone) != Some(*id)

@@ -66,6 +66,63 @@ async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
     // Releasing a message does not exempt later edits from the rules.
     ann.edit(&group, released, "https://evil.example/y").await;
     ann.until_deleted(&group, released).await;
+    Box::pin(names_topics_and_statuses_are_checked(&ann)).await;
+    Box::pin(names_of_hooks_are_checked(&ann)).await;
+}
+
+async fn names_topics_and_statuses_are_checked(ann: &User) {
+    let until_clean = async |path: &str| {
+        eventually(&format!("a reset in {path}"), || async {
+            Some(ann.get(path).await).filter(|it| !it.to_string().contains("a scam"))
+        })
+        .await
+    };
+    let created =
+        ann.request_ok("POST", "/v1/groups", json!({"name": "a scam", "members": []})).await;
+    let id = text(&created["conversation_id"]);
+    let group = format!("/v1/groups/{id}");
+    assert_eq!(until_clean(&group).await["name"], "[removed]");
+    until_clean("/v1/inbox").await;
+    ann.request_ok("PATCH", &group, json!({"topic": "a scam"})).await;
+    until_clean(&group).await;
+    ann.request_ok("PATCH", &group, json!({"name": "a scam again", "topic": "tea"})).await;
+    assert_eq!(until_clean(&group).await["topic"], "tea");
+    ann.request_ok(
+        "PATCH",
+        "/v1/users/me",
+        json!({"display_name": "a scam", "status_text": "a scam"}),
+    )
+    .await;
+    until_clean("/v1/users/me").await;
+    let bot = ann.request_ok("POST", "/v1/bots", json!({"name": "a scam"})).await;
+    until_clean(&format!("/v1/users/{}", text(&bot["user_id"]))).await;
+
+    // A decision on a flagged name leaves its successor alone.
+    for name in ["darn one", "darn two"] {
+        ann.request_ok("PATCH", &group, json!({"name": name})).await;
+    }
+    for (name, result) in [("darn one", "darn two"), ("darn two", "[removed]")] {
+        let report = eventually("a report of the name", || async {
+            ann.reports("").await.into_iter().find(|it| it["message"]["body"] == name)
+        })
+        .await;
+        assert_eq!(report["field"], "group_name");
+        assert_eq!(ann.resolve(&report, "delete_message").await.status, 200);
+        assert_eq!(ann.get(&group).await["name"], result);
+    }
+}
+
+async fn names_of_hooks_are_checked(ann: &User) {
+    let group = ann.group(&[]).await;
+    let hook = ann
+        .request_ok("POST", &format!("/v1/conversations/{group}/hooks"), json!({"name": "a scam"}))
+        .await;
+    let path = text(&hook["url"]).replace(&ann.edge, "");
+    for (seq, post) in [(1, json!({"body": "hi"})), (2, json!({"body": "hi", "username": "SCAM"}))]
+    {
+        ann.request_ok("POST", &path, post).await;
+        ann.until_deleted(&group, seq).await;
+    }
 }
 
 fn rules(url: &str) -> Value {

@@ -26,6 +26,7 @@ mod receipts;
 mod recover;
 mod relocate;
 mod removals;
+mod reset_text;
 mod restrictions;
 mod scrub;
 mod settings;

@@ -17,7 +17,7 @@ pub use answer::{
     Ack, Answer, Delivery, InboxItem, InboxPreview, LastMessage, MemberView, MessageAnnotations,
     PersonView, PrivateData, Reaction, View,
 };
-pub use mesh::{ExpectedTransfer, MeshCommand, ScrubTarget, TableWrite};
+pub use mesh::{ExpectedTransfer, MeshCommand, ScrubTarget, TableWrite, TextField};
 pub use mls::{DeviceKeys, KeyPackage, MlsCommand, VerifiedCommit};
 pub use query::{InboxCursor, Query};
 pub use refusal::Refusal;

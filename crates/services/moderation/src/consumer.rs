@@ -1,4 +1,4 @@
-//! Follows a shard's log and starts a [check] for each message and edit of a tenant that has rules.
+//! Follows a shard's log and starts a [check] for everything [`Shown`] in a tenant with rules.
 //! The consumer itself never waits for a table or a classifier.
 
 mod batch;
@@ -11,11 +11,12 @@ use conversation::log::LogFrame;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
-use wire::change::{Change, Event, Message};
+use wire::change::Event;
 
 use self::batch::Batch;
 use self::check::Check;
 use crate::rules::rates::RecentSends;
+use crate::shown::Shown;
 use crate::tenants::Tenants;
 
 pub(crate) const NAME: &str = "moderation";
@@ -55,28 +56,30 @@ impl Consumer for RuleConsumer {
             {
                 changed.removed.iter().for_each(|user| self.sends.forget(conversation, user));
             }
-            let Some(message) = content(change).filter(|_| ts_ms >= oldest_ms) else { continue };
-            let tenant = self.tenants.get(context.tenant_of(change).await?);
-            if tenant.cached_rules(received_at).is_some_and(|set| set.rules().is_empty()) {
-                continue;
+            for shown in Shown::by(&change.event).into_iter().filter(|_| ts_ms >= oldest_ms) {
+                let tenant = self.tenants.get(context.tenant_of(change).await?);
+                if tenant.cached_rules(received_at).is_some_and(|set| set.rules().is_empty()) {
+                    continue;
+                }
+                let earlier_ms = match &shown {
+                    Shown::Message(message) if !is_recovered(&change.event) => {
+                        self.sends.record(conversation, &message.sender, ts_ms)
+                    }
+                    Shown::Message(_) | Shown::Label(_) => Vec::new(),
+                };
+                let (ver, shown) = (change.ver, shown.into_owned());
+                let check = Check { conversation, ver, ts_ms, shown, earlier_ms, received_at };
+                started
+                    .extend(tenant.checks.start(&context.tasks, check.run(tenant.clone())).await);
             }
-            // Recovered messages do not count towards rates: a salvage appends in a burst what was
-            // sent over a long period.
-            let earlier_ms = if message.revision.is_none() && !message.recovered {
-                self.sends.record(conversation, &message.sender, ts_ms)
-            } else {
-                Vec::new()
-            };
-            let (ver, message) = (change.ver, message.clone());
-            let check = Check { conversation, ver, ts_ms, message, earlier_ms, received_at };
-            started.extend(tenant.checks.start(&context.tasks, check.run(tenant.clone())).await);
         }
         Ok(self.batch.add(started))
     }
 }
 
-/// Returns the message that a change sends or edits.
-fn content(change: &Change) -> Option<&Message> {
-    let edited = if let Event::Revised(it) = &change.event { Some(&it.message) } else { None };
-    edited.or(change.event.message()).filter(|message| !message.is_deleted())
+/// Recovered messages and edits do not count towards rates: a salvage appends in a burst what was
+/// sent over a long period.
+fn is_recovered(event: &Event) -> bool {
+    matches!(event, Event::Message(message) if message.recovered)
+        || matches!(event, Event::Revised(revised) if revised.recovered_from.is_some())
 }

@@ -6,7 +6,8 @@
 //! |---|---|
 //! | [`rules`] | evaluates a tenant's automatic rules; no I/O |
 //! | [`tenants`] | stores the rules and holds a node's per-tenant state |
-//! | [`consumer`] | checks the messages and edits in the log |
+//! | [`shown`] | lists the texts that a change shows to other users; no I/O |
+//! | [`consumer`] | checks those texts in the log |
 //! | [`reports`] | reports, their evidence, and moderator actions |
 //! | [`suspensions`] | suspends users and responds to the edges' polls |
 //! | [`api`] | the operations and the roles that they require |
@@ -17,6 +18,7 @@ mod api;
 mod consumer;
 mod reports;
 mod rules;
+mod shown;
 mod suspensions;
 mod tenants;
 mod text;

@@ -21,6 +21,7 @@ use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
 use self::evidence::Evidence;
 use crate::rules::Verdict;
+use crate::shown::{Field, Label};
 
 /// Maximum number of reports scanned for one page that is filtered by state.
 const SCAN_MAX: u16 = 2_000;
@@ -30,6 +31,10 @@ const SCAN_MAX: u16 = 2_000;
 pub(crate) struct Report {
     pub(crate) conversation_id: ConversationId,
     pub(crate) seq: u64,
+    /// Present if a rule has matched a text that is not a message. `message.body` is then that
+    /// text, and `seq` is 0 except for a reaction.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) field: Option<Field>,
     pub(crate) sender: UserId,
     /// The reporter's reason, or the name of the rule.
     pub(crate) reason: String,
@@ -77,7 +82,22 @@ impl Report {
         Self {
             conversation_id: id,
             seq: message.seq,
+            field: None,
             sender: message.sender.clone(),
+            reason,
+            ts_ms,
+            reporter: None,
+            verdict: None,
+            actions: Vec::new(),
+        }
+    }
+
+    pub(crate) fn of_label(id: ConversationId, label: &Label, reason: String, ts_ms: u64) -> Self {
+        Self {
+            conversation_id: id,
+            seq: label.seq,
+            field: Some(label.field),
+            sender: label.author.clone(),
             reason,
             ts_ms,
             reporter: None,

@@ -47,7 +47,7 @@ pub(crate) enum Condition {
         #[cfg_attr(feature = "schema", schemars(extend("type" = "array")))]
         allow: Option<Vec<String>>,
     },
-    /// The sender has sent `messages` other messages to the conversation within the window.
+    /// The sender has sent `messages` other messages or edits to the conversation in the window.
     #[cfg_attr(feature = "schema", schemars(title = "RateCondition"))]
     Rate {
         #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 100)))]
@@ -116,13 +116,13 @@ pub(crate) struct RuleError {
     reason: &'static str,
 }
 
-/// The properties of a message or an edit that rules evaluate.
+/// The properties of a message, an edit or a label that rules evaluate.
 pub(crate) struct Subject<'a> {
-    /// The body, which is empty if it is end-to-end encrypted, followed by the file names.
+    /// The body or the label, followed by the file names and a hook's `username`.
     pub(crate) texts: &'a [&'a str],
     pub(crate) ts_ms: u64,
     /// Timestamps of the sender's earlier messages; see [`rates::RecentSends::record`]. Empty for
-    /// an edit.
+    /// a label.
     pub(crate) earlier_ms: &'a [u64],
 }
 

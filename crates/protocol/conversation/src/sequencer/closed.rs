@@ -80,6 +80,7 @@ impl Conversation {
             | MeshCommand::Write(_)
             | MeshCommand::Post(_)
             | MeshCommand::Remove { .. }
+            | MeshCommand::ResetText { .. }
             | MeshCommand::Expire { .. }
             | MeshCommand::ExpectTransfer(_)
             | MeshCommand::Move { .. } => rejected,

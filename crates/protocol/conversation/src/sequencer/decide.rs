@@ -188,6 +188,9 @@ impl Conversation {
                 let requested = Expired { first_seq, detached, pins: None, after_ver };
                 self.decide_expire(context, actor, requested, last_stamp)
             }
+            MeshCommand::ResetText { field, text } => {
+                self.decide_reset_text(context, actor, field, text)
+            }
             MeshCommand::Move { to } => self.decide_move(context, to),
             MeshCommand::AcceptTransfer { generation: n, .. } => Ok(self.decide_accept_transfer(n)),
             MeshCommand::ExpectTransfer(_) => {

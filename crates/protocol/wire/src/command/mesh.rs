@@ -75,6 +75,14 @@ pub enum MeshCommand {
         /// The `seq` of the message.
         seq: u64,
     },
+    /// Removes a text that violates the tenant's rules, unless it has been replaced since. In a
+    /// group the actor is a moderator and need not be a member. In a user stream it is the user.
+    ResetText {
+        /// The field that holds the text.
+        field: TextField,
+        /// The text to remove.
+        text: SmolStr,
+    },
     /// Closes a user stream, group or channel permanently, as the first step of its erasure.
     Close,
     /// Performs one step of a scrub. The response is [`Answer::Scrubbed`](super::Answer::Scrubbed).
@@ -118,6 +126,24 @@ pub enum MeshCommand {
     /// the destination can start to load the conversation. The move may not be committed yet. Fails
     /// with `conflict` if the destination will not hold the conversation's requests meanwhile.
     ExpectTransfer(ExpectedTransfer),
+}
+
+/// See [`MeshCommand::ResetText`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TextField {
+    /// A group's name, which becomes [`TextField::REMOVED_NAME`] because it cannot be empty.
+    GroupName,
+    /// A group's topic.
+    Topic,
+    /// A user's display name.
+    DisplayName,
+    /// A user's status text.
+    StatusText,
+}
+
+impl TextField {
+    /// The name of a group after a reset.
+    pub const REMOVED_NAME: &str = "[removed]";
 }
 
 /// See [`MeshCommand::ExpectTransfer`].
@@ -191,6 +217,7 @@ impl MeshCommand {
             Self::Write(write) => pack_record(200, write, out),
             Self::Post(draft) => pack_record(240, draft, out),
             Self::Remove { client_msg_id, seq } => pack(241, &(client_msg_id, seq), out),
+            Self::ResetText { field, text } => pack(249, &(field, text), out),
             Self::Scrub { target, cursor } => pack(220, &(target, cursor), out),
             Self::Close => pack(221, &(), out),
             Self::Expire { first_seq, detached, after_ver, last_stamp } => {
@@ -243,6 +270,7 @@ impl MeshCommand {
                 let (first_seq, detached, after_ver, last_stamp) = fields.fields()?;
                 Self::Expire { first_seq, detached, after_ver, last_stamp }
             }
+            249 => Self::ResetText { field: fields.fields()?, text: fields.fields()? },
             240 => Self::Post(fields.record()?),
             241 => {
                 let (client_msg_id, seq) = fields.fields()?;

@@ -364,6 +364,11 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("delete", amend(Amendment::Delete)),
         ("react", amend(react)),
         ("post", MeshCommand::Post(draft()).into()),
+        (
+            "reset-text",
+            MeshCommand::ResetText { field: crate::command::TextField::Topic, text: "tea".into() }
+                .into(),
+        ),
         ("remove", MeshCommand::Remove { client_msg_id: "e-1".parse().unwrap(), seq: 8 }.into()),
         (
             "note-joined",

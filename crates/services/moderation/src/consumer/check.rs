@@ -1,4 +1,4 @@
-//! Checks one message or edit against the rules and enforces the verdict. Every step is idempotent.
+//! Checks one message, edit or label and enforces the verdict. Every step is idempotent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use wire::{ConversationId, UserId};
 use crate::reports::evidence::Evidence;
 use crate::reports::{Report, Reports, actions, files};
 use crate::rules::{Rule, RuleSet, Subject, Verdict};
+use crate::shown::Shown;
 use crate::tenants::Tenant;
 use crate::tenants::checks::count_unchecked;
 
@@ -24,7 +25,7 @@ pub(super) struct Check {
     pub(super) conversation: ConversationId,
     pub(super) ver: u64,
     pub(super) ts_ms: u64,
-    pub(super) message: Message,
+    pub(super) shown: Shown<Message>,
     /// See [`Subject::earlier_ms`].
     pub(super) earlier_ms: Vec<u64>,
     /// The time at which the consumer received the frame.
@@ -40,34 +41,36 @@ impl Check {
         };
         if let Err(Refusal { code, .. }) = checked.await {
             count_unchecked("rejected");
-            let (conversation, seq) = (self.conversation, self.message.seq);
-            tracing::warn!(%conversation, seq, %code, "moderation check failed permanently, skipping it");
+            let (conversation, ver) = (self.conversation, self.ver);
+            tracing::warn!(%conversation, ver, %code, "moderation check failed permanently, skipping it");
         }
     }
 
-    /// Returns the strictest rule that the message violates.
+    /// Returns the strictest rule that the text violates.
     async fn violated_rule<'a>(&self, tenant: &Tenant, rules: &'a RuleSet) -> Option<&'a Rule> {
-        let Self { conversation, ts_ms, message, earlier_ms, .. } = self;
-        if conversation.is_encrypted() {
-            return None;
-        }
-        let text = message.draft.body.text().unwrap_or_default();
-        let names = message.draft.attachments.iter().map(|file| file.name.as_str());
-        let texts: Vec<&str> = std::iter::once(text).chain(names).collect();
+        let Self { conversation, ts_ms, shown, earlier_ms, .. } = self;
+        let (sender, seq, field) = match shown {
+            Shown::Message(_) if conversation.is_encrypted() => return None,
+            Shown::Message(message) => (&message.sender, message.seq, None),
+            Shown::Label(label) => (&label.author, label.seq, Some(label.field)),
+        };
+        let texts = shown.texts();
         let violated = rules.violated_by(&Subject { texts: &texts, ts_ms: *ts_ms, earlier_ms });
         let Some((rule, classifier)) = rules.classifier(*ts_ms) else { return violated };
+        let text = texts.join("\n");
         if text.is_empty() || violated.is_some_and(|violated| violated.action >= rule.action) {
             return violated;
         }
         let request = json!({
             "tenant": tenant.id,
             "conversation_id": conversation,
-            "seq": message.seq,
-            "sender": message.sender,
+            "seq": seq,
+            "field": field,
+            "sender": sender,
             "body": text,
         });
         let request = request.to_string().into();
-        let sender = (&tenant.id, &message.sender);
+        let sender = (&tenant.id, sender);
         let score = tenant.classifier.score(&tenant.context, sender, classifier, request).await;
         if score.is_none() {
             count_unchecked("classifier");
@@ -77,24 +80,39 @@ impl Check {
 
     /// Enforces the rule's verdict. The evidence is stored durably before the message is removed.
     async fn enforce(&self, tenant: &Tenant, rule: &Rule) -> Result<(), Refusal> {
-        let Self { conversation, ver, ts_ms, ref message, .. } = *self;
+        let Self { conversation, ver, ts_ms, ref shown, .. } = *self;
         let (context, verdict) = (&tenant.context, rule.action);
         let reports = Reports::new(context, &tenant.id);
-        if actions::is_release(&reports, conversation, message).await? {
-            return Ok(());
-        }
-        let report = Report {
-            verdict: Some(verdict),
-            ..Report::new(conversation, message, rule.name.clone(), ts_ms)
+        let reason = rule.name.clone();
+        let (name, report, evidence) = match shown {
+            Shown::Message(message) => {
+                if actions::is_release(&reports, conversation, message).await? {
+                    return Ok(());
+                }
+                let report = Report::new(conversation, message, reason, ts_ms);
+                (
+                    format!("rule/{conversation}/{ver}"),
+                    report,
+                    Evidence::new(message, ts_ms, &[], None),
+                )
+            }
+            Shown::Label(label) => {
+                let name = format!("rule/{conversation}/{ver}/{:?}", label.field);
+                (
+                    name,
+                    Report::of_label(conversation, label, reason, ts_ms),
+                    Evidence::of_label(label, ts_ms),
+                )
+            }
         };
-        let evidence = Evidence::new(message, ts_ms, &[], None);
-        let id = reports.insert(&format!("rule/{conversation}/{ver}"), &report, &evidence).await?;
+        let report = Report { verdict: Some(verdict), ..report };
+        let id = reports.insert(&name, &report, &evidence).await?;
         // The message is removed even while the media service is down.
         let kept = Box::pin(files::keep(context, &tenant.id, &id, &evidence)).await;
         if verdict >= Verdict::Hold {
             let user = UserId::new(RULES_USER).expect("the constant is a valid user id");
             let actor = Actor { tenant: tenant.id.clone(), user, device: None };
-            actions::remove(context, actor, &report).await?;
+            actions::remove(context, actor, &report, Some(&evidence)).await?;
         }
         kept?;
         let (action, mut detail) = (format!("rule.{}", verdict.as_str()), report.detail(&id));

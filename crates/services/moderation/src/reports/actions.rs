@@ -8,12 +8,13 @@ use service::journal::EntryId;
 use service::{ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::change::Message;
-use wire::command::{Actor, Command, MeshCommand, Refusal, UserCommand};
+use wire::command::{Actor, Amendment, Command, MeshCommand, Refusal, TextField, UserCommand};
 use wire::{ClientMsgId, ConversationId, ErrorCode, MessageId, UserId};
 
 use super::evidence::Evidence;
 use super::{Action, Decision, Report, ReportView, Reports, Row, erasure, files};
 use crate::rules::Verdict;
+use crate::shown::Field;
 use crate::suspensions::{self, SuspendUser};
 
 /// The `client_msg_id` of a released message is this prefix followed by the report id.
@@ -62,7 +63,9 @@ pub(crate) async fn resolve(
             ));
         }
         Action::DeleteMessage => {
-            let removal = Box::pin(remove(context, moderator.clone(), &row.report));
+            let evidence: Option<Evidence> = reports.evidence.get(&row.evidence).await?;
+            let removal =
+                Box::pin(remove(context, moderator.clone(), &row.report, evidence.as_ref()));
             audit::perform(context, moderator, "report.delete_message", detail, removal).await?;
         }
         Action::SuspendUser => {
@@ -94,23 +97,47 @@ pub(crate) async fn resolve(
     reports.view(id, row).await
 }
 
-/// Deletes the reported message unless it has already been deleted.
+/// Removes the reported message or label unless it is already gone.
 pub(crate) async fn remove(
     context: &ServiceContext,
     by: Actor,
     report: &Report,
+    evidence: Option<&Evidence>,
 ) -> Result<(), Refusal> {
     // The id is random, so that no user can claim it first.
     let name = format!("removed-{:x}", rand::random::<u128>());
     let client_msg_id = ClientMsgId::new(name).expect("a short hex id is valid");
-    let command = MeshCommand::Remove { client_msg_id, seq: report.seq };
-    match context.command(report.conversation_id, by, command).await {
-        Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(()),
+    let text = evidence.map(Evidence::text).ok_or_else(|| conflict("the evidence was erased"));
+    let reset =
+        |field, text: &str| Command::from(MeshCommand::ResetText { field, text: text.into() });
+    let author = Actor { tenant: by.tenant.clone(), user: report.sender.clone(), device: None };
+    let seq = report.seq;
+    let (actor, command) = match report.field {
+        None => (by, Command::from(MeshCommand::Remove { client_msg_id, seq })),
+        Some(Field::GroupName) => (by, reset(TextField::GroupName, text?)),
+        Some(Field::Topic) => (by, reset(TextField::Topic, text?)),
+        Some(Field::DisplayName | Field::StatusText | Field::Reaction)
+            if author.user.is_erased() =>
+        {
+            return Ok(());
+        }
+        Some(Field::DisplayName) => (author, reset(TextField::DisplayName, text?)),
+        Some(Field::StatusText) => (author, reset(TextField::StatusText, text?)),
+        Some(Field::Reaction) => {
+            let amendment = Amendment::React { emoji: text?.into(), active: false };
+            (author, UserCommand::Amend { client_msg_id, seq, amendment }.into())
+        }
+    };
+    match context.command(report.conversation_id, actor, command).await {
+        Err(Refusal { code: ErrorCode::NotFound | ErrorCode::Erased, .. }) => Ok(()),
         removed => removed.map(drop),
     }
 }
 
 async fn held_message(reports: &Reports<'_>, row: &Row) -> Result<Evidence, Refusal> {
+    if row.report.field.is_some() {
+        return Err(conflict("only a message can be released"));
+    }
     if row.report.verdict != Some(Verdict::Hold) || row.report.has(Action::DeleteMessage) {
         return Err(conflict("the message is not held"));
     }

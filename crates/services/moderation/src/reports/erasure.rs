@@ -136,7 +136,9 @@ impl Row {
                 }
                 for decision in report.actions.iter_mut().filter(|it| it.by == *user) {
                     (decision.by, has_acted) = (UserId::erased(), true);
-                    if decision.action == Action::DeleteMessage {
+                    if decision.action == Action::DeleteMessage
+                        && report.conversation_id.kind.is_chat()
+                    {
                         erased.deleter = Some(Subject::of(&request.tenant, user));
                     }
                 }

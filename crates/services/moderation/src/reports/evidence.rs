@@ -6,6 +6,8 @@ use wire::client::AttachmentPayload;
 use wire::message::Draft;
 use wire::{ClientMsgId, UserId};
 
+use crate::shown::Label;
+
 /// Maximum number of characters kept of each preceding message.
 const CONTEXT_CHARS: usize = 500;
 /// The maximum size of a table value.
@@ -32,6 +34,9 @@ struct MessageCopy {
     ts_ms: u64,
     /// The text. For an end-to-end encrypted message, it is empty unless franking has verified it.
     body: String,
+    /// The name under which an incoming webhook posted the message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    username: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reply_to: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,6 +85,27 @@ impl Evidence {
         this
     }
 
+    pub(crate) fn of_label(label: &Label, ts_ms: u64) -> Self {
+        let message = MessageCopy {
+            seq: label.seq,
+            sender: label.author.clone(),
+            ts_ms,
+            body: label.text.clone(),
+            username: None,
+            reply_to: None,
+            thread: None,
+            mentions: Vec::new(),
+            meta_json: None,
+            media_ids: Vec::new(),
+            attachments: Vec::new(),
+        };
+        Self { message, context: Vec::new(), note: None }
+    }
+
+    pub(super) fn text(&self) -> &str {
+        &self.message.body
+    }
+
     pub(super) fn sender(&self) -> &UserId {
         &self.message.sender
     }
@@ -126,6 +152,7 @@ impl MessageCopy {
             sender: message.sender.clone(),
             ts_ms,
             body: draft.body.text().unwrap_or_default().to_owned(),
+            username: message.username().map(str::to_owned),
             reply_to: draft.reply_to,
             thread: draft.thread,
             mentions: draft.mentions.clone(),

@@ -103,12 +103,13 @@ function Entry({ initial }: { initial: ReportView }) {
 function Evidence({
   sender,
   body,
+  username,
   media_ids = [],
-}: Pick<MessageCopy, "sender" | "body" | "media_ids">) {
+}: Pick<MessageCopy, "sender" | "body" | "username" | "media_ids">) {
   return (
     <p>
       <strong>
-        <bdi title={sender}>{nameOf(sender)}</bdi>
+        <bdi title={sender}>{username ?? nameOf(sender)}</bdi>
       </strong>{" "}
       <bdi>{withNames(body)}</bdi>{" "}
       {media_ids.length > 0 && <span class="tag">{t.files(media_ids.length)}</span>}
@@ -147,9 +148,8 @@ function Decision({
   resolve(body: ResolveReport): Promise<void>;
 }) {
   const [action, setAction] = useState<ResolveReport["action"]>();
-  const available = (
-    ["dismiss", report.verdict === "hold" ? "release" : "delete_message", "suspend_user"] as const
-  ).filter((name) =>
+  const outcome = report.verdict === "hold" && !report.field ? "release" : "delete_message";
+  const available = (["dismiss", outcome, "suspend_user"] as const).filter((name) =>
     name === "dismiss"
       ? report.state === "open"
       : !report.actions.some((done) => done.action === name),
