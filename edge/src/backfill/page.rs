@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use wire::ConversationId;
 use wire::command::{Actor, Answer, Query, Refusal};
-use wire::limits::{ATTACHMENTS, BODY_BYTES, MEDIA_NAME_BYTES, MENTIONS, META_BYTES, NAME_BYTES};
+use wire::limits::{
+    ATTACHMENTS, BODY_BYTES, MEDIA_NAME_BYTES, MEDIA_TYPE_BYTES, MENTIONS, META_BYTES, NAME_BYTES,
+};
 
 use super::Backfills;
 use super::gap::Gap;
@@ -16,7 +18,7 @@ use crate::admission::page_memory::Reservation;
 const CHANGE_BYTES_MAX: usize = BODY_BYTES
     + META_BYTES
     + MENTIONS * (NAME_BYTES + 2)
-    + ATTACHMENTS * 3 * MEDIA_NAME_BYTES
+    + ATTACHMENTS * (MEDIA_NAME_BYTES + 2 * MEDIA_TYPE_BYTES)
     + 2 * 1024;
 
 /// Reserves memory for `limit` changes, then fetches a shared page if possible. Otherwise queries

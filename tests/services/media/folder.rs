@@ -16,6 +16,7 @@ async fn a_file_is_accessible_only_to_users_who_can_see_its_message() {
     tokio::join!(
         Box::pin(a_picture_arrives_in_order(&ann, &bob, [&eve, &pinned])),
         Box::pin(a_video_is_described_and_loses_its_location(&ann, &bob)),
+        Box::pin(a_name_may_have_255_characters_in_any_script(&ann, &bob)),
         Box::pin(a_failed_send_grants_nothing(&ann, &bob, &eve)),
         Box::pin(the_last_deletion_removes_the_file(&mesh, &ann, &eve)),
         Box::pin(a_url_allows_only_one_operation(&pinned)),
@@ -66,6 +67,18 @@ async fn a_picture_arrives_in_order(ann: &User, bob: &User, outsiders: [&User; 2
     assert_eq!((&edited["body"], &edited["attachments"]), (&json!("a lamp"), &attachments));
     bob.request_ok("POST", &format!("/v1/groups/{album}/leave"), Value::Null).await;
     assert_eq!(bob.metadata(&id).await.status, 404);
+}
+
+async fn a_name_may_have_255_characters_in_any_script(ann: &User, bob: &User) {
+    let name = format!("\u{200f}מסמך{}.txt", "語".repeat(246));
+    let declared = json!({"name": name, "content_type": "text/plain", "bytes": 4});
+    let (id, upload) = ann.announce("", declared).await;
+    put(&upload["url"], b"text").await;
+    assert_eq!(ann.complete(&id).await["name"], name);
+    send_file(ann, &group(ann, &["bob"]).await, &id).await;
+    let download = bob.download(&id).await;
+    let header = download.headers()["content-disposition"].to_str().unwrap();
+    assert!(header.ends_with(&("%E8%AA%9E".repeat(246) + ".txt")), "{header}");
 }
 
 async fn a_video_is_described_and_loses_its_location(ann: &User, bob: &User) {

@@ -12,8 +12,12 @@ pub const MENTIONS: usize = 64;
 pub const MENTION_ALL_MEMBERS: usize = 200;
 /// Maximum number of attachments per message.
 pub const ATTACHMENTS: usize = 10;
-/// Maximum size of a file name or content type in UTF-8.
-pub const MEDIA_NAME_BYTES: usize = 255;
+/// Maximum number of characters in a file name. No common file system allows more.
+pub const MEDIA_NAME_CHARS: usize = 255;
+/// Maximum size of a file name in UTF-8.
+pub const MEDIA_NAME_BYTES: usize = 4 * MEDIA_NAME_CHARS;
+/// Maximum size of a file's content type.
+pub const MEDIA_TYPE_BYTES: usize = 255;
 /// Maximum size of a reaction in UTF-8. The minimum is 1.
 pub const EMOJI_BYTES: usize = 64;
 /// Maximum number of distinct reactions per message.

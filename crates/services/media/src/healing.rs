@@ -4,7 +4,7 @@
 use objects::verified::drain;
 use wire::command::Refusal;
 
-use crate::inspect::disposition;
+use crate::name::stored_disposition;
 use crate::record::Content;
 use crate::shared::{File, not_found};
 use crate::ticket::Variant;
@@ -52,5 +52,8 @@ async fn replace(
     let key = file.keys.object(&content.attempt, variant);
     let content_type = content.type_of(variant).ok_or_else(not_found)?;
     let storage = file.own_storage().await?;
-    storage.writer(key, content_type, &disposition(name, content_type)).put_stream(&mut body).await
+    storage
+        .writer(key, content_type, &stored_disposition(name, content_type))
+        .put_stream(&mut body)
+        .await
 }

@@ -43,14 +43,6 @@ pub(crate) fn content_type(head: &[u8], declared: &str) -> &'static str {
     }
 }
 
-/// Returns the `Content-Disposition` header (RFC 6266). Only images that the service has rewritten
-/// are displayed inline. Audio and video elements ignore this header.
-pub(crate) fn disposition(name: &str, content_type: &str) -> String {
-    let name: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
-    let kind = if image::format(content_type).is_some() { "inline" } else { "attachment" };
-    format!("{kind}; filename*=UTF-8''{}", name.replace('+', "%20").replace('*', "%2A"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -74,11 +66,5 @@ mod tests {
         assert_eq!(content_type(b"<a>,b", "text/csv"), "text/csv");
         assert_eq!(content_type(b"\xff\xfea\0,\0b\0", "text/csv"), "text/csv");
         assert_eq!(content_type(b"BM\x3a\0\0\0\0\0\0\0\x36\0\0\0", "text/csv"), "image/bmp");
-    }
-
-    #[test]
-    fn a_file_name_cannot_escape_from_its_header() {
-        let header = disposition("ä \";+.txt", "text/plain");
-        assert_eq!(header, "attachment; filename*=UTF-8''%C3%A4%20%22%3B%2B.txt");
     }
 }

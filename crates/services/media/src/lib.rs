@@ -19,6 +19,7 @@ mod healing;
 mod id;
 mod inspect;
 pub mod inventory;
+mod name;
 mod pipeline;
 mod quota;
 mod record;

@@ -23,6 +23,7 @@ use wire::{ErrorCode, UserId};
 use crate::inspect::container::{Container, Plan};
 use crate::inspect::image::{Bounds, Prepared, TooLarge};
 use crate::inspect::{self, HEAD_BYTES, OPAQUE};
+use crate::name::stored_disposition;
 use crate::record::{Content, ImageInfo, Reason, Record, State};
 use crate::shared::{File, random_hex};
 use crate::ticket::Variant;
@@ -267,7 +268,7 @@ impl Attempt<'_> {
     }
 
     fn writer(&self, variant: Variant, content_type: &str) -> Writer {
-        let disposition = inspect::disposition(&self.record.declared.name, content_type);
+        let disposition = stored_disposition(&self.record.declared.name, content_type);
         self.storage.writer(self.file.keys.object(&self.name, variant), content_type, &disposition)
     }
 }

@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 use service::Target;
 use wire::client::media::CreateMedia;
 use wire::command::Refusal;
-use wire::ids::is_unprintable;
-use wire::limits::MEDIA_NAME_BYTES;
+use wire::limits::MEDIA_TYPE_BYTES;
 use wire::{ConversationId, ErrorCode, RegionId, UserId};
 
 use crate::ticket::Variant;
@@ -292,13 +291,10 @@ impl Record {
 }
 
 pub(crate) fn check_declared(declared: &CreateMedia, bytes_max: u64) -> Result<(), Refusal> {
-    let CreateMedia { name, content_type, bytes, sha256, part_bytes } = declared;
+    let CreateMedia { name: _, content_type, bytes, sha256, part_bytes } = declared;
     let bad = |message: &str| Err(Refusal::new(ErrorCode::BadRequest, message));
     let is_digest = |hex: &String| hex.len() == 64 && hex.bytes().all(|c| c.is_ascii_hexdigit());
-    if !(1..=MEDIA_NAME_BYTES).contains(&name.len()) || name.chars().any(is_unprintable) {
-        return bad("name: 1..255 bytes, without control characters");
-    }
-    if content_type.len() > MEDIA_NAME_BYTES {
+    if content_type.len() > MEDIA_TYPE_BYTES {
         return bad("content_type: at most 255 bytes");
     }
     if !sha256.as_ref().is_none_or(is_digest) {

@@ -8,7 +8,7 @@ use service::{Call, Reply};
 use wire::command::Refusal;
 use wire::{ErrorCode, RegionId};
 
-use crate::inspect::disposition;
+use crate::name::stored_disposition;
 use crate::record::Content;
 use crate::shared::{File, SERVICE, not_found};
 use crate::ticket::Variant;
@@ -73,7 +73,8 @@ pub(crate) async fn put(file: File, mut call: Call) -> Result<Reply, Refusal> {
     let (key, storage) = (file.keys.object(call.path(1)?, variant), file.own_storage().await?);
     // The marker lets the sweeper find this replica even if the record never lists it.
     storage.mark(&file.keys.due_marker).await?;
-    let writer = storage.writer(key, call.path(3)?, &disposition(call.path(4)?, call.path(3)?));
+    let writer =
+        storage.writer(key, call.path(3)?, &stored_disposition(call.path(4)?, call.path(3)?));
     writer.put_stream(&mut call.body).await?;
     Ok(Reply::empty())
 }

@@ -145,7 +145,7 @@ fn local_name(name: &str) -> String {
     let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
     match sanitize(last).trim_start_matches(['.', '-', ' ']) {
         "" => "file".to_owned(),
-        name => name.to_owned(),
+        name => wire::client::media::shorten_file_name(name, 255),
     }
 }
 

@@ -12,11 +12,11 @@ use crate::limits;
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CreateMedia {
-    /// The file name: 1 to 255 bytes without control characters.
-    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::MEDIA_NAME_BYTES)))]
+    /// The file name: 1 to 255 characters, without control characters or directional overrides.
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::MEDIA_NAME_CHARS)))]
     pub name: String,
     /// A hint only. The server detects the type from the content.
-    #[cfg_attr(feature = "schema", schemars(length(max = limits::MEDIA_NAME_BYTES)))]
+    #[cfg_attr(feature = "schema", schemars(length(max = limits::MEDIA_TYPE_BYTES)))]
     pub content_type: String,
     /// The exact size in bytes. The default limit is 1 GiB.
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
@@ -127,4 +127,13 @@ pub struct MediaPayload {
     /// `image_too_large` or `scanner`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+}
+
+/// Shortens a file name to `bytes_max` bytes, keeping its extension. File systems on Linux allow only
+/// 255 bytes.
+#[must_use]
+pub fn shorten_file_name(name: &str, bytes_max: usize) -> String {
+    let dot = name.rfind('.').filter(|dot| name.len() - dot <= bytes_max / 2);
+    let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
+    [&stem[..stem.floor_char_boundary(bytes_max - extension.len())], extension].concat()
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::code::ErrorCode;
-use crate::limits::{ATTACHMENTS, MEDIA_ID_CHARS, MEDIA_NAME_BYTES};
+use crate::limits::{ATTACHMENTS, MEDIA_ID_CHARS, MEDIA_NAME_BYTES, MEDIA_TYPE_BYTES};
 
 /// An attached file. The sender supplies only `media_id`; the edge gets the rest from the media
 /// service.
@@ -50,8 +50,8 @@ impl Attachment {
             if !(1..=MEDIA_ID_CHARS).contains(&media_id.len()) {
                 return Err((ErrorCode::BadRequest, "attachments: invalid media_id".into()));
             }
-            if name.len().max(content_type.len()) > MEDIA_NAME_BYTES {
-                let message = format!("attachments: name exceeds {MEDIA_NAME_BYTES} bytes");
+            if name.len() > MEDIA_NAME_BYTES || content_type.len() > MEDIA_TYPE_BYTES {
+                let message = "attachments: the name or content type is too long".to_owned();
                 return Err((ErrorCode::TooLarge, message));
             }
         }

@@ -14,7 +14,8 @@ use wire::service::{CallHead, parse_locator};
 use wire::{ErrorCode, TenantId};
 
 use super::uploads::check_open;
-use crate::inspect::{OPAQUE, disposition};
+use crate::inspect::OPAQUE;
+use crate::name::disposition;
 use crate::record::Record;
 use crate::shared::{File, Shared, not_found};
 use crate::ticket::{Action, Ticket};

@@ -15,7 +15,7 @@ use crate::config::ScannerConfig;
 use crate::id::MediaId;
 use crate::record::{Record, State, check_declared};
 use crate::shared::{File, Shared, not_found, random_hex};
-use crate::{pipeline, quota, scanner};
+use crate::{name, pipeline, quota, scanner};
 
 /// Time for which `complete` waits for the result of the check before it responds with `scanning`.
 const VERDICT_WAIT: Duration = Duration::from_secs(5);
@@ -25,7 +25,8 @@ pub(super) async fn create(shared: &Arc<Shared>, mut call: Call) -> Result<Reply
     let id = MediaId::new(shared.context.node.region, unix_ms(), rand::random()).to_string();
     let file = shared.file(&call.head.tenant, &id)?;
     let (links, owner) = (Links::new(&file, &call)?, call.actor()?.user);
-    let declared: CreateMedia = call.json().await?;
+    let mut declared: CreateMedia = call.json().await?;
+    declared.name = name::normalize(&declared.name)?;
     let mut bytes_max = shared.config.bytes_max;
     if let Some(ScannerConfig::Http { .. }) = shared.config.scanner {
         bytes_max = bytes_max.min(scanner::HTTP_BYTES_MAX);
