@@ -156,9 +156,9 @@ impl Packet {
                 let id = number(rest, 1);
                 let name = if id == 0x26 { text(rest) } else { format!("{id:#04x}") };
                 let value = match id {
-                    0x24 | 0x25 | 0x28..=0x2a => number(rest, 1).to_string(),
+                    0x01 | 0x24 | 0x25 | 0x28..=0x2a => number(rest, 1).to_string(),
                     0x13 | 0x21 => number(rest, 2).to_string(),
-                    0x11 | 0x27 => number(rest, 4).to_string(),
+                    0x02 | 0x11 | 0x27 => number(rest, 4).to_string(),
                     _ => text(rest),
                 };
                 packet.properties.insert(name, value);

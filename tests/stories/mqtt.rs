@@ -148,7 +148,7 @@ async fn deliveries_follow_subscriptions_and_membership() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rate_limit_rejects_version_5_messages_and_delays_the_others_in_order() {
+async fn a_rate_limit_delays_messages_in_order() {
     const COUNT: usize = 12;
     let limits = "[[tenant]]\nsends_per_second = 4\nsends_burst = 2\n";
     let (_, world) = topology::world::SHIPPED.iter().find(|it| it.0 == "one-region").unwrap();
@@ -162,17 +162,59 @@ async fn a_rate_limit_rejects_version_5_messages_and_delays_the_others_in_order(
             mqtt::publish((version, flags, id), &chat.topic, &[], body.as_bytes())
         };
         client.write(&(1..).zip(&bodies).flat_map(publish).collect::<Vec<_>>()).await;
-        let mut reasons = Vec::new();
         for id in (1..).take(if flags == 0 { 0 } else { COUNT }) {
             let ack = client.next_of(PUBACK).await;
-            assert_eq!(ack.id, Some(id));
-            reasons.push(ack.reason);
+            assert_eq!((ack.id, ack.reason), (Some(id), 0));
         }
         client.disconnect().await;
-        if (version, flags) == (5, 0x02) {
-            assert_eq!((reasons[0], reasons[COUNT - 1]), (0, 0x97));
-        } else {
-            assert_eq!(chat.bodies(COUNT).await, bodies);
+        assert_eq!(chat.bodies(COUNT).await, bodies);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_5_properties_are_forwarded_until_the_message_expires_or_is_deleted() {
+    let mesh = Mesh::for_load_with("one-region", &["--no-services"]);
+    let chat = Chat::new(&mesh).await;
+    let open = async |client_id| {
+        let connect = Connect::new(5, client_id, &chat.bob).persistent();
+        let (mut client, _) = Mqtt::session(&address(&mesh, 0), &connect).await;
+        client.subscribe(&[(&chat.topic, 1)]).await;
+        client
+    };
+    open("absent").await.disconnect().await;
+    let mut bob = open("sensor").await;
+    let user = |key: &str, value: &str| [vec![0x26], string(key), string(value)].concat();
+    let properties = [
+        vec![0x01, 1, 0x02, 0, 0, 0, 200],
+        [vec![0x03], string("text/csv"), vec![0x08], string("c/replies")].concat(),
+        correlation("not an ID"),
+        user("unit", "celsius"),
+        user("sender", "ann"),
+    ];
+    assert_eq!(bob.send(&chat.topic, &properties.concat(), b"21").await.reason, 0);
+    let received = bob.next_event("message.new").await.properties;
+    assert_eq!(
+        ["0x01", "0x03", "0x08", "0x09", "unit", "sender", "user.sender"].map(|it| &received[it]),
+        ["1", "text/csv", "c/replies", "not an ID", "celsius", "bob", "ann"]
+    );
+    assert!((1..=200).contains(&received["0x02"].parse::<u32>().unwrap()));
+
+    let path = format!("/v1/conversations/{}/messages/1?client_msg_id=delete", chat.id);
+    chat.ann.request_ok("DELETE", &path, Value::Null).await;
+    bob.send(&chat.topic, &[0x02, 0, 0, 0, 1], b"expired").await;
+    bob.publish(&chat.topic, &user("long", &"x".repeat(4_096)), b"too large").await;
+    assert_eq!(bob.disconnect_reason().await, Some(0x95));
+    chat.post("last").await;
+    // Waiting longer cannot change the outcome.
+    tokio::time::sleep(std::time::Duration::from_millis(1_100)).await;
+    let mut absent = open("absent").await;
+    loop {
+        let delivery = absent.next_of(mqtt::PUBLISH).await;
+        let body = delivery.event().2;
+        assert!(!format!("{delivery:?}{body}").contains("celsius") && body != "expired");
+        if body == "last" {
+            break;
         }
     }
+    assert_eq!(chat.bodies(3).await, ["", "expired", "last"]);
 }

@@ -6,6 +6,7 @@
 //! | [`pump`] | the I/O loop |
 //! | [`publishes`] | turns PUBLISH into `message.send`, and its response into PUBACK |
 //! | [`deliveries`] | turns events into PUBLISH, and tracks their acknowledgement |
+//! | [`forwarded`] | the version 5 properties that a message carries to its subscribers |
 //! | [`stored`] | persistent sessions in the user's own stream |
 //! | [`topics`] | topic names, filters and subscriptions |
 //! | [`packet`], [`link`] | the codec of both versions, and the byte stream |
@@ -15,6 +16,7 @@
 
 mod connect;
 mod deliveries;
+mod forwarded;
 mod link;
 pub(crate) mod packet;
 pub(crate) mod publishes;

@@ -1,10 +1,11 @@
 //! Tests the reason codes for unauthorised, unsupported and malformed packets.
 
+use hearth_stories::http;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::mqtt::{self, AUTH, Connect, DISCONNECT, Mqtt, VERSIONS, packet, string};
 use serde_json::Value;
 
-use super::{Chat, address, correlation};
+use super::{Chat, address};
 use crate::user::sign_in;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,22 +52,7 @@ async fn rejected_messages_and_subscriptions_have_reason_codes() {
         let v5 = [0x87, 0xa2, 0x9e, 0x8f, 1];
         assert_eq!(reasons, if version == 5 { v5 } else { [0x80, 0x80, 0x80, 0x80, 1] });
 
-        let cases: [(&str, &[u8], u8); 4] = [
-            (&foreign.topic, b"intruder", 0x87),
-            ("sensors/1", b"lost", 0x90),
-            (&chat.topic, b"\xff\xfe", 0x99),
-            (&chat.topic, b"", 0x83),
-        ];
-        for (topic, payload, reason) in cases {
-            let mut bob = open().await;
-            if version == 5 {
-                assert_eq!(bob.send(topic, &[], payload).await.reason, reason);
-                bob.ping().await;
-            } else {
-                bob.publish(topic, &[], payload).await;
-                assert!(bob.until_closed().await.is_empty(), "3.1.1 has no negative PUBACK");
-            }
-        }
+        permanent_errors_are_acknowledged(open().await, &chat.topic, &foreign.topic).await;
 
         let publish =
             |flags, body: &[u8]| mqtt::publish((version, flags, 1), &chat.topic, &[], body);
@@ -79,7 +65,6 @@ async fn rejected_messages_and_subscriptions_have_reason_codes() {
             (publish_to(""), 0x82),
             (publish(0x04, b"QoS 2"), 0x9b),
             (publish(0x06, b"QoS 3"), 0x81),
-            (publish(0x02, &[b'x'; 16_385]), 0x95),
             (vec![0x32, 0xff, 0xff, 0xff, 0x7f], 0x95),
             (vec![0x32, 0xff, 0xff, 0xff, 0xff, 0xff], 0x81),
             (mqtt::publish((version, 0x02, 0), &chat.topic, &[], b"identifier 0"), 0x81),
@@ -92,17 +77,49 @@ async fn rejected_messages_and_subscriptions_have_reason_codes() {
             assert_eq!(bob.disconnect_reason().await, (version == 5).then_some(reason));
         }
         let mut bob = open().await;
+        bob.write(&[publish(0x02, b"earlier"), publish(0x04, b"QoS 2")].concat()).await;
+        assert_eq!(bob.until_closed().await[0].kind, mqtt::PUBACK);
+        let mut bob = open().await;
         bob.write(&publish(0x03, b"retained")).await;
         if version == 5 {
             assert_eq!(bob.disconnect_reason().await, Some(0x9a));
-            let ack = open().await.send(&chat.topic, &correlation("not valid!"), b"x").await;
+            let invalid_id = [vec![0x26], string("cmid"), string("not valid!")].concat();
+            let ack = open().await.send(&chat.topic, &invalid_id, b"x").await;
             assert_eq!((ack.reason, ack.properties["code"].as_str()), (0x83, "bad_request"));
         } else {
             bob.next_of(mqtt::PUBACK).await;
         }
     }
-    assert_eq!(chat.bodies(1).await, ["retained"]);
+    assert_eq!(chat.bodies(3).await, ["earlier", "retained", "earlier"]);
     assert!(foreign.bodies(0).await.is_empty());
+    let admin = mesh.admin(&mesh.regions()[0]);
+    assert_eq!(http::counter(&admin, "hearth_mqtt_discarded_total").await, 6);
+}
+
+async fn permanent_errors_are_acknowledged(mut bob: Mqtt, own: &str, foreign: &str) {
+    const RETRANSMISSION: u8 = 0x0a;
+    bob.subscribe(&[("u", 1)]).await;
+    let long = vec![b'x'; 200_000];
+    let cases: [(&str, &[u8], u8, &str); 6] = [
+        (foreign, b"intruder", 0x87, "not_a_member"),
+        ("sensors/1", b"lost", 0x90, "not_found"),
+        (own, &long[..16_385], 0x83, "too_large"),
+        (own, &long, 0x83, "too_large"),
+        (own, b"\xff\xfe", 0x99, "bad_frame"),
+        (own, b"", 0x83, "bad_request"),
+    ];
+    for (topic, payload, reason, code) in cases {
+        bob.write(&mqtt::publish((bob.version, RETRANSMISSION, 7), topic, &[], payload)).await;
+        let ack = bob.next_of(mqtt::PUBACK).await;
+        if bob.version == 5 {
+            assert_eq!((ack.reason, ack.properties["code"].as_str()), (reason, code));
+        } else {
+            let error = bob.next_event("error").await;
+            let error: Value = serde_json::from_slice(&error.payload).unwrap();
+            assert_eq!([&error["re"], &error["payload"]["code"]], ["7", code]);
+        }
+    }
+    bob.ping().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

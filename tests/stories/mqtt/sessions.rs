@@ -103,15 +103,14 @@ async fn a_long_backlog_arrives_in_order_within_the_receive_maximum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retransmission_without_an_id_is_stored_once_and_a_repetition_twice() {
+async fn only_a_client_msg_id_makes_a_publish_a_duplicate() {
     let mesh = Mesh::in_world(&small_world());
     for version in VERSIONS {
         let chat = Chat::new(&mesh).await;
         let connect = Connect::new(version, &format!("door-{version}"), &chat.bob).persistent();
         const DUP: u8 = 0x08;
         // The same packet identifier and text each time, at another edge.
-        for (region, flags, count) in [(0, 0x02, 1), (1, 0x02 | DUP, 1), (2, 0x02, 2), (0, 0x02, 3)]
-        {
+        for (region, flags, count) in [(0, 0x02, 1), (1, 0x02 | DUP, 2), (2, 0x02, 3)] {
             let (mut bob, _) = Mqtt::session(&address(&mesh, region), &connect).await;
             bob.write(&mqtt::publish((version, flags, 1), &chat.topic, &[], b"open")).await;
             assert_eq!(bob.next_of(PUBACK).await.reason, 0);
@@ -121,7 +120,8 @@ async fn a_retransmission_without_an_id_is_stored_once_and_a_repetition_twice() 
                 br#"{"client_msg_id":"end","body":"end"}"#,
             )
             .await;
-            let bodies = chat.bodies(count + 1).await;
+            let bodies = chat.bodies(0).await;
+            assert_eq!(bodies.len(), count + 1);
             assert_eq!(bodies.iter().filter(|body| *body == "open").count(), count);
         }
     }

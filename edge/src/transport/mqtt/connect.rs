@@ -30,7 +30,7 @@ use crate::transport::reader::{Attached, OpenSession, Reader, Scope, bind_device
 
 const KEEP_ALIVE_MAX_S: u16 = 1_200;
 /// The Maximum Packet Size that clients are given: the longest body, its topic and its properties.
-const PACKET_BYTES: u32 = wire::limits::BODY_BYTES as u32 + 1_024;
+const PACKET_BYTES: u32 = (wire::limits::BODY_BYTES + wire::limits::META_BYTES) as u32 + 1_024;
 /// Maximum number of empty or control frames that may precede CONNECT on a WebSocket.
 const WASTED_FRAMES_MAX: usize = 64;
 
@@ -237,10 +237,8 @@ async fn start(
         entry.make_room().await?;
     }
     let is_resumed = record.is_some();
-    let (subscriptions, publishes, from) = match record {
-        Some(Record { subscriptions, ids, position, .. }) => {
-            (subscriptions, Publishes::resume(ids), Some(position))
-        }
+    let (subscriptions, from) = match record {
+        Some(Record { subscriptions, position, .. }) => (subscriptions, Some(position)),
         None => Default::default(),
     };
     let includes = |id: &_| subscriptions.of_conversation(*id).is_some();
@@ -255,7 +253,8 @@ async fn start(
     let source = Source::persistent(Reader::start(open, attached, from, scope).await?);
     let deliveries = Deliveries::new(source, subscriptions, window);
     let mut checkpoints = Box::new(Checkpoints::new(entry, connect.expiry_s));
-    let record = pump::record(&deliveries, &publishes, &checkpoints, true);
+    let record = pump::record(&deliveries, &checkpoints, true);
     checkpoints.begin(record).await?;
+    let publishes = Publishes::default();
     Ok((State { deliveries, publishes, checkpoints: Some(checkpoints), is_terse }, is_resumed))
 }

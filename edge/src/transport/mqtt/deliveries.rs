@@ -7,14 +7,16 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
 use conversation::delivery::cursor::{ChangeAt, Tracker};
-use mqtt_protocol_core::mqtt::packet::{ContentType, CorrelationData};
+use mqtt_protocol_core::mqtt::packet::ContentType;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
+use tasks::clock::unix_ms;
 use wire::client::event::ReceiptKind;
 use wire::command::Actor;
 use wire::{ConversationId, Era};
 
+use super::forwarded::{Forwarded, MqttMeta};
 use super::packet::Version;
 use super::packet::encode::Properties;
 use super::topics::{Options, Subscriptions, Topic};
@@ -165,6 +167,15 @@ impl Deliveries {
         packet
     }
 
+    /// Returns the PUBLISH of an `error` frame on `u`, if the client has subscribed to that. It has
+    /// QoS 0, so that it never waits for the window.
+    pub(super) fn report(&self, version: Version, error: &Encoded) -> Option<Vec<u8>> {
+        self.subscriptions.get(Topic::User)?;
+        let (_, properties) = describe("error", &Fields(BTreeMap::new()), None);
+        let packet = version.publish("u", None, &error.json(), properties);
+        (packet.len() <= self.packet_bytes_max as usize).then_some(packet)
+    }
+
     fn publish(
         &mut self,
         version: Version,
@@ -174,11 +185,18 @@ impl Deliveries {
         event: &mut Unsettled,
     ) -> Option<Vec<u8>> {
         let (topic, options) = self.route(frame, fields)?;
+        let forwarded = match fields.parse("meta") {
+            Some(MqttMeta { mqtt }) => {
+                let age_ms = fields.parse("ts_ms").map(|ts_ms| unix_ms().saturating_sub(ts_ms));
+                Some(mqtt.aged(age_ms.unwrap_or(0))?)
+            }
+            None => None,
+        };
         let packet_id = options.is_acknowledged.then(|| self.next_packet_id());
         let packet = match version {
             Version::V3 => version.publish(&topic, packet_id, json, Properties::default()),
             Version::V5 => {
-                let (body, properties) = describe(&frame.kind, fields);
+                let (body, properties) = describe(&frame.kind, fields, forwarded);
                 let payload = body.as_ref().map_or(json, String::as_bytes);
                 version.publish(&topic, packet_id, payload, properties)
             }
@@ -274,21 +292,27 @@ impl Deliveries {
 
 /// Returns the payload and properties of an event in version 5. An event without a text has no
 /// payload of its own, and is sent as its JSON envelope.
-fn describe(kind: &str, fields: &Fields<'_>) -> (Option<String>, Properties) {
+fn describe(
+    kind: &str,
+    fields: &Fields<'_>,
+    forwarded: Option<Forwarded>,
+) -> (Option<String>, Properties) {
     let body = fields.text("body").filter(|_| !fields.0.contains_key("ciphertext"));
     let mut properties = Properties::default();
     properties.add_user("type", kind);
     for name in fields.0.keys().copied() {
         let is_position = matches!(name, "seq" | "ver" | "epoch" | "sender");
-        if (is_position || (body.is_some() && name != "body"))
+        let is_mapped = name == "body" || (name == "meta" && forwarded.is_some());
+        if (is_position || (body.is_some() && !is_mapped))
             && let Some(value) = fields.text(name)
         {
             properties.add_user(name, &value);
         }
     }
-    if let Some(id) = fields.text("client_msg_id") {
-        properties.add(CorrelationData::new(id.into_bytes()));
-    }
+    // An envelope has its own content type, and contains the `meta`.
+    let forwarded = forwarded.filter(|_| body.is_some()).unwrap_or_default();
+    let is_field = |name: &str| fields.0.contains_key(name);
+    forwarded.add_to(&mut properties, fields.text("client_msg_id"), is_field);
     if body.is_none() {
         properties.add(ContentType::new("application/json"));
     }

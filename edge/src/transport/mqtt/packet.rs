@@ -4,21 +4,19 @@
 //! stores unacknowledged packets and would double the memory of an idle session.
 
 pub(super) mod encode;
+mod framer;
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use mqtt_protocol_core::mqtt::ArcPayload;
-use mqtt_protocol_core::mqtt::common::Cursor;
-use mqtt_protocol_core::mqtt::connection::{
-    PacketBuildResult, PacketBuilder, PacketData, RawPacket,
-};
+use mqtt_protocol_core::mqtt::connection::{PacketData, RawPacket};
 use mqtt_protocol_core::mqtt::packet::{Property, Qos, SubEntry, v3_1_1 as v3, v5_0 as v5};
 use mqtt_protocol_core::mqtt::result_code::{DisconnectReasonCode as Reason, MqttError};
-use wire::limits::FRAME_BYTES;
 
 use super::topics::Options;
+use framer::Framer;
 
-/// Maximum size of the first packet, which is read before authentication. A token may take 8 KiB.
-const CONNECT_BYTES_MAX: u32 = 16 * 1024;
+const PUBLISH: u8 = 3;
+const DUP_FLAG: u8 = 0x08;
 /// The offset of the flags in the variable header of CONNECT.
 const CONNECT_FLAGS: usize = 7;
 const USER_NAME_FLAG: u8 = 0x80;
@@ -34,6 +32,14 @@ pub(crate) enum Version {
     #[default]
     V3,
     V5,
+}
+
+impl Version {
+    /// Returns whether an oversized message gets a PUBACK. The reason code of version 5 is allowed only
+    /// in DISCONNECT, but a client that retransmits the message after that would do so for ever.
+    pub(super) fn acknowledges_oversized(self, is_retry: bool) -> bool {
+        self == Self::V3 || is_retry
+    }
 }
 
 /// A packet from a client.
@@ -90,23 +96,17 @@ pub(crate) struct Publish {
     pub(super) is_retry: bool,
     pub(super) topic: String,
     pub(super) payload: ArcPayload,
-    pub(super) client_msg_id: Option<String>,
-    pub(super) traceparent: Option<String>,
+    /// Whether the payload is incomplete, because the packet exceeds the size limit.
+    pub(super) is_truncated: bool,
+    pub(super) properties: Vec<Property>,
 }
 
-/// Splits a byte stream into packets.
+/// Decodes a byte stream.
+#[derive(Default)]
 pub(crate) struct Decoder {
-    builder: PacketBuilder,
-    input: Bytes,
+    framer: Framer,
     /// `None` until CONNECT.
     version: Option<Version>,
-}
-
-impl Default for Decoder {
-    fn default() -> Self {
-        let builder = PacketBuilder::with_maximum_packet_size(CONNECT_BYTES_MAX);
-        Self { builder, input: Bytes::new(), version: None }
-    }
 }
 
 impl Decoder {
@@ -116,8 +116,12 @@ impl Decoder {
 
     /// Adds input. Call it only after [`Self::next`] has returned `None`.
     pub(crate) fn push(&mut self, input: Bytes) {
-        debug_assert!(self.input.is_empty());
-        self.input = input;
+        self.framer.push(input);
+    }
+
+    /// Returns whether the next input belongs to an oversized packet.
+    pub(super) fn is_discarding(&self) -> bool {
+        self.framer.is_discarding()
     }
 
     /// Returns the next packet and its size, or `None` if more input is needed.
@@ -125,22 +129,21 @@ impl Decoder {
     /// # Errors
     /// The reason for which the connection must be closed.
     pub(crate) fn next(&mut self) -> Result<Option<(Packet, usize)>, Reason> {
-        let mut cursor = Cursor::new(&self.input[..]);
-        let result = self.builder.feed(&mut cursor);
-        self.input.advance(cursor.position() as usize);
-        if self.input.is_empty() {
-            // Release the read buffer.
-            self.input = Bytes::new();
-        }
-        let raw = match result {
-            PacketBuildResult::Complete(raw) => raw,
-            PacketBuildResult::Incomplete => return Ok(None),
-            PacketBuildResult::Error(error) => return Err(reason(error)),
+        let may_truncate = |first: u8| {
+            let is_retry = first & DUP_FLAG != 0;
+            first >> 4 == PUBLISH
+                && self.version.is_some_and(|it| it.acknowledges_oversized(is_retry))
         };
-        let packet = match self.version {
+        let Some((raw, is_truncated)) = self.framer.next(may_truncate).map_err(reason)? else {
+            return Ok(None);
+        };
+        let mut packet = match self.version {
             Some(version) => decode(version, &raw),
             None => self.decode_first(&raw),
         };
+        if let Ok(Packet::Publish(publish)) = &mut packet {
+            publish.is_truncated = is_truncated;
+        }
         Ok(Some((packet.map_err(reason)?, raw.data_as_slice().len())))
     }
 
@@ -157,7 +160,7 @@ impl Decoder {
             Some([]) | None => return Err(MqttError::MalformedPacket),
         };
         self.version = Some(version);
-        self.builder.set_maximum_packet_size(FRAME_BYTES as u32);
+        self.framer.raise_limit();
         let flags = *data.get(CONNECT_FLAGS).ok_or(MqttError::MalformedPacket)?;
         let has_stray_will_flags =
             flags & WILL_FLAG == 0 && flags & (WILL_QOS_FLAGS | WILL_RETAIN_FLAG) != 0;
@@ -300,7 +303,7 @@ fn decode_publish(version: Version, raw: &RawPacket) -> Result<Publish, MqttErro
             return Err(MqttError::ProtocolError);
         }
         let (topic, payload) = (topic.to_owned(), payload.clone());
-        Ok(Publish { id, is_retry, topic, payload, client_msg_id: None, traceparent: None })
+        Ok(Publish { id, is_retry, topic, payload, is_truncated: false, properties: Vec::new() })
     };
     if version == Version::V3 {
         let (it, _) = v3::Publish::parse(raw.flags(), data.clone())?;
@@ -314,18 +317,7 @@ fn decode_publish(version: Version, raw: &RawPacket) -> Result<Publish, MqttErro
     if it.retain() {
         return Err(MqttError::RetainNotSupported);
     }
-    for property in it.props() {
-        match property {
-            Property::CorrelationData(it) => publish.client_msg_id = Some(text(it.val())),
-            Property::UserProperty(it) if it.key() == "cmid" => {
-                publish.client_msg_id.get_or_insert_with(|| it.val().to_owned());
-            }
-            Property::UserProperty(it) if it.key() == "traceparent" => {
-                publish.traceparent = Some(it.val().to_owned());
-            }
-            _ => {}
-        }
-    }
+    publish.properties = it.props().to_vec();
     Ok(publish)
 }
 

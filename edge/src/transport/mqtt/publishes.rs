@@ -1,80 +1,64 @@
 //! The messages that a client has published and that have no PUBACK yet.
 //!
-//! They are submitted and acknowledged in the order of arrival (section 4.6). If the client cannot
-//! be told about a rate limit, at QoS 0 or in version 3.1.1, the message waits here until the limit
-//! allows it.
+//! They are submitted and acknowledged in the order of arrival (section 4.6). Common clients never
+//! retry after a negative PUBACK, and always after a disconnect. A message that may succeed later
+//! therefore waits here, and one that cannot gets a PUBACK.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use data_encoding::BASE64URL_NOPAD;
-use mqtt_protocol_core::mqtt::result_code::{DisconnectReasonCode, PubackReasonCode};
-use ring::digest::{Context, SHA256};
-use serde::{Deserialize, Serialize};
+use mqtt_protocol_core::mqtt::result_code::PubackReasonCode;
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use wire::client::Request;
 use wire::client::content::MessageContent;
 use wire::client::event::AckPayload;
 use wire::client::request::{DEPTH_MAX, RequestBody, is_deeper_than, truncate_middle};
-use wire::command::Refusal;
+use wire::command::{Draft, Refusal};
 use wire::trace::TraceParent;
-use wire::{ClientMsgId, ErrorCode};
+use wire::{ClientMsgId, ConversationId, ErrorCode};
 
+use super::forwarded::Forwarded;
 use super::packet::encode::Properties;
 use super::packet::{Publish, Version};
 use super::topics::Topic;
 use crate::admission::rates::RETRY_MIN;
+use crate::client::random_id;
+use crate::outbox::encoded::Encoded;
+use crate::outbox::frame::{self, Echo};
 use crate::session::requests::TracedRequest;
+
+/// A message that has had no response for this long holds back the others of its conversation. It may
+/// time out, and they would overtake its retry.
+const STALL_MS: u64 = 1_000;
 
 #[derive(Default)]
 pub(crate) struct Publishes {
     pending: VecDeque<Pending>,
     /// The request ID of the first pending message.
     first: u64,
-    pub(super) ids: DerivedIds,
 }
 
 struct Pending {
-    packet_id: Option<u16>,
-    /// The request, for as long as it may have to be submitted.
-    request: Option<Box<(RequestBody, Option<TraceParent>)>>,
-    is_submitted: bool,
+    origin: Origin,
+    /// `None` if the message is invalid.
+    request: Option<Box<(Draft, Option<TraceParent>)>>,
+    /// The time of submission, while a response is awaited.
+    submitted_ms: Option<u64>,
     result: Option<Result<AckPayload, Refusal>>,
 }
 
-/// Derives the `client_msg_id` of a message that has none, so that a retransmission gets the same ID
-/// and a repetition of the same text gets another one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct DerivedIds {
-    nonce: u64,
-    /// The highest packet identifier that has been used with this nonce.
-    highest: u16,
+/// The fields by which the client identifies a message.
+struct Origin {
+    packet_id: Option<u16>,
+    conversation: Option<ConversationId>,
+    client_msg_id: Option<ClientMsgId>,
 }
 
-impl Default for DerivedIds {
-    fn default() -> Self {
-        Self { nonce: rand::random(), highest: 0 }
-    }
-}
-
-impl DerivedIds {
-    fn derive(&mut self, publish: &Publish) -> String {
-        let Some(id) = publish.id else { return crate::client::random_id() };
-        if id <= self.highest && !publish.is_retry {
-            *self = Self::default();
-        }
-        self.highest = self.highest.max(id);
-        let mut context = Context::new(&SHA256);
-        for part in [&self.nonce.to_be_bytes()[..], &id.to_be_bytes(), publish.payload.as_slice()] {
-            context.update(part);
-        }
-        BASE64URL_NOPAD.encode(&context.finish().as_ref()[..18])
-    }
-
-    /// Returns whether a connection that resumed from `stored` could derive a wrong ID.
-    pub(super) fn supersedes(&self, stored: &Self) -> bool {
-        self.nonce != stored.nonce || (self.highest > 0 && stored.highest == 0)
-    }
+/// A message that has been stored or permanently rejected.
+pub(super) struct Finished {
+    origin: Origin,
+    result: Result<AckPayload, Refusal>,
 }
 
 /// A version 3.1.1 payload that has its own ID. The content is in `payload`, or beside the ID.
@@ -85,72 +69,48 @@ struct Identified<'a> {
     payload: Option<&'a RawValue>,
 }
 
-/// The rejection of a message that ends the connection.
-pub(super) type Fatal = (DisconnectReasonCode, Refusal);
-
 impl Publishes {
-    pub(super) fn resume(ids: DerivedIds) -> Self {
-        Self { ids, ..Self::default() }
-    }
-
     pub(super) fn len(&self) -> usize {
         self.pending.len()
     }
 
     /// Queues a message. Returns whether it is valid.
-    pub(crate) fn push(&mut self, version: Version, publish: &Publish) -> bool {
-        let (request, result) = match self.parse(version, publish) {
-            Ok(body) => {
-                let parent = publish.traceparent.as_deref().and_then(TraceParent::parse);
-                (Some(Box::new((body, parent))), None)
+    ///
+    /// # Errors
+    /// `too_large` if the message must get a DISCONNECT instead of a PUBACK. It is not queued.
+    pub(crate) fn push(&mut self, version: Version, publish: &Publish) -> Result<bool, Refusal> {
+        let conversation = Topic::conversation(&publish.topic);
+        let mut origin = Origin { packet_id: publish.id, conversation, client_msg_id: None };
+        let (request, result) = match parse(version, publish, &mut origin) {
+            Ok(request) => (Some(Box::new(request)), None),
+            Err(refusal)
+                if refusal.code == ErrorCode::TooLarge
+                    && !version.acknowledges_oversized(publish.is_retry) =>
+            {
+                return Err(refusal);
             }
             Err(refusal) => (None, Some(Err(refusal))),
         };
         let is_valid = request.is_some();
-        let packet_id = publish.id;
-        self.pending.push_back(Pending { packet_id, request, is_submitted: !is_valid, result });
-        is_valid
-    }
-
-    fn parse(&mut self, version: Version, publish: &Publish) -> Result<RequestBody, Refusal> {
-        let bad_request = |message: String| Refusal::new(ErrorCode::BadRequest, message);
-        let conversation = Topic::conversation(&publish.topic).ok_or_else(|| {
-            Refusal::new(ErrorCode::NotFound, "the topic must be c/<conversation_id>")
-        })?;
-        let text = std::str::from_utf8(publish.payload.as_slice())
-            .map_err(|_| Refusal::new(ErrorCode::BadFrame, "the payload is not UTF-8"))?;
-        let may_be_json =
-            version == Version::V3 && text.starts_with('{') && !is_deeper_than(text, DEPTH_MAX);
-        let identified = may_be_json.then(|| serde_json::from_str(text).ok()).flatten();
-        let (id, content) = match identified {
-            Some(Identified { client_msg_id, payload }) => {
-                let content = serde_json::from_str(payload.map_or(text, RawValue::get));
-                let invalid = |error: serde_json::Error| truncate_middle(&error.to_string());
-                (client_msg_id, content.map_err(|error| bad_request(invalid(error)))?)
-            }
-            None => {
-                let id = publish.client_msg_id.clone().unwrap_or_else(|| self.ids.derive(publish));
-                (id, MessageContent::text(text))
-            }
-        };
-        let id = ClientMsgId::new(id).map_err(|error| bad_request(error.to_string()))?;
-        let draft =
-            content.into_draft(id).map_err(|(code, message)| Refusal::new(code, message))?;
-        Ok(RequestBody::Send { conversation, draft })
+        self.pending.push_back(Pending { origin, request, submitted_ms: None, result });
+        Ok(is_valid)
     }
 
     pub(super) fn has_unsubmitted(&self) -> bool {
-        self.pending.iter().any(|pending| !pending.is_submitted)
+        self.pending.iter().any(Pending::is_unsubmitted)
     }
 
     /// Returns the next request to submit.
-    pub(super) fn next_request(&mut self, version: Version) -> Option<TracedRequest> {
-        let (number, pending) =
-            (self.first..).zip(&mut self.pending).find(|(_, pending)| !pending.is_submitted)?;
-        pending.is_submitted = true;
-        let may_wait = version == Version::V3 || pending.packet_id.is_none();
-        let (body, parent) =
-            *if may_wait { pending.request.clone() } else { pending.request.take() }?;
+    pub(super) fn next_request(&mut self, now_ms: u64) -> Option<TracedRequest> {
+        let is_stalled = |it: &&Pending| it.submitted_ms.is_some_and(|ms| now_ms >= ms + STALL_MS);
+        let stalled: Vec<_> =
+            self.pending.iter().filter(is_stalled).map(|it| it.origin.conversation).collect();
+        let (number, pending) = (self.first..)
+            .zip(&mut self.pending)
+            .find(|(_, it)| it.is_unsubmitted() && !stalled.contains(&it.origin.conversation))?;
+        pending.submitted_ms = Some(now_ms);
+        let (draft, parent) = pending.request.as_deref()?.clone();
+        let body = RequestBody::Send { conversation: pending.origin.conversation?, draft };
         Some(TracedRequest { request: Request { id: Some(number.to_string()), body }, parent })
     }
 
@@ -162,40 +122,97 @@ impl Publishes {
     ) -> Option<Duration> {
         let index = re.parse::<u64>().ok()?.checked_sub(self.first)?;
         let pending = self.pending.get_mut(usize::try_from(index).ok()?)?;
-        if let Err(Refusal { code: ErrorCode::RateLimited, retry_after_ms, .. }) = result
-            && pending.request.is_some()
+        pending.submitted_ms = None;
+        // After an internal error the outcome is unknown, so no PUBACK would be true.
+        if let Err(Refusal { code, retry_after_ms, .. }) = result
+            && (code.is_retryable() || code == ErrorCode::Internal)
         {
-            pending.is_submitted = false;
             return Some(retry_after_ms.map_or(RETRY_MIN, Duration::from_millis));
         }
         pending.result = Some(result);
         None
     }
 
-    /// Appends the acknowledgements that are due. One that would exceed `bytes_max` has no properties.
-    pub(super) fn acknowledge(
-        &mut self,
-        version: Version,
-        bytes_max: u32,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Fatal> {
-        while let Some(result) = self.pending.front_mut().and_then(|first| first.result.take()) {
-            let packet_id = self.pending.pop_front().and_then(|first| first.packet_id);
-            self.first += 1;
-            let (reason, properties) = match result {
-                Ok(ack) => (PubackReasonCode::Success, ack_properties(&ack)),
-                Err(refusal) => reject(version, refusal)?,
-            };
-            if let Some(id) = packet_id {
-                out.extend(properties.fit(bytes_max, |it| version.puback(id, reason, it)));
-            }
-        }
+    /// Removes the first message if it has its result.
+    pub(super) fn pop_finished(&mut self) -> Option<Finished> {
+        let result = self.pending.front_mut()?.result.take()?;
+        let origin = self.pending.pop_front()?.origin;
+        self.first += 1;
         if self.pending.is_empty() {
             // An idle session holds no memory.
             self.pending = VecDeque::new();
         }
-        Ok(())
+        Some(Finished { origin, result })
     }
+}
+
+impl Pending {
+    fn is_unsubmitted(&self) -> bool {
+        self.submitted_ms.is_none() && self.result.is_none()
+    }
+}
+
+impl Finished {
+    /// Returns the `error` frame for a rejection that no PUBACK can report.
+    pub(super) fn unreported_error(&self, version: Version) -> Option<Encoded> {
+        let Origin { packet_id, conversation, client_msg_id } = &self.origin;
+        let has_reason_code = version == Version::V5 && packet_id.is_some();
+        let refusal = self.result.as_ref().err().filter(|_| !has_reason_code)?;
+        let echo = Echo {
+            re: packet_id.map(|id| id.to_string()),
+            conversation_id: conversation.map(|id| id.to_string()),
+            client_msg_id: client_msg_id.as_ref().map(ToString::to_string),
+        };
+        Some(frame::error(echo, refusal.clone()))
+    }
+
+    /// Returns `None` at QoS 0. A PUBACK that would exceed `bytes_max` has no properties.
+    pub(super) fn puback(&self, version: Version, bytes_max: u32) -> Option<Vec<u8>> {
+        let id = self.origin.packet_id?;
+        let (reason, properties) = match &self.result {
+            Ok(ack) => (PubackReasonCode::Success, ack_properties(ack)),
+            Err(it) => (reason_code(it.code), Properties::error(Some(it.code), &it.message)),
+        };
+        Some(properties.fit(bytes_max, |it| version.puback(id, reason, it)))
+    }
+}
+
+/// Converts a PUBLISH to a draft, and records its `client_msg_id` in `origin`.
+fn parse(
+    version: Version,
+    publish: &Publish,
+    origin: &mut Origin,
+) -> Result<(Draft, Option<TraceParent>), Refusal> {
+    let bad_request = |message: String| Refusal::new(ErrorCode::BadRequest, message);
+    if origin.conversation.is_none() {
+        return Err(Refusal::new(ErrorCode::NotFound, "the topic must be c/<conversation_id>"));
+    }
+    if publish.is_truncated {
+        return Err(Refusal::new(ErrorCode::TooLarge, "the packet is too large"));
+    }
+    let text = std::str::from_utf8(publish.payload.as_slice())
+        .map_err(|_| Refusal::new(ErrorCode::BadFrame, "the payload is not UTF-8"))?;
+    let (id, forwarded) = Forwarded::split(&publish.properties);
+    let parent = forwarded.user_property("traceparent").and_then(TraceParent::parse);
+    let may_be_json =
+        version == Version::V3 && text.starts_with('{') && !is_deeper_than(text, DEPTH_MAX);
+    let (id, content) = match may_be_json.then(|| serde_json::from_str(text).ok()).flatten() {
+        Some(Identified { client_msg_id, payload }) => {
+            let json = payload.map_or(text, RawValue::get);
+            (client_msg_id, serde_json::from_str::<MessageContent>(json))
+        }
+        // Clients reuse packet identifiers, so even a PUBLISH with the DUP flag may be new.
+        None => {
+            let content =
+                MessageContent { meta: forwarded.into_meta(), ..MessageContent::text(text) };
+            (id.unwrap_or_else(random_id), Ok(content))
+        }
+    };
+    let id = ClientMsgId::new(id).map_err(|error| bad_request(error.to_string()))?;
+    origin.client_msg_id = Some(id.clone());
+    let content = content.map_err(|error| bad_request(truncate_middle(&error.to_string())))?;
+    let draft = content.into_draft(id).map_err(|(code, message)| Refusal::new(code, message))?;
+    Ok((draft, parent))
 }
 
 fn ack_properties(ack: &AckPayload) -> Properties {
@@ -208,26 +225,48 @@ fn ack_properties(ack: &AckPayload) -> Properties {
     properties
 }
 
-/// Returns the negative PUBACK for an error, unless the error ends the connection.
-fn reject(version: Version, refusal: Refusal) -> Result<(PubackReasonCode, Properties), Fatal> {
-    let reason = match refusal.code {
-        // The outcome may be unknown. After a reconnect, the client sends the message again.
-        ErrorCode::HomeUnavailable
-        | ErrorCode::Overloaded
-        | ErrorCode::Draining
-        | ErrorCode::Internal => return Err((DisconnectReasonCode::ServerBusy, refusal)),
-        // The standard does not allow this reason code in PUBACK.
-        ErrorCode::TooLarge => return Err((DisconnectReasonCode::PacketTooLarge, refusal)),
-        _ if version == Version::V3 => return Err((DisconnectReasonCode::ProtocolError, refusal)),
+fn reason_code(code: ErrorCode) -> PubackReasonCode {
+    match code {
         ErrorCode::NotFound => PubackReasonCode::TopicNameInvalid,
-        ErrorCode::RateLimited | ErrorCode::QuotaExceeded => PubackReasonCode::QuotaExceeded,
+        ErrorCode::QuotaExceeded => PubackReasonCode::QuotaExceeded,
         ErrorCode::BadFrame => PubackReasonCode::PayloadFormatInvalid,
         code if code.http_status() == 403 => PubackReasonCode::NotAuthorized,
         _ => PubackReasonCode::ImplementationSpecificError,
-    };
-    let mut properties = Properties::error(Some(refusal.code), &refusal.message);
-    if let Some(wait_ms) = refusal.retry_after_ms {
-        properties.add_user("retry_after_ms", &wait_ms.to_string());
     }
-    Ok((reason, properties))
+}
+
+#[cfg(test)]
+mod tests {
+    use mqtt_protocol_core::mqtt::IntoPayload as _;
+
+    use super::*;
+
+    fn push(publishes: &mut Publishes) {
+        let conversation = ConversationId::from_bytes(&[&[0x10][..], &[0; 22]].concat()).unwrap();
+        let publish = Publish {
+            id: Some(1),
+            is_retry: false,
+            topic: format!("c/{conversation}"),
+            payload: "text".into_payload(),
+            is_truncated: false,
+            properties: Vec::new(),
+        };
+        assert_eq!(publishes.push(Version::V5, &publish), Ok(true));
+    }
+
+    #[test]
+    fn a_message_that_may_succeed_later_is_retried_unchanged_and_first() {
+        use ErrorCode::{Draining, HomeUnavailable, Internal, Overloaded, RateLimited};
+        for code in [Draining, HomeUnavailable, Internal, Overloaded, RateLimited] {
+            let mut publishes = Publishes::default();
+            push(&mut publishes);
+            let first = publishes.next_request(0).unwrap().request;
+            push(&mut publishes);
+            assert!(publishes.next_request(STALL_MS).is_none());
+            assert_eq!(publishes.complete("0", Err(Refusal::new(code, ""))), Some(RETRY_MIN));
+            assert!(publishes.pop_finished().is_none());
+            assert_eq!(publishes.next_request(STALL_MS).unwrap().request, first);
+            assert_ne!(publishes.next_request(STALL_MS).unwrap().request.body, first.body);
+        }
+    }
 }

@@ -28,7 +28,7 @@ use crate::client::Session;
 use crate::outbox::Bound;
 use crate::outbox::encoded::Encoded;
 use crate::problem::internal;
-use crate::session::requests::{Handled, TracedRequest, handle_request};
+use crate::session::requests::{TracedRequest, handle_request};
 use crate::shared::Shared;
 use crate::transport::flood::{Flood, throttle};
 use ending::End;
@@ -71,8 +71,8 @@ struct Pump {
     read_pause: Timer,
     submit_pause: Timer,
     deliver_pause: Timer,
-    /// Set when the input has ended. The session then only submits the messages that it has read.
-    input_end: Option<InputEnd>,
+    /// Set when the input has ended. The session then only finishes the messages that it has read.
+    input_end: Option<Box<End>>,
     is_write_closed: bool,
     /// Set by a wasted packet, after which other tasks run first.
     must_yield: bool,
@@ -132,16 +132,11 @@ pub(super) fn run(
 }
 
 /// Returns the state of a persistent session for storing.
-pub(super) fn record(
-    deliveries: &Deliveries,
-    publishes: &Publishes,
-    checkpoints: &Checkpoints,
-    is_open: bool,
-) -> Record {
+pub(super) fn record(deliveries: &Deliveries, checkpoints: &Checkpoints, is_open: bool) -> Record {
     let expires_ms = checkpoints.expires_ms(is_open);
     let position = deliveries.position().expect("only persistent sessions are stored");
     let subscriptions = deliveries.subscriptions.clone();
-    Record { is_open, expires_ms, subscriptions, ids: publishes.ids, position }
+    Record { is_open, expires_ms, subscriptions, position }
 }
 
 impl Pump {
@@ -170,12 +165,22 @@ impl Pump {
         if let Some(close) = self.session.outbox.closing() {
             return Err(End::Closed(close));
         }
-        let has_worked = self.read(cx)? | self.submit(cx) | self.deliver(cx);
+        let publishes = &self.state.publishes;
+        let is_finished = |end: &mut Box<End>| match **end {
+            End::Input(_) => !publishes.has_unsubmitted(),
+            // Without their PUBACKs, the client would send the earlier messages again.
+            End::Rejected(..) | End::Closed(_) | End::Unsaved(_) => publishes.len() == 0,
+        };
+        if let Some(end) = self.input_end.take_if(is_finished) {
+            return Err(*end);
+        }
+        let has_read = self.read(cx).unwrap_or_else(|end| {
+            self.input_end = Some(Box::new(end));
+            true
+        });
+        let has_worked = has_read | self.submit(cx) | self.deliver(cx);
         if self.state.deliveries.settle() {
             self.request_checkpoint(false);
-        }
-        if let Some(end) = self.input_end.filter(|_| !self.state.publishes.has_unsubmitted()) {
-            return Err(End::Input(end));
         }
         if has_worked && self.out.len() < WRITE_BYTES {
             return Ok(true);
@@ -193,8 +198,14 @@ impl Pump {
         let bytes_max =
             if self.state.is_terse { 0 } else { self.state.deliveries.packet_bytes_max };
         let version = self.decoder.version();
-        let acknowledged = self.state.publishes.acknowledge(version, bytes_max, &mut self.out);
-        acknowledged.map_err(|(reason, refusal)| End::Rejected(reason, Some(refusal)))
+        while let Some(finished) = self.state.publishes.pop_finished() {
+            if let Some(error) = finished.unreported_error(version) {
+                metrics::counter!("hearth_mqtt_discarded_total").increment(1);
+                self.out.extend(self.state.deliveries.report(version, &error).unwrap_or_default());
+            }
+            self.out.extend(finished.puback(version, bytes_max).unwrap_or_default());
+        }
+        Ok(())
     }
 
     /// Handles a frame if it is the response to a request, and returns whether it is.
@@ -221,18 +232,26 @@ impl Pump {
                     // The queue keeps later messages behind this one, so the session need not.
                     self.session.mark_drained();
                 }
+                if self.is_queue_full() || self.input_end.is_some() {
+                    // The client's pings are not being read.
+                    self.session.mark_alive(self.shared.env.now_ms());
+                }
                 self.submit_pause.set(delay);
             }
         }
         Ok(true)
     }
 
-    /// Reads and handles one packet, unless backpressure applies.
+    fn is_queue_full(&self) -> bool {
+        self.state.publishes.len() > self.shared.env.limits.requests_per_session
+    }
+
+    /// Reads and handles one packet, unless backpressure applies. An error ends the input.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
         if self.input_end.is_some()
             || self.change.is_some()
             || self.read_pause.is_running(cx)
-            || self.state.publishes.len() > self.shared.env.limits.requests_per_session
+            || self.is_queue_full()
             || self.out.len() >= 2 * WRITE_BYTES
         {
             return Ok(false);
@@ -247,10 +266,15 @@ impl Pump {
         }
         match self.link.poll_read(cx) {
             Poll::Ready(Some((input, wasted))) => {
+                if self.decoder.is_discarding() {
+                    self.session.mark_alive(self.shared.env.now_ms());
+                    let bytes = input.len().max(LARGE_FRAME_BYTES);
+                    self.read_pause = Timer(throttle(&self.shared, &self.session, bytes, 1));
+                }
                 self.decoder.push(input);
                 self.count_wasted(wasted);
             }
-            Poll::Ready(None) => self.input_end = Some(InputEnd::Lost),
+            Poll::Ready(None) => return Err(End::Input(InputEnd::Lost)),
             Poll::Pending => {
                 self.flood.mark_drained();
                 self.session.mark_drained();
@@ -264,12 +288,8 @@ impl Pump {
     fn handle(&mut self, packet: Packet) -> Result<bool, End> {
         match packet {
             Packet::Publish(publish) => {
-                let before = self.state.publishes.ids;
-                let is_valid = self.state.publishes.push(self.decoder.version(), &publish);
-                if self.state.publishes.ids.supersedes(&before) {
-                    self.request_checkpoint(false);
-                }
-                return Ok(is_valid);
+                let pushed = self.state.publishes.push(self.decoder.version(), &publish);
+                return pushed.map_err(|it| End::Rejected(Reason::PacketTooLarge, Some(it)));
             }
             Packet::Puback(id) => return Ok(self.state.deliveries.acknowledge(id)),
             Packet::Subscribe { id, filters } => self.subscribe(id, filters),
@@ -289,7 +309,7 @@ impl Pump {
                 {
                     checkpoints.set_expiry(expiry_s);
                 }
-                self.input_end = Some(InputEnd::Disconnect);
+                return Err(End::Input(InputEnd::Disconnect));
             }
             Packet::Connect(_) | Packet::UnknownVersion => {
                 return Err(End::Rejected(Reason::ProtocolError, None));
@@ -303,11 +323,11 @@ impl Pump {
         if self.submit_pause.is_running(cx) {
             return false;
         }
-        let Some(request) = self.state.publishes.next_request(self.decoder.version()) else {
+        let Some(request) = self.state.publishes.next_request(self.shared.env.now_ms()) else {
             return false;
         };
-        let handled = handle_request(&self.shared.sessions, &self.session, request, false, &MQTT);
-        self.count_wasted(usize::from(handled == Handled::Wasted));
+        // The edge paces these requests itself, so one over the rate limit is no sign of a flood.
+        handle_request(&self.shared.sessions, &self.session, request, false, &MQTT);
         true
     }
 
@@ -371,11 +391,10 @@ impl Pump {
 
     /// Returns whether the stored session is up to date.
     fn poll_checkpoints(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
-        let State { deliveries, publishes, checkpoints: Some(checkpoints), .. } = &mut self.state
-        else {
+        let State { deliveries, checkpoints: Some(checkpoints), .. } = &mut self.state else {
             return Ok(true);
         };
-        match checkpoints.poll(cx, |it| record(deliveries, publishes, it, true)) {
+        match checkpoints.poll(cx, |it| record(deliveries, it, true)) {
             Poll::Ready(result) => result.map(|()| true).map_err(End::Unsaved),
             Poll::Pending => Ok(false),
         }

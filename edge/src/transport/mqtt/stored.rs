@@ -20,7 +20,6 @@ use wire::command::{Actor, Answer, Query, Refusal, TableWrite};
 use wire::mqtt::{CLAIM_KEY, SESSION_PREFIX, session_key};
 use wire::{ConversationId, ErrorCode, codec};
 
-use super::publishes::DerivedIds;
 use super::topics::Subscriptions;
 use crate::client::Session;
 use crate::client::mqtt::table_write;
@@ -46,7 +45,6 @@ pub(super) struct Record {
     /// In Unix milliseconds.
     pub(super) expires_ms: u64,
     pub(super) subscriptions: Subscriptions,
-    pub(super) ids: DerivedIds,
     /// The client has acknowledged everything up to here.
     pub(super) position: Position,
 }

@@ -44,8 +44,10 @@ impl Properties {
 }
 
 /// Replaces the characters for which clients may reject a packet as malformed (section 1.5.4).
-fn printable(text: &str) -> String {
-    let is_disallowed = |c: char| c.is_control() || (c >= '\u{fdd0}' && is_unprintable(c));
+/// Paho also rejects a byte order mark.
+pub(crate) fn printable(text: &str) -> String {
+    let is_disallowed =
+        |c: char| c.is_control() || c == '\u{feff}' || (c >= '\u{fdd0}' && is_unprintable(c));
     text.replace(is_disallowed, " ")
 }
 

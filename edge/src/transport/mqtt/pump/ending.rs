@@ -44,11 +44,11 @@ impl Pump {
             self.out.extend(properties.fit(self.state.deliveries.packet_bytes_max, build));
         }
         let Self { shared, mut link, state, out, .. } = self;
-        let State { deliveries, publishes, checkpoints, .. } = state;
+        let State { deliveries, checkpoints, .. } = state;
         // The session ends after its checkpoint, so that a drain waits for that too.
         let saved = async move {
             let Some(mut checkpoints) = checkpoints else { return drop(deliveries) };
-            let record = record(&deliveries, &publishes, &checkpoints, false);
+            let record = record(&deliveries, &checkpoints, false);
             if let Err(refusal) = checkpoints.finish(record).await {
                 tracing::debug!(code = %refusal.code, "failed to store an MQTT session");
             }
