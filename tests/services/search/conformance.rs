@@ -108,11 +108,19 @@ async fn cases(ann: &User) {
 pub(super) async fn spellings_and_files(mesh: &Mesh, tenant: &str) {
     let user = sign_in(mesh, EU, tenant, "uma");
     let group = user.group(&[]).await;
-    let texts = ["Işık w Łodzi", "C++ on Thursday", "C# on ASP.NET", "plan c: a net", "بالمَدْرَسَة"];
+    let texts = [
+        "Işık w Łodzi",
+        "C++ on Thursday",
+        "C# on ASP.NET",
+        "plan c: a net",
+        "بالمَدْرَسَة",
+        "tried #ubuntu-de, @zoe",
+        "ubuntu de zoe",
+    ];
     for text in texts {
         user.send_spaced(&group, text).await;
     }
-    user.expect_hits("plan", &[texts[3]]).await;
+    user.expect_hits("ubuntu", &[texts[6], texts[5]]).await;
     for (q, n, highlight) in [
         ("ışık", 0, [0, 4]),
         ("lodzi", 0, [7, 12]),
@@ -123,6 +131,11 @@ pub(super) async fn spellings_and_files(mesh: &Mesh, tenant: &str) {
         ("asp.net&order=best", 2, [6, 13]),
         ("c", 3, [5, 6]),
         ("مدرسه", 4, [0, 12]),
+        ("try", 5, [0, 5]),
+        ("#ubuntu", 5, [6, 13]),
+        ("#ub*", 5, [6, 13]),
+        ("#ubuntu-de&order=best", 5, [6, 16]),
+        ("@zoe", 5, [18, 22]),
     ] {
         let page = user.expect_hits(q, &[texts[n]]).await;
         assert_eq!(page["hits"][0]["highlights"], json!([highlight]), "{q}");

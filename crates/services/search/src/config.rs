@@ -10,7 +10,7 @@ use crate::words::Language;
 
 /// Increment this whenever the same message would produce different terms. Every index is then
 /// rebuilt.
-const ANALYSIS_VERSION: u32 = 3;
+const ANALYSIS_VERSION: u32 = 4;
 
 config::section! {
     /// Full-text search.

@@ -68,7 +68,7 @@ impl Query {
             is_quoted = n % 2 == 1;
             if is_quoted {
                 let words = words::split(part, language);
-                clauses.extend(dotted(&words).or_else(|| phrase(words)));
+                clauses.extend(exact(words));
             } else {
                 clauses.extend(part.split_whitespace().flat_map(|it| unquoted(it, language)));
             }
@@ -104,10 +104,11 @@ impl Query {
     /// Returns the phrases that each add one to a message's score: every word exactly as typed, and
     /// all of the words in sequence.
     pub(crate) fn boosts(&self) -> Vec<Vec<String>> {
+        let bare = |term: &str| words::without_sigil(term).to_owned();
         let typed = self.clauses.iter().filter_map(|clause| match clause {
-            Clause::Word { text, .. } | Clause::Prefix(text) => Some(vec![text.clone()]),
+            Clause::Word { text, .. } | Clause::Prefix(text) => Some(vec![bare(text)]),
             Clause::Unfinished { before, text, .. } => {
-                Some(before.iter().chain([text]).cloned().collect())
+                Some(before.iter().cloned().chain([bare(text)]).collect())
             }
             Clause::Phrase(_) => None,
         });
@@ -128,10 +129,11 @@ impl Query {
         for clause in &self.clauses {
             let before = found.len();
             let runs = words.windows(clause.word_count()).filter(|run| clause.matches(run));
-            let dot = |word: &Word| usize::from(clause.is_dotted() && word.dotted().is_some());
-            found.extend(
-                runs.map(|run| run[0].bytes.start - dot(&run[0])..run[run.len() - 1].bytes.end),
-            );
+            let start = |word: &Word| {
+                let sigil = word.sigil.as_ref().filter(|_| clause.has_sigil());
+                sigil.map_or(word.bytes.start, |sigil| sigil.start)
+            };
+            found.extend(runs.map(|run| start(&run[0])..run[run.len() - 1].bytes.end));
             if found.len() == before {
                 return None;
             }
@@ -157,8 +159,13 @@ impl Clause {
         }
     }
 
-    fn is_dotted(&self) -> bool {
-        matches!(self, Self::Word { text, .. } | Self::Unfinished { text, .. } if text.starts_with('.'))
+    fn has_sigil(&self) -> bool {
+        match self {
+            Self::Word { text, .. } | Self::Unfinished { text, .. } | Self::Prefix(text) => {
+                words::without_sigil(text).len() < text.len()
+            }
+            Self::Phrase(_) => false,
+        }
     }
 
     fn into_unfinished(self) -> Self {
@@ -196,14 +203,21 @@ fn ends_in_unfinished_word(text: &str, language: Language) -> bool {
     })
 }
 
-/// Returns the clause for a single word with a leading dot, such as `.net` or `.pdf`.
-fn dotted(words: &[Word]) -> Option<Clause> {
-    let [word] = words else { return None };
-    word.dotted().map(|text| Clause::Word { text: text.to_owned(), stem: text.to_owned() })
-}
-
-fn phrase(words: Vec<Word>) -> Option<Clause> {
-    (!words.is_empty()).then(|| Clause::Phrase(words.into_iter().map(|word| word.text).collect()))
+/// Returns the clauses for a phrase. Sigils have no position in the index, so each is a clause of its
+/// own. A symbol that joins two words, as in `example.org`, is only a separator.
+fn exact(words: Vec<Word>) -> Vec<Clause> {
+    let mut clauses = Vec::new();
+    let mut previous_end = None;
+    for word in &words {
+        if let Some(sigil) = word.sigil.as_ref().filter(|it| previous_end < Some(it.start)) {
+            clauses.push(Clause::Word { text: sigil.term.clone(), stem: sigil.term.clone() });
+        }
+        previous_end = Some(word.bytes.end);
+    }
+    if words.len() > 1 || words.len() > clauses.len() {
+        clauses.push(Clause::Phrase(words.into_iter().map(|word| word.text).collect()));
+    }
+    clauses
 }
 
 /// Parses an unquoted term. Several words without a space between them, as in `example.org`, form a
@@ -212,13 +226,17 @@ fn unquoted(text: &str, language: Language) -> impl Iterator<Item = Clause> + us
     let mut words = words::split(text, language);
     let prefix =
         words.pop_if(|last| text.ends_with('*') && last.text.chars().count() >= PREFIX_CHARS_MIN);
-    let rest = dotted(&words).or_else(|| match <[Word; 1]>::try_from(words) {
-        Ok([Word { text, stem, .. }]) => {
-            Some(Clause::Word { stem: stem.unwrap_or_else(|| text.clone()), text })
-        }
-        Err(words) => phrase(words),
+    let prefix = prefix.map(|word| {
+        let sigil = word.sigil.filter(|_| words.is_empty());
+        Clause::Prefix(sigil.map_or(word.text, |sigil| sigil.term))
     });
-    rest.into_iter().chain(prefix.map(|word| Clause::Prefix(word.text)))
+    let rest = match &words[..] {
+        [Word { text, stem, sigil: None, .. }] => {
+            vec![Clause::Word { text: text.clone(), stem: stem.as_ref().unwrap_or(text).clone() }]
+        }
+        _ => exact(words),
+    };
+    rest.into_iter().chain(prefix)
 }
 
 #[cfg(test)]
@@ -273,6 +291,35 @@ mod tests {
             ("x", "x"),
         ] {
             assert_eq!(found(q, text).as_deref(), Some(expected), "{q}");
+        }
+    }
+
+    #[test]
+    fn a_sigil_in_the_query_must_be_in_the_message() {
+        let text = "join #Ubuntu-de, ##c++ ＃日本 #12 @Zoë $HOME --force .tar.gz";
+        let bare = text.replace(['#', '＃', '@', '$', '-', '.'], " ");
+        for (q, expected) in [
+            ("#ubuntu", "#Ubuntu"),
+            ("#ubu", "#Ubuntu"),
+            ("#ub*", "#Ubuntu"),
+            ("#ubuntu-de", "#Ubuntu-de"),
+            ("\"join #ubuntu\"", "join #Ubuntu"),
+            ("#c++", "#c++"),
+            ("#日本", "＃日本"),
+            ("#12", "#12"),
+            ("@zoe $home --force", "@Zoë|$HOME|--force"),
+            (".tar.gz", ".tar.gz"),
+        ] {
+            assert_eq!(found(q, text).as_deref(), Some(expected), "{q}");
+            assert_eq!(found(q, &bare), None, "{q}");
+        }
+        assert_eq!(found("ubuntu zoe", text).unwrap(), "Ubuntu|Zoë");
+    }
+
+    #[test]
+    fn short_words_are_stemmed() {
+        for q in ["try", "try ", "tried", "trying"] {
+            assert_eq!(found(q, "try, tried, tries, trim").unwrap(), "try|tried|tries", "{q}");
         }
     }
 

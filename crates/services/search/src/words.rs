@@ -2,7 +2,8 @@
 //!
 //! A word is a run of letters and digits. In scripts without spaces, each character is a word, and
 //! a query for several characters is a phrase. Any part of a Chinese or Thai sentence can therefore
-//! be found. The symbols at the end of `c++` and `c#` belong to the word.
+//! be found. The symbols at the end of `c++` and `c#` belong to the word. A word that follows a
+//! sigil, as in `#ubuntu` and `.net`, is indexed with and without it.
 
 use std::ops::Range;
 
@@ -20,6 +21,9 @@ const ARABIC_ARTICLES: [&str; 6] = ["ال", "وال", "بال", "كال", "فا�
 /// The German and Scandinavian spellings for keyboards that lack these letters.
 const DIGRAPHS: [(char, &str); 5] =
     [('ä', "ae"), ('ö', "oe"), ('ü', "ue"), ('ø', "oe"), ('å', "aa")];
+/// The spellings of the symbols that start a name, and their indexed forms.
+const SIGILS: [(&str, &str); 7] =
+    [(".", "."), ("#", "#"), ("＃", "#"), ("@", "@"), ("＠", "@"), ("$", "$"), ("--", "--")];
 
 /// The language used for stemming.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,32 +54,53 @@ pub(crate) struct Word {
     pub(crate) text: String,
     /// `None` if the word is its own stem.
     pub(crate) stem: Option<String>,
-    /// Other terms that find this word, such as `.net` for the second word of `ASP.NET`.
+    /// Other terms that find this word, such as `mueller` for `Müller`.
     aliases: Vec<String>,
+    pub(crate) sigil: Option<Sigil>,
     /// The word's byte range in the original text.
     pub(crate) bytes: Range<usize>,
+}
+
+/// A word together with the symbol that precedes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Sigil {
+    pub(crate) term: String,
+    /// The symbol's byte offset in the original text.
+    pub(crate) start: usize,
+}
+
+/// Returns a term without its sigil.
+pub(crate) fn without_sigil(term: &str) -> &str {
+    SIGILS.iter().find_map(|(_, sigil)| term.strip_prefix(*sigil)).unwrap_or(term)
 }
 
 impl Word {
     /// Returns every term that finds this word, starting with its text.
     pub(crate) fn terms(&self) -> impl Iterator<Item = &str> {
-        std::iter::once(&self.text).chain(&self.stem).chain(&self.aliases).map(String::as_str)
+        let others = self.aliases.iter().chain(self.sigil.as_ref().map(|sigil| &sigil.term));
+        std::iter::once(&self.text).chain(&self.stem).chain(others).map(String::as_str)
     }
 
-    /// Returns the word with its leading dot, if it has one.
-    pub(crate) fn dotted(&self) -> Option<&str> {
-        self.terms().find(|term| term.starts_with('.'))
+    fn with_sigil(mut self, source: &str) -> Self {
+        let before = &source[..self.bytes.start];
+        // Other dots belong to an ellipsis or a number, or end a sentence.
+        let is_extension =
+            !before.ends_with("..") && self.text.starts_with(|c: char| c.is_ascii_alphabetic());
+        if let Some((typed, sigil)) = SIGILS.into_iter().find(|(typed, _)| before.ends_with(*typed))
+            && (sigil != "." || is_extension)
+        {
+            let term = format!("{sigil}{}", self.text);
+            self.sigil = Some(Sigil { term, start: before.len() - typed.len() });
+        }
+        self
     }
 
-    /// Adds the symbols around the word in `source` that make it a different name.
-    fn with_symbols(mut self, source: &str) -> Self {
+    /// Adds the symbols after the word in `source` that make it a different name.
+    fn with_suffix(mut self, source: &str) -> Self {
         if !self.text.starts_with(|c: char| c.is_ascii_alphabetic()) {
             return self;
         }
-        let (before, after) = (&source[..self.bytes.start], &source[self.bytes.end..]);
-        if before.ends_with('.') && !before.ends_with("..") {
-            self.aliases.push(format!(".{}", self.text));
-        }
+        let after = &source[self.bytes.end..];
         let rest = after.trim_start_matches(['+', '#', '＋', '＃', '♯']);
         let is_letter = self.text.len() == 1;
         let suffix = match &after[..after.len() - rest.len()] {
@@ -106,13 +131,14 @@ pub(crate) fn split(text: &str, language: Language) -> Vec<Word> {
         let lower = lower_case(&text[bytes.clone()], language);
         // Stem before folding, because stemmers need the accents. A word with a digit is treated as
         // a name and not stemmed.
-        let has_stem = lower.len() > 3 && lower.chars().all(|c| !c.is_numeric());
+        let has_stem = lower.len() > 2 && lower.chars().all(|c| !c.is_numeric());
         let stem = stemmer.as_mut().filter(|_| has_stem).and_then(|it| stem(it, &lower));
         let aliases = with_digraphs(&lower).map(fold).into_iter().collect();
         let folded = fold(lower);
         let stem = stem.map(fold).filter(|stem| !stem.is_empty() && *stem != folded);
         let stem = stem.or_else(|| without_article(&folded));
-        (!folded.is_empty()).then(|| Word { text: folded, stem, aliases, bytes }.with_symbols(text))
+        let word = Word { text: folded, stem, aliases, sigil: None, bytes };
+        (!word.text.is_empty()).then(|| word.with_suffix(text).with_sigil(text))
     };
     let word_ranges = if text.is_ascii() {
         word_ranges(text.char_indices().map(|(offset, c)| (offset..offset + 1, c)))
