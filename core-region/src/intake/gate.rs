@@ -667,6 +667,7 @@ mod tests {
                 value: None,
                 etag: 1,
                 if_match: None,
+                expires_ms: None,
             };
             command("closed", table, MeshCommand::Write(write))
         };
@@ -696,8 +697,14 @@ mod tests {
         ];
         for (conversation, key, is_allowed) in cases {
             let (table, key) = ("hooks".into(), key.into());
-            let write =
-                wire::command::TableWrite { table, key, value: None, etag: 1, if_match: None };
+            let write = wire::command::TableWrite {
+                table,
+                key,
+                value: None,
+                etag: 1,
+                if_match: None,
+                expires_ms: None,
+            };
             let query = Query::Entries { prefix: write.key.clone(), after: None, limit: 1 };
             let read = ToOwner::Query { rid: 1, actor: Some(actor.clone()), conversation, query };
             for frame in [read, command("closed", conversation, MeshCommand::Write(write))] {

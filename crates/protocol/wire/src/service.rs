@@ -129,7 +129,7 @@ impl LateJoin {
         let value = serde_json::to_vec(self).expect("plain data in memory always serializes");
         // Each key has only one possible value, so any repeated write is a retry.
         let (table, value) = (Self::TABLE.into(), Some(value.into()));
-        TableWrite { table, key, value, etag: 1, if_match: None }
+        TableWrite { table, key, value, etag: 1, if_match: None, expires_ms: None }
     }
 }
 

@@ -424,6 +424,7 @@ async fn a_lost_object_of_a_hold_becomes_a_warning_once_no_backup_can_have_it() 
             etag: 1,
             since: StreamPosition { epoch: Epoch(1), ver: 1 },
             lineage: Default::default(),
+            expires_ms: None,
         }));
         append(&site.zone.raw, SHARD, &frame(SHARD, slot, 1, |_| event.clone())).await;
         let summary = site.back_up().await;

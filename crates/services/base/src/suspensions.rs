@@ -116,7 +116,8 @@ impl Suspensions {
             if suspension.user_id == *user || suspension.user_id == self.placeholder_of(user) {
                 self.lift(user).await?;
             } else if suspension.by == *user {
-                Box::pin(self.table.update(&key, anonymize)).await?;
+                let table = self.table.expiring(suspension.until_ms);
+                Box::pin(table.update(&key, anonymize)).await?;
             }
         }
         Ok(())
@@ -140,7 +141,8 @@ impl Suspensions {
 
     async fn replace(&self, user: &UserId, new: Option<&Suspension>) -> Result<(), Refusal> {
         let key = format!("{USER_PREFIX}{user}");
-        Box::pin(self.table.update::<Suspension>(&key, |_| Ok(new.cloned()))).await?;
+        let table = self.table.expiring(new.and_then(|it| it.until_ms));
+        Box::pin(table.update::<Suspension>(&key, |_| Ok(new.cloned()))).await?;
         let placeholder = format!("{USER_PREFIX}{}", self.placeholder_of(user));
         Box::pin(self.table.update::<Suspension>(&placeholder, |_| Ok(None))).await?;
         self.table.put(VERSION_KEY, &rand::random::<u64>()).await

@@ -31,6 +31,7 @@ pub struct Table {
     id: Option<ConversationId>,
     actor: Actor,
     name: Arc<str>,
+    expires_ms: Option<u64>,
 }
 
 impl Table {
@@ -40,7 +41,14 @@ impl Table {
         actor: Actor,
         name: &str,
     ) -> Self {
-        Self { owners, id, actor, name: name.into() }
+        Self { owners, id, actor, name: name.into(), expires_ms: None }
+    }
+
+    /// Returns a handle whose writes expire at this Unix time. An expired entry takes no room, but
+    /// reads return it until a later write to the table has deleted it.
+    #[must_use]
+    pub fn expiring(&self, expires_ms: Option<u64>) -> Self {
+        Self { expires_ms, ..self.clone() }
     }
 
     pub async fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Refusal> {
@@ -133,8 +141,14 @@ impl Table {
         if_match: Option<u64>,
     ) -> Result<(), Refusal> {
         let (table, etag) = (self.name.as_ref().into(), rand::random::<u64>() | 1);
-        let write =
-            MeshCommand::Write(TableWrite { table, key: key.into(), value, etag, if_match });
+        let write = MeshCommand::Write(TableWrite {
+            table,
+            key: key.into(),
+            value,
+            etag,
+            if_match,
+            expires_ms: self.expires_ms,
+        });
         self.owners.command(self.id()?, self.actor.clone(), write.into()).await.map(drop)
     }
 

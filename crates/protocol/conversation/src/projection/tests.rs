@@ -179,7 +179,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     let listed = Listed { letter: 'a', user: user("ann"), display_name: "Ann".into(), since };
     let (tenant, value) = (created.tenant.clone(), Some("1".into()));
     let (table, key, lineage) = ("t".into(), "k".into(), wire::change::Lineage::default());
-    let stored = Stored { tenant, table, key, value, etag: 7, since, lineage };
+    let stored = Stored { tenant, table, key, value, etag: 7, since, lineage, expires_ms: None };
     let expired = Expired { first_seq: 3, detached: vec![], pins: None, after_ver: 1 };
     let (group, stream) = (ConversationKind::Group, ConversationKind::User);
     let receipt = |device: Option<&str>| Receipt {

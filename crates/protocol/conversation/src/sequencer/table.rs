@@ -1,7 +1,9 @@
 //! Key-value tables that hold the durable state of services, in a registry or a user's own stream.
 //! Writes are ordinary changes, so they have the same data residency and failover as messages.
+//!
+//! Each write also deletes some expired entries, so they never fill a table and no timer is needed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use smol_str::SmolStr;
@@ -14,8 +16,12 @@ use crate::moving::DecisionContext;
 
 const KEY_BYTES_MAX: usize = 256;
 const VALUE_BYTES_MAX: usize = 128 * 1024;
-/// Maximum number of keys per table. Deleted keys count too, until a scrub removes them.
+/// Maximum number of keys per table that have a value.
 const KEYS_MAX: usize = 16_384;
+/// Maximum number of keys including the deleted ones, which remain until a scrub removes them.
+const ENTRIES_MAX: usize = 4 * KEYS_MAX;
+/// Maximum number of expired entries that one write deletes.
+const EXPIRIES_PER_WRITE: usize = 16;
 const TABLE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Target size of a page. The entry that reaches this size is the last on the page.
 const PAGE_BYTES: usize = 256 * 1024;
@@ -25,6 +31,9 @@ const ENTRY_BYTES: usize = 512;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Table {
     entries: BTreeMap<SmolStr, Stored>,
+    /// The keys of the values that expire, ordered by that time.
+    by_expiry: BTreeSet<(u64, SmolStr)>,
+    value_count: usize,
     value_bytes: usize,
 }
 
@@ -36,13 +45,22 @@ impl Table {
     }
 
     pub(super) fn apply(&mut self, stored: Stored) {
+        self.remove(&stored.key);
+        self.value_count += usize::from(stored.value.is_some());
         self.value_bytes += value_bytes(&stored);
-        let replaced = self.entries.insert(stored.key.clone(), stored);
-        self.value_bytes -= replaced.as_ref().map_or(0, value_bytes);
+        if let Some(expires_ms) = stored.expires_ms {
+            self.by_expiry.insert((expires_ms, stored.key.clone()));
+        }
+        self.entries.insert(stored.key.clone(), stored);
     }
 
     pub(super) fn remove(&mut self, key: &str) {
-        self.value_bytes -= self.entries.remove(key).as_ref().map_or(0, value_bytes);
+        let Some(stored) = self.entries.remove(key) else { return };
+        self.value_count -= usize::from(stored.value.is_some());
+        self.value_bytes -= value_bytes(&stored);
+        if let Some(expires_ms) = stored.expires_ms {
+            self.by_expiry.remove(&(expires_ms, stored.key));
+        }
     }
 
     pub(super) fn positions(&self) -> BTreeMap<SmolStr, StreamPosition> {
@@ -72,7 +90,8 @@ impl Table {
         writes: &[(SmolStr, Option<bytes::Bytes>)],
     ) -> Result<(), Refusal> {
         let bytes: usize = writes.iter().flat_map(|(_, value)| value).map(|it| it.len()).sum();
-        if self.entries.len() + writes.len() > KEYS_MAX
+        if self.value_count + writes.len() > KEYS_MAX
+            || self.entries.len() + writes.len() > ENTRIES_MAX
             || self.value_bytes + bytes > TABLE_BYTES_MAX
         {
             return Err(Refusal::new(ErrorCode::QuotaExceeded, "the table is full"));
@@ -84,8 +103,15 @@ impl Table {
         self.value_bytes + self.entries.len() * ENTRY_BYTES
     }
 
-    /// Validates a write and returns whether it must be committed.
-    fn validate(&self, write: &TableWrite) -> Result<bool, Refusal> {
+    /// Returns the expired entries that a write to `key` deletes.
+    fn expired(&self, key: &str, now_ms: u64) -> Vec<&Stored> {
+        let due = self.by_expiry.iter().take_while(|(expires_ms, _)| *expires_ms <= now_ms);
+        let entries = due.filter_map(|(_, key)| self.entries.get(key));
+        entries.filter(|stored| stored.key != key).take(EXPIRIES_PER_WRITE).collect()
+    }
+
+    /// Validates a write that also deletes `expired`, and returns whether it must be committed.
+    fn validate(&self, write: &TableWrite, expired: &[&Stored]) -> Result<bool, Refusal> {
         let bytes = write.value.as_ref().map_or(0, |value| value.len());
         if !(1..=KEY_BYTES_MAX).contains(&write.key.len()) || bytes > VALUE_BYTES_MAX {
             return Err(Refusal::new(ErrorCode::TooLarge, "the entry or its key is too large"));
@@ -101,8 +127,10 @@ impl Table {
         if write.value.is_none() {
             return Ok(present.is_some());
         }
-        if (existing.is_none() && self.entries.len() >= KEYS_MAX)
-            || self.value_bytes - existing.map_or(0, value_bytes) + bytes > TABLE_BYTES_MAX
+        let freed_bytes: usize = expired.iter().copied().chain(existing).map(value_bytes).sum();
+        if (present.is_none() && self.value_count - expired.len() >= KEYS_MAX)
+            || (existing.is_none() && self.entries.len() >= ENTRIES_MAX)
+            || self.value_bytes - freed_bytes + bytes > TABLE_BYTES_MAX
         {
             return Err(Refusal::new(ErrorCode::QuotaExceeded, "the table is full"));
         }
@@ -123,23 +151,38 @@ impl Conversation {
         actor: &Actor,
         write: TableWrite,
     ) -> Result<Decision, Refusal> {
-        if !self.table.validate(&write)? {
+        let expired = self.table.expired(&write.key, context.now_ms);
+        if !self.table.validate(&write, &expired)? {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
-        let TableWrite { table, key, value, etag, .. } = write;
+        let TableWrite { table, key, value, etag, expires_ms, .. } = write;
+        let expires_ms = expires_ms.filter(|_| value.is_some());
         let tenant = actor.tenant.clone();
         let event = |since: StreamPosition| {
             let lineage = self.table.lineage(&key, since.ver);
-            let stored = Stored { tenant, table, key, value, etag, since, lineage };
+            let stored = Stored { tenant, table, key, value, etag, since, lineage, expires_ms };
             Event::Table(TableEvent::Stored(stored))
         };
-        if self.id.kind == ConversationKind::Registry || self.is_closed {
-            let since =
-                StreamPosition { epoch: self.visible_epoch(context), ver: self.head_ver + 1 };
-            return Ok(self.commit(context, event(since)));
+        let epoch = self.visible_epoch(context);
+        let position = |offset: u64| StreamPosition { epoch, ver: self.head_ver + 1 + offset };
+        let mut decision = if self.id.kind == ConversationKind::Registry || self.is_closed {
+            self.commit(context, event(position(0)))
+        } else {
+            self.check_own_stream(actor)?;
+            self.commit_own(context, actor, event)
+        };
+        if let Decision::Commit(changes) = &mut decision {
+            for stored in expired {
+                let offset = changes.len() as u64;
+                let since = position(offset);
+                let lineage = self.table.lineage(&stored.key, since.ver);
+                let deleted =
+                    Stored { value: None, expires_ms: None, since, lineage, ..stored.clone() };
+                let event = Event::Table(TableEvent::Stored(deleted));
+                changes.push(self.new_change(context, offset, event));
+            }
         }
-        self.check_own_stream(actor)?;
-        Ok(self.commit_own(context, actor, event))
+        Ok(decision)
     }
 
     /// Returns the position of the last write or deletion of a key.

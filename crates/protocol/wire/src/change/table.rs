@@ -26,6 +26,9 @@ pub struct Stored {
     /// The earlier writes of this key.
     #[serde(default)]
     pub lineage: Lineage,
+    /// See [`TableWrite::expires_ms`](crate::command::TableWrite::expires_ms).
+    #[serde(default)]
+    pub expires_ms: Option<u64>,
 }
 
 /// Locates the writes of a key, so that a scrub need not read the table's whole history. Each

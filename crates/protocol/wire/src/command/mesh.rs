@@ -190,6 +190,9 @@ pub struct TableWrite {
     /// The etag that the entry must have, or 0 if it must not exist. A mismatch fails with
     /// `conflict`.
     pub if_match: Option<u64>,
+    /// After this time, in Unix milliseconds, a later write to the table deletes the entry.
+    #[serde(default)]
+    pub expires_ms: Option<u64>,
 }
 
 crate::record!(TableWrite);

@@ -34,6 +34,7 @@ fn table_encoding_is_stable_and_extensible() {
         value: Some("1".into()),
         etag: 7,
         if_match: Some(0),
+        expires_ms: Some(9),
     };
     let TableWrite { table, key, value, etag, .. } = write.clone();
     let stored = Stored {
@@ -43,6 +44,7 @@ fn table_encoding_is_stable_and_extensible() {
         key,
         value,
         etag,
+        expires_ms: Some(9),
         since: StreamPosition::default(),
     };
     assert_record_compat(&write);

@@ -257,6 +257,7 @@ impl Conversation {
                 etag: ver,
                 since,
                 lineage,
+                expires_ms: None,
             })));
         }
         self.decision(context, events, answer)

@@ -11,7 +11,14 @@ fn table() -> Conversation {
 
 fn write(key: &str, value: Option<&str>, etag: u64, if_match: Option<u64>) -> MeshCommand {
     let value = value.map(|value| value.to_owned().into());
-    MeshCommand::Write(TableWrite { table: "t".into(), key: key.into(), value, etag, if_match })
+    MeshCommand::Write(TableWrite {
+        table: "t".into(),
+        key: key.into(),
+        value,
+        etag,
+        if_match,
+        expires_ms: None,
+    })
 }
 
 fn keys(answer: Answer) -> (String, bool) {
@@ -52,4 +59,33 @@ fn a_full_table_rejects_writes_until_an_entry_is_deleted() {
     assert_eq!(code(run(&mut table, "ann", more())), ErrorCode::QuotaExceeded);
     run(&mut table, "ann", write("0", None, 2, None));
     assert!(matches!(run(&mut table, "ann", more()), Decision::Commit(_)));
+}
+
+fn expiring(key: &str, expires_ms: u64) -> MeshCommand {
+    let MeshCommand::Write(write) = write(key, Some("1"), 1, None) else { unreachable!() };
+    MeshCommand::Write(TableWrite { expires_ms: Some(expires_ms), ..write })
+}
+
+#[test]
+fn expired_and_deleted_keys_make_room_in_a_full_table() {
+    let mut table = table();
+    for n in 1..16_384 {
+        run(&mut table, "ann", expiring(&n.to_string(), u64::MAX));
+    }
+    for command in [expiring("a", 1), expiring("b", 1), expiring("c", u64::MAX)] {
+        assert!(matches!(run(&mut table, "ann", command), Decision::Commit(_)));
+    }
+    assert_eq!(code(run(&mut table, "ann", expiring("d", 1))), ErrorCode::QuotaExceeded);
+    run(&mut table, "ann", write("c", None, 2, None));
+    assert!(matches!(run(&mut table, "ann", expiring("d", 1)), Decision::Commit(_)));
+}
+
+#[test]
+fn an_expiry_survives_a_takeover_but_not_a_new_value() {
+    let mut first = table();
+    let writes = [expiring("a", 1), write("a", Some("2"), 2, None), expiring("b", 1)];
+    let decisions = writes.map(|command| run(&mut first, "ann", command));
+    let mut next = after_takeover(first.id(), decisions.into());
+    run(&mut next, "ann", write("c", Some("1"), 1, None));
+    assert_eq!(keys(next.entries("", None, 9)), ("a c".into(), false));
 }

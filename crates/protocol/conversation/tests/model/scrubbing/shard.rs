@@ -44,7 +44,7 @@ pub(super) fn amend(id: &str, seq: u64, amendment: Amendment) -> UserCommand {
 
 pub(super) fn write(key: &str, value: Option<&'static str>, etag: u64) -> MeshCommand {
     let (table, key, value) = ("t".into(), key.into(), value.map(Bytes::from));
-    MeshCommand::Write(TableWrite { table, key, value, etag, if_match: None })
+    MeshCommand::Write(TableWrite { table, key, value, etag, if_match: None, expires_ms: None })
 }
 
 /// The stamp and value of each row, including removed ones.
