@@ -18,7 +18,6 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
-use conversation::directory::letters;
 use conversation::log::LogFrame;
 use futures_util::future::{FutureExt as _, OptionFuture, join, join_all, join3};
 use lru::LruCache;
@@ -237,7 +236,7 @@ impl InboxNotifier {
             let actor = Actor { tenant: tenant.clone(), user: by.clone(), device: None };
             let notes = user_stream_notes(change, |to| match to {
                 NoteTarget::Direct(user) => context.direct(&tenant, by, user),
-                NoteTarget::Directory(letter) => context.directory(&tenant, letter),
+                NoteTarget::Directory => context.directory(&tenant, by),
             });
             for (to, command) in notes {
                 // A block also applies to the encrypted conversation of the two users.
@@ -276,8 +275,8 @@ impl InboxNotifier {
 enum NoteTarget<'a> {
     /// The direct conversation with this user.
     Direct(&'a UserId),
-    /// The user directory for this letter.
-    Directory(char),
+    /// The user's part of the directory.
+    Directory,
 }
 
 /// Returns the commands that a change in a user stream causes in other conversations.
@@ -292,21 +291,15 @@ fn user_stream_notes(
         return direct.map(|direct| (direct, note)).into_iter().collect();
     }
     let Event::User(UserEvent::ProfileChanged(changed)) = &change.event else { return Vec::new() };
-    let ProfileChanged { by, profile, name_before, .. } = changed;
-    let name = &profile.display_name;
-    if name_before.as_ref() == Some(name) {
+    if !changed.has_new_name {
         return Vec::new();
     }
-    let before = name_before.as_deref().unwrap_or_default();
     // A recovered name must replace the listings since the fork, so the note carries the
     // position of this change rather than that of the stranded one.
     let since = StreamPosition { epoch: change.epoch, ver: change.ver };
-    let note = |letter| {
-        let display_name = name.clone();
-        let command = MeshCommand::NoteListed { letter, display_name, since };
-        Some((resolve(NoteTarget::Directory(letter))?, command))
-    };
-    letters([by.as_str(), name, before]).into_iter().filter_map(note).collect()
+    let note =
+        MeshCommand::NoteListed { display_name: changed.profile.display_name.clone(), since };
+    resolve(NoteTarget::Directory).map(|directory| (directory, note)).into_iter().collect()
 }
 
 /// Returns the commands that a membership change causes, each with the affected user.

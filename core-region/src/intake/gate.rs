@@ -223,11 +223,9 @@ fn check_query(
                 world.user_stream_id(&actor.tenant, user) == Some(*conversation),
             );
         }
-        (Query::People { begins, .. }, Some(actor)) => {
+        (Query::People { .. }, Some(actor)) => {
             check_tenant_zone(world, shard, actor)?;
-            let letter = begins.chars().next();
-            let directory = letter.and_then(|letter| world.directory_id(&actor.tenant, letter));
-            return require_supported(directory == Some(*conversation));
+            return require_supported(world.directory_ids(&actor.tenant).contains(conversation));
         }
     }
     let Some(actor) = actor else { return Ok(()) };
@@ -381,9 +379,9 @@ fn check_mesh_command(
             let user_stream = world.user_stream_id(&actor.tenant, &actor.user);
             [user_stream, world.table_id(&actor.tenant, &write.table)].contains(&Some(*id))
         }
-        MeshCommand::NoteListed { letter, .. } => {
+        MeshCommand::NoteListed { .. } => {
             check_tenant_zone(world, shard, actor)?;
-            world.directory_id(&actor.tenant, *letter) == Some(*id)
+            world.directory_id(&actor.tenant, &actor.user) == Some(*id)
         }
     })
 }
@@ -720,7 +718,7 @@ mod tests {
         let (ann, bob) = (actor("closed"), UserId::new("bob").unwrap());
         let user_stream = world.user_stream_id(&ann.tenant, &ann.user).unwrap();
         let direct = world.direct_id(&ann.tenant, &ann.user, &bob).unwrap();
-        let letter = world.directory_id(&ann.tenant, 'a').unwrap();
+        let directory = world.directory_id(&ann.tenant, &ann.user).unwrap();
         let code = |peer: &str, id: ConversationId, command: Command| {
             let frame = self::command("closed", id, command);
             check(&world, &id.shard, &node(peer), &frame).err().map(|refusal| refusal.code)
@@ -730,15 +728,15 @@ mod tests {
         };
         let note = || -> Command {
             let (display_name, since) = ("Ann".into(), StreamPosition::default());
-            MeshCommand::NoteListed { letter: 'a', display_name, since }.into()
+            MeshCommand::NoteListed { display_name, since }.into()
         };
         let since = Some(StreamPosition::default());
         assert_eq!(code("r1/edge/1", user_stream, block(None)), None);
         assert_eq!(code("r1/edge/1", direct, block(since)), None);
         assert_eq!(code("r1/edge/1", user_stream, block(since)), Some(ErrorCode::BadRequest));
         assert_eq!(code("r1/edge/1", direct, block(None)), Some(ErrorCode::BadRequest));
-        assert_eq!(code("r1/core/1", letter, note()), None);
-        assert_eq!(code("r1/edge/1", letter, note()), Some(ErrorCode::Forbidden));
+        assert_eq!(code("r1/core/1", directory, note()), None);
+        assert_eq!(code("r1/edge/1", directory, note()), Some(ErrorCode::Forbidden));
         assert_eq!(code("r1/core/1", direct, note()), Some(ErrorCode::BadRequest));
     }
 }

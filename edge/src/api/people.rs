@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use conversation::people;
+use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::StatusCode;
 use limits::overload::Work;
@@ -156,15 +157,23 @@ async fn find(shared: &Arc<Shared>, actor: &Actor, prefix: &str) -> Result<Vec<U
         return Err(Refused::new(ErrorCode::TooLarge, message));
     }
     let prefix = fold_case(prefix.trim_start());
-    let letter = prefix.chars().next().ok_or_else(|| Refused::bad_request("query: empty"))?;
-    let directory = shared.env.world.directory_id(&actor.tenant, letter);
-    let directory = directory.ok_or_else(internal)?;
-    shared.admission.shedding.admit(Work::Reads)?;
-    let query = Query::People { begins: prefix, limit: PEOPLE_RESULTS_MAX };
-    match shared.route.query(directory, Some(actor.clone()), query).await? {
-        Answer::People(users) => Ok(users),
-        _ => Err(internal().into()),
+    if prefix.is_empty() {
+        return Err(Refused::bad_request("query: empty"));
     }
+    shared.admission.shedding.admit(Work::Reads)?;
+    let search = |part: ConversationId| {
+        let query = Query::People { begins: prefix.clone(), limit: PEOPLE_RESULTS_MAX };
+        shared.route.query(part, Some(actor.clone()), query)
+    };
+    let searches: Vec<_> =
+        shared.env.world.directory_ids(&actor.tenant).into_iter().map(search).collect();
+    let mut found = Vec::new();
+    for answer in try_join_all(searches).await? {
+        let Answer::People(users) = answer else { return Err(internal().into()) };
+        found.extend(users);
+    }
+    found.sort_unstable();
+    Ok(found.into_iter().take(PEOPLE_RESULTS_MAX.into()).map(|(_, user)| user).collect())
 }
 
 /// `GET /v1/blocks`

@@ -2,6 +2,7 @@
 //! never change once a zone stores data. This is why a zone records its founding regions and shard
 //! count.
 
+use wire::limits::DIRECTORY_PARTS;
 use wire::{
     ConversationId, ConversationKind, Durability, RegionId, ShardId, TenantId, UserId, ZoneId,
 };
@@ -55,12 +56,21 @@ impl World {
         self.derived(ConversationKind::User, tenant, ConversationId::user_key(tenant, user))
     }
 
-    /// Returns the ID of the part of a tenant's user directory for names that start with `letter`,
-    /// or `None` if the tenant is unknown.
+    /// Returns the ID of the part of a tenant's user directory that lists `user`, or `None` if the
+    /// tenant is unknown.
     #[must_use]
-    pub fn directory_id(&self, tenant: &TenantId, letter: char) -> Option<ConversationId> {
-        let key = ConversationId::directory_key(tenant, letter);
-        self.derived(ConversationKind::People, tenant, key)
+    pub fn directory_id(&self, tenant: &TenantId, user: &UserId) -> Option<ConversationId> {
+        self.directory_part_id(tenant, ConversationId::directory_part(tenant, user))
+    }
+
+    /// Returns the IDs of all parts of a tenant's user directory. An unknown tenant has none.
+    #[must_use]
+    pub fn directory_ids(&self, tenant: &TenantId) -> Vec<ConversationId> {
+        (0..DIRECTORY_PARTS).filter_map(|part| self.directory_part_id(tenant, part)).collect()
+    }
+
+    fn directory_part_id(&self, tenant: &TenantId, part: u8) -> Option<ConversationId> {
+        self.derived(ConversationKind::People, tenant, ConversationId::directory_key(tenant, part))
     }
 
     /// Returns the ID of a tenant's table, or `None` if the tenant is unknown.

@@ -129,11 +129,11 @@ impl ShardClient {
         self.shared.world.direct_id(tenant, a, b)
     }
 
-    /// Returns the id of a tenant's user directory for a letter, or `None` if the tenant is
+    /// Returns the id of the part of the directory that lists a user, or `None` if the tenant is
     /// unknown.
     #[must_use]
-    pub fn directory(&self, tenant: &TenantId, letter: char) -> Option<ConversationId> {
-        self.shared.world.directory_id(tenant, letter)
+    pub fn directory(&self, tenant: &TenantId, user: &UserId) -> Option<ConversationId> {
+        self.shared.world.directory_id(tenant, user)
     }
 
     /// Returns the ID of a tenant's table, or `None` if the tenant is unknown.

@@ -1,9 +1,9 @@
-//! The user directory: a prefix index over the users of a tenant whose name or id starts with a
-//! given letter.
+//! The user directory: a prefix index over the names and ids of a tenant's users.
 //!
-//! Each letter has its own conversation, which has no members. User streams send it a note when a
-//! display name changes. Notes are ordered by [`StreamPosition`], like those for
-//! [blocks](crate::people).
+//! Users are spread by a hash of their id over a fixed number of conversations without members, so
+//! these fill evenly whatever the names and ids look like. A search merges the results of all of
+//! them. User streams send a note when a display name changes. Notes are ordered by
+//! [`StreamPosition`], like those for [blocks](crate::people).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -14,34 +14,22 @@ use wire::UserId;
 use wire::change::{Listed, StreamPosition};
 use wire::person::fold_case;
 
-/// The directory index for one letter.
+/// The index of one part of a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeopleIndex {
-    /// Each user's display name and when it was set. Users who are no longer listed under this
-    /// letter are kept, so that an older note is ignored.
+    /// Each user's display name and when it was set.
     people: BTreeMap<UserId, (SmolStr, StreamPosition)>,
-    /// Users by their case-folded names and ids that start with the letter.
+    /// Users by their case-folded names and ids.
     by_term: BTreeMap<SmolStr, BTreeSet<UserId>>,
 }
 
-/// Folds case and removes accents. The first letter keeps its accent, because it selects the
-/// directory.
+/// Folds case and removes accents.
 fn term_of(name: &str) -> SmolStr {
-    let folded = fold_case(name);
-    let rest = folded.chars().skip(1).nfd().filter(|c| !('\u{300}'..='\u{36f}').contains(c));
-    folded.chars().take(1).chain(rest).collect()
+    fold_case(name).chars().nfd().filter(|c| !('\u{300}'..='\u{36f}').contains(c)).collect()
 }
 
-/// Returns a user's search terms that start with `letter`.
-fn terms(letter: char, user: &UserId, name: &str) -> impl Iterator<Item = SmolStr> {
-    let all = [term_of(user.as_str()), term_of(name)];
-    all.into_iter().filter(move |term| term.starts_with(letter))
-}
-
-/// Returns the distinct letters under which a user with these names is listed.
-#[must_use]
-pub fn letters<'a>(names: impl IntoIterator<Item = &'a str>) -> BTreeSet<char> {
-    names.into_iter().filter_map(|name| fold_case(name).chars().next()).collect()
+fn terms(user: &UserId, name: &str) -> impl Iterator<Item = SmolStr> {
+    [term_of(user.as_str()), term_of(name)].into_iter().filter(|term| !term.is_empty())
 }
 
 impl PeopleIndex {
@@ -53,17 +41,17 @@ impl PeopleIndex {
     }
 
     pub(crate) fn insert(&mut self, listed: &Listed) {
-        let Listed { letter, user, display_name, since } = listed;
+        let Listed { user, display_name, since } = listed;
         self.remove(user);
         self.people.insert(user.clone(), (display_name.clone(), *since));
-        for term in terms(*letter, user, display_name) {
+        for term in terms(user, display_name) {
             self.by_term.entry(term).or_default().insert(user.clone());
         }
     }
 
     pub(crate) fn remove(&mut self, user: &UserId) {
         let Some((name, _)) = self.people.remove(user) else { return };
-        for term in [term_of(user.as_str()), term_of(&name)] {
+        for term in terms(user, &name) {
             if let Some(users) = self.by_term.get_mut(&term) {
                 users.remove(user);
                 if users.is_empty() {
@@ -81,27 +69,27 @@ impl PeopleIndex {
         self.people.get(user).map(|(_, since)| *since)
     }
 
-    /// Returns the number of users, including those no longer listed under this letter.
+    /// Returns the number of users.
     pub(crate) fn len(&self) -> usize {
         self.people.len()
     }
 
-    /// Returns up to `limit` distinct users whose name or id starts with `prefix`, ordered by the
-    /// matching term.
+    /// Returns up to `limit` distinct users whose name or id starts with `prefix`, each with the
+    /// matching term and ordered by it.
     #[must_use]
-    pub fn find(&self, prefix: &str, limit: usize) -> Vec<UserId> {
+    pub fn find(&self, prefix: &str, limit: usize) -> Vec<(SmolStr, UserId)> {
         let prefix = term_of(prefix);
         let prefix = prefix.as_str();
         let from = (Bound::Included(prefix), Bound::Unbounded);
         let found = self.by_term.range::<str, _>(from);
         let found = found.take_while(|(term, _)| term.starts_with(prefix));
-        let mut users = Vec::new();
-        for user in found.flat_map(|(_, users)| users) {
+        let mut users: Vec<(SmolStr, UserId)> = Vec::new();
+        for (term, user) in found.flat_map(|(term, users)| users.iter().map(move |it| (term, it))) {
             if users.len() == limit {
                 break;
             }
-            if !users.contains(user) {
-                users.push(user.clone());
+            if users.iter().all(|(_, known)| known != user) {
+                users.push((term.clone(), user.clone()));
             }
         }
         users
@@ -110,7 +98,8 @@ impl PeopleIndex {
 
 #[cfg(test)]
 mod tests {
-    use wire::Epoch;
+    use wire::limits::DIRECTORY_PARTS;
+    use wire::{ConversationId, Epoch, TenantId};
 
     use super::*;
 
@@ -120,7 +109,7 @@ mod tests {
 
     fn listed(id: &str, name: &str, ver: u64) -> Listed {
         let since = StreamPosition { epoch: Epoch(1), ver };
-        Listed { letter: 'a', user: user(id), display_name: name.into(), since }
+        Listed { user: user(id), display_name: name.into(), since }
     }
 
     #[test]
@@ -130,13 +119,15 @@ mod tests {
         {
             directory.insert(&listed(id, name, 1));
         }
-        let find = |prefix: &str, limit| directory.find(&fold_case(prefix), limit);
+        let find = |prefix: &str, limit| -> Vec<UserId> {
+            directory.find(prefix, limit).into_iter().map(|(_, user)| user).collect()
+        };
         assert_eq!(find("An", 9), ["ann", "u1", "anton"].map(user), "each once");
         for prefix in ["ann s", "ann strom", "ann ström"] {
             assert_eq!(find(prefix, 9), [user("u1")], "{prefix}");
         }
         assert_eq!(find("a", 2).len(), 2);
-        assert_eq!(find("bo", 9), [], "under another letter");
+        assert_eq!(find("bo", 9), [user("anton")]);
         assert_eq!(find("ao", 9), []);
     }
 
@@ -145,9 +136,19 @@ mod tests {
         let mut directory = PeopleIndex::default();
         directory.insert(&listed("u1", "Ann", 1));
         directory.insert(&listed("u1", "Alma", 2));
-        assert_eq!((directory.find("ann", 9), directory.find("al", 9)), (vec![], vec![user("u1")]));
+        assert_eq!(directory.find("a", 9), [("alma".into(), user("u1"))]);
         directory.insert(&listed("u1", "Bea", 3));
         assert_eq!((directory.find("a", 9), directory.len()), (vec![], 1));
-        assert_eq!(letters(["Ann", "Élodie", "", "anton"]), BTreeSet::from(['a', 'é']));
+    }
+
+    #[test]
+    fn ids_with_a_common_prefix_fill_all_parts_evenly() {
+        let tenant = TenantId::new("demo").unwrap();
+        let mut counts = [0; DIRECTORY_PARTS as usize];
+        for n in 0..counts.len() * 200 {
+            let part = ConversationId::directory_part(&tenant, &user(&format!("auth0|{n}")));
+            counts[usize::from(part)] += 1;
+        }
+        assert!(counts.iter().all(|count| (150..250).contains(count)), "{counts:?}");
     }
 }

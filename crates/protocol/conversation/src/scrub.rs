@@ -32,7 +32,6 @@ use wire::command::{Answer, ScrubTarget};
 use wire::{ConversationId, Epoch, UserId, codec};
 
 use crate::dedupe::{DedupeEntry, FORGOTTEN};
-use crate::directory::letters;
 use crate::inbox::Inbox;
 use crate::people::Person;
 use crate::projection::{ChangeContent, ChangeEntry, LoadedMessage, RequiredMessage, StampedRow};
@@ -267,7 +266,7 @@ pub fn superseded_after(change: &Change) -> Option<u64> {
         Event::Revised(_) => Some(change.ver),
         Event::SettingsChanged(it) => it.settings.iter().any(Setting::is_content).then_some(1),
         Event::User(event) => match event {
-            UserEvent::ProfileChanged(changed) => changed.name_before.is_some().then_some(1),
+            UserEvent::ProfileChanged(changed) => changed.is_replacement.then_some(1),
             // The name is needed only until the group's own rows are readable.
             UserEvent::Joined(joined) => joined.conversation.kind.has_roles().then_some(change.ver),
             // These flags need no scrub of their own. Any scrub that passes them drops them.
@@ -295,18 +294,4 @@ pub fn superseded_after(change: &Change) -> Option<u64> {
         | Event::Unknown(_) => None,
     };
     first_ver.map(|ver| ver.saturating_sub(1))
-}
-
-/// Returns the directories in which an event of a user stream listed the user, even if the event
-/// has been scrubbed as superseded.
-#[must_use]
-pub fn directory_letters(event: &Event) -> Vec<char> {
-    if let Event::User(UserEvent::ProfileChanged(changed)) = event {
-        let before = changed.name_before.as_deref().unwrap_or_default();
-        letters([changed.by.as_str(), &changed.profile.display_name, before]).into_iter().collect()
-    } else if let Event::Scrubbed(scrubbed) = event {
-        scrubbed.letters.clone()
-    } else {
-        Vec::new()
-    }
 }

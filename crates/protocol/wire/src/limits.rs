@@ -54,9 +54,10 @@ pub const INVITE_MS_DEFAULT: u64 = 7 * 24 * 60 * 60 * 1000;
 pub const DISPLAY_NAME_BYTES: usize = 128;
 /// Maximum size of a status text in UTF-8.
 pub const STATUS_TEXT_BYTES: usize = 512;
-/// Maximum number of users per initial letter in a tenant's directory. Further users are not
-/// searchable.
-pub const PEOPLE_PER_LETTER: usize = 50_000;
+/// Number of conversations over which a tenant's directory is spread. Stored ids depend on it.
+pub const DIRECTORY_PARTS: u8 = 16;
+/// Maximum number of users in one part of a directory. Further users are not searchable.
+pub const PEOPLE_PER_PART: usize = 50_000;
 /// Maximum number of results of a directory search.
 pub const PEOPLE_RESULTS_MAX: u16 = 20;
 /// Maximum number of profiles read in one request.

@@ -149,11 +149,11 @@ impl ConsumerContext {
         self.shard_client.direct(tenant, a, b)
     }
 
-    /// Returns the ID of a tenant's user directory for one letter, or `None` if the tenant is
+    /// Returns the ID of the part of the directory that lists a user, or `None` if the tenant is
     /// unknown.
     #[must_use]
-    pub fn directory(&self, tenant: &TenantId, letter: char) -> Option<ConversationId> {
-        self.shard_client.directory(tenant, letter)
+    pub fn directory(&self, tenant: &TenantId, user: &UserId) -> Option<ConversationId> {
+        self.shard_client.directory(tenant, user)
     }
 
     /// Returns the ID of a tenant's table, or `None` if the tenant is unknown.

@@ -170,13 +170,14 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         profile,
         settings: user_settings,
         since,
-        name_before: None,
+        is_replacement: false,
+        has_new_name: true,
         requested: Default::default(),
     };
     let blocked = Blocked { by: user("ann"), user: user("bob"), active: true, since };
     let preferences = ConversationSettings { pinned: true, ..ConversationSettings::default() };
     let configured = Configured { conversation, settings: preferences, since };
-    let listed = Listed { letter: 'a', user: user("ann"), display_name: "Ann".into(), since };
+    let listed = Listed { user: user("ann"), display_name: "Ann".into(), since };
     let (tenant, value) = (created.tenant.clone(), Some("1".into()));
     let (table, key, lineage) = ("t".into(), "k".into(), wire::change::Lineage::default());
     let stored = Stored { tenant, table, key, value, etag: 7, since, lineage, expires_ms: None };

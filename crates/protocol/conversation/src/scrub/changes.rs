@@ -1,15 +1,13 @@
 //! Scrubbing rules for events. A change is never removed, because `ver` has no gaps.
 
 use wire::change::{
-    Change, Created, Event, Listed, Message, ProfileChanged, Scrubbed, Setting, Stored, TableEvent,
-    UserEvent,
+    Change, Created, Event, Message, Scrubbed, Setting, Stored, TableEvent, UserEvent,
 };
 use wire::command::ScrubTarget;
-use wire::person::fold_case;
 use wire::{ClientMsgId, Position, UserId};
 
 use super::anonymize::Anonymizer;
-use super::{Plan, Stage, directory_letters, erased_count, superseded_after};
+use super::{Plan, Stage, erased_count, superseded_after};
 use crate::dedupe::{DedupeEntry, FORGOTTEN};
 use crate::moving::stamp;
 use crate::projection::{
@@ -24,8 +22,7 @@ fn blank() -> Event {
 
 /// Like [`blank`], but keeps what later scrubs need to find the data that the change led to.
 fn trace_of(change: &Change) -> Event {
-    let (letters, superseded_after) = (directory_letters(&change.event), superseded_after(change));
-    Event::Scrubbed(Scrubbed { letters, superseded_after, ..Scrubbed::default() })
+    Event::Scrubbed(Scrubbed { superseded_after: superseded_after(change), ..Scrubbed::default() })
 }
 
 impl Plan<'_> {
@@ -136,23 +133,24 @@ impl Plan<'_> {
                 UserEvent::ProfileChanged(changed) if changed.since != horizon.person.since() => {
                     return trace_of(change);
                 }
-                UserEvent::ProfileChanged(changed) => shorten_former_name(changed),
                 UserEvent::Configured(it)
                     if it.settings != horizon.inbox.settings(&it.conversation) =>
                 {
                     return blank();
                 }
-                UserEvent::Configured(_) | UserEvent::Left(_) | UserEvent::Active(_) => {}
+                UserEvent::ProfileChanged(_)
+                | UserEvent::Configured(_)
+                | UserEvent::Left(_)
+                | UserEvent::Active(_) => {}
             },
             Event::Table(event) => match event {
                 TableEvent::Listed(it) if horizon.listed.get(&it.user) != Some(&it.since) => {
                     return blank();
                 }
-                TableEvent::Listed(listed) => clear_unlisted_name(listed),
                 TableEvent::Stored(stored) if self.is_obsolete_write(stored) => {
                     return trace_of(change);
                 }
-                TableEvent::Stored(_) => {}
+                TableEvent::Listed(_) | TableEvent::Stored(_) => {}
             },
             // An interrupted scrub may have left the message's rows.
             Event::Unknown(_) => change.event.expired_seq().map_or((), |seq| self.on_expired(seq)),
@@ -245,22 +243,6 @@ fn replace_content(former: &mut [Setting], current: &[Setting]) {
 fn clear_sent_fingerprint(message: &mut Message) {
     if let Some(revision) = &mut message.revision {
         revision.sent_fingerprint = FORGOTTEN;
-    }
-}
-
-/// Reduces the former name to its initial, which identifies the directory that listed it.
-fn shorten_former_name(changed: &mut ProfileChanged) {
-    if let Some(name) = &mut changed.name_before
-        && *name != changed.profile.display_name
-    {
-        *name = name.chars().take(1).collect();
-    }
-}
-
-/// Clears a name that belongs to another directory. This one is not told when it changes again.
-pub(super) fn clear_unlisted_name(listed: &mut Listed) {
-    if !fold_case(&listed.display_name).starts_with(listed.letter) {
-        listed.display_name = "".into();
     }
 }
 

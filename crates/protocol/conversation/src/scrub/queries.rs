@@ -50,8 +50,9 @@ fn layout(kind: Kind) -> Layout {
     let state = |names_users, is_superseded| Layout::State { names_users, is_superseded };
     match kind {
         Kind::Head | Kind::Home | Kind::Closed | Kind::Floor | Kind::ScrubMark => Layout::Permanent,
-        Kind::Facts | Kind::Listed => state(true, true),
-        Kind::Summary
+        Kind::Facts => state(true, true),
+        Kind::Listed
+        | Kind::Summary
         | Kind::Preview
         | Kind::Invite
         | Kind::Restriction

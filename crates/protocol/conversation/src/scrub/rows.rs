@@ -4,12 +4,11 @@ use wire::UserId;
 use wire::command::ScrubTarget;
 
 use super::anonymize::Anonymizer;
-use super::changes::clear_unlisted_name;
 use super::{Plan, Scrub};
 use crate::projection::{
     ClusteringKey, DedupeRow, EntryRow, FactsRow, HandshakeRow, InboxRow, InviteRow, Kind,
-    ListedRow, MemberRow, MentionRow, MessageRow, MlsDeviceRow, Partition, PreviewRow,
-    ReactorIndexRow, ReactorRow, ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, WholeRow,
+    MemberRow, MentionRow, MessageRow, MlsDeviceRow, Partition, PreviewRow, ReactorIndexRow,
+    ReactorRow, ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, WholeRow,
     stamp_of_receipt,
 };
 
@@ -146,12 +145,8 @@ impl Plan<'_> {
     }
 
     fn forget_listing(&mut self, row: &StampedRow) {
-        match self.scrub.user() {
-            Some(user) if row.id.key == ClusteringKey::User(user.clone()) => {
-                self.remove(row.id.clone());
-            }
-            Some(_) => {}
-            None => self.update(row, |it: &mut ListedRow| clear_unlisted_name(&mut it.listed)),
+        if self.scrub.user().is_some_and(|user| row.id.key == ClusteringKey::User(user.clone())) {
+            self.remove(row.id.clone());
         }
     }
 

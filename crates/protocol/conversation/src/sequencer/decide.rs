@@ -166,8 +166,8 @@ impl Conversation {
             MeshCommand::NoteBlocked { user, active, since } => {
                 self.decide_block(context, actor, (user, active), Some(since))
             }
-            MeshCommand::NoteListed { letter, display_name, since } => {
-                self.decide_listed(context, actor, (letter, display_name), since)
+            MeshCommand::NoteListed { display_name, since } => {
+                self.decide_listed(context, actor, display_name, since)
             }
             MeshCommand::Write(write) => self.decide_write(context, actor, write),
             // A hook is created by an admin, so it may post wherever admins may.

@@ -6,7 +6,7 @@ use wire::change::{
 };
 use wire::command::{Actor, PersonView, PrivateData, Refusal};
 use wire::limits::{
-    BLOCKS, DISPLAY_NAME_BYTES, MARKS_LISTED, PEOPLE_PER_LETTER, PINNED_CONVERSATIONS,
+    BLOCKS, DISPLAY_NAME_BYTES, MARKS_LISTED, PEOPLE_PER_PART, PINNED_CONVERSATIONS,
     STATUS_TEXT_BYTES,
 };
 use wire::person::{ConversationSettingsChange, ProfileChange};
@@ -155,13 +155,15 @@ impl Conversation {
         if profile != *before {
             profile.changed_ms = self.ts_ms(context).max(profile.changed_ms + 1);
         }
-        let name_before = self.has_profile().then(|| before.display_name.clone());
+        let is_replacement = self.has_profile();
+        let has_new_name = !is_replacement || profile.display_name != before.display_name;
         Event::User(UserEvent::ProfileChanged(ProfileChanged {
             by,
             profile,
             settings,
             since,
-            name_before,
+            is_replacement,
+            has_new_name,
             requested,
         }))
     }
@@ -211,29 +213,30 @@ impl Conversation {
         }))
     }
 
-    /// Decides a note that lists a user in the directory for `letter`.
+    /// Decides a note that lists a user in their part of the directory.
     pub(super) fn decide_listed(
         &self,
         context: DecisionContext<'_>,
         actor: &Actor,
-        (letter, display_name): (char, SmolStr),
+        display_name: SmolStr,
         since: StreamPosition,
     ) -> Result<Decision, Refusal> {
+        let part = ConversationId::directory_part(&actor.tenant, &actor.user);
         if self.id.kind != ConversationKind::People
-            || self.id.unique != ConversationId::directory_key(&actor.tenant, letter)
+            || self.id.unique != ConversationId::directory_key(&actor.tenant, part)
         {
-            return Err(Refusal::new(ErrorCode::BadRequest, "not the directory under this letter"));
+            return Err(Refusal::new(ErrorCode::BadRequest, "not the directory of this user"));
         }
         let known = self.directory.since(&actor.user);
         if known >= Some(since) {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
-        if known.is_none() && self.directory.len() >= PEOPLE_PER_LETTER {
-            let message = "the directory for this letter is full";
+        if known.is_none() && self.directory.len() >= PEOPLE_PER_PART {
+            let message = "the directory is full";
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
         let user = actor.user.clone();
-        let listed = Listed { letter, user, display_name, since };
+        let listed = Listed { user, display_name, since };
         Ok(self.commit(context, Event::Table(TableEvent::Listed(listed))))
     }
 

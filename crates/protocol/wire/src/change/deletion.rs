@@ -21,8 +21,6 @@ pub struct Scrubbed {
     /// The `ver` of each change in which a user id was replaced, in ascending order, and how often
     /// it now names `erased:`. A replica uses this to verify that it has the new rows.
     pub anonymized: Vec<(u64, u32)>,
-    /// If this event replaces a former profile, the directories in which that listed the user.
-    pub letters: Vec<char>,
     /// If this event replaces a table write or profile, the `ver` after which the earlier ones
     /// lie. A scrub that did not cover them, or was interrupted, is repeated from there.
     pub superseded_after: Option<u64>,
@@ -125,14 +123,12 @@ impl Change {
         if let Event::Mls(changed) = &self.event {
             return Some(Self { event: Event::Mls(Box::new(changed.split().0)), ..*self });
         }
-        let Event::Scrubbed(Scrubbed { anonymized, letters, superseded_after, recounted, .. }) =
-            &self.event
+        let Event::Scrubbed(Scrubbed { anonymized, superseded_after, recounted, .. }) = &self.event
         else {
             return None;
         };
         let event = Event::Scrubbed(Scrubbed {
             anonymized: anonymized.clone(),
-            letters: letters.clone(),
             superseded_after: *superseded_after,
             recounted: recounted.clone(),
             ..Scrubbed::default()

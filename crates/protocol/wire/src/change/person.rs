@@ -30,10 +30,12 @@ pub struct ProfileChanged {
     pub settings: UserSettings,
     /// Position of this change.
     pub since: StreamPosition,
-    /// The previous display name, which is removed from the directory. `None` if there was no
-    /// profile yet.
+    /// Whether this replaces an earlier profile.
     #[serde(default)]
-    pub name_before: Option<SmolStr>,
+    pub is_replacement: bool,
+    /// Whether the directory must be updated, because the profile or its display name is new.
+    #[serde(default)]
+    pub has_new_name: bool,
     /// The fields that this change sets, including those that keep their value.
     #[serde(default)]
     pub requested: ProfileChange,
@@ -69,11 +71,9 @@ pub struct Configured {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Listed {
-    /// The initial letter of every name and id in this directory.
-    pub letter: char,
     /// The listed user.
     pub user: UserId,
-    /// The current display name, which may start with a different letter.
+    /// The current display name.
     pub display_name: SmolStr,
     /// Position of the profile change in the user stream.
     pub since: StreamPosition,

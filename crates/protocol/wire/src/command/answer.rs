@@ -359,8 +359,9 @@ pub enum Answer {
     /// Response to [`UserCommand::Configure`](super::UserCommand::Configure): the complete new
     /// settings.
     Configured(ConversationSettings),
-    /// Response to [`Query::People`](super::Query::People), ordered by the matching name or id.
-    People(Vec<UserId>),
+    /// Response to [`Query::People`](super::Query::People): each user with the matching term, in
+    /// ascending order.
+    People(Vec<(SmolStr, UserId)>),
     /// Response to [`Query::Entries`](super::Query::Entries).
     Entries {
         /// The entries, excluding deleted ones.

@@ -53,11 +53,8 @@ pub enum MeshCommand {
         /// ignored.
         since: StreamPosition,
     },
-    /// From a user stream to the directory for the initial letter of the user's new or previous
-    /// name.
+    /// From a user stream to the user's part of the directory.
     NoteListed {
-        /// The directory's letter.
-        letter: char,
         /// The display name.
         display_name: SmolStr,
         /// A note with an earlier position than the last one is ignored.
@@ -214,9 +211,7 @@ impl MeshCommand {
             }
             Self::NoteActive { conversations } => pack(80, conversations, out),
             Self::NoteBlocked { user, active, since } => pack(125, &(user, active, since), out),
-            Self::NoteListed { letter, display_name, since } => {
-                pack(126, &(letter, display_name, since), out)
-            }
+            Self::NoteListed { display_name, since } => pack(126, &(display_name, since), out),
             Self::Write(write) => pack_record(200, write, out),
             Self::Post(draft) => pack_record(240, draft, out),
             Self::Remove { client_msg_id, seq } => pack(241, &(client_msg_id, seq), out),
@@ -263,8 +258,8 @@ impl MeshCommand {
                 Self::NoteBlocked { user, active, since }
             }
             126 => {
-                let (letter, display_name, since) = fields.fields()?;
-                Self::NoteListed { letter, display_name, since }
+                let (display_name, since) = fields.fields()?;
+                Self::NoteListed { display_name, since }
             }
             200 => Self::Write(fields.record()?),
             220 => Self::Scrub { target: fields.fields()?, cursor: fields.fields()? },

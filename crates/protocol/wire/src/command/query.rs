@@ -117,7 +117,7 @@ pub enum Query {
         /// The user whose stream is queried.
         user: UserId,
     },
-    /// Users whose name or id has a prefix. Sent to the directory for the prefix's first letter.
+    /// Users whose name or id has a prefix. Sent to each part of the directory.
     People {
         /// The non-empty, [case-folded](crate::person::fold_case) prefix.
         begins: SmolStr,

@@ -19,7 +19,7 @@ pub enum ConversationKind {
     Direct,
     /// A user's own stream of joins, leaves and settings. Never appears in an inbox.
     User,
-    /// A tenant's user directory for one initial letter. Has no members and is hidden from clients.
+    /// One part of a tenant's user directory. Has no members and is hidden from clients.
     People,
     /// A group for many readers who cannot see each other.
     Channel,
@@ -76,10 +76,16 @@ impl ConversationId {
         derive(&["user", tenant.as_str(), user.as_str()])
     }
 
-    /// Derives the unique part of the id of a tenant's directory for one letter.
+    /// Derives the unique part of the id of one part of a tenant's directory.
     #[must_use]
-    pub fn directory_key(tenant: &TenantId, letter: char) -> [u8; 16] {
-        derive(&["directory", tenant.as_str(), letter.encode_utf8(&mut [0; 4])])
+    pub fn directory_key(tenant: &TenantId, part: u8) -> [u8; 16] {
+        derive(&["directory", tenant.as_str(), &part.to_string()])
+    }
+
+    /// Returns the part of a tenant's directory that lists a user.
+    #[must_use]
+    pub fn directory_part(tenant: &TenantId, user: &UserId) -> u8 {
+        Self::user_key(tenant, user)[15] % crate::limits::DIRECTORY_PARTS
     }
 
     /// Derives the unique part of the id of a tenant's table.

@@ -18,7 +18,6 @@ fn scrub_encoding_is_stable_and_extensible() {
         messages: Vec::new(),
         rows: vec![RowWrite { partition, kind: 6, key: "m".into(), value: None, up_to: None }],
         anonymized: vec![(3, 1)],
-        letters: vec!['a'],
         superseded_after: Some(2),
         recounted: Some(Recounted { seq: 1, unchanged: vec![Position::default()] }),
     });

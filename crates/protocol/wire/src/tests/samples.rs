@@ -228,13 +228,13 @@ pub(super) fn active() -> Active {
 pub(super) fn profile_changed() -> ProfileChanged {
     let PersonView { profile, private } = person();
     let settings = private.unwrap().settings;
-    let name_before = Some("Anna".into());
     ProfileChanged {
         by: user("ann"),
         profile,
         settings,
         since: since(),
-        name_before,
+        is_replacement: true,
+        has_new_name: true,
         requested: ProfileChange::default(),
     }
 }
@@ -244,7 +244,7 @@ pub(super) fn blocked() -> Blocked {
 }
 
 pub(super) fn listed() -> Listed {
-    Listed { letter: 'a', user: user("ann"), display_name: "Ann".into(), since: since() }
+    Listed { user: user("ann"), display_name: "Ann".into(), since: since() }
 }
 
 pub(super) fn configured() -> Configured {
@@ -410,8 +410,7 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ),
         (
             "note-listed",
-            MeshCommand::NoteListed { letter: 'a', display_name: "Ann".into(), since: since() }
-                .into(),
+            MeshCommand::NoteListed { display_name: "Ann".into(), since: since() }.into(),
         ),
     ]
 }
@@ -575,7 +574,7 @@ pub(super) fn answers() -> Vec<(&'static str, Answer)> {
         ("person", Answer::Person(Box::new(person()))),
         ("blocked", Answer::Blocked { since: Some(since()) }),
         ("configured", Answer::Configured(conversation_settings())),
-        ("people", Answer::People(vec![user("ann")])),
+        ("people", Answer::People(vec![("ann".into(), user("ann"))])),
     ]
 }
 

@@ -173,7 +173,7 @@ async fn is_tenant_data(
         return Ok(context.world.table_id(tenant, table) == Some(id) && !is_evidence(table));
     }
     if let Some(row) = rows.listed.first() {
-        return Ok(context.world.directory_id(tenant, row.listed.letter) == Some(id));
+        return Ok(context.world.directory_id(tenant, &row.listed.user) == Some(id));
     }
     if id.kind != ConversationKind::Direct {
         return Ok(false);

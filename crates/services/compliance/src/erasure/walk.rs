@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conversation::directory::letters;
-use conversation::scrub::directory_letters;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use wire::change::{Event, Message};
@@ -71,7 +69,7 @@ impl Walk<'_> {
         Ok(None)
     }
 
-    /// Returns the directories that have listed a user, and the direct conversations that have
+    /// Returns the part of the directory that lists a user, and the direct conversations that have
     /// recorded their blocks.
     pub(super) async fn side_effects(
         self,
@@ -81,21 +79,19 @@ impl Walk<'_> {
         let (world, store) = (&self.shared.context.world, &self.shared.context.store);
         let blocks = store.conversation(stream).await?.unwrap_or_default().blocks;
         let mut blocked: BTreeSet<UserId> = blocks.into_iter().map(|row| row.user).collect();
-        let (mut letters, mut after_ver) = (letters([user.as_str()]), 0);
+        let mut after_ver = 0;
         loop {
             let changes = store.changes(stream, after_ver, CHANGES_PER_READ).await?;
             let Some(last) = changes.last() else { break };
             after_ver = last.ver;
             for change in &changes {
-                letters.extend(directory_letters(&change.event));
                 if let Event::Blocked(block) = &change.event {
                     blocked.insert(block.user.clone());
                 }
             }
         }
         let directs = blocked.iter().filter_map(|other| world.direct_id(self.tenant, user, other));
-        let directories = letters.into_iter().filter_map(|it| world.directory_id(self.tenant, it));
-        Ok(directs.chain(directories).collect())
+        Ok(directs.chain(world.directory_id(self.tenant, user)).collect())
     }
 
     pub(super) async fn close(self, id: ConversationId) -> Result<(), Blocked> {

@@ -3,7 +3,7 @@
 use hearth_conversation::projection::{
     ClusteringKey, DedupeRow, Kind, Partition, RowId, StampedRow, SummaryRow, project,
 };
-use hearth_conversation::scrub::{directory_letters, superseded_after};
+use hearth_conversation::scrub::superseded_after;
 use hearth_conversation::sequencer::Decision;
 use wire::change::{RestrictionKind, Role, StreamPosition};
 use wire::command::{Amendment, Command, MeshCommand, ScrubTarget, UserCommand};
@@ -55,7 +55,6 @@ fn a_user_stream_forgets_former_values_and_rejects_everything_once_closed() {
     assert_forgets(&mut shard, &SUPERSEDED, &["Alpha", "Beta", "Chess", "token-1"], "Gamma");
     assert_eq!(shard.replayed(u64::MAX).person(), shard.owner.person());
     assert_eq!(shard.replayed(u64::MAX).inbox(), shard.owner.inbox());
-    assert_eq!(directory_letters(&shard.rows.changes()[1].1.event), ['a', 'e']);
 
     let early =
         shard.owner.resume_scrub(shard.context(), &actor("x"), &ScrubTarget::Everything, &[]);
@@ -100,16 +99,16 @@ fn a_direct_conversation_with_an_erased_user_is_read_only() {
 
 #[test]
 fn a_directory_forgets_former_names_and_erased_users() {
-    let key = ConversationId::directory_key(&actor("x").tenant, 'a');
+    let tenant = actor("x").tenant;
+    let part = |name: &str| ConversationId::directory_part(&tenant, &user(name));
+    let bob = (0..999).map(|n| format!("bob{n}")).find(|name| part(name) == part("eve")).unwrap();
+    let key = ConversationId::directory_key(&tenant, part("eve"));
     let mut shard = Shard::new(ConversationKind::People, key);
-    for (ver, by, name) in [(1, "bob", "Alpha"), (2, "bob", "Beta"), (1, "eve", "Aster")] {
-        shard.run(
-            by,
-            MeshCommand::NoteListed { letter: 'a', display_name: name.into(), since: since(ver) },
-        );
+    for (ver, by, name) in [(1, &*bob, "Alpha"), (2, &*bob, "Beta"), (1, "eve", "Aster")] {
+        shard.run(by, MeshCommand::NoteListed { display_name: name.into(), since: since(ver) });
     }
-    assert_forgets(&mut shard, &SUPERSEDED, &["Alpha", "Beta"], "Aster");
-    assert_eq!(shard.owner.directory().find("a", 9), [user("eve")]);
+    assert_forgets(&mut shard, &SUPERSEDED, &["Alpha"], "Beta");
+    assert_eq!(shard.owner.directory().find("a", 9), [("aster".into(), user("eve"))]);
     assert_forgets(&mut shard, &ScrubTarget::User(user("eve")), &["eve", "Aster"], "bob");
     assert_eq!(shard.owner.directory().find("a", 9), []);
     assert_eq!(shard.replayed(u64::MAX).directory(), shard.owner.directory());
