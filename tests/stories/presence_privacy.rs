@@ -180,7 +180,7 @@ async fn watchers_receive_only_profile_changes(mesh: &Mesh) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_must_have_a_visible_character() {
+async fn a_name_has_a_visible_character_and_no_padding() {
     let mesh = Mesh::for_load("one-region");
     let token = mesh.token_with_roles("demo", "ann", &["tenant_admin"]);
     let ann = User { token, ..sign_in(&mesh, 0, "ann") };
@@ -215,6 +215,24 @@ async fn a_name_must_have_a_visible_character() {
         ] {
             let expected = if is_valid { "" } else { "bad_request" };
             assert_eq!(ann.request(method, &path, body).await.code(), expected, "{path} {name:?}");
+        }
+    }
+    let wales = "🏴\u{e0067}\u{e0062}\u{e0077}\u{e006c}\u{e0073}\u{e007f}";
+    let unchanged = visible.into_iter().chain([wales, "山田\u{3000}太郎", "🏳\u{fe0f}\u{200d}🌈"]);
+    let padded = [
+        ("  Ann      Lee ", "Ann Lee"),
+        ("\u{3164}Ann\u{2800}\u{200b}\u{a0}\u{301} Lee\u{200d}\u{200b}", "Ann Lee"),
+        ("\u{feff}A\u{2060}\u{2060}nn\u{e0041}", "Ann"),
+    ];
+    for (name, stored) in unchanged.map(|name| (name, name)).chain(padded) {
+        for (method, path, field) in [
+            ("PATCH", "/v1/users/me".to_owned(), "display_name"),
+            ("POST", "/v1/groups".to_owned(), "name"),
+            ("PATCH", format!("/v1/groups/{tea}"), "name"),
+            ("POST", "/v1/bots".to_owned(), "name"),
+        ] {
+            let named = ann.request_ok(method, &path, json!({field: name})).await;
+            assert_eq!(named[field], stored, "{path} {name:?}");
         }
     }
     let cleared = ann.request_ok("PATCH", "/v1/users/me", json!({"display_name": ""})).await;

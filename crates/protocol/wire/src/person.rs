@@ -165,21 +165,74 @@ pub fn fold_case(name: &str) -> SmolStr {
     name.to_lowercase().into()
 }
 
+/// Returns whether a character is drawn as empty space.
+fn is_blank(c: char) -> bool {
+    const HANGUL_FILLERS: [char; 4] = ['\u{115f}', '\u{1160}', '\u{3164}', '\u{ffa0}'];
+    // The empty Braille pattern, the object replacement character, the Egyptian blanks and the null
+    // notehead.
+    const SYMBOLS: [char; 5] = ['\u{2800}', '\u{fffc}', '\u{13441}', '\u{13442}', '\u{1d159}'];
+    c.is_whitespace() || HANGUL_FILLERS.contains(&c) || SYMBOLS.contains(&c)
+}
+
+fn is_zero_width(c: char) -> bool {
+    let category = CodePointMapData::<GeneralCategory>::new().get(c);
+    matches!(category, GeneralCategory::Control | GeneralCategory::Format)
+        || CodePointSetData::new::<DefaultIgnorableCodePoint>().contains(c)
+}
+
+fn is_mark(c: char) -> bool {
+    GeneralCategoryGroup::Mark.contains(CodePointMapData::<GeneralCategory>::new().get(c))
+}
+
 /// Returns whether a name has no visible character. Joiners, variation selectors and combining
 /// marks are legitimate parts of a name, but show nothing without a base character.
 #[must_use]
 pub fn is_invisible(name: &str) -> bool {
-    // Symbols whose glyph is blank: the empty Braille pattern, the object replacement character,
-    // the Egyptian blanks and the null notehead.
-    const BLANKS: [char; 5] = ['\u{2800}', '\u{fffc}', '\u{13441}', '\u{13442}', '\u{1d159}'];
-    name.chars().all(|c| {
-        let category = CodePointMapData::<GeneralCategory>::new().get(c);
-        c.is_whitespace()
-            || matches!(category, GeneralCategory::Control | GeneralCategory::Format)
-            || GeneralCategoryGroup::Mark.contains(category)
-            || CodePointSetData::new::<DefaultIgnorableCodePoint>().contains(c)
-            || BLANKS.contains(&c)
-    })
+    name.chars().all(|c| is_blank(c) || is_zero_width(c) || is_mark(c))
+}
+
+/// Removes the blank and invisible characters around a name, and reduces each run of them between
+/// words to one space. Padding could push the end of a name, or a badge after it, out of view.
+#[must_use]
+pub fn without_padding(name: &str) -> SmolStr {
+    let mut result = String::new();
+    for word in name.split_inclusive(is_blank).filter(|word| !is_invisible(word)) {
+        push_word(&mut result, word.trim_end_matches(is_blank).trim_start_matches(is_zero_width));
+        // Japanese names are written with an ideographic space.
+        result.push(word.chars().next_back().filter(|c| c.is_whitespace()).unwrap_or(' '));
+    }
+    result.trim_end().into()
+}
+
+/// Appends a word with only those zero-width characters that can affect its shape.
+fn push_word(result: &mut String, word: &str) {
+    const BLACK_FLAG: char = '\u{1f3f4}';
+    const FLAG_TAGS_MAX: usize = 7;
+    let mut base = ' ';
+    let mut run = Vec::new();
+    let end = word.trim_end_matches(is_zero_width).len();
+    for (index, c) in word.char_indices() {
+        if !is_zero_width(c) {
+            base = c;
+            run.clear();
+            result.push(c);
+            continue;
+        }
+        let is_kept = match c {
+            // Joiners and the Mongolian vowel separator. Indic words can end in a virama and a joiner.
+            '\u{200c}' | '\u{200d}' | '\u{180e}' => {
+                !run.contains(&c) && (index < end || is_mark(base))
+            }
+            // The tags that select the flag of a region.
+            '\u{e0020}'..='\u{e007f}' => base == BLACK_FLAG && run.len() < FLAG_TAGS_MAX,
+            // One variation selector.
+            _ => is_mark(c) && run.is_empty(),
+        };
+        if is_kept {
+            run.push(c);
+            result.push(c);
+        }
+    }
 }
 
 impl ProfileChange {
@@ -188,7 +241,7 @@ impl ProfileChange {
     pub fn apply_to(&self, profile: &Profile, settings: &UserSettings) -> (Profile, UserSettings) {
         let text = |new: &Option<SmolStr>, old: &SmolStr| new.as_ref().unwrap_or(old).clone();
         let profile = Profile {
-            display_name: text(&self.display_name, &profile.display_name),
+            display_name: without_padding(&text(&self.display_name, &profile.display_name)),
             avatar_media_id: text(&self.avatar_media_id, &profile.avatar_media_id),
             status_text: text(&self.status_text, &profile.status_text),
             changed_ms: profile.changed_ms,

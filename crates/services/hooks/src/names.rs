@@ -22,11 +22,14 @@ pub(crate) fn hash(text: &str) -> String {
 pub(crate) type Name = DeviceId;
 
 pub(crate) fn name(field: &str, text: &str) -> Result<Name, Refusal> {
-    let name = Name::new(text).map_err(|error| bad_request(format!("{field}: {}", error.why)))?;
+    let parse = |text: &str| {
+        Name::new(text).map_err(|error| bad_request(format!("{field}: {}", error.why)))
+    };
+    parse(text)?;
     if wire::person::is_invisible(text) {
         return Err(bad_request(format!("{field}: has no visible character")));
     }
-    Ok(name)
+    parse(&wire::person::without_padding(text))
 }
 
 /// Request body for creating an incoming webhook or a bot.

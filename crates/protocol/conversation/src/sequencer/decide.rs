@@ -326,7 +326,7 @@ impl Conversation {
             context,
             Event::Created(Created {
                 tenant: actor.tenant.clone(),
-                name: Some(name),
+                name: Some(wire::person::without_padding(&name)),
                 by: actor.user.clone(),
                 members,
             }),

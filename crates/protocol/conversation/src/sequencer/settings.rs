@@ -192,7 +192,7 @@ impl Conversation {
         &self,
         context: DecisionContext<'_>,
         actor: &Actor,
-        requested: Vec<Setting>,
+        mut requested: Vec<Setting>,
     ) -> Result<Decision, Refusal> {
         if self.role_in_group(actor)? < Role::Admin {
             let message = "only admins and owners can change group settings";
@@ -203,6 +203,11 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::BadRequest, "the request contains no changes"));
         }
         requested.iter().try_for_each(check)?;
+        for setting in &mut requested {
+            if let Setting::Name(name) = setting {
+                *name = wire::person::without_padding(name);
+            }
+        }
         let settings = if context.has_forks {
             by_kind(requested).collect()
         } else {

@@ -76,7 +76,7 @@ pub struct UserSettingsPayload {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PatchMe {
     /// The display name: at most 128 bytes, without control or bidirectional formatting characters.
-    /// It must have a visible character.
+    /// It must have a visible character. Padding is removed.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(length(max = limits::DISPLAY_NAME_BYTES)))]
     #[cfg_attr(feature = "schema", schemars(regex(pattern = schema::printable('*'))))]
