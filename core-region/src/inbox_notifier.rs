@@ -10,6 +10,7 @@
 //! After a failure some notes are sent twice. `since` makes the duplicate a no-op.
 
 mod activity;
+mod consent;
 mod membership;
 mod pace;
 mod paced;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
-use futures_util::future::{FutureExt as _, OptionFuture, join, join_all, join3};
+use futures_util::future::{OptionFuture, join, join_all, join3};
 use lru::LruCache;
 use smol_str::SmolStr;
 use telemetry::queue;
@@ -29,6 +30,7 @@ use wire::command::{Actor, MeshCommand};
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 
 use self::activity::ActivityNotes;
+use self::consent::ConsentNotes;
 use self::membership::request;
 use self::pace::Pace;
 use self::paced::PacedFrames;
@@ -54,6 +56,7 @@ pub struct InboxNotifier {
     outstanding: Arc<Semaphore>,
     paced: PacedFrames,
     activity: ActivityNotes,
+    consent: ConsentNotes,
 }
 
 impl InboxNotifier {
@@ -66,19 +69,32 @@ impl InboxNotifier {
             metadata: LruCache::new(METADATA_CACHE_MAX),
             outstanding: queue::semaphore("core_inbox_updates", OUTSTANDING_MAX),
             activity: ActivityNotes::default(),
+            consent: ConsentNotes::default(),
         }
     }
 
-    /// Returns a future that sends the frame's activity notes. They are sent after the rate-limited
-    /// membership notes of the same conversations, because a user stream drops activity for a
-    /// conversation that its user has not joined yet.
+    /// Returns a future that sends the frame's activity and consent notes. They are sent after the
+    /// rate-limited membership notes of the same conversations, because a user stream evaluates
+    /// them against the membership that it knows.
     fn activity_notes(
         &mut self,
         frame: &LogFrame,
         context: &ConsumerContext,
     ) -> Option<impl Future<Output = Result<(), ConsumerError>> + Send + use<>> {
-        let notes = self.activity.notes_for(frame, context)?;
-        Some(self.paced.wait_until_sent(frame).then(|_| notes))
+        let activity = self.activity.notes_for(frame, context);
+        let metadata = &self.metadata;
+        let tenant = |id: ConversationId| metadata.peek(&id).map(|(tenant, _)| tenant.clone());
+        let consent = self.consent.notes_for(frame, &tenant, context);
+        if activity.is_none() && consent.is_none() {
+            return None;
+        }
+        let memberships_sent = self.paced.wait_until_sent(frame);
+        Some(async move {
+            memberships_sent.await;
+            let (activity, consent) =
+                join(OptionFuture::from(activity), OptionFuture::from(consent)).await;
+            activity.unwrap_or(Ok(())).and(consent.unwrap_or(Ok(())))
+        })
     }
 }
 

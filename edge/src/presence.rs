@@ -86,7 +86,7 @@ impl Presences {
         let (rechecks, requested) = queue::channel("edge_presence_rechecks", lookup::RECHECKS_MAX);
         let state = State {
             devices: Devices::default(),
-            watchers: Watchers::new(Bound::new(limits), rechecks),
+            watchers: Watchers::new(world.clone(), Bound::new(limits), rechecks),
             subscription: Subscription::default(),
             unsent: VecDeque::new(),
             has_sent_snapshot: false,

@@ -346,7 +346,8 @@ fn check_mesh_command(
         MeshCommand::Move { to } => id.kind != ConversationKind::User && world.has_shard(to),
         MeshCommand::NoteJoined { .. }
         | MeshCommand::NoteLeft { .. }
-        | MeshCommand::NoteActive { .. } => {
+        | MeshCommand::NoteActive { .. }
+        | MeshCommand::NoteConsented { .. } => {
             check_tenant_zone(world, shard, actor)?;
             world.user_stream_id(&actor.tenant, &actor.user) == Some(*id)
         }

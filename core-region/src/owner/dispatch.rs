@@ -135,7 +135,7 @@ impl Dispatch {
             {
                 return defer(from, request, lookup);
             }
-            // Any user of the tenant may read a profile. The gate has verified that this is the
+            // The sender applies `conversation::consent`. The gate has verified that this is the
             // named user's stream.
             OwnerRequest::Query { rid, actor, query: Query::Person { user }, .. } => {
                 let is_own = actor.is_some_and(|actor| actor.user == user);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::Json as JsonResponse;
 use axum::extract::State;
-use conversation::people;
+use conversation::{consent, people};
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::StatusCode;
@@ -18,7 +18,8 @@ use wire::client::person::{
 };
 use wire::command::{Actor, Answer, PersonView, Query, Refusal, UserCommand};
 use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_RESULTS_MAX};
-use wire::person::fold_case;
+use wire::person::{Profile, fold_case};
+use wire::presence::Privacy;
 use wire::{ConversationId, ErrorCode, UserId};
 
 use super::devices::call_push;
@@ -97,16 +98,51 @@ pub(crate) async fn change_me(
     }
 }
 
-/// `GET /v1/users/{id}`. An unknown user looks like a user with an empty profile, so the response
-/// does not reveal whether the user exists.
+/// Reads profiles as one user may see them.
+struct Profiles<'a> {
+    shared: &'a Arc<Shared>,
+    viewer: &'a Actor,
+    /// The viewer's conversations, or `None` if they see every profile.
+    privacy: Option<Privacy>,
+}
+
+impl<'a> Profiles<'a> {
+    async fn new(shared: &'a Arc<Shared>, user: &'a User) -> Result<Self, Refused> {
+        let viewer = &user.actor;
+        let has_directory = shared.env.world.has_directory(&viewer.tenant);
+        let privacy = if consent::sees_all_profiles(has_directory, &user.claims.roles) {
+            None
+        } else {
+            let key = (viewer.tenant.clone(), viewer.user.clone());
+            Some(shared.presences.read_privacy(&key).await?)
+        };
+        Ok(Self { shared, viewer, privacy })
+    }
+
+    /// A hidden user and an unknown one both look like a user with an empty profile, so the result
+    /// does not reveal whether the user exists.
+    async fn read(&self, user: &UserId) -> Result<UserPayload, Refused> {
+        let Some(own) = &self.privacy else {
+            let person = person(self.shared, self.viewer, user.clone()).await?;
+            return Ok(UserPayload::new(user, &person.profile));
+        };
+        let key = (self.viewer.tenant.clone(), user.clone());
+        let privacy = self.shared.presences.read_privacy(&key).await?;
+        let is_visible = consent::sees_profile((user, &privacy), (&self.viewer.user, own));
+        let profile = if is_visible { privacy.profile } else { Profile::default() };
+        Ok(UserPayload::new(user, &profile))
+    }
+}
+
+/// `GET /v1/users/{id}`
 pub(crate) async fn user(
     State(shared): State<Arc<Shared>>,
-    User { actor, .. }: User,
+    viewer: User,
     PathParams([user]): PathParams<1>,
 ) -> Result<JsonResponse<UserPayload>, Refused> {
     let user = user_id(&user)?;
-    let person = person(&shared, &actor, user.clone()).await?;
-    Ok(JsonResponse(UserPayload::new(&user, &person.profile)))
+    let profiles = Profiles::new(&shared, &viewer).await?;
+    profiles.read(&user).await.map(JsonResponse)
 }
 
 #[derive(Deserialize)]
@@ -119,19 +155,20 @@ pub(crate) struct UsersParams {
 /// `GET /v1/users?ids=` and `GET /v1/users?query=`
 pub(crate) async fn users(
     State(shared): State<Arc<Shared>>,
-    UserQuery(User { actor, .. }, UsersParams { ids, query }): UserQuery<UsersParams>,
+    UserQuery(viewer, UsersParams { ids, query }): UserQuery<UsersParams>,
 ) -> Result<JsonResponse<UsersResponse>, Refused> {
     let ids = match (ids, query) {
         (Some(ids), None) => user_list("ids", &ids)?,
-        (None, Some(prefix)) => find(&shared, &actor, &prefix).await?,
+        (None, Some(prefix)) => find(&shared, &viewer.actor, &prefix).await?,
         (None, None) | (Some(_), Some(_)) => {
             return Err(Refused::bad_request("exactly one of ids and query is required"));
         }
     };
+    let profiles = Profiles::new(&shared, &viewer).await?;
     let read = async |user: UserId| {
-        let person = tokio::time::timeout(PROFILE_TIMEOUT, person(&shared, &actor, user.clone()));
+        let person = tokio::time::timeout(PROFILE_TIMEOUT, profiles.read(&user));
         match person.await {
-            Ok(Ok(person)) => Ok(Some(UserPayload::new(&user, &person.profile))),
+            Ok(Ok(person)) => Ok(Some(person)),
             // Return the profiles from the other homes anyway.
             Ok(Err(refused)) if refused.code == ErrorCode::HomeUnavailable => Ok(None),
             Ok(Err(refused)) => Err(refused),
@@ -146,7 +183,7 @@ pub(crate) async fn users(
 
 /// Searches the tenant's directory for users whose name or ID has the given prefix.
 async fn find(shared: &Arc<Shared>, actor: &Actor, prefix: &str) -> Result<Vec<UserId>, Refused> {
-    if !shared.env.world.tenancy(&actor.tenant).is_some_and(|tenancy| tenancy.directory) {
+    if !shared.env.world.has_directory(&actor.tenant) {
         return Err(Refused::new(
             ErrorCode::Forbidden,
             "the user directory is disabled for your tenant",

@@ -179,6 +179,7 @@ impl EncodedEvent {
                     | Event::User(
                         UserEvent::ProfileChanged(_)
                             | UserEvent::Configured(_)
+                            | UserEvent::Consented(_)
                             | UserEvent::Joined(_)
                             | UserEvent::Left(_)
                     )
@@ -389,7 +390,12 @@ impl EncodedEvent {
             Event::Created(_)
             | Event::MembersChanged(_)
             | Event::MovedIn(_)
-            | Event::User(UserEvent::Joined(_) | UserEvent::Left(_) | UserEvent::Active(_))
+            | Event::User(
+                UserEvent::Joined(_)
+                | UserEvent::Left(_)
+                | UserEvent::Active(_)
+                | UserEvent::Consented(_),
+            )
             | Event::Table(_)
             | Event::Unknown(_) => return None,
         })

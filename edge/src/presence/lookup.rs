@@ -103,7 +103,7 @@ impl Presences {
     }
 
     /// Queries on behalf of the user, because only they can read their settings.
-    async fn read_privacy(&self, key: &TenantUser) -> Result<Privacy, Refusal> {
+    pub(crate) async fn read_privacy(&self, key: &TenantUser) -> Result<Privacy, Refusal> {
         let (tenant, user) = key.clone();
         let user_stream = self.world.user_stream_id(&tenant, &user).ok_or_else(internal)?;
         let actor = Actor { tenant, user: user.clone(), device: None };

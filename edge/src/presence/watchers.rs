@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use conversation::people;
+use conversation::consent;
 use conversation::presence::{Presence, Privacy, TenantUser};
 use tasks::clock::unix_ms;
 use tokio::sync::mpsc;
+use topology::World;
 use wire::client::event::PresencePayload;
 use wire::client::person::UserPayload;
 use wire::command::Refusal;
@@ -32,6 +33,7 @@ pub(super) struct Watchers {
 
 /// What is needed to notify a watcher.
 struct Output {
+    world: Arc<World>,
     bound: Bound,
     /// Requests a read of a user's stream, which ends with [`Watchers::on_rechecked`].
     rechecks: mpsc::Sender<TenantUser>,
@@ -92,7 +94,8 @@ struct Watch {
 
 /// No edge follows the stream of an offline user, so the hub may still list a group that they were
 /// removed from. Newer settings may also have reached only a hub outside the zone, which forgets
-/// them. The stream is therefore read before a reply reveals a last-seen time.
+/// them. The stream is therefore read before a reply reveals a last-seen time, and before it
+/// withholds one from a fellow member, because the hub may lack the user's consent too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Recheck {
     #[default]
@@ -105,9 +108,14 @@ enum Recheck {
 type Frame = Option<(Presence, Encoded)>;
 
 impl Watchers {
-    pub(super) fn new(bound: Bound, rechecks: mpsc::Sender<TenantUser>) -> Self {
+    pub(super) fn new(world: Arc<World>, bound: Bound, rechecks: mpsc::Sender<TenantUser>) -> Self {
         let (users, sessions) = (HashMap::new(), HashMap::new());
-        Self { output: Output { bound, rechecks }, users, sessions, pending: VecDeque::new() }
+        Self {
+            output: Output { world, bound, rechecks },
+            users,
+            sessions,
+            pending: VecDeque::new(),
+        }
     }
 
     /// Subscribes a session to users. It gets each user's current presence, then the changes.
@@ -243,7 +251,7 @@ impl Watchers {
         viewer: (&UserId, &Privacy),
     ) -> Option<Presence> {
         let Watched { presence, privacy, .. } = self.users.get(key)?;
-        Some(people::visible_presence((*presence)?, (&key.1, privacy), viewer, false))
+        Some(consent::visible_presence((*presence)?, (&key.1, privacy), viewer))
     }
 
     /// Sends the replies that waited for a read of the user's stream.
@@ -291,11 +299,16 @@ impl Watchers {
         if changed_ms != watched.privacy.profile.changed_ms && changed_ms >= watched.since_ms {
             let payload = UserPayload::new(&key.1, &privacy.profile);
             let frame = frame::notice("user.updated", None, payload);
+            let has_directory = self.output.world.has_directory(&key.0);
             let watchers = watched.sessions.iter().filter_map(|number| self.sessions.get(number));
             // The user's own sessions get the event from their stream, with the settings.
-            for watcher in watchers.filter(|watcher| watcher.session.actor.user != key.1) {
-                let queued = Queued { conversation: None, seq: 0, frame: frame.clone() };
-                watcher.session.outbox.push_to(Lane::Receipts, queued, self.output.bound);
+            for Watcher { session, .. } in watchers.filter(|it| it.session.actor.user != key.1) {
+                let settings = session.privacy_settings().unwrap_or_default();
+                let viewer = (&session.actor.user, &*settings.privacy);
+                if has_directory || consent::sees_profile((&key.1, &privacy), viewer) {
+                    let queued = Queued { conversation: None, seq: 0, frame: frame.clone() };
+                    session.outbox.push_to(Lane::Receipts, queued, self.output.bound);
+                }
             }
         }
         self.update(key, |watched| watched.privacy = privacy);
@@ -359,8 +372,13 @@ impl Watcher {
         let Some(watch) = self.users.get_mut(user) else { return };
         let privacy_settings = self.session.privacy_settings().unwrap_or_default();
         let viewer = (&self.session.actor.user, &*privacy_settings.privacy);
-        let visible = people::visible_presence(*presence, (user, privacy), viewer, watch.direct);
-        if watch.reply_due && visible.last_seen_ms().is_some() {
+        let visible = consent::visible_presence(*presence, (user, privacy), viewer);
+        let may_have_consented =
+            || watch.direct || consent::have_common_conversation(privacy, viewer.1);
+        if watch.reply_due
+            && visible.is_offline()
+            && (visible.last_seen_ms().is_some() || may_have_consented())
+        {
             let key = (self.session.actor.tenant.clone(), user.clone());
             if watch.recheck == Recheck::NotStarted {
                 match output.rechecks.try_send(key) {

@@ -283,6 +283,8 @@ impl Homes {
             since,
         };
         let left = |at_ver| MeshCommand::NoteLeft { conversation: id, at_ver, since };
+        let consent = conversation::consent::consenting_user(&change)
+            .map(|user| (user.clone(), MeshCommand::NoteConsented { conversation: id, since }));
         let notes: Vec<(UserId, MeshCommand)> = match change.event {
             Event::Created(created) => {
                 created.members.into_iter().map(|(user, _)| (user, joined(1))).collect()
@@ -295,7 +297,7 @@ impl Homes {
             }
             _ => Vec::new(),
         };
-        for (user, note) in notes {
+        for (user, note) in notes.into_iter().chain(consent) {
             let user_stream = world.user_stream_id(tenant, &user).unwrap();
             let actor = Actor { tenant: tenant.clone(), user, device: None };
             self.command(world, &actor, user_stream, note).unwrap();

@@ -88,6 +88,12 @@ impl World {
         }
     }
 
+    /// Returns whether the tenant exists and has its [directory](Tenancy::directory) on.
+    #[must_use]
+    pub fn has_directory(&self, tenant: &TenantId) -> bool {
+        self.tenancy(tenant).is_some_and(|tenancy| tenancy.directory)
+    }
+
     /// Returns a tenant's current [`Tenant::custom_reactions`], or `None` if the tenant is unknown.
     #[must_use]
     pub fn custom_reactions(&self, tenant: &TenantId) -> Option<Arc<[String]>> {

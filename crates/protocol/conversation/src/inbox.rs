@@ -13,13 +13,13 @@ use std::ops::Bound;
 
 use smol_str::SmolStr;
 use wire::ConversationId;
-use wire::change::{Activity, Configured, Joined, Left, StreamPosition};
+use wire::change::{Activity, Configured, Consented, Joined, Left, StreamPosition};
 use wire::command::Answer;
 use wire::limits::SYNC_CHANGES;
 use wire::person::ConversationSettings;
 
 use crate::activity;
-use crate::projection::{ActivityRow, ConfiguredRow, InboxRow};
+use crate::projection::{ActivityRow, ConfiguredRow, ConsentRow, InboxRow};
 
 /// The state of one conversation in a user stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +119,8 @@ pub struct Inbox {
     by_latest: BTreeSet<SortKey>,
     /// The user's settings for every conversation that they have ever configured.
     configured: BTreeMap<ConversationId, ConversationSettings>,
+    /// The position of the user's latest [consent](crate::consent) to each conversation.
+    consents: BTreeMap<ConversationId, StreamPosition>,
 }
 
 /// The sort key of a conversation. An inbox is listed in descending order.
@@ -136,11 +138,13 @@ impl Inbox {
         rows: Vec<InboxRow>,
         activity: &[ActivityRow],
         configured: &[ConfiguredRow],
+        consents: &[ConsentRow],
     ) -> Self {
         let reported: BTreeMap<_, _> =
             activity.iter().map(|row| (row.last.conversation, &row.last)).collect();
         let configured = configured.iter().map(|row| (row.conversation, row.settings)).collect();
         let mut inbox = Self { configured, ..Self::default() };
+        consents.iter().for_each(|row| inbox.consent(&row.consented));
         for row in rows {
             let last = reported.get(&row.conversation).filter(|_| !row.left);
             let join = Join {
@@ -166,6 +170,22 @@ impl Inbox {
             self.by_latest.insert(self.key(id, join.latest_ms()));
         }
         self.joins.insert(id, join);
+    }
+
+    pub(crate) fn consent(&mut self, consented: &Consented) {
+        self.consents.insert(consented.conversation, consented.since);
+    }
+
+    /// Returns whether the user has consented to a conversation during their current membership.
+    pub(crate) fn has_consent(&self, id: &ConversationId) -> bool {
+        let join = self.joins.get(id).filter(|join| join.joined);
+        join.zip(self.consents.get(id)).is_some_and(|(join, since)| join.since <= *since)
+    }
+
+    /// Returns whether a note of consent adds information.
+    pub(crate) fn is_new_consent(&self, consented: &Consented) -> bool {
+        let Consented { conversation, since } = consented;
+        !self.has_consent(conversation) && self.consents.get(conversation) < Some(since)
     }
 
     /// Sets the user's settings for a conversation.

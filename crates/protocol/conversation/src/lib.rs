@@ -41,6 +41,7 @@
 pub mod activity;
 pub mod channel;
 pub mod completeness;
+pub mod consent;
 pub mod consumer;
 pub mod dedupe;
 pub mod delivery;

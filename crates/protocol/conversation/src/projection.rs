@@ -16,6 +16,7 @@
 
 mod activity;
 mod change;
+mod consent;
 mod dedupe;
 mod facts;
 mod floor;
@@ -71,6 +72,7 @@ pub use self::activity::ActivityRow;
 pub use self::change::{
     ChangeContent, ChangeEntry, ChangeRow, Content, with_messages, with_unexpired_messages,
 };
+pub use self::consent::ConsentRow;
 pub use self::dedupe::DedupeRow;
 pub use self::facts::FactsRow;
 pub use self::floor::FloorRow;
@@ -248,6 +250,9 @@ impl RowBuilder {
                 self.activity(conversation, note_on_joining(joined, change.ts_ms), at);
             }
             UserEvent::Left(left) => self.put(&InboxRow::left(change, left, at), at),
+            UserEvent::Consented(consented) => {
+                self.put(&ConsentRow { stream: conversation, consented: *consented, at }, at);
+            }
             UserEvent::Active(active) => {
                 for last in &active.conversations {
                     self.activity(conversation, last.clone(), at);

@@ -271,7 +271,7 @@ pub fn superseded_after(change: &Change) -> Option<u64> {
             UserEvent::Joined(joined) => joined.conversation.kind.has_roles().then_some(change.ver),
             // These flags need no scrub of their own. Any scrub that passes them drops them.
             UserEvent::Configured(_) => None,
-            UserEvent::Left(_) | UserEvent::Active(_) => None,
+            UserEvent::Left(_) | UserEvent::Active(_) | UserEvent::Consented(_) => None,
         },
         Event::Table(event) => match event {
             TableEvent::Listed(_) => Some(1),

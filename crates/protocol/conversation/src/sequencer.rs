@@ -248,7 +248,12 @@ impl Conversation {
             last_epoch: head.epoch,
             newest_messages: (head_seq, rows.last_message.map_or(Epoch(0), |last| last.at.epoch)),
             last_ts_ms: head.ts_ms,
-            inbox: Arc::new(Inbox::load(rows.inbox, &rows.activity, &rows.configured)),
+            inbox: Arc::new(Inbox::load(
+                rows.inbox,
+                &rows.activity,
+                &rows.configured,
+                &rows.consents,
+            )),
             person: match rows.closed {
                 Some(_) => Person::default(),
                 None => person::load(rows.profile, rows.blocks),
@@ -369,6 +374,7 @@ impl Conversation {
                 Arc::make_mut(&mut self.inbox)
                     .put(left.conversation, Join::left(left, change.ts_ms));
             }
+            UserEvent::Consented(consented) => Arc::make_mut(&mut self.inbox).consent(consented),
             UserEvent::Active(active) => {
                 let inbox = Arc::make_mut(&mut self.inbox);
                 active.conversations.iter().for_each(|reported| inbox.apply_note(reported));

@@ -79,6 +79,7 @@ pub fn replacement(change: &Change, first_seq: u64) -> Option<Change> {
             UserEvent::Joined(_)
             | UserEvent::Left(_)
             | UserEvent::Active(_)
+            | UserEvent::Consented(_)
             | UserEvent::ProfileChanged(_)
             | UserEvent::Configured(_),
         )

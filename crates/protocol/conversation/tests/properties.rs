@@ -181,6 +181,7 @@ fn run(commands: Vec<(u8, Command)>) -> Run {
                 MeshCommand::NoteJoined { .. }
                     | MeshCommand::NoteLeft { .. }
                     | MeshCommand::NoteActive { .. }
+                    | MeshCommand::NoteConsented { .. }
             ) | Command::User(
                 UserCommand::Configure { .. }
                     | UserCommand::Block { .. }

@@ -40,7 +40,7 @@ pub use restriction::{Restriction, RestrictionKind};
 pub use revision::{Pinned, Reacted, Reactors, Revised};
 pub use settings::{HistoryVisibility, JoinPolicy, PostPolicy, Setting, SettingsChanged};
 pub use table::{Lineage, Stored};
-pub use user_stream::{Active, Activity, Joined, Left};
+pub use user_stream::{Active, Activity, Consented, Joined, Left};
 
 /// The event kind that is reserved for [`Event::hidden`].
 const HIDDEN_KIND: u16 = u16::MAX;
@@ -118,6 +118,8 @@ pub enum UserEvent {
     Left(Left),
     /// Some of the user's conversations have new messages.
     Active(Active),
+    /// The user took part in a conversation, whose members may now see their presence and profile.
+    Consented(Consented),
     /// The user's profile or settings changed.
     ProfileChanged(ProfileChanged),
     /// The user changed their settings for a conversation.
@@ -146,6 +148,7 @@ impl Numbered for Event {
             Self::User(UserEvent::Joined(event)) => pack_record(4, event, out),
             Self::User(UserEvent::Left(event)) => pack_record(5, event, out),
             Self::User(UserEvent::Active(event)) => pack_record(16, event, out),
+            Self::User(UserEvent::Consented(event)) => pack_record(17, event, out),
             Self::MovedOut(event) => pack_record(6, event, out),
             Self::MovedIn(event) => pack_record(7, event, out),
             Self::Revised(event) => pack_record(8, event, out),
@@ -178,6 +181,7 @@ impl Numbered for Event {
             8 => Self::Revised(fields.record()?),
             9 => Self::Reacted(fields.record()?),
             16 => Self::User(UserEvent::Active(fields.record()?)),
+            17 => Self::User(UserEvent::Consented(fields.record()?)),
             110 => Self::SettingsChanged(fields.record()?),
             111 => Self::Pinned(fields.record()?),
             112 => Self::InvitesChanged(fields.record()?),
@@ -228,7 +232,10 @@ impl Event {
             | Self::Scrubbed(_)
             | Self::Mls(_)
             | Self::User(
-                UserEvent::Active(_) | UserEvent::ProfileChanged(_) | UserEvent::Configured(_),
+                UserEvent::Active(_)
+                | UserEvent::Consented(_)
+                | UserEvent::ProfileChanged(_)
+                | UserEvent::Configured(_),
             )
             | Self::Table(_) => false,
             Self::Revised(revised) => revised.pins.is_some(),
@@ -338,7 +345,9 @@ impl Event {
             // Clients see only a new epoch and acting region.
             Self::MovedIn(_) => Audience::Members,
             // The user is notified through the conversation itself.
-            Self::User(UserEvent::Left(_) | UserEvent::Active(_)) => Audience::Nobody,
+            Self::User(UserEvent::Left(_) | UserEvent::Active(_) | UserEvent::Consented(_)) => {
+                Audience::Nobody
+            }
             // Keeps the user's other devices in sync.
             Self::User(UserEvent::ProfileChanged(_) | UserEvent::Configured(_)) => {
                 Audience::Members

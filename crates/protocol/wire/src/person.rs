@@ -58,7 +58,8 @@ impl Default for UserSettings {
 pub enum ShowPresence {
     /// All users of the tenant.
     Everyone,
-    /// Users who share a direct conversation or a group with the user. Channels do not count.
+    /// The members of the groups and direct conversations that the user created, wrote in or
+    /// joined by themselves. Channels do not count.
     #[default]
     Shared,
     /// No other user.

@@ -61,6 +61,7 @@ impl Causes {
         match event {
             UserEvent::Joined(joined) => raise(&mut self.vers, joined.conversation, joined.at_ver),
             UserEvent::Left(left) => raise(&mut self.vers, left.conversation, left.at_ver),
+            UserEvent::Consented(it) => raise(&mut self.vers, it.conversation, it.since.ver),
             UserEvent::Active(active) => {
                 for activity in &active.conversations {
                     raise(&mut self.seqs, activity.conversation, activity.seq);

@@ -40,6 +40,7 @@ pub mod legal_holds;
 mod nodes;
 mod owners;
 pub mod pools;
+pub mod profiles;
 mod progress;
 pub mod server;
 pub mod suspensions;

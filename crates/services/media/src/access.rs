@@ -6,6 +6,7 @@
 //! send grants nothing.
 
 use futures_util::{StreamExt as _, stream};
+use smol_str::SmolStr;
 use wire::change::{Recorded, Setting};
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::HISTORY_PAGE_MAX;
@@ -20,7 +21,11 @@ const PAGES_MAX: usize = 10;
 
 /// # Errors
 /// `not_found`, or a retryable error if a conversation that might grant access does not respond.
-pub(crate) async fn authorize_read(file: &File, reader: &Actor) -> Result<Record, Refusal> {
+pub(crate) async fn authorize_read(
+    file: &File,
+    reader: &Actor,
+    roles: &[SmolStr],
+) -> Result<Record, Refusal> {
     let record = file.record().await?.ok_or_else(not_found)?;
     if record.owner == reader.user {
         return check_not_hidden(file, &record).await.map(|()| record);
@@ -38,7 +43,9 @@ pub(crate) async fn authorize_read(file: &File, reader: &Actor) -> Result<Record
             Err(error) => refusal = error,
         }
     }
-    if is_owners_avatar(file, &record).await? { Ok(record) } else { Err(refusal) }
+    let profile =
+        service::profiles::read(&file.shared.context, reader, roles, &record.owner).await?;
+    if profile.avatar_media_id == file.id.to_string() { Ok(record) } else { Err(refusal) }
 }
 
 /// Returns `not_found` for a former avatar or a deleted attachment that is still stored, either as

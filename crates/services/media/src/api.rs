@@ -102,7 +102,8 @@ async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
     {
         Record { key, ..kept }
     } else {
-        access::authorize_read(&file, &call.actor()?).await?
+        let roles = call.head.caller.as_ref().map(|it| it.roles.clone()).unwrap_or_default();
+        access::authorize_read(&file, &call.actor()?, &roles).await?
     };
     Ok(Reply::json(200, &links.describe(&record).await?))
 }
@@ -113,7 +114,7 @@ async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
 async fn read(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let Ok(file) = shared.file(&call.head.tenant, call.path(0)?) else { return Ok(Reply::empty()) };
     let record = match call.head.caller {
-        Some(caller) => Box::pin(access::authorize_read(&file, &caller.actor)).await,
+        Some(caller) => Box::pin(access::authorize_read(&file, &caller.actor, &caller.roles)).await,
         None => file.record().await.and_then(|record| record.ok_or_else(not_found)),
     };
     let record = match record {

@@ -71,6 +71,7 @@ impl<'a> Shown<&'a Message> {
                 UserEvent::Joined(_)
                 | UserEvent::Left(_)
                 | UserEvent::Active(_)
+                | UserEvent::Consented(_)
                 | UserEvent::Configured(_),
             )
             | Event::Table(_)

@@ -120,7 +120,7 @@ impl Recipient {
         let mut users: Vec<_> = message.draft.mentions.iter().collect();
         users.retain(|user| !user.is_everyone() && text.contains(user.as_str()));
         users.truncate(NAMED_MENTIONS_MAX);
-        let lookups: Vec<_> = users.iter().map(|user| self.display_name_of(user)).collect();
+        let lookups: Vec<_> = users.iter().map(|user| self.mentioned_name(user)).collect();
         let (sender, found) =
             tokio::join!(self.display_name_of(&message.sender), join_all(lookups));
         let mut names = Vec::new();
@@ -218,6 +218,18 @@ impl Recipient {
     /// Returns the user's settings and blocks.
     pub(crate) async fn private(&self) -> Result<PrivateData, Refusal> {
         self.person(&self.actor.user).await?.private.ok_or_else(decode_error)
+    }
+
+    /// A message can mention any id, so this applies the recipient's right to see the profile.
+    async fn mentioned_name(&self, user: &UserId) -> Result<String, Refusal> {
+        let context = &self.shared.context;
+        let name = self.display_name_of(user).await?;
+        if name == user.as_str() || context.world.has_directory(&self.actor.tenant) {
+            return Ok(name);
+        }
+        let profile = service::profiles::read(context, &self.actor, &[], user).await;
+        let is_visible = profile.is_ok_and(|it| !it.display_name.is_empty());
+        Ok(if is_visible { name } else { user.to_string() })
     }
 
     async fn display_name_of(&self, user: &UserId) -> Result<String, Refusal> {

@@ -123,6 +123,7 @@ impl<S: Rows> Projections for S {
             ConversationKind::User => kinds.extend([
                 Kind::Inbox,
                 Kind::Activity,
+                Kind::Consent,
                 Kind::Profile,
                 Kind::Block,
                 Kind::Configured,

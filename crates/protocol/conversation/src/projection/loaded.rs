@@ -5,9 +5,10 @@ use wire::change::Setting;
 use wire::{ConversationId, Position};
 
 use super::{
-    ActivityRow, BlockRow, ClosedRow, ConfiguredRow, EntryRow, FactsRow, FloorRow, HeadRow,
-    HomeRow, InboxRow, InviteRow, Kind, LastMessageRow, ListedRow, MemberRow, MlsDeviceRow,
-    MlsGroupRow, PinsRow, ProfileRow, Projection, RestrictionRow, RoleRow, SettingRow,
+    ActivityRow, BlockRow, ClosedRow, ConfiguredRow, ConsentRow, EntryRow, FactsRow, FloorRow,
+    HeadRow, HomeRow, InboxRow, InviteRow, Kind, LastMessageRow, ListedRow, MemberRow,
+    MlsDeviceRow, MlsGroupRow, PinsRow, ProfileRow, Projection, RestrictionRow, RoleRow,
+    SettingRow,
 };
 use crate::moving::Location;
 use crate::shard::Starts;
@@ -30,6 +31,8 @@ pub struct LoadedConversation {
     pub inbox: Vec<InboxRow>,
     /// The activity of a user stream's conversations.
     pub activity: Vec<ActivityRow>,
+    /// The conversations in which a user stream's user has taken part.
+    pub consents: Vec<ConsentRow>,
     /// The conversation's shard, or `None` if it has never moved.
     pub placement: Option<HomeRow>,
     /// The settings that have ever been changed.
@@ -70,6 +73,7 @@ impl LoadedConversation {
             Kind::Role => self.roles.push(RoleRow::read(value)?),
             Kind::Inbox => self.inbox.push(InboxRow::read(value)?),
             Kind::Activity => self.activity.push(ActivityRow::read(value)?),
+            Kind::Consent => self.consents.push(ConsentRow::read(value)?),
             Kind::Setting => self.settings.push(SettingRow::read(value)?),
             Kind::Pins => self.pins = Some(PinsRow::read(value)?),
             Kind::Floor => self.floor = Some(FloorRow::read(value)?),
@@ -162,6 +166,7 @@ impl LoadedConversation {
             self.members.iter().map(|row| row.at).chain(self.roles.iter().map(|row| row.at));
         let notes = self.inbox.iter().map(|row| row.at);
         let notes = notes.chain(self.activity.iter().map(|row| row.at));
+        let notes = notes.chain(self.consents.iter().map(|row| row.at));
         let settings = self.settings.iter().map(|row| row.at);
         let settings = settings.chain(self.invites.iter().map(|row| row.at));
         let settings = settings.chain(self.restrictions.iter().map(|row| row.at));

@@ -79,6 +79,7 @@ pub enum Kind {
     Thread = 13,
     Reply = 14,
     Activity = 16,
+    Consent = 17,
     ReadReceipt = 100,
     Delivered = 101,
     Mention = 102,
@@ -107,7 +108,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 42] = [
         Self::Facts,
         Self::Head,
         Self::LastMessage,
@@ -124,6 +125,7 @@ impl Kind {
         Self::Thread,
         Self::Reply,
         Self::Activity,
+        Self::Consent,
         Self::ReadReceipt,
         Self::Delivered,
         Self::Mention,
@@ -199,6 +201,7 @@ impl Kind {
             | Self::Restriction
             | Self::ReactorIndex
             | Self::Block
+            | Self::Consent
             | Self::Configured
             | Self::Listed
             | Self::Closed
@@ -249,6 +252,7 @@ impl Kind {
             | Self::Restriction
             | Self::ReactorIndex
             | Self::Block
+            | Self::Consent
             | Self::Configured
             | Self::Listed
             | Self::MlsDevice

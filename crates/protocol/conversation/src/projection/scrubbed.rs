@@ -123,6 +123,7 @@ impl RowId {
             Kind::Reactor => id::<super::ReactorRow>(value),
             Kind::Thread => id::<super::ThreadRow>(value),
             Kind::Reply => id::<super::ReplyRow>(value),
+            Kind::Consent => id::<super::ConsentRow>(value),
             Kind::Activity => id::<super::ActivityRow>(value),
             Kind::ReadReceipt => id::<super::ReadReceiptRow>(value),
             Kind::Delivered => id::<super::DeliveredRow>(value),

@@ -88,6 +88,7 @@ impl<'a> Anonymizer<'a> {
                 UserEvent::Joined(_)
                 | UserEvent::Left(_)
                 | UserEvent::Active(_)
+                | UserEvent::Consented(_)
                 | UserEvent::ProfileChanged(_)
                 | UserEvent::Configured(_),
             )

@@ -141,7 +141,8 @@ impl Plan<'_> {
                 UserEvent::ProfileChanged(_)
                 | UserEvent::Configured(_)
                 | UserEvent::Left(_)
-                | UserEvent::Active(_) => {}
+                | UserEvent::Active(_)
+                | UserEvent::Consented(_) => {}
             },
             Event::Table(event) => match event {
                 TableEvent::Listed(it) if horizon.listed.get(&it.user) != Some(&it.since) => {
@@ -265,7 +266,12 @@ fn without_anything(event: &Event) -> Event {
         | Event::Mls(_)
         | Event::Scrubbed(_)
         | Event::Expired(_)
-        | Event::User(UserEvent::Joined(_) | UserEvent::Left(_) | UserEvent::Active(_))
+        | Event::User(
+            UserEvent::Joined(_)
+            | UserEvent::Left(_)
+            | UserEvent::Active(_)
+            | UserEvent::Consented(_),
+        )
         | Event::User(UserEvent::ProfileChanged(_) | UserEvent::Configured(_))
         | Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_))
         | Event::Unknown(_) => blank(),

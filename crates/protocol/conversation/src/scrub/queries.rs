@@ -65,6 +65,7 @@ fn layout(kind: Kind) -> Layout {
         | Kind::Pins
         | Kind::Profile
         | Kind::Activity
+        | Kind::Consent
         | Kind::MlsGroup
         | Kind::Configured => state(false, false),
         Kind::Member

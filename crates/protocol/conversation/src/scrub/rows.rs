@@ -94,6 +94,7 @@ impl Plan<'_> {
             | Kind::Pins
             | Kind::Profile
             | Kind::Activity
+            | Kind::Consent
             | Kind::MlsGroup
             | Kind::Configured => {}
         }

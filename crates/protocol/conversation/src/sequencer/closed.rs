@@ -73,6 +73,7 @@ impl Conversation {
             }
             MeshCommand::NoteLeft { .. }
             | MeshCommand::NoteActive { .. }
+            | MeshCommand::NoteConsented { .. }
             | MeshCommand::NoteBlocked { .. }
             | MeshCommand::NoteListed { .. } => ignored,
             // The sender of a rejected `NoteJoined` has the user removed from that conversation.

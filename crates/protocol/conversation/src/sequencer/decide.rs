@@ -163,6 +163,9 @@ impl Conversation {
             MeshCommand::NoteActive { conversations } => {
                 self.decide_activity(context, actor, &conversations)
             }
+            MeshCommand::NoteConsented { conversation, since } => {
+                self.decide_consent(context, actor, conversation, since)
+            }
             MeshCommand::NoteBlocked { user, active, since } => {
                 self.decide_block(context, actor, (user, active), Some(since))
             }

@@ -5,7 +5,7 @@ use super::Conversation;
 /// Upper estimates of the size of one entry in bytes, including its share of the containing tree or
 /// table.
 const MEMBER_BYTES: usize = 192;
-const JOIN_BYTES: usize = 384;
+const JOIN_BYTES: usize = 464;
 const TENURE_BYTES: usize = 512;
 const BLOCK_BYTES: usize = 224;
 const CONFIGURED_BYTES: usize = 96;

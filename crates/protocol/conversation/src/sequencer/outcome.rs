@@ -62,7 +62,12 @@ impl Outcome {
             | Event::Closed(_)
             | Event::Expired(_)
             | Event::Mls(_)
-            | Event::User(UserEvent::Joined(_) | UserEvent::Left(_) | UserEvent::Active(_))
+            | Event::User(
+                UserEvent::Joined(_)
+                | UserEvent::Left(_)
+                | UserEvent::Active(_)
+                | UserEvent::Consented(_),
+            )
             | Event::Table(_)
             | Event::Unknown(_) => Self::Noted,
         }

@@ -2,7 +2,8 @@
 
 use smol_str::SmolStr;
 use wire::change::{
-    Blocked, Configured, Event, Listed, ProfileChanged, StreamPosition, TableEvent, UserEvent,
+    Blocked, Configured, Consented, Event, Listed, ProfileChanged, StreamPosition, TableEvent,
+    UserEvent,
 };
 use wire::command::{Actor, PersonView, PrivateData, Refusal};
 use wire::limits::{
@@ -15,8 +16,9 @@ use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
 use super::decide::stream_created;
 use super::settings::{check_media_id, check_text, check_visible};
 use super::{Conversation, Decision, Outcome};
+use crate::consent;
 use crate::moving::DecisionContext;
-use crate::people::{self, Block, Person};
+use crate::people::{Block, Person};
 use crate::projection::{BlockRow, ProfileRow};
 
 /// Runs the checks that do not depend on the current profile.
@@ -54,9 +56,7 @@ impl Conversation {
             settings: self.person.settings().clone(),
             blocked: self.person.blocked(),
             since: StreamPosition { epoch: self.last_epoch, ver: self.head_ver },
-            conversations: people::conversation_hashes(
-                self.inbox.iter_by_id(None).map(|(id, _)| id),
-            ),
+            conversations: consent::conversation_hashes(&self.inbox),
             marked_unread: self.inbox.marked_unread().take(MARKS_LISTED).collect(),
         };
         PersonView { profile: self.person.profile().clone(), private: is_own.then(private) }
@@ -211,6 +211,21 @@ impl Conversation {
         Ok(self.commit_own(context, actor, |since| {
             Event::Blocked(Blocked { by, user, active, since })
         }))
+    }
+
+    pub(super) fn decide_consent(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        conversation: ConversationId,
+        since: StreamPosition,
+    ) -> Result<Decision, Refusal> {
+        self.check_own_stream(actor)?;
+        let consented = Consented { conversation, since };
+        if !self.inbox.is_new_consent(&consented) {
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
+        }
+        Ok(self.commit_own(context, actor, |_| Event::User(UserEvent::Consented(consented))))
     }
 
     /// Decides a note that lists a user in their part of the directory.

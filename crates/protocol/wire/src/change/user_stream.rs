@@ -35,6 +35,16 @@ pub struct Left {
     pub since: StreamPosition,
 }
 
+/// See [`UserEvent::Consented`](super::UserEvent::Consented).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct Consented {
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// The position in that conversation of the user's action.
+    pub since: StreamPosition,
+}
+
 /// See [`UserEvent::Active`](super::UserEvent::Active).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
@@ -58,4 +68,4 @@ pub struct Activity {
     pub until_ms: u64,
 }
 
-crate::record!(Joined, Left, Active, Activity);
+crate::record!(Joined, Left, Consented, Active, Activity);

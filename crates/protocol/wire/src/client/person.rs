@@ -13,8 +13,8 @@ use crate::person::{
 #[cfg(feature = "schema")]
 use crate::{limits, schema};
 
-/// A user's profile, visible to everyone in the tenant. Also the payload of `user.updated` for a
-/// watched user.
+/// A user's profile, which is empty if the caller may not see it. Also the payload of
+/// `user.updated` for a watched user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UserPayload {

@@ -184,7 +184,7 @@ pub struct Reaction {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct PersonView {
-    /// Visible to everyone in the tenant.
+    /// The node that sent the query decides whether its user may see this.
     pub profile: Profile,
     /// Present only for the user themselves.
     pub private: Option<PrivateData>,
@@ -201,7 +201,8 @@ pub struct PrivateData {
     /// The position in the user stream as of which this data is current.
     #[serde(default)]
     pub since: StreamPosition,
-    /// Sorted hashes of the user's groups and direct conversations.
+    /// Sorted hashes of the user's groups and direct conversations. The lowest bit is not part of
+    /// the hash, and is set if the user has consented to the conversation.
     #[serde(default)]
     pub conversations: Vec<u64>,
     /// The conversations that the user has marked as unread. A list of

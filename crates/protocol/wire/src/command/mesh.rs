@@ -42,6 +42,13 @@ pub enum MeshCommand {
         /// See [`crate::change::Active`].
         conversations: Vec<Activity>,
     },
+    /// From a conversation's home to a member's user stream: the user took part in it.
+    NoteConsented {
+        /// The conversation.
+        conversation: ConversationId,
+        /// See [`crate::change::Consented`].
+        since: StreamPosition,
+    },
     /// From a user stream to the direct conversation with another user, which need not exist yet:
     /// the user blocked or unblocked the other.
     NoteBlocked {
@@ -210,6 +217,7 @@ impl MeshCommand {
                 pack(65, &(conversation, at_ver, since), out)
             }
             Self::NoteActive { conversations } => pack(80, conversations, out),
+            Self::NoteConsented { conversation, since } => pack(81, &(conversation, since), out),
             Self::NoteBlocked { user, active, since } => pack(125, &(user, active, since), out),
             Self::NoteListed { display_name, since } => pack(126, &(display_name, since), out),
             Self::Write(write) => pack_record(200, write, out),
@@ -253,6 +261,7 @@ impl MeshCommand {
                 Self::ExpectTransfer(ExpectedTransfer { generation, from, epoch, unprojected })
             }
             80 => Self::NoteActive { conversations: fields.fields()? },
+            81 => Self::NoteConsented { conversation: fields.fields()?, since: fields.fields()? },
             125 => {
                 let (user, active, since) = fields.fields()?;
                 Self::NoteBlocked { user, active, since }

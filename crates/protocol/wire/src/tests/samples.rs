@@ -326,6 +326,13 @@ pub(super) fn changes() -> Vec<(String, Change)> {
         ("revised", Event::Revised(revised())),
         ("reacted", Event::Reacted(reacted())),
         ("unknown", Event::Unknown(unknown())),
+        (
+            "consented",
+            Event::User(UserEvent::Consented(crate::change::Consented {
+                conversation: conversation(),
+                since: since(),
+            })),
+        ),
         ("active", Event::User(UserEvent::Active(active()))),
         ("settings-changed", Event::SettingsChanged(settings_changed())),
         ("pinned", Event::Pinned(pinned())),
@@ -393,6 +400,11 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("expect-transfer", MeshCommand::ExpectTransfer(expected_transfer()).into()),
         ("unknown", Command::Unknown(unknown())),
+        (
+            "note-consented",
+            MeshCommand::NoteConsented { conversation: joined().conversation, since: since() }
+                .into(),
+        ),
         ("note-active", MeshCommand::NoteActive { conversations: vec![activity()] }.into()),
         ("register", UserCommand::Register.into()),
         ("change-settings", UserCommand::ChangeSettings(settings()).into()),

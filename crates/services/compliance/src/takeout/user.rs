@@ -186,12 +186,7 @@ async fn counterpart(
     if id.is_erased() || is_erased(build.shared, tenant, &Subject::of(tenant, &id)).await? {
         return Ok(Some(Counterpart { id: UserId::erased(), display_name: None }));
     }
-    let stream = context.world.user_stream_id(tenant, &id).ok_or_else(|| failed("no tenant"))?;
-    let query = Query::Person { user: id.clone() };
-    let Answer::Person(person) = context.query(stream, Some(actor.clone()), query).await? else {
-        return Err(failed("unexpected response"));
-    };
-    let name = &person.profile.display_name;
+    let name = service::profiles::read(context, actor, &[], &id).await?.display_name;
     Ok(Some(Counterpart { id, display_name: (!name.is_empty()).then(|| name.to_string()) }))
 }
 

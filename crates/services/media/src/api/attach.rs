@@ -36,7 +36,7 @@ pub(super) async fn attach(shared: &Arc<Shared>, call: Call) -> Result<Reply, Re
 }
 
 async fn describe(file: &File, sender: &Actor) -> Result<AttachmentPayload, Refusal> {
-    let record = access::authorize_read(file, sender).await?;
+    let record = access::authorize_read(file, sender, &[]).await?;
     let not_ready = || Refusal::new(ErrorCode::BadRequest, "attachments: a file is not ready");
     let content = record.content().ok_or_else(not_ready)?;
     let (width, height) = content.size.unzip();

@@ -222,3 +222,22 @@ fn a_directory_cannot_be_moved() {
     let to = ShardId { home: RegionId(9), ..directory.id().shard };
     assert_eq!(code(run(&mut directory, "ann", MeshCommand::Move { to })), ErrorCode::NotFound);
 }
+
+#[test]
+fn consent_may_overtake_its_join_survives_a_takeover_and_ends_with_the_membership() {
+    let conversation = id(ConversationKind::Group, [1; 16]);
+    let consent = |ver| MeshCommand::NoteConsented { conversation, since: note_position(ver) };
+    let mut first = stream();
+    let decisions = [consent(2), joined(1)].map(|note| run(&mut first, "ann", note));
+    let mut next = after_takeover(first.id(), decisions.into());
+    assert!(next.inbox().has_consent(&conversation));
+    assert_eq!(run(&mut next, "ann", consent(3)), Decision::AlreadyApplied(Outcome::Noted));
+
+    let since = note_position(6);
+    let added =
+        MeshCommand::NoteJoined { conversation, name: None, joined_seq: 4, at_ver: 6, since };
+    for (note, has_consent) in [(added, false), (consent(4), false), (consent(7), true)] {
+        run(&mut next, "ann", note);
+        assert_eq!(next.inbox().has_consent(&conversation), has_consent);
+    }
+}

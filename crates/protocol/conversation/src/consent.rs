@@ -1,0 +1,185 @@
+//! Decides who sees a user's presence and profile.
+//!
+//! Anyone can add a user to a conversation, so membership alone reveals nothing. A user *consents*
+//! to a group or direct conversation by [taking part](consenting_user) in it, and is then visible
+//! to its members. Consent ends with the membership. It is recorded in the user's stream, and
+//! travels between edges in their [`Privacy`].
+
+use wire::change::{Change, Event};
+use wire::person::ShowPresence;
+use wire::presence::{Presence, Privacy};
+use wire::{ConversationKind, UserId};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::inbox::Inbox;
+use crate::people;
+
+/// Maximum number of a user's conversations that count as shared, so that their hashes fit in a
+/// mesh frame.
+const SHARED_CONVERSATIONS_MAX: usize = 16_384;
+/// The bit of a conversation's hash that records consent.
+const CONSENT: u64 = 1;
+
+/// A user, with the state of their stream.
+pub type Party<'a> = (&'a UserId, &'a Privacy);
+
+/// Returns whether this kind of conversation can count as shared. The readers of a channel cannot
+/// see each other.
+#[must_use]
+pub fn can_be_shared(kind: ConversationKind) -> bool {
+    matches!(kind, ConversationKind::Group | ConversationKind::Direct)
+}
+
+/// Returns the user who consents to the conversation with this change, if any.
+#[must_use]
+pub fn consenting_user(change: &Change) -> Option<&UserId> {
+    let user = match &change.event {
+        Event::Created(created) => &created.by,
+        Event::Message(message) => &message.sender,
+        Event::MembersChanged(changed) => {
+            changed.added.iter().map(|(user, _)| user).find(|user| **user == changed.by)?
+        }
+        Event::Revised(_)
+        | Event::Reacted(_)
+        | Event::SettingsChanged(_)
+        | Event::Pinned(_)
+        | Event::InvitesChanged(_)
+        | Event::MovedOut(_)
+        | Event::MovedIn(_)
+        | Event::Blocked(_)
+        | Event::Scrubbed(_)
+        | Event::Closed(_)
+        | Event::Expired(_)
+        | Event::Mls(_)
+        | Event::User(_)
+        | Event::Table(_)
+        | Event::Unknown(_) => return None,
+    };
+    let has_stream = !user.is_hook() && !user.as_str().starts_with(UserId::ERASED);
+    (has_stream && can_be_shared(change.conversation.kind)).then_some(user)
+}
+
+/// Returns the value of [`Privacy::conversations`].
+pub(crate) fn conversation_hashes(inbox: &Inbox) -> Vec<u64> {
+    let shared = inbox.iter_by_id(None).filter(|(id, _)| can_be_shared(id.kind));
+    let mut hashes: Vec<u64> = shared
+        .take(SHARED_CONVERSATIONS_MAX)
+        .map(|(id, _)| (xxh3_64(&id.unique) & !CONSENT) | u64::from(inbox.has_consent(&id)))
+        .collect();
+    hashes.sort_unstable();
+    hashes
+}
+
+/// Returns whether `user` has consented, for each conversation of which both are members.
+fn consents<'a>(user: &'a Privacy, viewer: &'a Privacy) -> impl Iterator<Item = bool> {
+    let (own, other) = (&user.conversations, &viewer.conversations);
+    let is_own_shorter = own.len() <= other.len();
+    let (fewer, more) = if is_own_shorter { (own, other) } else { (other, own) };
+    fewer.iter().filter_map(move |hash| {
+        let index = more.binary_search_by_key(&(hash | CONSENT), |it| it | CONSENT).ok()?;
+        let own_hash = if is_own_shorter { *hash } else { more[index] };
+        Some(own_hash & CONSENT != 0)
+    })
+}
+
+fn shares_with(user: &Privacy, viewer: &Privacy) -> bool {
+    consents(user, viewer).any(|has_consented| has_consented)
+}
+
+/// Returns whether two users are members of the same conversation, with or without consent.
+#[must_use]
+pub fn have_common_conversation(user: &Privacy, viewer: &Privacy) -> bool {
+    consents(user, viewer).next().is_some()
+}
+
+fn blocks(blocker: &Privacy, target: &UserId) -> bool {
+    !blocker.blocked.is_empty() && blocker.blocked.binary_search(&people::hash(target)).is_ok()
+}
+
+/// Returns the presence of `user` as shown to `viewer`. If either has blocked the other, neither
+/// sees the other's presence.
+#[must_use]
+pub fn visible_presence(
+    presence: Presence,
+    (user, user_privacy): Party<'_>,
+    (viewer, viewer_privacy): Party<'_>,
+) -> Presence {
+    let is_allowed = user == viewer
+        || match user_privacy.show_presence {
+            ShowPresence::Everyone => true,
+            ShowPresence::Shared => shares_with(user_privacy, viewer_privacy),
+            ShowPresence::Nobody => false,
+        };
+    let is_hidden = !is_allowed || (presence.is_offline() && user_privacy.hides_last_seen);
+    if is_hidden || blocks(user_privacy, viewer) || blocks(viewer_privacy, user) {
+        return Presence::UNKNOWN;
+    }
+    presence
+}
+
+/// Returns whether a viewer with these tenant roles sees every profile. Otherwise
+/// [`sees_profile`] decides.
+#[must_use]
+pub fn sees_all_profiles(has_directory: bool, roles: &[impl AsRef<str>]) -> bool {
+    has_directory || roles.iter().any(|role| matches!(role.as_ref(), "tenant_admin" | "moderator"))
+}
+
+/// Returns whether `viewer` sees the profile and avatar of `user` without the directory or a role.
+#[must_use]
+pub fn sees_profile((user, user_privacy): Party<'_>, (viewer, viewer_privacy): Party<'_>) -> bool {
+    user == viewer || (shares_with(user_privacy, viewer_privacy) && !blocks(user_privacy, viewer))
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::change::StreamPosition;
+    use wire::command::PrivateData;
+    use wire::person::{Profile, UserSettings};
+
+    use super::*;
+    use crate::people::privacy;
+
+    #[test]
+    fn a_block_hides_presence_both_ways_and_others_see_what_the_settings_allow() {
+        let user = |name: &str| UserId::new(name).unwrap();
+        let (ann, bob, cem) = (user("ann"), user("bob"), user("cem"));
+        let settings = UserSettings { show_last_seen: false, ..UserSettings::default() };
+        let blocked = vec![bob.clone(), user("dan")];
+        let ann_privacy = privacy(
+            &Profile::default(),
+            &PrivateData {
+                settings,
+                blocked,
+                since: StreamPosition::default(),
+                conversations: vec![7],
+                marked_unread: Vec::new(),
+            },
+        );
+        let open = Privacy { conversations: vec![3, 7], ..Privacy::default() };
+        let offline = Presence::Offline { last_seen_ms: 7 };
+        let ann_to =
+            |viewer, presence| visible_presence(presence, (&ann, &ann_privacy), (viewer, &open));
+        assert_eq!(ann_to(&bob, Presence::Online), Presence::UNKNOWN);
+        assert_eq!(ann_to(&cem, Presence::Online), Presence::Online);
+        assert_eq!(ann_to(&cem, offline), Presence::UNKNOWN);
+        let to_ann = |user| visible_presence(offline, (user, &open), (&ann, &ann_privacy));
+        assert_eq!((to_ann(&bob), to_ann(&cem)), (Presence::UNKNOWN, offline));
+    }
+
+    #[test]
+    fn only_the_consent_of_the_watched_user_counts() {
+        let (ann, bob) = (UserId::new("ann").unwrap(), UserId::new("bob").unwrap());
+        for (own, other, is_visible) in [
+            (vec![7], vec![2, 6], true),
+            (vec![2, 7], vec![6], true),
+            (vec![6], vec![3, 7], false),
+            (vec![3, 6], vec![7], false),
+        ] {
+            let own = Privacy { conversations: own, ..Privacy::default() };
+            let other = Privacy { conversations: other, ..Privacy::default() };
+            assert_eq!(sees_profile((&ann, &own), (&bob, &other)), is_visible);
+            let presence = visible_presence(Presence::Online, (&ann, &own), (&bob, &other));
+            assert_eq!(presence == Presence::Online, is_visible);
+        }
+    }
+}
