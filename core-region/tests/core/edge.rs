@@ -122,7 +122,7 @@ impl Edge {
     /// Creates a group with these members in addition to its creator.
     pub(crate) async fn create(&self, actor: &Actor, id: ConversationId, members: &[&str]) -> View {
         let members = members.iter().map(|name| user(name)).collect();
-        let command = UserCommand::CreateGroup { name: "g".into(), members };
+        let command = UserCommand::create_group("g", members);
         match self.request(actor, id, command).await.unwrap() {
             Answer::View { view, .. } => *view,
             other => panic!("{other:?}"),

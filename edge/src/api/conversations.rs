@@ -8,8 +8,6 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde::Deserialize;
-use tokio::sync::oneshot;
-use wire::change::Setting;
 use wire::client::event::GroupPayload;
 use wire::client::http::{ChangeMembers, CreateGroup, OpenConversation};
 use wire::client::mls::{E2ee, Encryption};
@@ -26,9 +24,6 @@ use crate::shared::Shared;
 
 /// Timeout for counting a user's conversations before a new one is created.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The delays before each retry of a new group's settings.
-const SETTING_RETRIES: [Duration; 3] =
-    [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(2)];
 const VIEW: Query = Query::View { members_after: None };
 
 pub(super) fn group_payload(
@@ -166,42 +161,9 @@ pub(crate) async fn create_group(
     charge_added_members(&shared, &user, &members)?;
     check_conversation_quota(&shared, &user.actor).await?;
     known_users::check(&shared.admission, &shared.route, &user.actor, &members).await?;
-    let command = UserCommand::CreateGroup { name: name.into(), members };
-    let answer = if settings.is_empty() {
-        shared.route.command(id, user.actor, command).await
-    } else {
-        // The task outlives the request, so that a disconnect cannot leave the history visible.
-        let (reply, replied) = oneshot::channel();
-        let (task_shared, actor) = (shared.clone(), user.actor);
-        shared.env.tasks.spawn("create-group", async move {
-            let answer = create_with_settings(&task_shared, id, actor, command, settings).await;
-            // The client may have disconnected.
-            let _ = reply.send(answer);
-        });
-        replied.await.unwrap_or_else(|_| Err(internal()))
-    };
+    let command = UserCommand::CreateGroup { name: name.into(), members, settings };
+    let answer = shared.route.command(id, user.actor, command).await;
     Ok((StatusCode::CREATED, JsonResponse(group_payload(&shared, answer)?.0)))
-}
-
-/// Creates a group and then changes its settings. Until they are committed the group has only its
-/// initial members, who see the whole history in any case.
-async fn create_with_settings(
-    shared: &Shared,
-    id: ConversationId,
-    actor: Actor,
-    create: UserCommand,
-    settings: Vec<Setting>,
-) -> Result<Answer, Refusal> {
-    shared.route.command(id, actor.clone(), create).await?;
-    let configure = UserCommand::ChangeSettings(settings);
-    for delay in SETTING_RETRIES {
-        match shared.route.command(id, actor.clone(), configure.clone()).await {
-            Err(refusal) if refusal.code.is_retryable() => {}
-            answer => return answer,
-        }
-        tokio::time::sleep(delay).await;
-    }
-    shared.route.command(id, actor, configure).await
 }
 
 /// Checks that a conversation of this kind can be created.

@@ -290,7 +290,7 @@ impl Harness {
         let random = u128::from(GROUPS.fetch_add(1, Ordering::Relaxed)).to_be_bytes();
         let id = self.world.new_group_id(&tenant("demo"), RegionId(1), durability, random).unwrap();
         let members = members.iter().map(|name| user(name)).collect();
-        self.execute(owner, id, UserCommand::CreateGroup { name: "tea".into(), members });
+        self.execute(owner, id, UserCommand::create_group("tea", members));
         id
     }
 

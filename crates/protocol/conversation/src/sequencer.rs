@@ -153,8 +153,8 @@ pub enum Replayed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// Commit these changes, in order, in a single frame. The response is [`Outcome::from_change`]
-    /// the last one. There are several changes if a note creates a user stream, or if invites are
-    /// revoked because their creator is removed.
+    /// the last one. There are several changes if a note creates a user stream, if a new group has
+    /// settings, or if invites are revoked because their creator is removed.
     Commit(Vec<Change>),
     /// The command has already taken effect.
     AlreadyApplied(Outcome),

@@ -107,7 +107,7 @@ fn commit(frames: u64) {
         changes.iter().for_each(|change| group.apply(change, Position { epoch, slot }).unwrap());
         changes.into_iter().map(Recorded::from)
     };
-    let create = UserCommand::CreateGroup { name: "tea".into(), members: Vec::new() };
+    let create = UserCommand::create_group("tea", Vec::new());
     decide(create.into(), Slot(0)).for_each(drop);
     for slot in (1..=frames).map(Slot) {
         let sends =

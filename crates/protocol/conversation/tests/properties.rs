@@ -113,7 +113,7 @@ fn command() -> impl Strategy<Value = (u8, Command)> {
         6 => draft().prop_map(|draft| UserCommand::Send(draft).into()),
         2 => change.prop_map(|(add, remove, roles)| UserCommand::ChangeMembers { add, remove, roles }.into()),
         3 => settings_or_invite().prop_map(Command::from),
-        1 => users().prop_map(|members| UserCommand::CreateGroup { name: "tea".into(), members }.into()),
+        1 => users().prop_map(|members| UserCommand::create_group("tea", members).into()),
         1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteJoined {
             conversation: group_id(n), name: None, joined_seq: at_ver, at_ver, since: note_position(at_ver) }.into()),
         1 => (0..3u8, 0..9u64, 0..3u64).prop_map(move |(n, seq, more)| MeshCommand::NoteActive {
@@ -165,8 +165,7 @@ fn context(shard: ShardId, n: u64, starts: &Starts) -> DecisionContext<'_> {
 }
 
 fn run(commands: Vec<(u8, Command)>) -> Run {
-    let create =
-        UserCommand::CreateGroup { name: "tea".into(), members: vec![user(1), user(2)] }.into();
+    let create = UserCommand::create_group("tea", vec![user(1), user(2)]).into();
     let commands = std::iter::once((0, create)).chain(commands);
     let kinds = [ConversationKind::Group, ConversationKind::User];
     let mut run = Run {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use smol_str::SmolStr;
 use wire::change::{
-    Active, Activity, Change, Created, Event, Expired, Joined, Left, Message, Role, StreamPosition,
-    UserEvent,
+    Active, Activity, Change, Created, Event, Expired, Joined, Left, Message, Role, Setting,
+    StreamPosition, UserEvent,
 };
 use wire::codec::UnknownFields;
 use wire::command::{Actor, Amendment, Command, Draft, MeshCommand, Refusal, UserCommand};
@@ -101,8 +101,8 @@ impl Conversation {
                 draft,
                 stored,
             ),
-            UserCommand::CreateGroup { name, members } => {
-                self.decide_group(context, actor, name, members)
+            UserCommand::CreateGroup { name, members, settings } => {
+                self.decide_group(context, actor, name, members, settings)
             }
             UserCommand::OpenDirect { with } => self.decide_direct(context, actor, with),
             UserCommand::ChangeMembers { add, remove, roles } => self.decide_members(
@@ -299,6 +299,7 @@ impl Conversation {
         actor: &Actor,
         name: SmolStr,
         members: Vec<UserId>,
+        settings: Vec<Setting>,
     ) -> Result<Decision, Refusal> {
         if !self.id.kind.has_roles() {
             return Err(Refusal::new(ErrorCode::BadRequest, "not the id of a group"));
@@ -325,15 +326,13 @@ impl Conversation {
             others.into_iter().map(|user| (user, Role::Member)).collect();
         let index = members.partition_point(|(user, _)| *user < actor.user);
         members.insert(index, (actor.user.clone(), Created::creator_role(self.id.kind)));
-        Ok(self.commit(
-            context,
-            Event::Created(Created {
-                tenant: actor.tenant.clone(),
-                name: Some(wire::person::without_padding(&name)),
-                by: actor.user.clone(),
-                members,
-            }),
-        ))
+        let name = wire::person::without_padding(&name);
+        let by = actor.user.clone();
+        let created = Created { tenant: actor.tenant.clone(), name: Some(name), by, members };
+        let mut changes = vec![self.new_change(context, 0, Event::Created(created))];
+        let configured = self.initial_settings(actor, settings)?;
+        changes.extend(configured.map(|event| self.new_change(context, 1, event)));
+        Ok(Decision::Commit(changes))
     }
 
     fn decide_direct(

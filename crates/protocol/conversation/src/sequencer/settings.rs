@@ -220,6 +220,18 @@ impl Conversation {
         Ok(self.commit(context, Event::SettingsChanged(changed)))
     }
 
+    /// Returns the event that follows the creation of a group, unless all settings are defaults.
+    pub(super) fn initial_settings(
+        &self,
+        actor: &Actor,
+        requested: Vec<Setting>,
+    ) -> Result<Option<Event>, Refusal> {
+        requested.iter().try_for_each(check)?;
+        let settings = self.effective_changes(requested, |_| true);
+        let changed = SettingsChanged { by: actor.user.clone(), settings, recovered_from: None };
+        Ok((!changed.settings.is_empty()).then_some(Event::SettingsChanged(changed)))
+    }
+
     /// Recovers a stranded settings change, omitting the settings that were changed again after the
     /// region was lost (R7). The requester's current role does not matter.
     pub(super) fn recover_settings(

@@ -102,11 +102,7 @@ fn code(decision: Decision) -> ErrorCode {
 /// Returns a group with `ann` as its owner and `bob` as a member.
 fn group() -> Conversation {
     let mut group = Conversation::empty(id(ConversationKind::Group, [7; 16]));
-    run(
-        &mut group,
-        "ann",
-        UserCommand::CreateGroup { name: "tea".into(), members: vec![user("bob"), user("ann")] },
-    );
+    run(&mut group, "ann", UserCommand::create_group("tea", vec![user("bob"), user("ann")]));
     group
 }
 
@@ -139,7 +135,7 @@ fn a_group_begins_with_its_creator_as_owner() {
 #[test]
 fn creating_a_group_twice_is_idempotent() {
     let mut group = group();
-    let again = || UserCommand::CreateGroup { name: "tea".into(), members: vec![] };
+    let again = || UserCommand::create_group("tea", vec![]);
     assert_eq!(
         run(&mut group, "ann", again()),
         Decision::AlreadyApplied(Outcome::View { created: true })
@@ -157,14 +153,14 @@ fn a_group_needs_a_valid_name_and_a_limited_number_of_members() {
     let mut empty = Conversation::empty(id(ConversationKind::Group, [7; 16]));
     let mut create = |name: &str, members: usize| {
         let members = (0..members).map(|n| user(&format!("u{n}"))).collect();
-        code(run(&mut empty, "ann", UserCommand::CreateGroup { name: name.into(), members }))
+        code(run(&mut empty, "ann", UserCommand::create_group(name, members)))
     };
     assert_eq!(create("", 0), ErrorCode::BadRequest);
     assert_eq!(create("tea\u{202e}aet", 0), ErrorCode::BadRequest);
     assert_eq!(create(&"x".repeat(GROUP_NAME_BYTES + 1), 0), ErrorCode::TooLarge);
     assert_eq!(create("tea", 1_001), ErrorCode::TooLarge);
     let mut direct = Conversation::empty(id(ConversationKind::Direct, [7; 16]));
-    let command = UserCommand::CreateGroup { name: "tea".into(), members: vec![] };
+    let command = UserCommand::create_group("tea", vec![]);
     assert_eq!(code(run(&mut direct, "ann", command)), ErrorCode::BadRequest);
 }
 
@@ -366,7 +362,7 @@ fn non_members_and_other_tenants_learn_nothing() {
     let other_tenant = Actor { tenant: TenantId::new("other").unwrap(), ..actor("ann") };
     let commands = [
         send("m1", "hi"),
-        UserCommand::CreateGroup { name: "tea".into(), members: vec![] }.into(),
+        UserCommand::create_group("tea", vec![]).into(),
         UserCommand::ChangeMembers { add: vec![user("eve")], remove: vec![], roles: vec![] }.into(),
     ];
     for command in commands {
@@ -472,7 +468,7 @@ fn a_change_of_an_unknown_kind_still_advances_ver() {
 fn a_view_is_paginated_by_user() {
     let mut big = Conversation::empty(id(ConversationKind::Group, [9; 16]));
     let members = (0..MEMBERS_PER_PAGE).map(|n| user(&format!("u{n:05}"))).collect();
-    run(&mut big, "ann", UserCommand::CreateGroup { name: "all".into(), members });
+    run(&mut big, "ann", UserCommand::create_group("all", members));
     let Answer::View { view, created: true } =
         big.answer(Outcome::View { created: true }, REGION, None)
     else {

@@ -248,7 +248,7 @@ impl Model for Amendments {
         let (owner, rows) = (Conversation::empty(group), BTreeMap::new());
         let mut state = State { owner, epoch: Epoch(1), log: vec![], rows, acked: vec![] };
         let members = vec![user("bob"), user("cat")];
-        self.handle(&mut state, ("ann", UserCommand::CreateGroup { name: "tea".into(), members }));
+        self.handle(&mut state, ("ann", UserCommand::create_group("tea", members)));
         self.handle(&mut state, ("bob", UserCommand::Send(draft("first"))));
         state
     }

@@ -340,7 +340,7 @@ impl Model for Mls {
                 .unwrap();
         } else {
             let members = vec![actor(1).user];
-            assert!(state.decide(0, UserCommand::CreateGroup { name: "tea".into(), members }));
+            assert!(state.decide(0, UserCommand::create_group("tea", members)));
             state.mls(0, commit(id("first", 0), MlsGroup::default())).unwrap();
             state.setup = state.log.len();
         }

@@ -17,6 +17,8 @@ pub enum UserCommand {
         name: SmolStr,
         /// Initial members in addition to the creator.
         members: Vec<UserId>,
+        /// Initial settings, which are committed together with the creation.
+        settings: Vec<Setting>,
     },
     /// Creates or returns the direct conversation between the actor and another user.
     OpenDirect {
@@ -155,9 +157,17 @@ impl From<Draft> for Edit {
 }
 
 impl UserCommand {
+    /// Returns the command that creates a group with default settings.
+    #[must_use]
+    pub fn create_group(name: &str, members: Vec<UserId>) -> Self {
+        Self::CreateGroup { name: name.into(), members, settings: Vec::new() }
+    }
+
     pub(super) fn pack(&self, out: &mut Vec<u8>) -> Head {
         match self {
-            Self::CreateGroup { name, members } => pack(1, &(name, members), out),
+            Self::CreateGroup { name, members, settings } => {
+                pack(1, &(name, members, settings), out)
+            }
             Self::OpenDirect { with } => pack(2, with, out),
             Self::Send(draft) => pack_record(3, draft, out),
             Self::ChangeMembers { add, remove, roles } => pack(4, &(add, remove, roles), out),
@@ -191,8 +201,8 @@ impl UserCommand {
     pub(super) fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
         Ok(Some(match kind {
             1 => {
-                let (name, members) = fields.fields()?;
-                Self::CreateGroup { name, members }
+                let (name, members, settings) = fields.fields()?;
+                Self::CreateGroup { name, members, settings }
             }
             2 => Self::OpenDirect { with: fields.fields()? },
             3 => Self::Send(fields.record()?),

@@ -354,7 +354,7 @@ pub(super) fn changes() -> Vec<(String, Change)> {
 pub(super) fn commands() -> Vec<(&'static str, Command)> {
     let (add, remove) = (vec![user("cem")], vec![user("bob")]);
     let roles = vec![(user("dan"), Role::Admin)];
-    let group = UserCommand::CreateGroup { name: "tea".into(), members: vec![user("bob")] };
+    let group = UserCommand::create_group("tea", vec![user("bob")]);
     let Joined { conversation, name, joined_seq, at_ver, .. } = joined();
     let amend = |amendment| {
         let client_msg_id = ClientMsgId::new("e-1").unwrap();

@@ -223,7 +223,7 @@ async fn check(steps: Vec<Step>) {
     let (store, state) = (world.store(SHARD.home), Conversation::empty(ID));
     let mut history = History { store, state, slot: 0, messages: Vec::new(), read: [0; USERS] };
     let members = (1..USERS).map(user).collect();
-    history.run(0, UserCommand::CreateGroup { name: "tea".into(), members }).await;
+    history.run(0, UserCommand::create_group("tea", members)).await;
     for step in steps {
         history.step(step).await;
         for reader in 0..USERS {

@@ -9,7 +9,7 @@ use crate::receipts::ReportedReceipt;
 fn channel() -> Conversation {
     let mut channel = Conversation::empty(id(ConversationKind::Channel, [7; 16]));
     let members = vec![user("bob"), user("cat")];
-    run(&mut channel, "ann", UserCommand::CreateGroup { name: "news".into(), members });
+    run(&mut channel, "ann", UserCommand::create_group("news", members));
     channel
 }
 

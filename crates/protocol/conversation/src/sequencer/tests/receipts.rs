@@ -7,7 +7,7 @@ use crate::receipts::{ReceiptUpdate, ReportedReceipt};
 fn with_members(members: usize) -> Conversation {
     let mut group = Conversation::empty(id(ConversationKind::Group, [1; 16]));
     let members = (1..members).map(|n| user(&format!("u{n}"))).collect();
-    run(&mut group, "ann", UserCommand::CreateGroup { name: "tea".into(), members });
+    run(&mut group, "ann", UserCommand::create_group("tea", members));
     for n in 0..5 {
         run(&mut group, "ann", send(&format!("m{n}"), "hi"));
     }

@@ -130,7 +130,7 @@ fn a_group_created_in_the_lost_region_is_recovered_with_its_messages() {
     let created = Conversation::empty(home.id()).decide(
         context(NOW, 1),
         &actor("ann"),
-        UserCommand::CreateGroup { name: "team".into(), members: vec![user("bob")] },
+        UserCommand::create_group("team", vec![user("bob")]),
         None,
     );
     let sent = run(&mut home.clone(), "bob", send("m1", "first"));

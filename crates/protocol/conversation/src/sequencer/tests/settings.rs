@@ -175,7 +175,7 @@ fn only_admins_mention_everyone_in_a_large_group() {
     let others = (1..wire::limits::MENTION_ALL_MEMBERS).map(|n| user(&format!("u{n}")));
     // Ann is the author of every message that `run` loads.
     let members = others.chain([user("ann")]).collect();
-    run(&mut large, "bob", UserCommand::CreateGroup { name: "hall".into(), members });
+    run(&mut large, "bob", UserCommand::create_group("hall", members));
     assert_eq!(code(run(&mut large, "ann", UserCommand::Send(to_all("a")))), ErrorCode::Forbidden);
     run(&mut large, "ann", send("b", "hello"));
     let amendment = Amendment::Edit(to_all("c").into());
@@ -188,6 +188,6 @@ fn only_admins_mention_everyone_in_a_large_group() {
 #[test]
 fn the_id_that_mentions_everyone_cannot_be_a_member() {
     let mut group = Conversation::empty(id(ConversationKind::Group, [8; 16]));
-    let create = UserCommand::CreateGroup { name: "tea".into(), members: vec![UserId::everyone()] };
+    let create = UserCommand::create_group("tea", vec![UserId::everyone()]);
     assert_eq!(code(run(&mut group, "ann", create)), ErrorCode::BadRequest);
 }

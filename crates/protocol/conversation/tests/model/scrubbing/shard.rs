@@ -168,7 +168,7 @@ impl Shard {
     pub(super) fn group(kind: ConversationKind, users: &[&str]) -> Self {
         let (mut shard, members) =
             (Self::new(kind, [1; 16]), users.iter().copied().map(user).collect());
-        shard.run(users[0], UserCommand::CreateGroup { name: "first-name".into(), members });
+        shard.run(users[0], UserCommand::create_group("first-name", members));
         shard
     }
 
