@@ -18,6 +18,7 @@ mod key_packages;
 mod limits;
 mod messages;
 mod mls;
+mod own_membership;
 mod page;
 mod people;
 mod presence;

@@ -154,8 +154,11 @@ fn unknown_type(request_kind: &str, unknown: &Unknown) -> Refusal {
 }
 
 fn reads_inbox(query: &Query) -> bool {
-    use Query::{ConversationCount, Inbox, Leaves, Recent};
-    matches!(query, Inbox { .. } | Recent { .. } | ConversationCount | Leaves { .. })
+    use Query::{ConversationCount, Inbox, InboxEntry, Leaves, Recent};
+    matches!(
+        query,
+        Inbox { .. } | Recent { .. } | ConversationCount | Leaves { .. } | InboxEntry { .. }
+    )
 }
 
 fn check_query(
@@ -186,6 +189,7 @@ fn check_query(
             | Query::Recent { .. }
             | Query::ConversationCount
             | Query::Leaves { .. }
+            | Query::InboxEntry { .. }
             | Query::Receipts { .. }
             | Query::History { .. }
             | Query::Thread { .. }

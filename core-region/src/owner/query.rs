@@ -123,6 +123,9 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
             Read::Recent(Box::new(Recent { stream, actor, blocked, receipts, search, now_ms }))
         }
         Query::ConversationCount => return Plan::Reply(Ok(conversation_count(entry))),
+        Query::InboxEntry { candidates } => {
+            return Plan::Reply(Ok(entry.conversation.inbox().find(&candidates, head_ver)));
+        }
         Query::Leaves { after_ms, until_ms } => {
             return Plan::Reply(Ok(entry.conversation.inbox().leaves(after_ms, until_ms)));
         }

@@ -126,6 +126,7 @@ fn is_read(request: &OwnerRequest) -> bool {
         | Query::Inbox { .. }
         | Query::ConversationCount
         | Query::Leaves { .. }
+        | Query::InboxEntry { .. }
         | Query::Membership
         | Query::Person { .. }
         | Query::Entries { .. }

@@ -137,7 +137,10 @@ impl Replica {
                 .heads
                 .get(&conversation)
                 .is_some_and(|head| head.term > as_of.epoch && head.ver != as_of.ver);
-        if is_outdated {
+        // The user may have joined or left at another edge, and this session may not have that yet.
+        let is_inbox_behind = matches!(query, Query::Recent { .. })
+            && self.heads.get(&conversation).is_some_and(|head| head.ver > as_of.ver);
+        if is_outdated || is_inbox_behind {
             return finish(None);
         }
         self.serve_from(&self.pages, reader, conversation, query, as_of, 1).await
@@ -261,6 +264,7 @@ impl Replica {
             | Query::Inbox { .. }
             | Query::ConversationCount
             | Query::Leaves { .. }
+            | Query::InboxEntry { .. }
             | Query::Receipts { .. }
             | Query::Person { .. }
             | Query::People { .. }

@@ -14,6 +14,7 @@ use wire::client::mls::{E2ee, Encryption};
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
+use super::own_membership::{self, Membership};
 use crate::admission::pacing::{MEMBER_CHANGE_WEIGHT, Paced};
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, User, UserQuery, user_id, user_ids};
@@ -55,7 +56,11 @@ pub(crate) async fn open(
     match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
         Err(refusal) if refusal.code == ErrorCode::NotFound => {}
         existing => {
-            let (group, _) = group_payload(&shared, existing)?;
+            let existing = existing?;
+            // The other user may have opened it a moment ago.
+            own_membership::wait_for_inbox(&shared, &user.actor, &existing, Membership::Joined)
+                .await;
+            let (group, _) = group_payload(&shared, Ok(existing))?;
             Box::pin(copy_blocks(&shared, id, &user.actor, &peer)).await?;
             return Ok(JsonResponse(group).into_response());
         }
@@ -70,7 +75,7 @@ pub(crate) async fn open(
         return Err(Refused::new(ErrorCode::Blocked, detail));
     }
     let open = UserCommand::OpenDirect { with: peer.clone() };
-    let answer = shared.route.command(id, user.actor.clone(), open).await;
+    let answer = own_membership::change(&shared, id, &user.actor, open, Membership::Joined).await;
     let (group, created) = group_payload(&shared, answer)?;
     Box::pin(copy_blocks(&shared, id, &user.actor, &peer)).await?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
@@ -162,7 +167,8 @@ pub(crate) async fn create_group(
     check_conversation_quota(&shared, &user.actor).await?;
     known_users::check(&shared.admission, &shared.route, &user.actor, &members).await?;
     let command = UserCommand::CreateGroup { name: name.into(), members, settings };
-    let answer = shared.route.command(id, user.actor, command).await;
+    let answer =
+        own_membership::change(&shared, id, &user.actor, command, Membership::Joined).await;
     Ok((StatusCode::CREATED, JsonResponse(group_payload(&shared, answer)?.0)))
 }
 
@@ -269,7 +275,12 @@ pub(crate) async fn change_members(
     known_users::check(&shared.admission, &shared.route, &user.actor, &add).await?;
     shared.admission.pace(&user.actor, Paced::Members, MEMBER_CHANGE_WEIGHT).await;
     shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
+    let joined = add.contains(&user.actor.user).then_some(Membership::Joined);
+    let left = remove.contains(&user.actor.user).then_some(Membership::Left);
     let command = UserCommand::ChangeMembers { add, remove, roles };
-    let answer = shared.route.command(id, user.actor, command).await;
+    let answer = shared.route.command(id, user.actor.clone(), command).await;
+    if let (Ok(answer), Some(expected)) = (&answer, joined.or(left)) {
+        own_membership::wait_for_inbox(&shared, &user.actor, answer, expected).await;
+    }
     Ok(JsonResponse(group_payload(&shared, answer)?.0))
 }

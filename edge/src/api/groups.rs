@@ -10,6 +10,7 @@ use wire::client::http::ChangeSettings;
 use wire::command::UserCommand;
 
 use super::conversations::group_payload;
+use super::own_membership::{self, Membership};
 use crate::admission::rates::RequestKind;
 use crate::extract::{self, Json, PathParam, PathParams, User, conversation};
 use crate::problem::Refused;
@@ -37,7 +38,7 @@ pub(crate) async fn leave(
 ) -> Result<StatusCode, Refused> {
     let id = path.conversation(&shared, &user)?;
     shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
-    shared.route.command(id, user.actor, UserCommand::Leave).await?;
+    own_membership::change(&shared, id, &user.actor, UserCommand::Leave, Membership::Left).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

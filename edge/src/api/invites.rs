@@ -16,6 +16,7 @@ use wire::limits::INVITE_MS_DEFAULT;
 use wire::{ErrorCode, InviteCode, UserId};
 
 use super::conversations::{charge_added_members, check_conversation_quota, group_payload};
+use super::own_membership::{self, Membership};
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, PathParams, User, conversation};
 use crate::problem::Refused;
@@ -118,7 +119,9 @@ pub(crate) async fn join(
     )?;
     shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
     let command = UserCommand::Join { key: code.key() };
-    let answer = shared.route.command(code.conversation, user.actor, command).await;
+    let id = code.conversation;
+    let answer =
+        own_membership::change(&shared, id, &user.actor, command, Membership::Joined).await;
     Ok(JsonResponse(group_payload(&shared, answer)?.0))
 }
 

@@ -63,6 +63,7 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         Answer::History { head_ver, .. }
         | Answer::Changes { head_ver, .. }
         | Answer::Membership { head_ver, .. }
+        | Answer::InboxEntry { head_ver, .. }
         | Answer::Inbox { head_ver, .. } => Some(*head_ver),
         Answer::Noted
         | Answer::Watching { .. }

@@ -447,6 +447,7 @@ impl Homes {
                 let (lines, _) = home.state.inbox_items(after.as_ref(), usize::from(limit));
                 Answer::Inbox { lines, next: None, head_ver }
             }
+            Query::InboxEntry { candidates } => home.state.inbox().find(&candidates, head_ver),
             Query::Leaves { after_ms, until_ms } => home.state.inbox().leaves(after_ms, until_ms),
             Query::ConversationCount => {
                 Answer::ConversationCount(u32::try_from(home.state.inbox().count()).unwrap())

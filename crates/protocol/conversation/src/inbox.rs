@@ -248,6 +248,18 @@ impl Inbox {
         &self.joins
     }
 
+    /// Handles [`Query::InboxEntry`](wire::command::Query::InboxEntry).
+    #[must_use]
+    pub fn find(&self, candidates: &[ConversationId], head_ver: u64) -> Answer {
+        let found = candidates.iter().find_map(|id| self.joins.get_key_value(id));
+        Answer::InboxEntry {
+            conversation: found.map(|(id, _)| *id),
+            is_member: found.is_some_and(|(_, join)| join.joined),
+            at_ver: found.map_or(0, |(_, join)| join.at_ver),
+            head_ver,
+        }
+    }
+
     /// Handles [`Query::Leaves`](wire::command::Query::Leaves).
     #[must_use]
     pub fn leaves(&self, after_ms: u64, until_ms: u64) -> Answer {

@@ -302,6 +302,17 @@ pub enum Answer {
     /// Response to [`Query::Leaves`](super::Query::Leaves): each conversation with the `ver` and
     /// the time of the leave. At most the latest [`SYNC_CHANGES`](crate::limits::SYNC_CHANGES).
     Leaves(Vec<(ConversationId, u64, u64)>),
+    /// Response to [`Query::InboxEntry`](super::Query::InboxEntry).
+    InboxEntry {
+        /// `None` if the stream lists none of the candidates.
+        conversation: Option<ConversationId>,
+        /// Whether the user is a member.
+        is_member: bool,
+        /// The conversation's `ver` at which the user joined or left.
+        at_ver: u64,
+        /// The `ver` of the user stream's latest change.
+        head_ver: u64,
+    },
     /// Response to [`Query::Receipts`](super::Query::Receipts).
     Receipts {
         /// Ordered by user id.
@@ -415,6 +426,7 @@ kinds! {
     16 => Recent { lines, next },
     17 => ConversationCount(count),
     18 => Leaves(leaves),
+    19 => InboxEntry { conversation, is_member, at_ver, head_ver },
     100 => Receipts { members, read_count },
     110 => Invited { expires_at_ms },
     111 => Restrictions { restrictions, next },

@@ -60,6 +60,11 @@ pub enum Query {
         /// Inclusive upper bound.
         until_ms: u64,
     },
+    /// The first of some conversations that the actor is or was in. Sent to the actor's user stream.
+    InboxEntry {
+        /// The conversations to look for.
+        candidates: Vec<ConversationId>,
+    },
     /// The members' read and delivery positions. A large conversation returns only the actor's,
     /// plus the read count of one message.
     Receipts {
@@ -220,6 +225,7 @@ kinds! {
     16 => Recent { after, limit; read },
     17 => ConversationCount,
     18 => Leaves { after_ms, until_ms },
+    19 => InboxEntry { candidates },
     100 => Receipts { seq },
     110 => Thread { root, before, after, limit },
     111 => Restrictions { after, limit },

@@ -443,6 +443,7 @@ pub(super) fn queries() -> Vec<(&'static str, Query)> {
             },
         ),
         ("conversation-count", Query::ConversationCount),
+        ("inbox-entry", Query::InboxEntry { candidates: vec![conversation()] }),
         ("leaves", Query::Leaves { after_ms: 5, until_ms: 7 }),
         ("receipts", Query::Receipts { seq: Some(7) }),
         ("thread", Query::Thread { root: 2, before: None, after: Some(3), limit: 20 }),
@@ -580,6 +581,15 @@ pub(super) fn answers() -> Vec<(&'static str, Answer)> {
         ("unknown", Answer::Unknown(unknown())),
         ("recent", Answer::Recent { lines: vec![inbox_item()], next: Some(inbox_cursor()) }),
         ("conversation-count", Answer::ConversationCount(7)),
+        (
+            "inbox-entry",
+            Answer::InboxEntry {
+                conversation: Some(conversation()),
+                is_member: true,
+                at_ver: 3,
+                head_ver: 7,
+            },
+        ),
         ("leaves", Answer::Leaves(vec![(conversation(), 3, 7)])),
         ("receipts", Answer::Receipts { members: vec![member_receipts()], read_count: Some(2) }),
         ("invited", Answer::Invited { expires_at_ms: 900 }),
