@@ -11,6 +11,7 @@ mod config;
 mod conversations;
 mod devices;
 mod forward;
+mod group_ids;
 mod groups;
 mod inbox;
 mod invites;

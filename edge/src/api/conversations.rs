@@ -12,8 +12,9 @@ use wire::client::event::GroupPayload;
 use wire::client::http::{ChangeMembers, CreateGroup, OpenConversation};
 use wire::client::mls::{E2ee, Encryption};
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
-use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
+use wire::{ClientMsgId, ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
+use super::group_ids::NewGroup;
 use super::own_membership::{self, Membership};
 use crate::admission::pacing::{MEMBER_CHANGE_WEIGHT, Paced};
 use crate::admission::rates::RequestKind;
@@ -142,6 +143,10 @@ pub(crate) async fn create_group(
     Json(request): Json<CreateGroup>,
 ) -> Result<(StatusCode, JsonResponse<GroupPayload>), Refused> {
     let settings = request.settings();
+    let key = request.client_group_id.as_deref().map(ClientMsgId::new).transpose();
+    let key = key.map_err(|_| {
+        Refused::bad_request("client_group_id: must be 1 to 64 of A-Z, a-z, 0-9, _ and -")
+    })?;
     let CreateGroup { name, members, kind, home_region, durability, encryption, .. } = request;
     let kind = kind.unwrap_or(ConversationKind::Group);
     check_kind(kind)?;
@@ -151,17 +156,21 @@ pub(crate) async fn create_group(
     let tenant = shared.env.world.tenancy(&user.actor.tenant);
     let durability =
         durability.or(tenant.map(|tenant| tenant.durability)).unwrap_or(wire::Durability::Region);
-    let id = shared
-        .env
-        .world
-        .new_group_id(&user.actor.tenant, home, durability, rand::random())
-        .map(|id| ConversationId { kind, ..id })
-        .map(|id| if encryption.is_some() { id.encrypted() } else { id })
-        .ok_or_else(|| {
-            Refused::bad_request(format!(
-                "the tenant's zone does not offer durability {durability}: it has too few regions"
-            ))
-        })?;
+    let is_encrypted = encryption.is_some();
+    let group = NewGroup { creator: &user.actor, key, kind, durability, is_encrypted };
+    let earlier = group.earlier(&shared).await?;
+    if let Some(id) = earlier {
+        match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
+            // The creation may have been lost with its region.
+            Err(refusal) if refusal.code == ErrorCode::NotFound => {}
+            view => return Ok((StatusCode::OK, JsonResponse(group_payload(&shared, view)?.0))),
+        }
+    }
+    let id = earlier.or_else(|| group.id_in(&shared.env.world, home)).ok_or_else(|| {
+        Refused::bad_request(format!(
+            "the tenant's zone does not offer durability {durability}: it has too few regions"
+        ))
+    })?;
     shared.admission.rates.acquire(&user.actor, RequestKind::Conversation)?;
     charge_added_members(&shared, &user, &members)?;
     check_conversation_quota(&shared, &user.actor).await?;

@@ -3,8 +3,7 @@
 //! A request goes to the preferred edge first. If that edge is unreachable or returns a retryable
 //! error, the request moves on to the next, until it gets a response or
 //! [`crate::Options::http_timeout`] elapses. Requests are safe to retry, with one exception: if the
-//! response to [`Http::create_group`] is lost, a second, empty group may be left behind. The same
-//! applies to hooks, bots and uploads.
+//! response is lost, a second, unused hook, bot or upload may be left behind.
 
 mod encryption;
 mod groups;

@@ -17,7 +17,9 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn create_group(&self, request: &CreateGroup) -> Result<GroupPayload, HttpError> {
-        let group = self.post("/v1/groups", request).await?;
+        let mut request = request.clone();
+        request.client_group_id.get_or_insert_with(random_key);
+        let group = self.post("/v1/groups", &request).await?;
         self.with_members(group, request.encryption.is_some()).await
     }
 
@@ -162,4 +164,10 @@ impl Http {
     pub async fn revoke_invites(&self, conversation: ConversationId) -> Result<(), HttpError> {
         self.request_empty(Method::DELETE, &format!("/v1/groups/{conversation}/invites")).await
     }
+}
+
+fn random_key() -> String {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).expect("the operating system provides random numbers");
+    format!("{:032x}", u128::from_be_bytes(bytes))
 }

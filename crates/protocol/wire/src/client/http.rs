@@ -87,6 +87,11 @@ pub struct CreateGroup {
     /// Makes the group end-to-end encrypted. Channels cannot be encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
+    /// The caller's idempotency key, which should be random. Repeating the request with the same
+    /// key returns the existing group. The SDKs generate one if it is absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::ClientMsgId>"))]
+    pub client_group_id: Option<String>,
 }
 
 impl CreateGroup {

@@ -76,6 +76,13 @@ impl ConversationId {
         derive(&["user", tenant.as_str(), user.as_str()])
     }
 
+    /// Derives the unique part of the id of a group from its creator's idempotency key. `scope`
+    /// names the other parts of the id, so that no two ids share a unique part.
+    #[must_use]
+    pub fn group_key(tenant: &TenantId, creator: &UserId, key: &str, scope: &str) -> [u8; 16] {
+        derive(&["group", tenant.as_str(), creator.as_str(), key, scope])
+    }
+
     /// Derives the unique part of the id of one part of a tenant's directory.
     #[must_use]
     pub fn directory_key(tenant: &TenantId, part: u8) -> [u8; 16] {
