@@ -52,6 +52,7 @@ mod load;
 mod message_lookup;
 mod moves;
 mod query;
+mod receipt_times;
 mod receipts;
 mod relocation;
 mod requests;

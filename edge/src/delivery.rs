@@ -30,6 +30,7 @@ use conversation::delivery::cursor::ChangeAt;
 use conversation::delivery::{
     ChangePosition, Effect, Pause, Progress, RejoinOutcome, StartAt, Watched,
 };
+use tasks::clock::unix_ms;
 use wire::change::Event;
 use wire::command::{Answer, Delivery, Refusal};
 use wire::{ConversationId, Epoch, UserId};
@@ -82,6 +83,9 @@ pub(crate) struct Entry {
     head_seq: u64,
     /// The last change, as last reported by the owner. `None` after a fork.
     head: Option<ChangeAt>,
+    /// An upper bound on the time of the last receipt, as last reported by the owner, in Unix
+    /// milliseconds.
+    receipt_ms: Option<u64>,
 }
 
 impl Entry {
@@ -192,6 +196,7 @@ impl Interest {
                 joined_seqs,
                 visibility,
                 restore,
+                receipt_age_ms,
             }) => {
                 effects.restore = Some((conversation.shard.zone, restore));
                 // `members` is sorted, because it keeps the order of the request.
@@ -216,6 +221,7 @@ impl Interest {
                 apply_decisions(conversation, self.streams, decisions, effects);
                 (entry.pair, entry.head_seq) = (pair, head_seq);
                 entry.head = Some(head_at);
+                entry.receipt_ms = receipt_age_ms.map(|age_ms| unix_ms().saturating_sub(age_ms));
                 entry.revised_ver.get_or_insert(head_ver);
                 entry.add_direct_peer(effects);
                 self.queue_relay_watch(conversation);

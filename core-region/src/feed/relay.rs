@@ -354,6 +354,7 @@ fn watching(head_ver: u64) -> Answer {
         pair: Vec::new(),
         head_ts_ms: None,
         joined_seqs: Vec::new(),
+        receipt_age_ms: None,
         restore: wire::Restore::default(),
         visibility: wire::change::HistoryVisibility::default(),
     }

@@ -10,6 +10,8 @@ use wire::change::{Change, Event};
 use wire::command::View;
 use wire::{ConversationKind, Durability, Epoch, RegionId, Slot, UserId};
 
+use super::receipt_times::ReceiptTimes;
+
 pub(super) struct Entry {
     /// The state after all decided changes, including unacknowledged ones.
     pub(super) conversation: Conversation,
@@ -39,6 +41,7 @@ pub(super) struct Entry {
     pub(super) scrub_page: Option<Box<(Scrub, Option<Page>)>>,
     /// The last change of a scrub, until it is projected.
     unprojected_scrub: Option<u64>,
+    pub(super) receipt_times: ReceiptTimes,
 }
 
 impl Entry {
@@ -62,6 +65,7 @@ impl Entry {
             horizon: None,
             scrub_page: None,
             unprojected_scrub: None,
+            receipt_times: ReceiptTimes::new(projected_seq > 0),
         }
     }
 

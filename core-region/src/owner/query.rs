@@ -1,6 +1,8 @@
 //! Serves queries, either from the conversation in memory or from the projections once they have
 //! caught up with the log.
 
+use std::time::Duration;
+
 use conversation::inbox::search::Search;
 use conversation::projection::HandshakeRow;
 use conversation::sequencer::Conversation;
@@ -129,9 +131,14 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
         Query::Leaves { after_ms, until_ms } => {
             return Plan::Reply(Ok(entry.conversation.inbox().leaves(after_ms, until_ms)));
         }
-        Query::Receipts { seq } => {
+        Query::Receipts { seq, since_ms } => {
             let Some(actor) = actor else { return Plan::Reply(Err(inbox_needs_user())) };
-            receipts(&entry.conversation, actor.user, seq)
+            match since_ms {
+                Some(since_ms) => {
+                    recent_receipts(entry, actor.user, now_ms.saturating_sub(since_ms))
+                }
+                None => receipts(&entry.conversation, actor.user, seq),
+            }
         }
         Query::Reactors { seq, emoji, after, limit } => {
             let Some(actor) = actor.filter(|_| (from..=head_seq).contains(&seq)) else {
@@ -186,6 +193,19 @@ fn receipts(state: &Conversation, reader: UserId, seq: Option<u64>) -> Read {
         return Read::Receipts { conversation, members: vec![reader.clone()], reader, seq: None };
     }
     Read::Receipts { conversation, reader, members: state.members().keys().cloned().collect(), seq }
+}
+
+/// Builds the read for the receipts that a session of `reader` may have been sent recently.
+fn recent_receipts(entry: &Entry, reader: UserId, within_ms: u64) -> Read {
+    let state = &entry.conversation;
+    let mut members: Vec<_> = if state.shares_signals() {
+        state.members().keys().cloned().collect()
+    } else {
+        vec![reader.clone()]
+    };
+    let within = Duration::from_millis(within_ms);
+    members.retain(|user| entry.receipt_times.may_have_advanced(user, within));
+    Read::Receipts { conversation: state.id(), reader, members, seq: None }
 }
 
 fn conversation_count(entry: &Entry) -> Answer {

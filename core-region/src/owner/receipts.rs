@@ -64,6 +64,9 @@ impl Receipts {
             }
         }
         let now = Instant::now();
+        if delivery.is_some() {
+            entry.receipt_times.record(&actor.user, now);
+        }
         self.commit_at.get_or_insert(now + COMMIT_INTERVAL);
         if let Some(delivery) = delivery.filter(|_| !self.are_shed) {
             if let Some(announcement) = self.announcer.announce(delivery, audience) {

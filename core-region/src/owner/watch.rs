@@ -33,6 +33,7 @@ pub(super) fn reply_watching(entry: &Entry, to: ReplyTo, users: &[UserId], resto
         // This may include uncommitted changes. A timestamp that is too late is harmless.
         head_ts_ms: Some(entry.conversation.last_ts_ms()),
         joined_seqs,
+        receipt_age_ms: entry.receipt_times.age_ms(),
         visibility: entry.conversation.history_visibility(),
         restore,
     }));

@@ -21,7 +21,8 @@ impl Pages {
         seq: Option<u64>,
     ) -> Result<Answer, StoreError> {
         let is_large = id.kind == ConversationKind::Channel || members.len() > SIGNAL_MEMBERS;
-        let only_user = is_large.then(|| reader.clone());
+        let only_user =
+            (is_large || members.iter().all(|user| user == reader)).then(|| reader.clone());
         let readers = only_user.clone().filter(|_| seq.is_none());
         let reads = retry_within(READ_TIMEOUT, || self.store.reads(id, readers.clone()));
         let delivered = retry_within(READ_TIMEOUT, || self.store.delivered(id, only_user.clone()));

@@ -182,7 +182,11 @@ async fn a_region_that_was_down_beyond_the_log_retention_catches_up_completely()
     let bob = actor("local", "bob");
     let mut stream = edge.open(shard).await;
     send_receipt(&mut stream, &bob, id, true, 200).await;
-    stream.query(Some(&bob), id, Query::Receipts { seq: None }).await.unwrap().unwrap();
+    stream
+        .query(Some(&bob), id, Query::Receipts { seq: None, since_ms: None })
+        .await
+        .unwrap()
+        .unwrap();
     let end = force_trim(&harness, shard).await;
     harness.simulated().restart(three.region);
     assert_eq!(

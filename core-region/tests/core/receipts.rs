@@ -26,7 +26,8 @@ pub(crate) async fn send_receipt(
 /// Returns the read seq and the delivered seq of each member.
 async fn read(stream: &mut Stream, id: ConversationId) -> BTreeMap<String, (u64, u64)> {
     let ann = actor("demo", "ann");
-    let answer = stream.query(Some(&ann), id, Query::Receipts { seq: Some(3) }).await;
+    let answer =
+        stream.query(Some(&ann), id, Query::Receipts { seq: Some(3), since_ms: None }).await;
     let Some(Ok(Answer::Receipts { members, read_count })) = answer else { panic!("{answer:?}") };
     let readers = members.iter().filter(|member| member.read_seq >= Some(3)).count();
     assert_eq!(read_count, u32::try_from(readers).ok());

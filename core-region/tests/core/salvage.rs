@@ -105,7 +105,7 @@ impl Outage {
 
     /// Returns a member's read and delivered seqs.
     async fn cursors(&self, of: &Actor) -> (Option<u64>, u64) {
-        let answer = self.query(Query::Receipts { seq: None }).await;
+        let answer = self.query(Query::Receipts { seq: None, since_ms: None }).await;
         let Answer::Receipts { members, .. } = answer else { panic!("{answer:?}") };
         let member = members.iter().find(|it| it.user_id == of.user).unwrap();
         (member.read_seq, member.delivered_seq)
@@ -301,7 +301,11 @@ async fn a_stranded_receipt_neither_covers_new_messages_nor_masks_receipts_after
     let frame = ToOwner::Signal { actor: bob.clone(), conversation: outage.group, signal };
     let mut stream = outage.edge.open(to.shard).await;
     stream.send_raw(frame.to_bytes()).await;
-    stream.query(Some(&bob), outage.group, Query::Receipts { seq: None }).await.unwrap().unwrap();
+    stream
+        .query(Some(&bob), outage.group, Query::Receipts { seq: None, since_ms: None })
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(outage.unread(&bob).await, (2, 1));
 }
 

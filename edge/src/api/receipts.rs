@@ -37,7 +37,7 @@ pub(crate) async fn receipts(
     let id = path.conversation(&shared, &user)?;
     let actor = &user.actor;
     let receipts = async {
-        let query = Query::Receipts { seq };
+        let query = Query::Receipts { seq, since_ms: None };
         Ok::<_, Refused>(shared.route.query(id, Some(actor.clone()), query).await?)
     };
     let person = people::person(&shared, actor, actor.user.clone());

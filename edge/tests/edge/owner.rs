@@ -364,6 +364,7 @@ impl Homes {
                     pair,
                     head_ts_ms,
                     joined_seqs: Vec::new(),
+                    receipt_age_ms: None,
                     restore: wire::Restore::default(),
                     visibility: wire::change::HistoryVisibility::All,
                 }),
@@ -452,7 +453,7 @@ impl Homes {
             Query::ConversationCount => {
                 Answer::ConversationCount(u32::try_from(home.state.inbox().count()).unwrap())
             }
-            Query::Receipts { seq: _ } => {
+            Query::Receipts { .. } => {
                 let Some(actor) = actor else {
                     panic!("an edge always queries on behalf of a user")
                 };

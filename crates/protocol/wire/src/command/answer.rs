@@ -279,6 +279,9 @@ pub enum Answer {
         visibility: HistoryVisibility,
         /// The last restore of the zone.
         restore: crate::Restore,
+        /// No receipt has arrived for at least this long. `None` if there are no receipts, and on a
+        /// relayed feed.
+        receipt_age_ms: Option<u64>,
     },
     /// Response to [`MeshCommand::Move`](super::MeshCommand::Move): the conversation is moving or
     /// has moved to this shard.
@@ -420,7 +423,7 @@ kinds! {
     4 => Changes { changes, head_ver },
     5 => Inbox { lines, next, head_ver },
     6 => Noted,
-    7 => Watching { head_ver, head_seq, members; head_epoch, pair, head_ts_ms, joined_seqs, visibility, restore },
+    7 => Watching { head_ver, head_seq, members; head_epoch, pair, head_ts_ms, joined_seqs, visibility, restore, receipt_age_ms },
     8 => Moving(home),
     9 => TransferAccepted { everywhere },
     16 => Recent { lines, next },

@@ -70,6 +70,9 @@ pub enum Query {
     Receipts {
         /// The message whose readers are counted.
         seq: Option<u64>,
+        /// Omits the members whose positions are known to be unchanged since this time, in Unix
+        /// milliseconds.
+        since_ms: Option<u64>,
     },
     /// A page of a thread: the root message and its replies. Bounds are as in [`Query::History`].
     Thread {
@@ -226,7 +229,7 @@ kinds! {
     17 => ConversationCount,
     18 => Leaves { after_ms, until_ms },
     19 => InboxEntry { candidates },
-    100 => Receipts { seq },
+    100 => Receipts { seq, since_ms },
     110 => Thread { root, before, after, limit },
     111 => Restrictions { after, limit },
     112 => Invites,
