@@ -24,8 +24,9 @@ impl Backfills {
             if id.kind == ConversationKind::User || named.contains(&id) {
                 continue;
             }
-            let head = self.route.interest(&id, |interest| interest.head_seq_for(session, &id));
-            done.unknown.insert(id, head.unwrap_or(0));
+            let head = self.route.interest(&id, |interest| interest.head_for(session, &id));
+            done.unknown.insert(id, head.map_or(0, |head| head.seq));
+            listing.vers.extend(head.map(|head| (id, head.ver)));
             listing.pending.extend(head.is_none().then_some(id));
             listing.joined_seqs.extend(session.history_access.joined_seq(&id).map(|seq| (id, seq)));
         }

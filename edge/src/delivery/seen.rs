@@ -71,15 +71,17 @@ impl Interest {
         entry.is_some_and(|entry| item.preview_ver < entry.last_revision_ver)
     }
 
-    /// Returns the seq of a conversation's last message, or `None` until the owner has confirmed
+    /// Returns the position of a conversation's last change, or `None` until the owner has confirmed
     /// that the session's user is a member.
-    pub(crate) fn head_seq_for(
+    pub(crate) fn head_for(
         &self,
         session: &Session,
         conversation: &ConversationId,
-    ) -> Option<u64> {
+    ) -> Option<ChangePosition> {
         let entry = self.conversations.get(conversation)?;
-        Some(entry.watched.seq_for(session.id())?.max(entry.head_seq))
+        let seq = entry.watched.seq_for(session.id())?.max(entry.head_seq);
+        let ver = entry.watched.head_ver().max(entry.watched.last()?);
+        Some(ChangePosition { ver, seq })
     }
 
     /// Returns the head that the owner last reported, if it is at or after a position.

@@ -210,6 +210,11 @@ pub struct Listing {
     /// The user's `joined_seq` in each conversation in which it is greater than 1.
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub joined_seqs: BTreeMap<ConversationId, u64>,
+    /// The latest `ver` of each conversation that is not pending. It reveals missed edits, deletions
+    /// and reactions, which do not change the latest `seq`.
+    #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    pub vers: BTreeMap<ConversationId, u64>,
 }
 
 impl Listing {
