@@ -98,8 +98,15 @@ impl Job {
         match self.step {
             Step::Probe { .. } | Step::Await { .. } | Step::Reset => false,
             Step::Messages { after } => after < access.joined_seq - 1,
-            Step::Changes => self.position().ver < access.ver,
+            Step::Changes => self.position().ver < self.filtered_until(access),
         }
+    }
+
+    /// Returns the last change that the owner must filter. That applies only to the history that a
+    /// `sync` has requested. Later changes are delayed live events, which the user receives even if
+    /// they have been removed in the meantime.
+    pub(super) fn filtered_until(&self, access: Access) -> u64 {
+        access.ver.min(self.live_until.ver)
     }
 
     /// Returns the range to fetch, if other sessions could share it.
@@ -194,7 +201,7 @@ impl Job {
                 self.continue_after(after);
             }
             (Step::Messages { .. } | Step::Changes | Step::Reset, SyncAfter::Ver(_)) => {
-                let position = self.position().max(self.live_until);
+                let position = self.progress.skip_absence().max(self.live_until);
                 return self.begin(after, position);
             }
         }

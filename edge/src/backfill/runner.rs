@@ -370,7 +370,8 @@ impl Runner {
         }
         // The wait above found space for an event of any size, so bypass the bound.
         let mut effects = Effects::new(Bound { events: usize::MAX, bytes: usize::MAX });
-        if advances && job.progress.has_change(event.ver(), event.seqs()) {
+        let is_absent = advances && !job.progress.admit(&event, &self.session.actor.user);
+        if is_absent || (advances && job.progress.has_change(event.ver(), event.seqs())) {
             event.track_history_access(&self.session);
         } else {
             let pushed = event.send(&self.session, &mut effects);
@@ -393,7 +394,7 @@ impl Runner {
             return false;
         };
         // The user was added again. Skip the changes made while they were not a member.
-        job.progress.record_sent(readded_at, event.epoch());
+        job.progress.record_absent(readded_at.ver);
         job.step = Step::Changes;
         true
     }

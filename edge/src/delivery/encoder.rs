@@ -493,6 +493,10 @@ impl Deliverable for EncodedEvent {
         self.delivery.change.seqs()
     }
 
+    fn adds(&self, user: &UserId) -> bool {
+        self.delivery.change.adds(user)
+    }
+
     fn removes(&self, user: &UserId) -> bool {
         self.delivery.change.removes(user)
     }

@@ -62,6 +62,9 @@ pub trait Deliverable {
     /// Returns whether this change removes `user` from the conversation.
     fn removes(&self, user: &UserId) -> bool;
 
+    /// Returns whether this change adds `user` to an existing conversation.
+    fn adds(&self, user: &UserId) -> bool;
+
     /// Returns whether this change edits or deletes the content that `earlier` carries.
     fn replaces_text_of(&self, _earlier: &Self) -> bool {
         false
@@ -112,6 +115,11 @@ impl Deliverable for Change {
             | Event::Table(_)
             | Event::Unknown(_) => None,
         }
+    }
+
+    fn adds(&self, user: &UserId) -> bool {
+        let Event::MembersChanged(changed) = &self.event else { return false };
+        changed.added.binary_search_by(|(added, _)| added.cmp(user)).is_ok()
     }
 
     fn removes(&self, user: &UserId) -> bool {

@@ -65,7 +65,8 @@ impl Runner {
                     && let Some(access) = self.session.history_access.restriction(&conversation)
                     && job.needs_filtering(access)
                 {
-                    job.progress = Progress::from(ChangePosition { ver: access.ver, seq: 0 });
+                    let ver = job.filtered_until(access);
+                    job.progress = Progress::from(ChangePosition { ver, seq: 0 });
                 }
                 self.paused.push(conversation);
             }

@@ -1,8 +1,8 @@
 //! Tracks the progress of a backfill, and where it must resume if a fork is detected while it runs.
 
-use wire::Epoch;
+use wire::{Epoch, UserId};
 
-use super::{ChangePosition, Seqs};
+use super::{ChangePosition, Deliverable, Seqs};
 
 /// Number of terms that a backfill tracks. For older terms it records only that all changes were
 /// sent.
@@ -19,12 +19,14 @@ pub struct Progress {
     /// The epochs of the changes sent, in ascending order, each with the last `ver` before that
     /// epoch.
     terms: Vec<(Epoch, u64)>,
+    /// If the user is not a member at `position`, a `ver` after which they are known to be one.
+    absent_until: Option<u64>,
 }
 
 impl Progress {
     #[must_use]
     pub fn from(position: ChangePosition) -> Self {
-        Self { position, client_seq: 0, client_ver: 0, terms: Vec::new() }
+        Self { position, ..Self::default() }
     }
 
     #[must_use]
@@ -64,6 +66,25 @@ impl Progress {
     #[must_use]
     pub fn has_message(&self, seqs: Option<Seqs>) -> bool {
         seqs.is_some_and(|seqs| seqs.before < seqs.after && seqs.after <= self.client_seq)
+    }
+
+    /// Records that the user was removed, and is a member again after the change `readd_ver`. The
+    /// changes up to there are still examined, because the session knows nothing of memberships that
+    /// ended before it began.
+    pub fn record_absent(&mut self, readd_ver: u64) {
+        self.absent_until = Some(readd_ver);
+    }
+
+    /// Returns whether the next change belongs to a membership of `user`.
+    pub fn admit(&mut self, change: &impl Deliverable, user: &UserId) -> bool {
+        self.absent_until.take_if(|until| change.ver() > *until || change.adds(user));
+        self.absent_until.is_none()
+    }
+
+    /// Moves the position to the end of the user's absence, if they are absent.
+    pub fn skip_absence(&mut self) -> ChangePosition {
+        self.position.ver = self.position.ver.max(self.absent_until.take().unwrap_or(0));
+        self.position
     }
 
     /// Records that the change at `at` has been sent.

@@ -24,6 +24,10 @@ impl Deliverable for TestChange {
         Some(Seqs { before: self.0 - 1, after: self.0 })
     }
 
+    fn adds(&self, _: &UserId) -> bool {
+        false
+    }
+
     fn removes(&self, _: &UserId) -> bool {
         false
     }
@@ -263,6 +267,10 @@ impl Deliverable for TextChange {
 
     fn seqs(&self) -> Option<Seqs> {
         TestChange(self.0).seqs()
+    }
+
+    fn adds(&self, _: &UserId) -> bool {
+        false
     }
 
     fn removes(&self, _: &UserId) -> bool {

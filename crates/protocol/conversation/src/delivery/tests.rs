@@ -36,6 +36,10 @@ impl Deliverable for TestChange {
         Some(Seqs { before: self.ver - 1, after: self.ver })
     }
 
+    fn adds(&self, user: &UserId) -> bool {
+        matches!(self.kind, Kind::Adds(id) if *user == user_id(id))
+    }
+
     fn removes(&self, user: &UserId) -> bool {
         matches!(self.kind, Kind::Removes(id) if *user == user_id(id))
     }
@@ -296,13 +300,14 @@ impl Harness {
         }
         let next = self.log.iter().find(|change| change.ver > progress.position().ver).cloned();
         if let Some(change) = next
-            && self.clients.push(&subscriber, &change) == Pushed::Queued
+            && (!progress.admit(&change, &subscriber.user)
+                || self.clients.push(&subscriber, &change) == Pushed::Queued)
         {
             let at = ChangePosition { ver: change.ver, seq: change.ver };
             progress.record_sent(at, change.epoch());
             if change.removes(&subscriber.user) {
                 match self.watched.remove(SubscriberId(id), change.ver) {
-                    Some(readd) => progress.record_sent(readd, change.epoch()),
+                    Some(readd) => progress.record_absent(readd.ver),
                     None => {
                         self.subscribed[id as usize] = false;
                         return;

@@ -13,6 +13,7 @@
 //! in order, and none from outside its membership. Once nothing is in flight, it has exactly the
 //! contents of the log.
 
+mod memberships;
 mod settling;
 
 use std::collections::VecDeque;
@@ -82,6 +83,10 @@ impl Deliverable for TestChange {
 
     fn seqs(&self) -> Option<Seqs> {
         Some(Seqs { before: self.ver - 1, after: self.ver })
+    }
+
+    fn adds(&self, user: &UserId) -> bool {
+        self.kind == Kind::Adds && *user == user_id(0)
     }
 
     /// Only the first user is ever removed.
@@ -526,13 +531,14 @@ impl Edge {
         }
         let next = state.log.iter().find(|change| change.ver > progress.position().ver).copied();
         if let Some(change) = next
-            && state.clients.push(&who(id), &change) == Pushed::Queued
+            && (!progress.admit(&change, &user_id(id as u64))
+                || state.clients.push(&who(id), &change) == Pushed::Queued)
         {
             progress
                 .record_sent(ChangePosition { ver: change.ver, seq: change.ver }, change.epoch());
             if change.removes(&user_id(id as u64)) {
                 match state.watched.remove(subscriber, change.ver) {
-                    Some(readd) => progress.record_sent(readd, change.epoch()),
+                    Some(readd) => progress.record_absent(readd.ver),
                     None => {
                         state.subscribed[id] = false;
                         return;

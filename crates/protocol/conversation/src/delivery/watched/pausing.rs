@@ -87,7 +87,8 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
             if is_lost {
                 return RejoinOutcome::Missing;
             }
-            if progress.has_change(event.ver(), event.seqs()) {
+            let is_member = progress.admit(event, subscriber.client.user());
+            if !is_member || progress.has_change(event.ver(), event.seqs()) {
                 outboxes.skip(&subscriber.client, event);
             } else if outboxes.push(&subscriber.client, event) == Pushed::Full {
                 return RejoinOutcome::Missing;
@@ -96,7 +97,7 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
             position = ChangePosition { ver: event.ver(), seq };
             if event.removes(subscriber.client.user()) {
                 match subscriber.readds.after(event.ver()) {
-                    Some(readd) => position.ver = readd,
+                    Some(readd) => progress.record_absent(readd),
                     None => removed = true,
                 }
             }
@@ -114,6 +115,7 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
             // The owner or the client has reported changes that have not arrived yet.
             return RejoinOutcome::Missing;
         }
+        let position = progress.skip_absence();
         let is_ahead = position.ver > cursor;
         subscriber.state = if is_ahead { State::After(position.ver) } else { State::Live };
         subscriber.ahead = is_ahead.then(|| Box::new(progress.clone()));
