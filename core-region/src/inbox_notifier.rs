@@ -12,6 +12,7 @@
 mod activity;
 mod consent;
 mod membership;
+mod order;
 mod pace;
 mod paced;
 
@@ -32,6 +33,7 @@ use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 use self::activity::ActivityNotes;
 use self::consent::ConsentNotes;
 use self::membership::request;
+use self::order::NoteOrder;
 use self::pace::Pace;
 use self::paced::PacedFrames;
 use consumer::retry::retry_forever;
@@ -55,6 +57,7 @@ pub struct InboxNotifier {
     metadata: LruCache<ConversationId, Metadata>,
     outstanding: Arc<Semaphore>,
     paced: PacedFrames,
+    order: NoteOrder,
     activity: ActivityNotes,
     consent: ConsentNotes,
 }
@@ -66,6 +69,7 @@ impl InboxNotifier {
         let pace = Arc::<Pace>::default();
         move || Self {
             paced: PacedFrames::new(pace.clone()),
+            order: NoteOrder::default(),
             metadata: LruCache::new(METADATA_CACHE_MAX),
             outstanding: queue::semaphore("core_inbox_updates", OUTSTANDING_MAX),
             activity: ActivityNotes::default(),
@@ -81,6 +85,7 @@ impl InboxNotifier {
         frame: &LogFrame,
         context: &ConsumerContext,
     ) -> Option<impl Future<Output = Result<(), ConsumerError>> + Send + use<>> {
+        let delayed = self.order.wait_for_delayed(frame);
         let activity = self.activity.notes_for(frame, context);
         let metadata = &self.metadata;
         let tenant = |id: ConversationId| metadata.peek(&id).map(|(tenant, _)| tenant.clone());
@@ -90,7 +95,7 @@ impl InboxNotifier {
         }
         let memberships_sent = self.paced.wait_until_sent(frame);
         Some(async move {
-            memberships_sent.await;
+            join(memberships_sent, delayed).await;
             let (activity, consent) =
                 join(OptionFuture::from(activity), OptionFuture::from(consent)).await;
             activity.unwrap_or(Ok(())).and(consent.unwrap_or(Ok(())))
@@ -114,8 +119,12 @@ impl Consumer for InboxNotifier {
         for change in &frame.changes {
             let notes = self.commands_for(change, frame.slot, context).await?;
             let fits = immediate.len() + notes.len() <= UNPACED_NOTES_MAX;
-            let list = if fits { &mut immediate } else { &mut paced };
-            list.extend(notes);
+            for note in notes {
+                // The response to a user's own request waits for their note.
+                let is_own = requester(change) == Some(&note.1.user);
+                let list = if fits || is_own { &mut immediate } else { &mut paced };
+                list.push(self.order.push(change.conversation, note));
+            }
         }
         let user_notes = self.user_stream_notes_in(&frame, context).await?;
         if immediate.is_empty() && paced.is_empty() && user_notes.is_empty() {
@@ -316,6 +325,15 @@ fn user_stream_notes(
     let note =
         MeshCommand::NoteListed { display_name: changed.profile.display_name.clone(), since };
     resolve(NoteTarget::Directory).map(|directory| (directory, note)).into_iter().collect()
+}
+
+/// Returns the user who requested a membership change.
+fn requester(change: &Change) -> Option<&UserId> {
+    if let Event::Created(created) = &change.event {
+        return Some(&created.by);
+    }
+    let Event::MembersChanged(changed) = &change.event else { return None };
+    Some(&changed.by)
 }
 
 /// Returns the commands that a membership change causes, each with the affected user.

@@ -7,9 +7,18 @@ use wire::service::LateJoin;
 use wire::{ErrorCode, UserId};
 
 use super::Note;
+use super::order::QueuedNote;
 
-/// Sends the note immediately. The future resolves when the note has been handled.
+/// Sends the note in its order. The future resolves when the note has been handled.
 pub(super) fn request(
+    context: &ConsumerContext,
+    note: QueuedNote,
+) -> impl Future<Output = ()> + Send + use<> {
+    let context = context.clone();
+    note.send(move |note| send(&context, note))
+}
+
+fn send(
     context: &ConsumerContext,
     (stream, actor, command): Note,
 ) -> impl Future<Output = ()> + Send + use<> {

@@ -18,8 +18,9 @@ use tokio_util::sync::CancellationToken;
 use wire::ConversationId;
 use wire::change::Event;
 
+use super::order::QueuedNote;
 use super::pace::Pace;
-use super::{Note, request};
+use super::request;
 use consumer::ConsumerContext;
 
 /// Maximum number of rate-limited notes without a response, whether sent or not. At the limit, all
@@ -59,7 +60,7 @@ impl PacedFrames {
     pub(super) async fn send(
         &mut self,
         frame: &LogFrame,
-        notes: Vec<Note>,
+        notes: Vec<QueuedNote>,
         context: &ConsumerContext,
     ) -> impl Future<Output = ()> + Send + use<> {
         let permits = notes.len().min(NOTES_MAX);
@@ -83,7 +84,6 @@ impl PacedFrames {
         let (pace, context) = (self.pace.clone(), context.clone());
         async move {
             let mut responses = FuturesUnordered::new();
-            // Later membership notes may overtake these. The recipient orders them by `since`.
             for note in notes {
                 let mut acquire = pin!(pace.acquire(uses_higher_rate.load(Ordering::Relaxed)));
                 loop {
