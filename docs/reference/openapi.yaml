@@ -1505,6 +1505,33 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/SubscriptionTest" }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/subscriptions/{id}/skip:
+    post:
+      operationId: skipFailingEvents
+      tags: [hooks]
+      summary: Make dead letters of the events that are failing
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "202":
+          description: The request is stored, but some events are not dead letters yet.
+          content:
+            application/json:
+              schema: { type: object }
+        "204":
+          description: The events are dead letters, and later events are being delivered.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/subscriptions/{id}/resend:
+    post:
+      operationId: resendDeadLetters
+      tags: [hooks]
+      summary: Queue the dead letters again
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "204":
+          description: The events are queued, and are retried for another 24 hours.
+        default: { $ref: "#/components/responses/Problem" }
   /v1/subscriptions/{id}/dead-letters:
     get:
       operationId: listDeadLetters

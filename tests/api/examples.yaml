@@ -74,7 +74,7 @@ CreateTakeout:
 DeadLetter:
   - {conversation_id: cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw, from_ver: 7, to_ver: 9, failed_ms: 1767312000123, status: 500, error: status}
 DeadLetterList:
-  - {dead_letters: [{conversation_id: cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw, from_ver: 7, to_ver: 9, failed_ms: 1767312000123, status: 500, error: status}]}
+  - {dead_letters: [{conversation_id: cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw, from_ver: 7, to_ver: 9, failed_ms: 1767312000123, status: 500, error: status}], total: 1}
 DeletePayload:
   - {seq: 42}
 DeletedPayload:

@@ -28,6 +28,9 @@ async fn webhooks_and_bots_work_without_any_configuration() {
         Box::pin(outages::errors_and_lag_are_listed_and_a_rejected_event_is_skipped(
             &mesh, &receiver
         )),
+        Box::pin(outages::resent_events_have_the_current_text_and_need_current_access(
+            &mesh, &receiver
+        )),
         Box::pin(previews::links_are_previewed_within_the_egress_rules(&mesh, &receiver)),
     );
     outgoing::a_subscriber_gets_what_a_session_gets(&mesh, &receiver).await;
@@ -41,10 +44,14 @@ async fn webhooks_and_bots_work_without_any_configuration() {
 async fn hooks_respect_their_limits_and_their_zone() {
     let Some(receiver) = receiver::Receiver::start().await else { return };
     let mut mesh = Mesh::with_services(
-        "hooks = { posts_per_minute = 5, retry_window_s = 0 }\negress.zones.eu = ['127.0.0.1']",
+        "hooks = { posts_per_minute = 5, retry_window_s = 0, tenant_subscription_ttl_s = 2 }\n\
+         egress.zones.eu = ['127.0.0.1']",
     );
     outgoing::a_suspension_stops_hooks_and_pauses_subscriptions(&mesh, &receiver).await;
     incoming::a_flood_is_rate_limited(&mesh).await;
-    outages::given_up_events_are_listed_and_410_disables(&mesh, &receiver).await;
+    tokio::join!(
+        Box::pin(outages::given_up_events_are_listed_and_410_disables(&mesh, &receiver)),
+        Box::pin(creators::an_absent_admins_subscription_expires(&mesh, &receiver)),
+    );
     outgoing::a_pinned_tenant_leaves_nothing_outside_its_zone(&mut mesh, &receiver).await;
 }

@@ -2,8 +2,9 @@
 //! `push` service their `email` claim.
 //!
 //! Roles exist only in tokens, so a new token without the role is the only evidence of a demotion.
-//! The service then pauses that user's tenant-wide subscriptions. Each token is reported once, in
-//! a batch, and no request waits for the report.
+//! The service then pauses that user's tenant-wide subscriptions. A token with the role renews them,
+//! so it is reported every minute while in use. Others are reported once. Reports are batched, and
+//! no request waits for them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroUsize;
@@ -33,8 +34,8 @@ type Batch = BTreeMap<UserId, (bool, Option<EmailClaim>)>;
 pub(super) struct RoleReports(Mutex<State>);
 
 struct State {
-    /// Whether each user's last reported token had the role, and when that token expires.
-    reported: LruCache<Subject, (bool, u64)>,
+    /// For each user's last report, its minute if the token had the role, and the token's expiry.
+    reported: LruCache<Subject, (Option<u64>, u64)>,
     /// Has an entry for each tenant whose sender task is running.
     batches: HashMap<TenantId, Batch>,
 }
@@ -52,7 +53,8 @@ impl RoleReports {
             return;
         }
         let is_admin = claims.roles.iter().any(|role| role == "tenant_admin");
-        let (key, token) = (Subject::of(&claims.tenant, &claims.user), (is_admin, claims.exp_ms));
+        let minute = is_admin.then(|| tasks::clock::unix_ms() / 60_000);
+        let (key, token) = (Subject::of(&claims.tenant, &claims.user), (minute, claims.exp_ms));
         let mut state = self.0.lock();
         if state.reported.get(&key) == Some(&token) {
             return;

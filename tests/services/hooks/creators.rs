@@ -79,6 +79,25 @@ async fn a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(
     assert_eq!(paused.bodies(1).await, ["private"]);
 }
 
+/// Requires a mesh in which tenant-wide subscriptions expire within seconds.
+pub(super) async fn an_absent_admins_subscription_expires(mesh: &Mesh, receiver: &Receiver) {
+    let [dan, root] = ["dan", "root"].map(|name| sign_in(mesh, "demo-eu", name, &["tenant_admin"]));
+    let group = root.group(&[]).await;
+    let (expired, control) =
+        tokio::join!(receiver.subscribe(&dan, None), receiver.subscribe(&root, Some(&group)));
+    expired.until_state(&root, "expired").await;
+    root.send(&group, "private").await;
+    control.events(1).await;
+    assert!(expired.attempts().await.is_empty());
+    let returned = sign_in(mesh, "demo-eu", "dan", &["tenant_admin"]);
+    eventually("the renewal", || async {
+        let list = returned.get("/v1/subscriptions").await;
+        let own = list["subscriptions"].as_array()?.iter().find(|it| it["created_by"] == "dan")?;
+        (own["expires_at_ms"].as_u64()? > own["missed_since_ms"].as_u64()?).then_some(())
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_outlives_the_right_of_its_creator() {
     let Some(receiver) = Receiver::start().await else { return };

@@ -53,6 +53,12 @@ async fn an_erasure_is_announced_across_a_crash_and_removes_the_users_integratio
     assert_eq!(own.state(&ann).await, None);
     assert_eq!(ann.get("/v1/bots").await["bots"].as_array().unwrap().len(), 1);
 
+    late.post(&ann, "skip").await;
+    let letters = format!("{}/dead-letters", late.resource);
+    eventually("a dead letter", || async { (ann.get(&letters).await["total"] == 1).then_some(()) })
+        .await;
+    late.post(&ann, "resend").await;
+
     mesh.kill_9();
     late.set_status(204).await;
     backlog.set_status(204).await;

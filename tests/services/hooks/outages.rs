@@ -2,7 +2,7 @@
 
 use hearth_stories::mesh::Mesh;
 use hearth_stories::{eventually, http};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::receiver::{DOWN, Receiver};
 use super::sign_in;
@@ -21,6 +21,13 @@ async fn a_receiver_that_was_down_gets_everything_in_order_across_a_crash_and_a_
     let subscribe = || receiver.subscribe(&ann, Some(&group));
     let (healthy, down) = tokio::join!(subscribe(), subscribe());
     down.set_status(DOWN).await;
+    let other = ann.group(&[]).await;
+    let resent = receiver.subscribe(&ann, Some(&other)).await;
+    resent.set_status(404).await;
+    ann.send(&other, "resent").await;
+    resent.until_attempted("resent").await;
+    resent.post(&ann, "skip").await;
+    resent.post(&ann, "resend").await;
     let bodies: Vec<String> = (0..BACKLOG + 3).map(|n| n.to_string()).collect();
     for body in &bodies[..BACKLOG] {
         ann.send(&group, body).await;
@@ -45,7 +52,9 @@ async fn a_receiver_that_was_down_gets_everything_in_order_across_a_crash_and_a_
     .await;
     mesh.kill_9();
     down.set_status(204).await;
+    resent.set_status(204).await;
     mesh.start();
+    assert_eq!(resent.bodies(1).await, ["resent"]);
     assert_eq!(down.bodies(BACKLOG).await, bodies[..BACKLOG]);
 
     let ann = ann.in_region(&mesh, "ap-south");
@@ -89,6 +98,8 @@ pub(super) async fn given_up_events_are_listed_and_410_disables(mesh: &Mesh, rec
     subscriber.set_status(410).await;
     ann.send(&group, "last").await;
     subscriber.until_state(&ann, "gone").await;
+    let resend = format!("{}/resend", subscriber.resource);
+    assert_eq!(ann.request("POST", &resend, Value::Null).await.code(), "conflict");
 }
 
 pub(super) async fn errors_and_lag_are_listed_and_a_rejected_event_is_skipped(
@@ -112,6 +123,8 @@ pub(super) async fn errors_and_lag_are_listed_and_a_rejected_event_is_skipped(
     until_listed(503, true).await;
     subscriber.until_state(&ann, "failing").await;
     subscriber.set_status(422).await;
+    until_listed(422, true).await;
+    subscriber.post(remote, "skip").await;
     until_listed(422, false).await;
     subscriber.until_state(&ann, "active").await;
     let letters = ann.get(&format!("{}/dead-letters", subscriber.resource)).await;
@@ -119,4 +132,50 @@ pub(super) async fn errors_and_lag_are_listed_and_a_rejected_event_is_skipped(
     subscriber.set_status(204).await;
     ann.send(&group, "next").await;
     assert_eq!(subscriber.bodies(1).await, ["next"]);
+}
+
+pub(super) async fn resent_events_have_the_current_text_and_need_current_access(
+    mesh: &Mesh,
+    receiver: &Receiver,
+) {
+    let [ann, bob] = ["poisoner", "leaver"].map(|name| sign_in(mesh, "demo", name, &[]));
+    let group = ann.group(&["leaver"]).await;
+    let (own, left) = tokio::join!(
+        receiver.subscribe(&ann, Some(&group)),
+        receiver.subscribe(&bob, Some(&group))
+    );
+    for subscriber in [&own, &left] {
+        subscriber.set(json!({"poison": "poison "})).await;
+    }
+    for body in ["poison 1", "two", "poison 3", "four"] {
+        ann.send(&group, body).await;
+    }
+    for body in ["poison 1", "poison 3"] {
+        tokio::join!(own.until_attempted(body), left.until_attempted(body));
+        tokio::join!(own.post(&ann, "skip"), left.post(&bob, "skip"));
+    }
+    assert_eq!([own.bodies(2).await, left.bodies(2).await], [["two", "four"]; 2]);
+    let letters = format!("{}/dead-letters", own.resource);
+    assert_eq!(ann.get(&letters).await["total"], 2);
+    assert_eq!(
+        bob.request("POST", &format!("{}/resend", own.resource), Value::Null).await.status,
+        404
+    );
+
+    ann.edit(&group, 1, "one").await;
+    ann.request_ok(
+        "DELETE",
+        &format!("/v1/conversations/{group}/messages/3?client_msg_id=d"),
+        Value::Null,
+    )
+    .await;
+    bob.request_ok("POST", &format!("/v1/groups/{group}/leave"), Value::Null).await;
+    let before = [own.attempts().await.len(), left.attempts().await.len()];
+    tokio::join!(own.post(&ann, "resend"), left.post(&bob, "resend"));
+    assert_eq!(own.bodies(4).await, ["two", "four", "one", ""]);
+    left.until_state(&bob, "left").await;
+    let attempts = own.attempts().await;
+    assert_eq!([attempts.len() - 2, left.attempts().await.len()], before);
+    assert_eq!(attempts[before[0]]["id"], attempts[0]["id"]);
+    assert_eq!(ann.get(&letters).await["total"], 0);
 }

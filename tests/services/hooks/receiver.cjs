@@ -1,5 +1,6 @@
 // Receives webhooks on any path and verifies them with the reference library. It prints its port.
 // PUT sets a path's `secret` or the `status` that it returns. GET lists the requests it received.
+// A request that contains the text in `poison` gets status 500.
 // Paths under /site/ are web pages for link previews, and GET /site lists their visits.
 
 const { createServer } = require("node:http");
@@ -46,7 +47,8 @@ const server = createServer(async (request, response) => {
   if (body === null) return;
   if (method === "PUT") Object.assign(path, JSON.parse(body));
   if (method !== "POST") return response.end(JSON.stringify(path.attempts));
-  const { status, secret } = path;
+  const { poison, secret } = path;
+  const status = poison && body.includes(poison) ? 500 : path.status;
   path.attempts.push({ id: headers["webhook-id"], status, event: verified(secret, body, headers) });
   if (status === 0) request.socket.destroy();
   else response.writeHead(status, { location: "/redirected" }).end();

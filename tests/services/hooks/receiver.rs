@@ -63,12 +63,25 @@ impl Receiver {
 }
 
 impl Subscriber {
-    async fn set(&self, settings: Value) {
+    pub(super) async fn set(&self, settings: Value) {
         http::request("PUT", &self.receiver, &self.path, None, settings.to_string()).await.unwrap();
     }
 
     pub(super) async fn set_status(&self, status: u16) {
         self.set(json!({"status": status})).await;
+    }
+
+    /// Waits for an attempt with this message body.
+    pub(super) async fn until_attempted(&self, body: &str) {
+        eventually(&format!("an attempt of {body}"), || async {
+            self.attempts().await.into_iter().find(|it| it["event"]["payload"]["body"] == body)
+        })
+        .await;
+    }
+
+    /// Calls `skip` or `resend`.
+    pub(super) async fn post(&self, user: &User, action: &str) {
+        user.request_ok("POST", &format!("{}/{action}", self.resource), Value::Null).await;
     }
 
     pub(super) async fn attempts(&self) -> Vec<Value> {

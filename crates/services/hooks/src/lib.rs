@@ -50,6 +50,9 @@ config::section! {
         retry_backoff_max_ms: NonZeroU64 = default("300000"),
         /// An event older than this many seconds becomes a dead letter when an attempt fails.
         retry_window_s: u64 = default("86400"),
+        /// A tenant-wide subscription expires this many seconds after its creator last presented
+        /// the `tenant_admin` role.
+        tenant_subscription_ttl_s: NonZeroU32 = default("2592000"),
         /// Whether to fetch previews of the pages that messages link to. `[egress.zones]` applies.
         link_previews: bool = default("true"),
     }
@@ -110,6 +113,8 @@ impl Handler for Hooks {
             "unsubscribe" => self.outgoing.unsubscribe(call).await,
             "test" => self.outgoing.test(call).await,
             "dead_letters" => self.outgoing.dead_letters(call).await,
+            "skip" => Box::pin(self.outgoing.skip(call)).await,
+            "resend" => Box::pin(self.outgoing.resend(call)).await,
             "create_bot" => bots::create(&self.context, call).await,
             "bots" => bots::list(&self.context, call).await,
             "delete_bot" => bots::delete(&self.context, &self.outgoing, call).await,

@@ -5,7 +5,8 @@
 //! The shard's cursor may then advance, because the delivery reads the conversation's changes
 //! itself. It posts each [`event`] with a [`signature`] until the [`retry`] policy considers it
 //! delivered or adds it to the [`dead_letters`]. Events that belong to no conversation wait as
-//! [`notices`], which an [`announcer`] posts. [`health`] reports errors and lag.
+//! [`notices`], which an [`announcer`] posts. [`health`] reports errors and lag, and [`recovery`]
+//! skips and resends events.
 
 mod announcer;
 pub(crate) mod api;
@@ -16,6 +17,7 @@ mod dispatcher;
 mod event;
 mod health;
 mod notices;
+mod recovery;
 mod retry;
 mod signature;
 mod subscriptions;
@@ -52,6 +54,8 @@ const MESH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration:
 pub(crate) struct Outgoing {
     context: ServiceContext,
     policy: Policy,
+    /// The lifetime of a tenant-wide subscription after its creator has presented the admin role.
+    ttl_ms: u64,
     accounts: Arc<Accounts>,
     subscriptions: Subscriptions,
     health: Health,
@@ -64,6 +68,7 @@ impl Outgoing {
     pub(crate) fn new(context: ServiceContext, accounts: Arc<Accounts>, config: &Config) -> Self {
         Self {
             policy: Policy::new(config),
+            ttl_ms: u64::from(config.tenant_subscription_ttl_s.get()) * 1_000,
             accounts,
             subscriptions: Subscriptions::new(context.clone()),
             health: Health::new(context.clone()),

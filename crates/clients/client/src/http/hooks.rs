@@ -36,6 +36,11 @@ pub struct Subscription {
     /// The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.
     #[serde(default)]
     pub lag_ms: u64,
+    /// When a tenant-wide subscription stops unless its creator presents the admin role again, in Unix
+    /// milliseconds.
+    pub expires_at_ms: Option<u64>,
+    /// When events were first neither delivered nor kept as dead letters, if that has happened.
+    pub missed_since_ms: Option<u64>,
 }
 
 /// A failed attempt to deliver an event.
@@ -139,6 +144,22 @@ impl Http {
     /// See [`HttpError`].
     pub async fn test_subscription(&self, id: &str) -> Result<SubscriptionTest, HttpError> {
         self.request(Method::POST, &format!("/v1/subscriptions/{}/test", encode(id)), None).await
+    }
+
+    /// Makes dead letters of the events that are failing, so that later ones are delivered.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn skip_failing_events(&self, id: &str) -> Result<(), HttpError> {
+        self.request_empty(Method::POST, &format!("/v1/subscriptions/{}/skip", encode(id))).await
+    }
+
+    /// Queues the dead letters of an outgoing webhook again.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn resend_dead_letters(&self, id: &str) -> Result<(), HttpError> {
+        self.request_empty(Method::POST, &format!("/v1/subscriptions/{}/resend", encode(id))).await
     }
 
     /// Deletes an outgoing webhook. No new deliveries start afterwards.

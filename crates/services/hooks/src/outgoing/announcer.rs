@@ -22,7 +22,8 @@ use wire::{ErrorCode, ShardId, TenantId, UserId, ZoneId};
 
 use super::Outgoing;
 use super::dead_letters::{DeadLetter, DeadLetters};
-use super::notices::{Notice, Queue, Subject};
+use super::health::DeliveryError;
+use super::notices::{Notice, Queue, Stage, Subject};
 use super::retry::{Attempt, Verdict};
 use super::subscriptions::{State, Subscription};
 use crate::accounts::{self, Account};
@@ -33,6 +34,8 @@ const CONCURRENT_POSTS_MAX: usize = 32;
 const ROUND_MAX: Duration = Duration::from_secs(2);
 /// Each round reads the whole queue, so the pause between rounds grows with its length.
 const PAUSE_PER_NOTICE: Duration = Duration::from_micros(200);
+/// The age up to which a digest can be resent. Older ones would crowd out new ones.
+const DEAD_DIGEST_AGE_MS_MAX: u64 = 3 * 24 * 3_600_000;
 
 /// The body of the operation `offline_digest`.
 #[derive(Deserialize)]
@@ -90,7 +93,7 @@ struct Schedule {
 }
 
 async fn announce(outgoing: Arc<Outgoing>, tenant: TenantId, queue: Queue, queued: Arc<Notify>) {
-    let mut schedules = HashMap::<String, Schedule>::new();
+    let mut schedules = HashMap::<(String, Stage), Schedule>::new();
     let (mut backoff, mut wait) = (outgoing.policy.backoff(), Duration::MAX);
     loop {
         let _ = timeout(wait, queued.notified()).await;
@@ -103,10 +106,18 @@ async fn announce(outgoing: Arc<Outgoing>, tenant: TenantId, queue: Queue, queue
             }
         };
         backoff.reset();
+        let length = u32::try_from(notices.len()).unwrap_or(u32::MAX);
         let mut by_subscription = HashMap::<String, Vec<(Notice, Schedule)>>::new();
         for notice in notices {
+            if notice.stage == Stage::Dead {
+                if queue == Queue::Digests && notice.ts_ms + DEAD_DIGEST_AGE_MS_MAX < unix_ms() {
+                    // If this fails, the next round tries again.
+                    let _ = notice.dequeue(&outgoing.context, &tenant).await;
+                }
+                continue;
+            }
             let first = || Schedule { due: Instant::now(), backoff: outgoing.policy.backoff() };
-            let schedule = schedules.remove(&notice.id()).unwrap_or_else(first);
+            let schedule = schedules.remove(&(notice.id(), notice.stage)).unwrap_or_else(first);
             by_subscription
                 .entry(notice.subscription.clone())
                 .or_default()
@@ -115,9 +126,12 @@ async fn announce(outgoing: Arc<Outgoing>, tenant: TenantId, queue: Queue, queue
         let rounds =
             join_all(by_subscription.into_values().map(|it| outgoing.post_due(&tenant, it)));
         let remaining = rounds.await;
-        schedules =
-            remaining.into_iter().flatten().map(|(notice, next)| (notice.id(), next)).collect();
-        sleep(PAUSE_PER_NOTICE * u32::try_from(schedules.len()).unwrap_or(u32::MAX)).await;
+        schedules = remaining
+            .into_iter()
+            .flatten()
+            .map(|(notice, next)| ((notice.id(), notice.stage), next))
+            .collect();
+        sleep(PAUSE_PER_NOTICE * length).await;
         let due = schedules.values().map(|it| it.due).min();
         wait = due.map_or(Duration::MAX, |due| due.saturating_duration_since(Instant::now()));
     }
@@ -193,7 +207,8 @@ impl Outgoing {
     ) -> Result<(), Refusal> {
         for subscription in self.subscribers(tenant, subject.queue()).await? {
             let (user_id, subject) = (user.clone(), subject.clone());
-            let notice = Notice { subscription, user_id, ts_ms: unix_ms(), subject };
+            let notice =
+                Notice { subscription, user_id, ts_ms: unix_ms(), stage: Stage::Waiting, subject };
             notice.enqueue(&self.context, tenant).await?;
         }
         Ok(())
@@ -224,8 +239,8 @@ impl Outgoing {
         }
     }
 
-    /// Attempts a notice once, and either dequeues it or returns the delay before the next attempt.
-    /// Without a `pause`, a failure is final.
+    /// Attempts a notice once, and returns the delay before the next attempt if one is needed.
+    /// Without a `pause`, the notice leaves the queue in any case.
     async fn post_notice(
         &self,
         tenant: &TenantId,
@@ -234,12 +249,12 @@ impl Outgoing {
     ) -> Result<Option<Duration>, Refusal> {
         let active = self.subscriptions.active(tenant, unix_ms()).await?.unwrap_or_default();
         let found = active.tenant_wide().find(|it| it.id == notice.subscription);
-        let Some(subscription) = found else {
+        let Some(subscription) = found.filter(|_| notice.stage != Stage::Dead) else {
             return notice.dequeue(&self.context, tenant).await.map(|()| None);
         };
         let attempt = Box::pin(self.attempt_notice(tenant, subscription, notice)).await?;
         let age = Duration::from_millis(unix_ms().saturating_sub(notice.ts_ms));
-        let verdict = match pause {
+        let verdict = match pause.filter(|_| notice.stage == Stage::Waiting) {
             Some(pause) => self.policy.decide(attempt, age, pause),
             None => self.policy.decide(attempt, Duration::MAX, Duration::ZERO),
         };
@@ -253,17 +268,27 @@ impl Outgoing {
                     Subject::Erasure { erasure_id } => Some(erasure_id.clone()),
                     Subject::Digest { .. } => None,
                 };
+                let cause =
+                    DeliveryError::of(attempt).expect("only a failure causes a dead letter");
                 let letter = DeadLetter {
-                    conversation_id: None,
                     erasure_id,
                     event_id: Some(notice.id()),
-                    from_ver: 0,
-                    to_ver: 0,
-                    failed_ms: unix_ms(),
-                    status: attempt.status(),
-                    error: attempt.error().unwrap_or_default().to_owned(),
+                    ..DeadLetter::new(None, 0..=0, cause)
                 };
-                DeadLetters::new(&self.context, tenant, subscription).add(&letter).await?;
+                let letters = DeadLetters::new(&self.context, tenant, &subscription.id);
+                match letters.add(&letter, None).await {
+                    // A full list must not block a purge.
+                    Err(refusal) if refusal.code == ErrorCode::QuotaExceeded && pause.is_none() => {
+                        self.subscriptions.note_missed(tenant, subscription, notice.ts_ms).await?;
+                    }
+                    added => added?,
+                }
+                if pause.is_some() {
+                    return notice
+                        .set_stage(&self.context, tenant, Stage::Dead)
+                        .await
+                        .map(|()| None);
+                }
             }
         }
         notice.dequeue(&self.context, tenant).await.map(|()| None)

@@ -18,10 +18,11 @@ use super::dead_letters::{DeadLetter, DeadLetters};
 use super::event::EventType;
 use super::health::DeliveryError;
 use super::signature::Secret;
-use super::subscriptions::{SUBSCRIPTIONS_PER_USER, State, Subscription};
+use super::subscriptions::{COPY_TTL, SUBSCRIPTIONS_PER_USER, State, Subscription};
 use crate::{ADMIN, accounts, bad_request, names, not_found, over_quota, record};
 
 const URL_BYTES: usize = 2_048;
+const DEAD_LETTERS_LISTED: usize = 200;
 
 /// Request body of `POST /v1/subscriptions`.
 #[derive(Deserialize)]
@@ -56,6 +57,14 @@ pub(crate) struct SubscriptionView {
     last_error: Option<DeliveryError>,
     /// The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.
     lag_ms: u64,
+    /// When a tenant-wide subscription stops, in Unix milliseconds: 30 days after its creator last
+    /// presented the `tenant_admin` role.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at_ms: Option<u64>,
+    /// Present if events were neither delivered nor kept as dead letters, because the subscription had
+    /// expired or had no room left. It is the time when that first happened, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missed_since_ms: Option<u64>,
     /// The signing secret. Returned only on creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<String>,
@@ -87,6 +96,8 @@ pub(crate) struct SubscriptionTest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct DeadLetterList {
     dead_letters: Vec<DeadLetter>,
+    /// The number of entries, including those that are not listed.
+    total: usize,
 }
 
 impl Outgoing {
@@ -119,6 +130,9 @@ impl Outgoing {
             secret: Secret::random(),
             created_ms: unix_ms(),
             state: State::Active,
+            skips: 0,
+            expires_at_ms: conversation.is_none().then(|| unix_ms() + self.ttl_ms),
+            missed_since_ms: None,
         };
         let add = |list: &mut Vec<Subscription>| {
             list.retain(|other| other.id != subscription.id);
@@ -152,8 +166,12 @@ impl Outgoing {
         let mut subscriptions: Vec<_> =
             self.manageable(call).await?.into_iter().map(view).collect();
         if !subscriptions.is_empty() {
-            let is_tenant_wide = subscriptions.iter().any(|it| it.conversation_id.is_none());
-            let report = self.health.report(&tenant, is_tenant_wide).await?;
+            let tenant_wide: Vec<String> = subscriptions
+                .iter()
+                .filter(|it| it.conversation_id.is_none())
+                .map(|it| it.subscription_id.clone())
+                .collect();
+            let report = self.health.report(&tenant, &tenant_wide).await?;
             for view in &mut subscriptions {
                 view.last_error = report.errors.get(&view.subscription_id).cloned();
                 let oldest_ms = report.oldest_ms.get(&view.subscription_id);
@@ -189,7 +207,7 @@ impl Outgoing {
         self.remove(tenant, &subscriptions).await
     }
 
-    /// Pauses or resumes tenant-wide subscriptions according to an edge's report of which users'
+    /// Pauses or renews tenant-wide subscriptions according to an edge's report of which users'
     /// tokens have the admin role. This operation has no public route.
     pub(crate) async fn note_roles(&self, mut call: Call) -> Result<Reply, Refusal> {
         let reported: BTreeMap<UserId, bool> = call.json().await?;
@@ -198,19 +216,27 @@ impl Outgoing {
             return Ok(Reply::empty());
         };
         for (user, &is_admin) in &reported {
-            let is_stale =
-                |it: &Subscription| it.owner == *user && it.state_for_role(is_admin).is_some();
-            if !active.tenant_wide().any(is_stale) {
-                continue;
-            }
+            let own: Vec<&Subscription> =
+                active.tenant_wide_with_expired().filter(|it| it.owner == *user).collect();
+            let now_ms = unix_ms();
             let apply = |list: &mut Vec<Subscription>| {
-                for subscription in list {
-                    subscription.state =
-                        subscription.state_for_role(is_admin).unwrap_or(subscription.state);
-                }
+                let renewal_ms = is_admin.then_some(now_ms + self.ttl_ms);
+                list.iter_mut().for_each(|it| it.present(renewal_ms, now_ms));
                 Ok(())
             };
-            self.subscriptions.update(tenant, user, apply).await?;
+            let soon_ms = now_ms + 2_000 * COPY_TTL.as_secs();
+            let affects_copies = own.iter().any(|it| {
+                if is_admin {
+                    it.state_at(soon_ms) != State::Active
+                } else {
+                    it.state != State::Demoted
+                }
+            });
+            if affects_copies {
+                self.subscriptions.update(tenant, user, apply).await?;
+            } else if is_admin && !own.is_empty() {
+                self.subscriptions.write(tenant, user, apply).await?;
+            }
         }
         Ok(Reply::empty())
     }
@@ -249,8 +275,12 @@ impl Outgoing {
     /// `GET /v1/subscriptions/{id}/dead-letters`
     pub(crate) async fn dead_letters(&self, call: Call) -> Result<Reply, Refusal> {
         let (tenant, subscription) = self.lookup(call).await?;
-        let dead_letters = DeadLetters::new(&self.context, &tenant, &subscription).list().await?;
-        Ok(Reply::json(200, &DeadLetterList { dead_letters }))
+        let letters = DeadLetters::new(&self.context, &tenant, &subscription.id);
+        let mut dead_letters = letters.buckets().await?.concat();
+        let total = dead_letters.len();
+        dead_letters.sort_by_key(|letter| letter.failed_ms);
+        dead_letters.drain(..total.saturating_sub(DEAD_LETTERS_LISTED));
+        Ok(Reply::json(200, &DeadLetterList { dead_letters, total }))
     }
 
     /// Validates the URL to give the user an early error. The egress client still checks the
@@ -277,7 +307,7 @@ impl Outgoing {
         };
         self.subscriptions.update(tenant, &first.owner, remove).await?;
         for subscription in removed {
-            DeadLetters::new(&self.context, tenant, subscription).clear().await?;
+            DeadLetters::new(&self.context, tenant, &subscription.id).clear().await?;
             self.health.clear(tenant, subscription).await?;
         }
         Ok(())
@@ -292,7 +322,7 @@ impl Outgoing {
         }
     }
 
-    async fn lookup(&self, call: Call) -> Result<(TenantId, Subscription), Refusal> {
+    pub(super) async fn lookup(&self, call: Call) -> Result<(TenantId, Subscription), Refusal> {
         let (tenant, id) = (call.head.tenant.clone(), call.path(0)?.to_owned());
         let found = self.manageable(call).await?.into_iter().find(|it| it.id == id);
         Ok((tenant, found.ok_or_else(|| not_found("subscription"))?))
@@ -300,8 +330,18 @@ impl Outgoing {
 }
 
 fn view(subscription: Subscription) -> SubscriptionView {
-    let Subscription { id, owner, url, events, conversation, secret: _, created_ms, state } =
-        subscription;
+    let state = subscription.state_at(unix_ms());
+    let Subscription {
+        id,
+        owner,
+        url,
+        events,
+        conversation,
+        created_ms,
+        expires_at_ms,
+        missed_since_ms,
+        ..
+    } = subscription;
     SubscriptionView {
         subscription_id: id,
         url,
@@ -310,6 +350,8 @@ fn view(subscription: Subscription) -> SubscriptionView {
         state,
         last_error: None,
         lag_ms: 0,
+        expires_at_ms,
+        missed_since_ms,
         secret: None,
         created_by: owner,
         created_ms,

@@ -1,15 +1,22 @@
 //! The durable position of a running delivery. If one is stored, the shard's next owner resumes the
 //! delivery from it.
 //!
-//! Cursors are short-lived and a table never frees a key, so cursors are hashed into 4,096 shared
-//! keys.
+//! Cursors are hashed into 4,096 shared keys. A tenant-wide subscription can have one for every
+//! conversation, so it has its own table, and its backlog takes no room from other subscriptions.
+
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
-use service::{ServiceContext, Table};
+use service::ServiceContext;
 use wire::command::Refusal;
 use wire::{ConversationId, ShardId, TenantId};
 
+use super::health::DeliveryError;
 use crate::names;
+
+const TABLE: &str = "hooks/cursors";
+/// The dispatcher of this table's shard runs the deliveries that are written to it.
+pub(super) const RESEND_TABLE: &str = "hooks/resends";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Cursor {
@@ -26,44 +33,112 @@ pub(super) struct Cursor {
     /// The time of the event that is being delivered. `None` if the delivery has caught up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) pending_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) failure: Option<Failure>,
+    pub(super) kind: Kind,
+}
+
+/// The event after the cursor, if an attempt to deliver it has failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Failure {
+    pub(super) ver: u64,
+    /// The subscription's `skips` before the first attempt. A higher count abandons the event.
+    pub(super) skips: u64,
+    /// The first of the latest attempts that failed in the same way.
+    pub(super) error: DeliveryError,
+}
+
+/// The events that a delivery posts.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) enum Kind {
+    /// New events, for a subscription to the conversation.
+    Conversation,
+    /// New events, for a tenant-wide subscription.
+    Tenant,
+    /// Former dead letters.
+    Resend {
+        /// The start of their new retry window.
+        since_ms: u64,
+        /// Their versions, in ascending order.
+        ranges: Vec<RangeInclusive<u64>>,
+    },
 }
 
 /// An update to the list of cursors stored under one key.
 pub(super) type Write = fn(&Cursor, &mut Vec<Cursor>);
 
 impl Cursor {
+    /// Returns the cursors of all subscriptions to conversations, and of these tenant-wide ones.
     pub(super) async fn all(
         context: &ServiceContext,
         tenant: &TenantId,
+        tenant_wide: &[String],
     ) -> Result<Vec<Self>, Refusal> {
-        let entries = table(context, tenant).list::<Vec<Self>>("").await?;
-        Ok(entries.into_iter().flat_map(|(_, cursors)| cursors).collect())
+        let mut tables = vec![TABLE.to_owned(), RESEND_TABLE.to_owned()];
+        tables.extend(tenant_wide.iter().map(|id| own_table(id)));
+        let mut all = Vec::new();
+        for name in tables {
+            let entries = context.table(tenant, &name).list::<Vec<Self>>("").await?;
+            all.extend(entries.into_iter().flat_map(|(_, cursors)| cursors));
+        }
+        Ok(all)
     }
 
-    /// Applies `write` and returns the `ver` that is then stored for this shard.
+    /// Returns the time of the `resend` request, if this cursor belongs to one.
+    pub(super) fn resent_ms(&self) -> Option<u64> {
+        match self.kind {
+            Kind::Conversation | Kind::Tenant => None,
+            Kind::Resend { since_ms, .. } => Some(since_ms),
+        }
+    }
+
+    /// Returns the first version from `ver` on that the delivery must post.
+    pub(super) fn next_from(&self, ver: u64) -> Option<u64> {
+        match &self.kind {
+            Kind::Conversation | Kind::Tenant => Some(ver),
+            Kind::Resend { ranges, .. } => {
+                ranges.iter().find(|it| ver <= *it.end()).map(|it| ver.max(*it.start()))
+            }
+        }
+    }
+
+    /// Marks the changes up to `ver` as processed.
+    pub(super) fn pass(&mut self, ver: u64) {
+        self.ver = ver;
+        self.failure.take_if(|failure| failure.ver <= ver);
+    }
+
+    /// Applies `write` and returns the cursor that is then stored for this shard.
     pub(super) async fn store(
         &self,
         context: &ServiceContext,
         tenant: &TenantId,
         write: Write,
-    ) -> Result<Option<u64>, Refusal> {
+    ) -> Result<Option<Self>, Refusal> {
         let hash = names::hash(&format!("{}.{}", self.subscription, self.conversation));
         let update = |stored: Option<Vec<Self>>| {
             let mut cursors = stored.unwrap_or_default();
             write(self, &mut cursors);
             Ok((!cursors.is_empty()).then_some(cursors))
         };
-        let stored = table(context, tenant).update(&hash[..3], update).await?;
-        Ok(stored.iter().flatten().find(|other| self.replaces(other)).map(|own| own.ver))
+        let name = match self.kind {
+            Kind::Conversation => TABLE.to_owned(),
+            Kind::Tenant => own_table(&self.subscription),
+            Kind::Resend { .. } => RESEND_TABLE.to_owned(),
+        };
+        let stored = context.table(tenant, &name).update(&hash[..3], update).await?;
+        Ok(stored.into_iter().flatten().find(|other| self.replaces(other)))
     }
 
     /// Claims the delivery, starting at the lowest cursor of any shard so that events stay in
-    /// order.
+    /// order. A resend that is no longer stored has finished, and cannot be claimed.
     pub(super) fn claim(&self, stored: &mut Vec<Self>) {
         let others = stored.iter().filter(|other| self.is_same_stream(other));
-        let ver = others.map(|other| other.ver).fold(self.ver, u64::min);
+        let own = self.resent_ms().is_none().then_some(self);
+        let Some(lowest) = others.chain(own).min_by_key(|it| it.ver) else { return };
+        let claimed = Self { ver: lowest.ver, failure: lowest.failure.clone(), ..self.clone() };
         stored.retain(|other| !self.replaces(other));
-        stored.push(Self { ver, ..self.clone() });
+        stored.push(claimed);
     }
 
     pub(super) fn advance(&self, stored: &mut Vec<Self>) {
@@ -78,7 +153,9 @@ impl Cursor {
     }
 
     fn is_same_stream(&self, other: &Self) -> bool {
-        self.subscription == other.subscription && self.conversation == other.conversation
+        self.subscription == other.subscription
+            && self.conversation == other.conversation
+            && self.kind == other.kind
     }
 
     fn replaces(&self, other: &Self) -> bool {
@@ -86,8 +163,8 @@ impl Cursor {
     }
 }
 
-fn table(context: &ServiceContext, tenant: &TenantId) -> Table {
-    context.table(tenant, "hooks/cursors")
+fn own_table(subscription: &str) -> String {
+    format!("{TABLE}/{subscription}")
 }
 
 #[cfg(test)]
@@ -107,7 +184,36 @@ mod tests {
             holder,
             ver,
             pending_ms: None,
+            failure: None,
+            kind: Kind::Conversation,
         }
+    }
+
+    #[test]
+    fn a_failure_survives_a_takeover_until_its_event_is_passed() {
+        let error = DeliveryError { failed_ms: 1, status: None, error: "unreachable".into() };
+        let failure = Some(Failure { ver: 6, skips: 0, error });
+        let mut stored = vec![Cursor { failure: failure.clone(), ..cursor(0, 1, 5) }];
+        cursor(0, 2, 5).claim(&mut stored);
+        assert_eq!(stored[0].failure, failure);
+        stored[0].pass(6);
+        assert_eq!(stored, [cursor(0, 2, 6)]);
+    }
+
+    #[test]
+    fn a_resend_covers_only_its_ranges_and_a_replayed_log_does_not_repeat_it() {
+        let kind = Kind::Resend { since_ms: 1, ranges: vec![2..=3, 7..=7] };
+        let resend = |holder, ver| Cursor { kind: kind.clone(), ..cursor(0, holder, ver) };
+        assert_eq!(
+            [1, 3, 4, 8].map(|ver| resend(0, 0).next_from(ver)),
+            [Some(2), Some(3), Some(7), None]
+        );
+        let mut stored = vec![resend(1, 3)];
+        resend(2, 0).claim(&mut stored);
+        assert_eq!(stored, [resend(2, 3)]);
+        resend(2, 7).release(&mut stored);
+        resend(3, 0).claim(&mut stored);
+        assert_eq!(stored, []);
     }
 
     #[test]

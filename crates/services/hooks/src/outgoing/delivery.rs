@@ -4,6 +4,7 @@
 //! membership for each page. It holds no message content while waiting to retry.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,15 +13,16 @@ use service::pools::UserPermit;
 use tasks::Backoff;
 use tasks::clock::unix_ms;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::{ErrorCode, TenantId, UserId};
 
-use super::cursor::{Cursor, Write};
+use super::cursor::{Cursor, Failure, Write};
 use super::dead_letters::{DeadLetter, DeadLetters};
-use super::retry::{Attempt, Verdict};
+use super::health::DeliveryError;
+use super::retry::Verdict;
 use super::subscriptions::{Receiver, State, Subscription};
 use super::{MESH_BACKOFF, Outgoing, event, retry_until_final};
 use crate::accounts::{self, Account};
@@ -41,6 +43,10 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 const ORIGINALS_MAX: usize = 64;
 /// Delay before a delivery tries again to get one of the node's [`super::DELIVERIES`].
 const SLOT_PAUSE: Duration = Duration::from_secs(1);
+/// Interval at which a delivery that waits for a retry looks for a `skip` or a deletion.
+const WAKE_INTERVAL: Duration = Duration::from_secs(1);
+/// All have ten digits, so that claiming a cursor needs no room in its table.
+pub(super) const HOLDERS: RangeInclusive<u32> = 1_000_000_000..=u32::MAX;
 
 /// A change that a subscription wants.
 #[derive(Clone, Copy)]
@@ -75,16 +81,16 @@ impl Handle {
         if let Some(wanted) = first {
             mailbox.put(outgoing, wanted);
         }
-        let cursor = Cursor { holder: rand::random(), ..cursor };
+        let cursor = Cursor { holder: rand::random_range(HOLDERS), ..cursor };
         let delivery = Delivery {
             outgoing: outgoing.clone(),
             tenant: tenant.clone(),
             mailbox: mailbox.clone(),
             stored: (cursor.clone(), Instant::now()),
             cursor,
-            denials: 0,
+            skips: 0,
             backoff: outgoing.policy.backoff(),
-            dead_from_ver: None,
+            dead_ver: None,
         };
         let (claim, claimed) = oneshot::channel();
         let task = outgoing.context.tasks.spawn_until_stop("webhook", delivery.run(claim));
@@ -115,6 +121,8 @@ struct Mailbox {
 struct MailboxState {
     /// Whether a change has arrived since the last read started.
     is_unread: bool,
+    /// The version of the latest change that has arrived.
+    last_ver: Option<u64>,
     is_closed: bool,
     is_retrying: bool,
     /// Changes in their original form, by `ver`. History returns only the current state of a
@@ -128,6 +136,7 @@ impl Mailbox {
         let Wanted { change, tenant, owner } = wanted;
         let mut state = self.state.lock();
         state.is_unread = true;
+        state.last_ver = Some(change.ver);
         if !state.is_retrying
             && state.originals.len() < ORIGINALS_MAX
             && let Ok(permit) = outgoing.originals.try_acquire(tenant.clone(), owner.clone(), 1)
@@ -180,11 +189,11 @@ struct Delivery {
     cursor: Cursor,
     /// The last stored cursor and the time at which it was stored.
     stored: (Cursor, Instant),
-    /// The number of consecutive denied attempts of the current event.
-    denials: u32,
+    /// The subscription's `skips` when the current page was started.
+    skips: u64,
     backoff: Backoff,
-    /// Version of the first event in the current run of dead letters.
-    dead_from_ver: Option<u64>,
+    /// The version of the previous event, if it became a dead letter.
+    dead_ver: Option<u64>,
 }
 
 /// The next step after processing a page.
@@ -198,27 +207,66 @@ enum Next {
 impl Delivery {
     async fn run(mut self, claim: oneshot::Sender<()>) {
         let stored = self.store(Cursor::claim).await;
+        if stored.is_err() {
+            Box::pin(self.overflow()).await;
+        }
         // The receiver of a resumed delivery's claim has been dropped.
         let _ = claim.send(());
-        let Cursor { conversation, ver, .. } = self.cursor;
-        match stored {
-            Ok(stored) => {
-                self.cursor.ver = stored.unwrap_or(ver);
-                self.stored.0.ver = self.cursor.ver;
-                self.deliver().await;
-            }
-            // The tenant's table is full. Waiting for space would stall the other tenants.
-            Err(refusal) => {
-                metrics::counter!("hearth_hooks_retries_dropped_total").increment(1);
-                tracing::error!(%conversation, ver, %refusal, "failed to store the webhook cursor, attempting its events only once");
-                while matches!(self.deliver_page().await, Ok(Next::Read))
-                    || !self.mailbox.close_if_read()
-                {}
-            }
-        }
+        let Ok(Some(cursor)) = stored else { return };
+        self.stored.0 = cursor.clone();
+        self.cursor = cursor;
+        self.deliver().await;
         *self.mailbox.state.lock() = MailboxState { is_closed: true, ..MailboxState::default() };
         // If this fails, the remaining cursor is resumed and released later.
         let _ = self.store(Cursor::release).await;
+    }
+
+    /// Makes dead letters of the events for which no cursor could be stored. Waiting for room would
+    /// stall the shard's other subscriptions.
+    async fn overflow(&mut self) {
+        let closed = MailboxState { is_closed: true, ..MailboxState::default() };
+        let last_ver = std::mem::replace(&mut *self.mailbox.state.lock(), closed).last_ver;
+        let Some(last_ver) = last_ver else { return };
+        let cause =
+            DeliveryError { failed_ms: unix_ms(), status: None, error: "backlog_full".into() };
+        self.dead_ver = Some(self.cursor.ver);
+        metrics::counter!("hearth_hooks_retries_dropped_total").increment(1);
+        if self.dead_letter(self.cursor.ver + 1..=last_ver, cause).await {
+            return;
+        }
+        let since_ms = self.cursor.pending_ms.unwrap_or_else(unix_ms);
+        if let Ok(Some(receiver)) = retry_until_final(|| self.receiver()).await {
+            let subscriptions = &self.outgoing.subscriptions;
+            let note = || subscriptions.note_missed(&self.tenant, &receiver.subscription, since_ms);
+            if let Err(refusal) = retry_until_final(note).await {
+                tracing::error!(tenant = %self.tenant, %refusal, "failed to record missed webhook events");
+            }
+        }
+    }
+
+    /// Waits for a retry, unless the event is skipped or the subscription ends first.
+    async fn pause(&self, pause: Duration) {
+        let is_unchanged = |it: Arc<Receiver>| it.subscription.skips == self.skips;
+        let end = Instant::now() + pause;
+        while Instant::now() + WAKE_INTERVAL < end {
+            sleep(WAKE_INTERVAL).await;
+            if self.receiver().await.is_ok_and(|it| !it.is_some_and(is_unchanged)) {
+                return;
+            }
+        }
+        sleep_until(end).await;
+    }
+
+    /// Abandons the failing event if `skip` has been called since its first attempt.
+    async fn apply_skip(&mut self) {
+        let skipped = self.cursor.failure.clone().filter(|it| it.skips < self.skips);
+        let Some(Failure { ver, error, .. }) = skipped else { return };
+        if self.dead_letter(ver..=ver, error).await {
+            self.cursor.pass(ver);
+            self.backoff.reset();
+            self.mailbox.set_retrying(false);
+            self.checkpoint().await;
+        }
     }
 
     async fn deliver(&mut self) {
@@ -226,6 +274,7 @@ impl Delivery {
         loop {
             match self.deliver_page().await {
                 Ok(Next::Read) => {}
+                Ok(Next::Idle) if self.cursor.resent_ms().is_some() => return,
                 Ok(Next::Idle) => {
                     mesh_backoff.reset();
                     self.cursor.pending_ms = None;
@@ -244,7 +293,7 @@ impl Delivery {
                 Ok(Next::Retry(pause)) => {
                     self.cursor.pending_ms.get_or_insert_with(unix_ms);
                     self.checkpoint().await;
-                    sleep(pause).await;
+                    self.pause(pause).await;
                 }
                 Ok(Next::End) => return,
                 Err(refusal) => {
@@ -263,6 +312,12 @@ impl Delivery {
     async fn deliver_page(&mut self) -> Result<Next, Refusal> {
         self.mailbox.state.lock().is_unread = false;
         let Some(receiver) = self.receiver().await? else { return Ok(Next::End) };
+        self.skips = receiver.subscription.skips;
+        Box::pin(self.apply_skip()).await;
+        let Some(next_ver) = self.cursor.next_from(self.cursor.ver + 1) else {
+            return Ok(Next::End);
+        };
+        self.cursor.pass(next_ver - 1);
         let (subscription, _permit) = (&receiver.subscription, receiver.requests.acquire().await);
         if let Some(next) = self.check_owner(subscription).await? {
             return Ok(next);
@@ -294,21 +349,18 @@ impl Delivery {
                 unix_ms() < replaced_ms_min(&recorded.change, later) + ORIGINAL_AGE_MS_MAX;
             let original = self.mailbox.original(&recorded.change).filter(|_| is_recent);
             let change = original.as_deref().unwrap_or(&recorded.change);
-            if subscription.wants(change) {
+            if subscription.wants(change) && self.cursor.next_from(change.ver) == Some(change.ver) {
                 let Some(current) = self.receiver().await? else { return Ok(Next::End) };
                 if let Some(next) = self.check_owner(&current.subscription).await? {
                     return Ok(next);
                 }
-                match Box::pin(self.post(subscription, change, &slot)).await {
-                    Verdict::Delivered | Verdict::DeadLetter => {
-                        self.backoff.reset();
-                        self.denials = 0;
-                    }
+                match Box::pin(self.post(&current.subscription, change, &slot)).await {
+                    Verdict::Delivered | Verdict::DeadLetter => self.backoff.reset(),
                     Verdict::Retry(pause) => return Ok(Next::Retry(pause)),
                     Verdict::Gone => return self.disable(subscription, State::Gone).await,
                 }
             }
-            self.cursor.ver = change.ver;
+            self.cursor.pass(change.ver);
         }
         Ok(if self.cursor.ver < head_ver { Next::Read } else { Next::Idle })
     }
@@ -351,43 +403,53 @@ impl Delivery {
     ) -> Verdict {
         let (id, body) = (event::id(&subscription.id, change), event::body(change));
         let zone = self.cursor.shard.zone;
-        self.cursor.pending_ms = Some(change.ts_ms);
+        let queued_ms = self.cursor.resent_ms().unwrap_or(change.ts_ms);
+        self.cursor.pending_ms = Some(queued_ms);
         let attempt = self.outgoing.attempt(zone, subscription, &id, body, slot).await;
         // An eviction is not the receiver's failure, so it never causes a dead letter.
         if slot.is_evicted() && attempt.status().is_none() {
             return Verdict::Retry(SLOT_PAUSE);
         }
-        let age = Duration::from_millis(unix_ms().saturating_sub(change.ts_ms));
-        self.denials = if attempt.is_denial() { self.denials + 1 } else { 0 };
-        let pause = self.backoff.next_pause();
-        let verdict = self.outgoing.policy.decide_in_order(attempt, age, pause, self.denials);
+        let age = Duration::from_millis(unix_ms().saturating_sub(queued_ms));
+        let (ver, pause) = (change.ver, self.backoff.next_pause());
+        let mut verdict = self.outgoing.policy.decide(attempt, age, pause);
+        self.outgoing.health.record(&self.tenant, subscription, attempt).await;
+        if let Some(error) = DeliveryError::of(attempt) {
+            // An event is abandoned only once its dead letter is stored.
+            if verdict == Verdict::DeadLetter && !self.dead_letter(ver..=ver, error.clone()).await {
+                verdict = Verdict::Retry(pause);
+            }
+            match self.cursor.failure.as_mut().filter(|it| it.ver == ver) {
+                // An unchanged cursor costs no write.
+                Some(failure) if failure.error.status == error.status => {}
+                Some(failure) => failure.error = error,
+                None => {
+                    self.cursor.failure = Some(Failure { ver, skips: subscription.skips, error })
+                }
+            }
+        } else {
+            self.dead_ver = None;
+        }
         metrics::counter!("hearth_hooks_attempts_total", "outcome" => verdict.label()).increment(1);
         self.mailbox.set_retrying(matches!(verdict, Verdict::Retry(_)));
-        self.outgoing.health.record(&self.tenant, subscription, attempt).await;
-        match verdict {
-            Verdict::Delivered => self.dead_from_ver = None,
-            Verdict::DeadLetter => self.dead_letter(subscription, change.ver, attempt).await,
-            Verdict::Retry(_) | Verdict::Gone => {}
-        }
         verdict
     }
 
-    async fn dead_letter(&mut self, subscription: &Subscription, ver: u64, attempt: Attempt) {
+    /// Returns whether the dead letter was stored.
+    async fn dead_letter(&mut self, vers: RangeInclusive<u64>, cause: DeliveryError) -> bool {
         let conversation = self.cursor.conversation;
-        let letter = DeadLetter {
-            conversation_id: Some(conversation),
-            erasure_id: None,
-            event_id: None,
-            from_ver: *self.dead_from_ver.get_or_insert(ver),
-            to_ver: ver,
-            failed_ms: unix_ms(),
-            status: attempt.status(),
-            error: attempt.error().unwrap_or_default().to_owned(),
-        };
-        let letters = DeadLetters::new(&self.outgoing.context, &self.tenant, subscription);
-        if let Err(refusal) = retry_until_final(|| letters.add(&letter)).await {
-            tracing::warn!(%conversation, ver, %refusal, "failed to record a dead letter, continuing");
+        let letter = DeadLetter::new(Some(conversation), vers, cause);
+        let letters =
+            DeadLetters::new(&self.outgoing.context, &self.tenant, &self.cursor.subscription);
+        // The events between the ranges of a resend have been delivered.
+        let follows_ver =
+            self.dead_ver.filter(|ver| self.cursor.next_from(ver + 1) == Some(ver + 1));
+        if let Err(refusal) = retry_until_final(|| letters.add(&letter, follows_ver)).await {
+            tracing::warn!(%conversation, ver = letter.from_ver, %refusal, "failed to record a dead letter");
+            return false;
         }
+        self.dead_ver = Some(letter.to_ver);
+        true
     }
 
     async fn disable(&self, subscription: &Subscription, state: State) -> Result<Next, Refusal> {
@@ -403,7 +465,7 @@ impl Delivery {
         }
     }
 
-    async fn store(&self, write: Write) -> Result<Option<u64>, Refusal> {
+    async fn store(&self, write: Write) -> Result<Option<Cursor>, Refusal> {
         retry_until_final(|| self.cursor.store(&self.outgoing.context, &self.tenant, write)).await
     }
 }

@@ -16,14 +16,15 @@ use wire::command::Refusal;
 use wire::{ConversationId, ErrorCode, ShardId, TenantId};
 
 use super::announcer::Announcers;
-use super::cursor::Cursor;
+use super::cursor::{Cursor, Kind, RESEND_TABLE};
 use super::delivery::{Claimed, Handle, Wanted};
 use super::event::EventType;
 use super::{MESH_BACKOFF, Outgoing, retry_until_final};
 
 /// Deliveries by subscription and conversation. Their number is bounded by the size of the tenants'
 /// cursor tables.
-type Deliveries = HashMap<(String, ConversationId), Handle>;
+type Deliveries = HashMap<Key, Handle>;
+type Key = (String, ConversationId, Kind);
 
 /// Dropping the dispatcher aborts its deliveries. Their cursors remain stored for the next
 /// dispatcher.
@@ -41,6 +42,19 @@ impl Dispatcher {
             outgoing,
             deliveries: Arc::default(),
             resuming: Vec::new(),
+        }
+    }
+
+    /// Starts the deliveries that a `resend` request has stored.
+    fn start_resends(&self, change: &Change) {
+        if let Some(stored) = change.event.stored()
+            && stored.table == RESEND_TABLE
+            && let Some(value) = &stored.value
+            && let Ok(cursors) = serde_json::from_slice::<Vec<Cursor>>(value)
+        {
+            for cursor in cursors {
+                start_stored(&self.outgoing, &mut self.deliveries.lock(), &stored.tenant, cursor);
+            }
         }
     }
 
@@ -62,7 +76,9 @@ impl Dispatcher {
         let existing =
             active.receivers(conversation).filter(|it| it.subscription.created_ms < at_ms);
         for receiver in existing.filter(|it| it.subscription.wants(change)) {
-            let key = (receiver.subscription.id.clone(), conversation);
+            let kind =
+                receiver.subscription.conversation.map_or(Kind::Tenant, |_| Kind::Conversation);
+            let key = (receiver.subscription.id.clone(), conversation, kind.clone());
             let wanted = Wanted { change, tenant: &tenant, owner: &receiver.subscription.owner };
             if deliveries.get_mut(&key).is_some_and(|it| it.wake(&self.outgoing, wanted)) {
                 continue;
@@ -75,13 +91,11 @@ impl Dispatcher {
                 holder: 0,
                 ver,
                 pending_ms: Some(at_ms),
+                failure: None,
+                kind,
             };
             let (handle, claimed) = Handle::start(&self.outgoing, &tenant, cursor, Some(wanted));
-            // Remove finished deliveries before the map has to grow.
-            if deliveries.len() == deliveries.capacity() {
-                deliveries.retain(|_, delivery| !delivery.has_ended());
-            }
-            deliveries.insert(key, handle);
+            insert(&mut deliveries, key, handle);
             claims.push(claimed);
         }
         Ok(claims)
@@ -115,6 +129,7 @@ impl Consumer for Dispatcher {
         let mut claims = Vec::new();
         for change in &frame.changes {
             self.announcers.on_change(change);
+            self.start_resends(change);
             // A creation event contains the tenant. Caching it now saves a read for the first
             // message.
             let is_creation = matches!(change.event, Event::Created(_));
@@ -152,15 +167,38 @@ async fn resume(
 ) {
     let read = || async {
         match outgoing.subscriptions.active(&tenant, unix_ms()).await? {
-            Some(_) => Cursor::all(&outgoing.context, &tenant).await,
+            Some(active) => {
+                let ids: Vec<String> =
+                    active.tenant_wide_with_expired().map(|it| it.id.clone()).collect();
+                Cursor::all(&outgoing.context, &tenant, &ids).await
+            }
             None => Ok(Vec::new()),
         }
     };
     let cursors = tasks::retry::forever(MESH_BACKOFF, |_: &Refusal| true, read).await;
     let Some(deliveries) = deliveries.upgrade() else { return };
     for cursor in cursors.into_iter().flatten().filter(|cursor| cursor.shard == shard) {
-        let key = (cursor.subscription.clone(), cursor.conversation);
-        let start = || Handle::start(&outgoing, &tenant, cursor, None).0;
-        deliveries.lock().entry(key).or_insert_with(start);
+        start_stored(&outgoing, &mut deliveries.lock(), &tenant, cursor);
     }
+}
+
+/// Starts the delivery of a stored cursor, unless it is running.
+fn start_stored(
+    outgoing: &Arc<Outgoing>,
+    deliveries: &mut Deliveries,
+    tenant: &TenantId,
+    cursor: Cursor,
+) {
+    let key = (cursor.subscription.clone(), cursor.conversation, cursor.kind.clone());
+    if deliveries.get(&key).is_none_or(Handle::has_ended) {
+        insert(deliveries, key, Handle::start(outgoing, tenant, cursor, None).0);
+    }
+}
+
+fn insert(deliveries: &mut Deliveries, key: Key, handle: Handle) {
+    // Remove finished deliveries before the map has to grow.
+    if deliveries.len() == deliveries.capacity() {
+        deliveries.retain(|_, delivery| !delivery.has_ended());
+    }
+    deliveries.insert(key, handle);
 }

@@ -12,7 +12,7 @@ use wire::TenantId;
 use wire::command::Refusal;
 
 use super::cursor::Cursor;
-use super::notices::Queue;
+use super::notices::{Queue, Stage};
 use super::retry::Attempt;
 use super::subscriptions::{SUBSCRIPTIONS_PER_USER, Subscription};
 use crate::names;
@@ -25,15 +25,26 @@ const SUBSCRIPTIONS_CACHED: usize = 4_096;
 const TENANTS_CACHED: usize = 64;
 
 /// A failed attempt to deliver an event.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(super) struct DeliveryError {
     /// When the attempt failed, in Unix milliseconds.
     pub(super) failed_ms: u64,
     /// The receiver's HTTP status, or null if there was no response.
-    status: Option<u16>,
+    pub(super) status: Option<u16>,
     /// The cause of the failure: `status`, `unreachable` or `address_forbidden`.
-    error: String,
+    pub(super) error: String,
+}
+
+impl DeliveryError {
+    /// Returns `None` if the attempt has succeeded.
+    pub(super) fn of(attempt: Attempt) -> Option<Self> {
+        Some(Self {
+            failed_ms: unix_ms(),
+            status: attempt.status(),
+            error: attempt.error()?.to_owned(),
+        })
+    }
 }
 
 /// A table entry: the errors of one user's subscriptions with their ids, newest first.
@@ -50,7 +61,7 @@ pub(super) struct Health {
     context: ServiceContext,
     /// The status that this node last stored for each subscription.
     recorded: Cache<String, Option<u16>>,
-    reports: Cache<(TenantId, bool), Arc<Report>>,
+    reports: Cache<(TenantId, Vec<String>), Arc<Report>>,
 }
 
 impl Health {
@@ -66,8 +77,8 @@ impl Health {
         subscription: &Subscription,
         attempt: Attempt,
     ) {
-        let (Some(error), status) = (attempt.error(), attempt.status()) else { return };
-        let error = DeliveryError { failed_ms: unix_ms(), status, error: error.to_owned() };
+        let Some(error) = DeliveryError::of(attempt) else { return };
+        let status = error.status;
         let store =
             Box::pin(async { self.set(tenant, subscription, Some(error)).await.map(|()| status) });
         let stored = self.recorded.get_matching(subscription.id.clone(), |it| *it == status, store);
@@ -83,30 +94,36 @@ impl Health {
         self.set(tenant, subscription, None).await
     }
 
-    /// Without `with_notices`, the queues are not read. Only tenant-wide subscriptions use them.
+    /// Covers all subscriptions to conversations, and the tenant-wide ones with these ids.
     pub(super) async fn report(
         &self,
         tenant: &TenantId,
-        with_notices: bool,
+        tenant_wide: &[String],
     ) -> Result<Arc<Report>, Refusal> {
         self.reports
-            .get((tenant.clone(), with_notices), Box::pin(self.read(tenant, with_notices)))
+            .get((tenant.clone(), tenant_wide.to_vec()), Box::pin(self.read(tenant, tenant_wide)))
             .await
     }
 
-    async fn read(&self, tenant: &TenantId, with_notices: bool) -> Result<Arc<Report>, Refusal> {
+    async fn read(
+        &self,
+        tenant: &TenantId,
+        tenant_wide: &[String],
+    ) -> Result<Arc<Report>, Refusal> {
+        let with_notices = !tenant_wide.is_empty();
         let (context, table) = (&self.context, self.table(tenant));
         let queued = |queue: Queue| async move {
             if with_notices { queue.list(context, tenant).await } else { Ok(Vec::new()) }
         };
         let (errors, cursors, erasures, digests) = tokio::try_join!(
             Box::pin(table.list::<Errors>("")),
-            Box::pin(Cursor::all(context, tenant)),
+            Box::pin(Cursor::all(context, tenant, tenant_wide)),
             Box::pin(queued(Queue::Erasures)),
             Box::pin(queued(Queue::Digests)),
         )?;
         let events = cursors.into_iter().filter_map(|it| Some((it.subscription, it.pending_ms?)));
-        let notices = erasures.into_iter().chain(digests).map(|it| (it.subscription, it.ts_ms));
+        let notices = erasures.into_iter().chain(digests).filter(|it| it.stage != Stage::Dead);
+        let notices = notices.map(|it| (it.subscription, it.ts_ms));
         let mut oldest_ms = HashMap::<String, u64>::new();
         for (subscription, ts_ms) in events.chain(notices) {
             let oldest = oldest_ms.entry(subscription).or_insert(ts_ms);

@@ -15,9 +15,28 @@ use crate::names;
 pub(super) struct Notice {
     pub(super) subscription: String,
     pub(super) user_id: UserId,
+    /// When the notice was queued or resent.
     pub(super) ts_ms: u64,
+    #[serde(default, skip_serializing_if = "Stage::is_waiting")]
+    pub(super) stage: Stage,
     #[serde(flatten)]
     pub(super) subject: Subject,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) enum Stage {
+    #[default]
+    Waiting,
+    /// The next failure is final.
+    Skipped,
+    /// A dead letter. It stays in the queue for a resend, where erasures and purges find it.
+    Dead,
+}
+
+impl Stage {
+    fn is_waiting(&self) -> bool {
+        *self == Self::Waiting
+    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -86,6 +105,24 @@ impl Notice {
         tenant: &TenantId,
     ) -> Result<(), Refusal> {
         self.update(context, tenant, Self::remove_from).await
+    }
+
+    /// Stores a new stage, unless the notice has left the queue.
+    pub(super) async fn set_stage(
+        &self,
+        context: &ServiceContext,
+        tenant: &TenantId,
+        stage: Stage,
+    ) -> Result<(), Refusal> {
+        let ts_ms = if stage.is_waiting() { tasks::clock::unix_ms() } else { self.ts_ms };
+        let changed = Self { stage, ts_ms, ..self.clone() };
+        changed
+            .update(context, tenant, |notice, stored| {
+                if let Some(own) = stored.iter_mut().find(|it| it.id() == notice.id()) {
+                    own.clone_from(notice);
+                }
+            })
+            .await
     }
 
     fn add_to(&self, stored: &mut Vec<Self>) {
@@ -179,6 +216,7 @@ mod tests {
                 subscription: "s".into(),
                 user_id: UserId::new(user).unwrap(),
                 ts_ms: 1,
+                stage: Stage::Waiting,
                 subject: Subject::Digest { digest_id: id.into(), payload: json!({"unread": 1}) },
             });
         let mut stored = vec![old.clone(), other.clone()];

@@ -9,11 +9,6 @@ use crate::Config;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Upper bound applied to `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
-/// An event whose content the receiver rejects is retried only until it has this age.
-const REJECTED_AGE_MAX: Duration = Duration::from_secs(2);
-/// The number of denied attempts after which an event no longer blocks its conversation. This is
-/// not an age, so that a brief misconfiguration does not discard a whole backlog.
-const DENIALS_MAX: u32 = 5;
 
 /// The outcome of one POST.
 #[derive(Clone, Copy, Debug)]
@@ -31,18 +26,6 @@ pub(super) enum Attempt {
 impl Attempt {
     pub(super) fn status(self) -> Option<u16> {
         if let Self::Answered { status, .. } = self { Some(status) } else { None }
-    }
-
-    /// Returns whether the status is a client error that does not ask for a later retry.
-    fn is_rejection(self) -> bool {
-        matches!(self, Self::Answered { status: 400..500, retry_after: None })
-            && !matches!(self.status(), Some(408 | 421 | 423 | 425 | 429))
-    }
-
-    /// Returns whether this is a rejection that may be caused by the receiver's state, for example
-    /// during a deployment, and not by the event.
-    pub(super) fn is_denial(self) -> bool {
-        self.is_rejection() && matches!(self.status(), Some(401..=405 | 407 | 409))
     }
 
     /// Returns the API's error code for a failed attempt.
@@ -93,32 +76,13 @@ impl Policy {
         Backoff::new(PAUSE_MIN.min(self.pause_max), self.pause_max)
     }
 
-    /// Like [`Policy::decide`], for an event that blocks later ones. `denials` counts its
-    /// consecutive denied attempts, including this one.
-    pub(super) fn decide_in_order(
-        &self,
-        attempt: Attempt,
-        age: Duration,
-        pause: Duration,
-        denials: u32,
-    ) -> Verdict {
-        match denials {
-            0 => self.decide(attempt, age, pause),
-            1..DENIALS_MAX => {
-                self.decide(attempt, age, pause.min(PAUSE_MIN * (1 << (denials - 1))))
-            }
-            DENIALS_MAX.. => Verdict::DeadLetter,
-        }
-    }
-
     /// Decides what to do after an attempt. `pause` is the next delay of the [`Policy::backoff`].
     pub(super) fn decide(&self, attempt: Attempt, age: Duration, pause: Duration) -> Verdict {
-        let is_permanent = attempt.is_rejection() && !attempt.is_denial();
         if attempt.error().is_none() {
             Verdict::Delivered
         } else if attempt.status() == Some(410) {
             Verdict::Gone
-        } else if age >= self.window || (is_permanent && age >= REJECTED_AGE_MAX) {
+        } else if age >= self.window {
             Verdict::DeadLetter
         } else if let Attempt::Answered { retry_after: Some(requested), .. } = attempt {
             Verdict::Retry(requested.min(RETRY_AFTER_MAX).max(pause))
@@ -148,15 +112,13 @@ mod tests {
     }
 
     #[test]
-    fn a_denied_event_gets_five_prompt_attempts_even_after_a_long_outage() {
+    fn every_failure_except_410_is_retried_for_a_day() {
         let policy = Policy::new(&Config::default());
-        let attempt = Attempt::Answered { status: 404, retry_after: None };
-        let decide = |denials| policy.decide_in_order(attempt, HOUR, policy.pause_max, denials);
-        assert_eq!(
-            [1, 2, 3, 4].map(decide),
-            [1, 2, 4, 8].map(|s| Verdict::Retry(Duration::from_secs(s)))
-        );
-        assert_eq!(decide(5), Verdict::DeadLetter);
+        for status in (300..600).filter(|status| *status != 410) {
+            let attempt = Attempt::Answered { status, retry_after: None };
+            let verdicts = [23, 24].map(|hours| policy.decide(attempt, hours * HOUR, PAUSE_MIN));
+            assert_eq!(verdicts, [Verdict::Retry(PAUSE_MIN), Verdict::DeadLetter], "{status}");
+        }
     }
 
     #[test]
@@ -170,8 +132,6 @@ mod tests {
             (429, Some(Duration::ZERO), HOUR, Verdict::Retry(PAUSE_MIN)),
             (503, Some(Duration::MAX), HOUR, Verdict::Retry(HOUR)),
             (400, None, Duration::ZERO, Verdict::Retry(PAUSE_MIN)),
-            (400, None, REJECTED_AGE_MAX, Verdict::DeadLetter),
-            (422, None, HOUR, Verdict::DeadLetter),
             (413, Some(HOUR), HOUR, Verdict::Retry(HOUR)),
             (408, None, HOUR, Verdict::Retry(PAUSE_MIN)),
             (429, None, HOUR, Verdict::Retry(PAUSE_MIN)),

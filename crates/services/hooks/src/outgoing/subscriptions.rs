@@ -26,7 +26,9 @@ const LEASE: Duration = Duration::from_millis(500);
 const CLOCK_SKEW: Duration = Duration::from_millis(500);
 /// A copy is reloaded after this long, because a writer may have crashed before updating the
 /// revision.
-const COPY_TTL: Duration = Duration::from_secs(60);
+pub(super) const COPY_TTL: Duration = Duration::from_secs(60);
+/// A smaller change of the expiry time is not worth a write.
+const RENEWAL_STEP_MS: u64 = 1_000;
 const TENANTS_CACHED: usize = 1_024;
 /// Maximum number of concurrent requests from one node to one receiver. Further deliveries wait.
 const IN_FLIGHT_MAX: usize = 32;
@@ -46,6 +48,12 @@ pub(super) struct Subscription {
     pub(super) secret: Secret,
     pub(super) created_ms: u64,
     pub(super) state: State,
+    /// The number of `skip` requests so far.
+    pub(super) skips: u64,
+    /// Present if the subscription is tenant-wide.
+    pub(super) expires_at_ms: Option<u64>,
+    /// The earliest time from which events may be neither delivered nor dead letters.
+    pub(super) missed_since_ms: Option<u64>,
 }
 
 /// The state of a subscription.
@@ -65,15 +73,40 @@ pub(super) enum State {
     /// An attempt has failed, and events are waiting for a retry.
     // Derived when subscriptions are listed, and never stored.
     Failing,
+    /// The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no
+    /// events until its creator presents the `tenant_admin` role again.
+    // Derived like `Failing`.
+    Expired,
 }
 
 impl Subscription {
-    /// Returns the new state if it must change because the owner is, or is not, a tenant admin.
-    pub(super) fn state_for_role(&self, is_admin: bool) -> Option<State> {
+    /// Returns whether the subscription has ended for good.
+    pub(super) fn has_ended(&self) -> bool {
         match self.state {
-            State::Active if self.conversation.is_none() && !is_admin => Some(State::Demoted),
-            State::Demoted if is_admin => Some(State::Active),
-            State::Active | State::Gone | State::Left | State::Demoted | State::Failing => None,
+            State::Gone | State::Left => true,
+            State::Active | State::Demoted | State::Failing | State::Expired => false,
+        }
+    }
+
+    pub(super) fn state_at(&self, now_ms: u64) -> State {
+        let is_expired = self.expires_at_ms.is_some_and(|ms| ms <= now_ms);
+        if is_expired && !self.has_ended() { State::Expired } else { self.state }
+    }
+
+    /// Applies a token that the owner has presented. If it has the admin role, `renewal_ms` is the new
+    /// expiry time.
+    pub(super) fn present(&mut self, renewal_ms: Option<u64>, now_ms: u64) {
+        let Some(expires_at_ms) = self.expires_at_ms.filter(|_| !self.has_ended()) else { return };
+        let Some(renewal_ms) = renewal_ms else {
+            self.state = State::Demoted;
+            return;
+        };
+        if expires_at_ms <= now_ms {
+            self.missed_since_ms.get_or_insert(expires_at_ms);
+        }
+        self.state = State::Active;
+        if renewal_ms.abs_diff(expires_at_ms) >= RENEWAL_STEP_MS {
+            self.expires_at_ms = Some(renewal_ms);
         }
     }
 
@@ -95,6 +128,10 @@ pub(super) struct Active(HashMap<Option<ConversationId>, Vec<Arc<Receiver>>>);
 
 impl Active {
     pub(super) fn tenant_wide(&self) -> impl Iterator<Item = &Subscription> {
+        self.tenant_wide_with_expired().filter(|it| it.state_at(unix_ms()) != State::Expired)
+    }
+
+    pub(super) fn tenant_wide_with_expired(&self) -> impl Iterator<Item = &Subscription> {
         self.0.get(&None).into_iter().flatten().map(|receiver| &receiver.subscription)
     }
 
@@ -102,7 +139,8 @@ impl Active {
         &self,
         conversation: ConversationId,
     ) -> impl Iterator<Item = &Arc<Receiver>> {
-        self.0.get(&None).into_iter().chain(self.0.get(&Some(conversation))).flatten()
+        let all = self.0.get(&None).into_iter().chain(self.0.get(&Some(conversation))).flatten();
+        all.filter(|it| it.subscription.state_at(unix_ms()) != State::Expired)
     }
 }
 
@@ -144,7 +182,7 @@ impl Subscriptions {
     async fn load(&self, tenant: &TenantId) -> Result<Arc<Active>, Refusal> {
         let mut active = Active::default();
         for subscription in self.all(tenant).await? {
-            if matches!(subscription.state, State::Active | State::Demoted) {
+            if !subscription.has_ended() {
                 let receivers = active.0.entry(subscription.conversation).or_default();
                 let requests = Semaphore::new(IN_FLIGHT_MAX);
                 receivers.push(Arc::new(Receiver { subscription, requests }));
@@ -173,16 +211,40 @@ impl Subscriptions {
         user: &UserId,
         change: impl Fn(&mut Vec<Subscription>) -> Result<(), Refusal> + Send + Sync,
     ) -> Result<(), Refusal> {
-        let table = self.table(tenant);
+        self.write(tenant, user, change).await?;
+        self.table(tenant).put(REVISION, &rand::random::<u64>()).await?;
+        tokio::time::sleep(LEASE + CLOCK_SKEW).await;
+        Ok(())
+    }
+
+    /// Changes a user's subscriptions. Nodes may use an older copy for [`COPY_TTL`].
+    pub(super) async fn write(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        change: impl Fn(&mut Vec<Subscription>) -> Result<(), Refusal> + Send + Sync,
+    ) -> Result<(), Refusal> {
         let update = |stored: Option<Vec<Subscription>>| {
             let mut subscriptions = stored.unwrap_or_default();
             change(&mut subscriptions)?;
             Ok((!subscriptions.is_empty()).then_some(subscriptions))
         };
-        table.update(&format!("{USER_PREFIX}{user}"), update).await?;
-        table.put(REVISION, &rand::random::<u64>()).await?;
-        tokio::time::sleep(LEASE + CLOCK_SKEW).await;
-        Ok(())
+        self.table(tenant).update(&format!("{USER_PREFIX}{user}"), update).await.map(drop)
+    }
+
+    pub(super) async fn note_missed(
+        &self,
+        tenant: &TenantId,
+        subscription: &Subscription,
+        since_ms: u64,
+    ) -> Result<(), Refusal> {
+        let note = |all: &mut Vec<Subscription>| {
+            if let Some(own) = all.iter_mut().find(|it| it.id == subscription.id) {
+                own.missed_since_ms.get_or_insert(since_ms);
+            }
+            Ok(())
+        };
+        self.write(tenant, &subscription.owner, note).await
     }
 
     pub(super) async fn disable(
