@@ -24,6 +24,8 @@ export const ERASED = "erased:";
 const PROFILES_MAX = 2_000;
 /** Profiles expire because events report only the changes of watched users. */
 const PROFILE_TTL_MS = 60_000;
+/** A first message can make its sender's profile visible, which takes effect after its delivery. */
+const RECHECK_DELAYS_MS = [500, 4_000];
 const BATCH = 50;
 const DISPLAY_NAME_BYTES = 128;
 /** A shorter query would match generated ids by accident. */
@@ -39,9 +41,13 @@ export let availability: Signal<PresenceChoice>;
 
 const profiles = signal(new Map<string, UserPayload>());
 const requested = new Set<string>();
+const rechecked = new Set<string>();
 const fetchQueue: string[] = [];
 const fetchSoon = coalesce(50, () => inBackground(fetchQueued()));
-const expireSoon = coalesce(PROFILE_TTL_MS, () => requested.clear());
+const expireSoon = coalesce(PROFILE_TTL_MS, () => {
+  requested.clear();
+  rechecked.clear();
+});
 let watched: string[] = [];
 
 const names = computed(() =>
@@ -170,10 +176,7 @@ export async function setBlocked(user: string, blocked: boolean): Promise<void> 
  * Watches these users, plus as many earlier ones as the limit allows. Their profiles are refetched.
  */
 export function watch(users: string[]): void {
-  for (const user of users) {
-    requested.delete(user);
-    profile(user);
-  }
+  for (const user of users) refetch(user);
   const all = [...new Set([...users, ...watched])];
   watched = all.slice(0, WATCHED_MAX);
   if (all.length > WATCHED_MAX) tabs.call("unwatchPresence", all.slice(WATCHED_MAX));
@@ -183,6 +186,7 @@ export function watch(users: string[]): void {
 export function apply(event: ClientEvent): void {
   if (event.type === "me") ownProfile.value = event.payload;
   if (event.type === "user" || event.type === "me") cacheProfiles([event.payload]);
+  if (event.type === "message") recheck(event.payload.sender);
   // A new session resends all presence.
   if (event.type === "connected") presence.value = new Map();
   if (event.type === "presence")
@@ -198,6 +202,23 @@ export function clearProfiles(): void {
   requested.clear();
   profiles.value = new Map();
   cache.delete("profiles");
+}
+
+function refetch(user: string): void {
+  requested.delete(user);
+  profile(user);
+}
+
+/** Refetches the profile of a sender who is shown without a name. */
+function recheck(user: string): void {
+  if (user === me || rechecked.has(user) || rechecked.size >= PROFILES_MAX) return;
+  rechecked.add(user);
+  expireSoon();
+  for (const delayMs of RECHECK_DELAYS_MS) {
+    setTimeout(() => {
+      if (profiles.value.get(user)?.display_name === null) refetch(user);
+    }, delayMs);
+  }
 }
 
 async function fetchQueued(): Promise<void> {
