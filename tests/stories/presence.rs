@@ -20,7 +20,9 @@ async fn users_go_offline_in_every_region_when_their_connection_drops_or_their_e
     let mesh = Mesh::up();
     let regions = mesh.regions();
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
-    crate::group(&far, &mesh.token("eve"), "tea", &["ann", "bob"]).await;
+    for user in ["ann", "bob"] {
+        crate::group(&far, &mesh.token(user), "tea", &["eve"]).await;
+    }
     let mut watcher = Socket::session(&far, &mesh.token("eve")).await;
     let watch = json!({"type": "presence.watch", "payload": {"user_ids": ["ann", "bob"]}});
     watcher.send(watch).await.unwrap();

@@ -38,6 +38,8 @@ async fn presence_and_profile_changes_reach_only_the_users_who_may_see_them() {
     let mesh = Mesh::for_load("three-regions");
     tokio::join!(
         Box::pin(a_watch_follows_memberships(&mesh)),
+        Box::pin(presence_needs_consent(&mesh)),
+        Box::pin(profiles_need_consent_without_a_directory(&mesh)),
         Box::pin(a_watch_follows_the_setting(&mesh)),
         Box::pin(last_seen_ends_with_the_membership(&mesh)),
         Box::pin(http_transports_watch_too(&mesh)),
@@ -70,6 +72,75 @@ async fn a_watch_follows_memberships(mesh: &Mesh) {
     assert_eq!(bob.look_up("ann").await, presence("ann", "offline"));
 }
 
+async fn presence_needs_consent(mesh: &Mesh) {
+    let (kim, lou) = (sign_in(mesh, 0, "kim"), sign_in(mesh, 2, "lou"));
+    let (direct, tea) = (lou.direct("kim").await, lou.group(&["kim"]).await);
+    for conversation in [&direct, &tea] {
+        kim.until_joined(conversation).await;
+    }
+    let (_kim, mut watcher) = (kim.connect().await, lou.connect().await);
+    sign_in(mesh, 2, "kim").wait_until_sees("kim", "online").await;
+    kim.wait_until_sees("lou", "online").await;
+    assert_eq!(lou.look_up("kim").await, presence("kim", "offline"));
+    assert_eq!(watch(&mut watcher, "kim").await, presence("kim", "offline"));
+
+    // The second round shows that being added again does not restore the consent.
+    for _ in 0..2 {
+        lou.change_members(&tea, json!({"add": ["kim"]})).await;
+        kim.until_joined(&tea).await;
+        assert_eq!(lou.look_up("kim").await, presence("kim", "offline"));
+        kim.send(&tea, "hello").await;
+        assert_eq!(next_presence(&mut watcher).await, presence("kim", "online"));
+        kim.request_ok("POST", &format!("/v1/groups/{tea}/leave"), Value::Null).await;
+        assert_eq!(next_presence(&mut watcher).await, presence("kim", "offline"));
+    }
+    kim.join(&lou.invite(&tea).await).await;
+    assert_eq!(next_presence(&mut watcher).await, presence("kim", "online"));
+    lou.request_ok("PUT", &format!("/v1/groups/{tea}/bans/kim"), json!({"kind": "ban"})).await;
+    assert_eq!(next_presence(&mut watcher).await, presence("kim", "offline"));
+    kim.send(&direct, "why?").await;
+    assert_eq!(next_presence(&mut watcher).await, presence("kim", "online"));
+}
+
+/// Waits until `viewer` sees this name of `pat`, and checks that the other routes agree.
+async fn expect_profile(viewer: &User, name: Option<&str>, avatar: &str) {
+    let read = || async {
+        Some(viewer.get("/v1/users/pat").await).filter(|it| it["display_name"].as_str() == name)
+    };
+    let profile = eventually("pat's profile", read).await;
+    let mut users = viewer.get("/v1/users?ids=pat,nobody").await["users"].take();
+    users[1]["user_id"] = json!("pat");
+    assert_eq!(users[0], profile);
+    assert_eq!(users[1] == profile, name.is_none(), "{profile}");
+    let status = viewer.status("GET", &format!("/v1/media/{avatar}"), Value::Null).await;
+    assert_eq!(status, if name.is_some() { 200 } else { 404 });
+}
+
+async fn profiles_need_consent_without_a_directory(mesh: &Mesh) {
+    let [pat, quin] = ["pat", "quin"].map(|name| User::with_roles(mesh, "demo-eu", name, &[]));
+    let direct = quin.direct("pat").await;
+    pat.until_joined(&direct).await;
+    let mut watcher = quin.connect().await;
+    watch(&mut watcher, "pat").await;
+    let avatar = pat.upload(b"portrait").await;
+    let profile = json!({"display_name": "Pat", "avatar_media_id": avatar});
+    pat.request_ok("PATCH", "/v1/users/me", profile).await;
+    // The lookup brings the change to the watcher's edge.
+    quin.look_up("pat").await;
+    expect_profile(&quin, None, &avatar).await;
+    for (role, name) in
+        [("moderator", Some("Pat")), ("tenant_admin", Some("Pat")), ("compliance", None)]
+    {
+        expect_profile(&User::with_roles(mesh, "demo-eu", role, &[role]), name, &avatar).await;
+    }
+    pat.send(&direct, "hello").await;
+    expect_profile(&quin, Some("Pat"), &avatar).await;
+    pat.request_ok("PATCH", "/v1/users/me", json!({"display_name": "Pat B."})).await;
+    assert_eq!(watcher.next_of("user.updated").await["payload"]["display_name"], "Pat B.");
+    pat.request_ok("PUT", "/v1/blocks/quin", Value::Null).await;
+    expect_profile(&quin, None, &avatar).await;
+}
+
 async fn a_watch_follows_the_setting(mesh: &Mesh) {
     let (cid, eve) = (sign_in(mesh, 1, "cid"), sign_in(mesh, 0, "eve"));
     let (_cid, mut watcher) = (cid.connect().await, eve.connect().await);
@@ -98,6 +169,7 @@ async fn last_seen_ends_with_the_membership(mesh: &Mesh) {
     let (dan, fay) = (sign_in(mesh, 2, "dan"), sign_in(mesh, 1, "fay"));
     let tea = group(&fay.edge, &fay.token, "tea", &["dan"]).await;
     let socket = dan.connect().await;
+    dan.send(&tea, "hello").await;
     fay.wait_until_sees("dan", "online").await;
     drop(socket);
     let last_seen = || async { fay.look_up("dan").await["last_seen_ms"].as_u64() };

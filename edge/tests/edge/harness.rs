@@ -280,6 +280,15 @@ impl Harness {
         self.group_with(Durability::Region, owner, members)
     }
 
+    /// Creates a group whose members have all written, and therefore see each other's presence.
+    pub(crate) fn active_group(&self, owner: &str, members: &[&str]) -> ConversationId {
+        let id = self.group(owner, members);
+        for member in members {
+            self.send_message(member, id, "greeting", "hello");
+        }
+        id
+    }
+
     pub(crate) fn group_with(
         &self,
         durability: Durability,

@@ -35,7 +35,7 @@ async fn set_presence(client: &mut Client, state: &str) {
 #[tokio::test]
 async fn a_watcher_receives_the_current_state_and_then_every_change() {
     let harness = Harness::start().await;
-    harness.group("ann", &["bob", "cid"]);
+    harness.active_group("ann", &["bob", "cid"]);
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
     set_presence(&mut bob, "away").await;
     send_request(&mut ann, "presence.watch", &["bob"]).await;
@@ -62,7 +62,7 @@ async fn a_watcher_receives_the_current_state_and_then_every_change() {
 #[tokio::test]
 async fn a_quick_reconnect_is_hidden_and_a_disconnect_reports_last_seen() {
     let harness = Harness::start().await;
-    harness.group("ann", &["bob", "cid"]);
+    harness.active_group("ann", &["bob", "cid"]);
     let (mut ann, bob) = (harness.session("ann").await, harness.session("bob").await);
     send_request(&mut ann, "presence.watch", &["bob"]).await;
     wait_for_state(&mut ann, "bob", "online").await;
@@ -85,6 +85,7 @@ async fn users_in_a_direct_conversation_watch_each_other_automatically() {
     let harness = Harness::start().await;
     let direct = harness.world.direct_id(&tenant("demo"), &user("ann"), &user("bob")).unwrap();
     harness.execute("ann", direct, UserCommand::OpenDirect { with: user("bob") });
+    harness.send_message("bob", direct, "m1", "hello");
     let mut ann = harness.session("ann").await;
     let mut bob = harness.session("bob").await;
     assert_eq!(next_presence(&mut ann).await, presence("bob", "online"));
@@ -94,7 +95,7 @@ async fn users_in_a_direct_conversation_watch_each_other_automatically() {
 #[tokio::test]
 async fn a_user_of_the_same_name_in_another_tenant_appears_offline() {
     let harness = Harness::start().await;
-    harness.group("ann", &["bob", "cid"]);
+    harness.active_group("ann", &["bob", "cid"]);
     let _bob = harness.session("bob").await;
     let token = harness.tenant_token("other", "eve", 3_600);
     let mut eve = Client::open(harness.edge.local_addr(), &token).await.unwrap();
@@ -131,7 +132,7 @@ async fn a_slow_client_eventually_receives_the_current_state_of_every_user() {
     let limits = hearth_edge::Limits { outbox_events: 4, ..hearth_edge::Limits::default() };
     let harness = Harness::with_limits(limits).await;
     let names: Vec<String> = (0..20).map(|n| format!("u{n}")).collect();
-    harness.group("ann", &names.iter().map(String::as_str).collect::<Vec<_>>());
+    harness.active_group("ann", &names.iter().map(String::as_str).collect::<Vec<_>>());
     let mut ann = harness.session("ann").await;
     let mut others = Vec::new();
     for name in &names {
@@ -154,7 +155,7 @@ async fn a_slow_client_eventually_receives_the_current_state_of_every_user() {
 #[tokio::test]
 async fn watches_end_with_their_session() {
     let harness = Harness::start().await;
-    harness.group("ann", &["bob", "cid"]);
+    harness.active_group("ann", &["bob", "cid"]);
     let mut ann = harness.session("ann").await;
     send_request(&mut ann, "presence.watch", &["bob"]).await;
     let _: Value = ann.next_of("presence").await;
@@ -180,7 +181,7 @@ async fn call(harness: &Harness, method: &str, path: &str, user_id: &str, body: 
 #[tokio::test]
 async fn a_block_makes_both_users_appear_offline_to_each_other() {
     let harness = Harness::start().await;
-    harness.group("ann", &["bob", "cid"]);
+    harness.active_group("ann", &["bob", "cid"]);
     let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
     send_request(&mut ann, "presence.watch", &["bob"]).await;
     send_request(&mut bob, "presence.watch", &["ann"]).await;
@@ -208,7 +209,7 @@ async fn a_block_makes_both_users_appear_offline_to_each_other() {
 #[tokio::test]
 async fn last_seen_is_shown_only_while_the_user_allows_it() {
     let harness = Harness::start().await;
-    harness.group("ann", &["bob", "cid"]);
+    harness.active_group("ann", &["bob", "cid"]);
     let mut ann = harness.session("ann").await;
     let (bob, cid) = (harness.session("bob").await, harness.session("cid").await);
     send_request(&mut ann, "presence.watch", &["bob", "cid"]).await;

@@ -140,7 +140,7 @@ async fn a_session_can_be_extended_with_a_new_token_of_the_same_user() {
 async fn presence_and_watches_survive_a_resume_with_or_without_the_old_session() {
     let harness = Harness::start().await;
     let other = harness.remote_edge().await;
-    let conversation = harness.group("ann", &["bob"]);
+    let conversation = harness.active_group("ann", &["bob"]);
     let (mut phone, mut ticket) = open(&harness, &harness.edge, "bob").await;
     let set = |state: &str| json!({"type": "presence.set", "payload": {"state": state}});
     let watch = |user: &str| json!({"type": "presence.watch", "payload": {"user_ids": [user]}});

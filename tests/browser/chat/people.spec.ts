@@ -25,6 +25,7 @@ test("a user is found by name, and their block visibly rejects messages and edit
   await expect(ned.page.getByRole("option").first()).toContainText("Amelia Stone");
   await ned.checkView("new direct conversation");
   await ned.page.keyboard.press("Enter");
+  await owner.http.patch("/v1/users/me", { body: { settings: { show_presence: "everyone" } } });
   await expect(ned.header).toContainText("Do not disturb");
   await ned.sendMessage("Knock");
   await mia.inboxRow("ned").click();

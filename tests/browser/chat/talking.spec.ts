@@ -18,7 +18,6 @@ test("two users in two regions chat by following the page's prompts", async ({ c
   const bob = new Tab(await opening);
   await bob.press("Sign in");
   await expect(bob.connection).toHaveText(/Connected to .us-east/);
-  await expect(ann.header).toContainText("Online");
 
   await ann.sendMessage("Is the kettle on?");
   await expect(ann.message("kettle")).toContainText("Delivered · Saved across regions");
@@ -35,6 +34,7 @@ test("two users in two regions chat by following the page's prompts", async ({ c
   await bob.sendMessage("Always.");
   await expect(ann.bodies).toHaveText(["Is the kettle on?", "Always."]);
   await expect(ann.page.locator("[aria-live]")).toContainText("Always.");
+  await expect(ann.header).toContainText("Online");
   await bob.page.close();
   await expect(ann.header).toContainText("Last seen");
 });

@@ -47,6 +47,7 @@ for (const transport of TRANSPORTS) {
   test(`every operation works over ${transport}`, async ({ chat }) => {
     const [host, guest] = [chat.user(`abe-${transport}`), chat.user(`bea-${transport}`)];
     const id = await createListedGroup(guest, host);
+    await host.post(id, "shares my presence");
     const [abe, bea] = [await connect(host, { transports: [transport] }), await connect(guest)];
     abe.client.watchPresence([guest.id]);
     bea.client.watchPresence([host.id]);

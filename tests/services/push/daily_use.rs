@@ -135,3 +135,19 @@ async fn deleting_a_message_recalls_its_notification_and_lowers_the_badge() {
     ann.unsend(&direct, 3).await;
     receivers.wait_for("browser", |push| has_seq(3)(push) && has("type", "clear")(push)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: push"]
+async fn a_mention_does_not_reveal_a_hidden_name() {
+    let Some((mesh, receivers)) = start("grace_ms = 0\nzones = { eu = 'full' }") else { return };
+    let [ann, bob, pat] =
+        ["ann", "bob", "pat"].map(|name| sign_in_at(&mesh, "eu-west", "demo-eu", name));
+    for (user, name) in [(&bob, "Robert"), (&pat, "Patricia")] {
+        user.request_ok("PATCH", "/v1/users/me", json!({"display_name": name})).await;
+    }
+    bob.register("browser", receivers.browser("bob")).await;
+    let group = ann.group(&["bob", "pat"]).await;
+    bob.until_joined(&group).await;
+    ann.mention(&group, "@bob @pat", &["bob", "pat"]).await;
+    assert_eq!(receivers.wait_for("bob", has_seq(1)).await["payload"]["body"], "@Robert @pat");
+}

@@ -14,12 +14,19 @@ pub(super) struct Presences {
     seen: BTreeMap<(String, String), Option<PresenceState>>,
     /// Watchers who share no group with the users that they watch.
     strangers: BTreeSet<String>,
+    /// Users who are known to have written in a group. The others may appear offline.
+    consenting: BTreeSet<String>,
 }
 
 impl Ledger {
     /// Records that every user must appear offline to a watcher.
     pub fn hide_presence_from(&self, watcher: &str) {
         self.lock().presences.strangers.insert(watcher.to_owned());
+    }
+
+    /// Records that a user has written in a group, whose members must now see their presence.
+    pub fn record_consent(&self, user: &str) {
+        self.lock().presences.consenting.insert(user.to_owned());
     }
 
     /// Records the presence that a user has set, which applies at every edge.
@@ -64,7 +71,9 @@ impl Ledger {
                 let expected = expected.filter(|_| !inner.presences.strangers.contains(watcher));
                 let expected = expected.unwrap_or(PresenceState::Offline);
                 let received = seen.map_or("no presence".to_owned(), |seen| format!("{seen:?}"));
-                (*seen != Some(expected))
+                let is_withheld = *seen == Some(PresenceState::Offline)
+                    && !inner.presences.consenting.contains(user);
+                (*seen != Some(expected) && !is_withheld)
                     .then(|| format!("{watcher} has {received} for {user}, expected {expected:?}"))
             });
         presence_mismatches.take(5).collect()

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use wire::client::MessageContent;
 use wire::client::event::PresenceState;
 use wire::client::request::PresenceChoice;
-use wire::{ClientMsgId, ConversationId};
+use wire::{ClientMsgId, ConversationId, ConversationKind};
 
 use super::population::SimUser;
 use super::{Phase, SimConversation, Workload, marker};
@@ -283,6 +283,9 @@ impl Writer {
                     &ack,
                     workload.now_ms(),
                 );
+                if outgoing.conversation.kind == ConversationKind::Group {
+                    workload.ledger.record_consent(sim_user.user.as_str());
+                }
                 let is_first_ack = self.unacked.iter().any(|unacked| unacked.id == outgoing.id);
                 self.unacked.retain(|unacked| unacked.id != outgoing.id);
                 if is_first_ack && self.rng.random::<f64>() < self.rate.resend {
