@@ -732,7 +732,7 @@ paths:
       operationId: readUser
       tags: [people]
       summary: Get a user's profile
-      description: A user without a profile is indistinguishable from an unknown user.
+      description: With the tenant's directory off, this needs a shared conversation or the role `tenant_admin` or `moderator`. A hidden or unknown user has an empty profile.
       parameters:
         - $ref: "#/components/parameters/UserId"
       responses:

@@ -119,7 +119,7 @@ section! {
         /// Whether only users who have authenticated at least once can be added to a conversation.
         /// Adding another user fails with `not_found`.
         known_members_only: bool = default("false"),
-        /// Whether users can search for each other by name: "on" or "off".
+        /// Whether users can search for each other by name and read every profile: "on" or "off".
         directory: bool = default(r#""off""#) => |switch: Switch| switch == Switch::On,
         limits: TenantLimits = inline(),
         /// Seconds during which an author can edit a message; 0 disables editing. Unlimited if
