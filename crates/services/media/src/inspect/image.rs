@@ -18,6 +18,9 @@ use crate::config::Config;
 /// Maximum length of a thumbnail's longer side.
 const THUMBNAIL_PIXELS: u32 = 480;
 const JPEG_QUALITY: u8 = 88;
+/// A rotated image replaces the original only if it is at most twice as large, or this small. The
+/// encoders cannot write a lossy WebP or a PNG with a palette.
+const ROTATED_BYTES_ALLOWED: usize = 16 << 10;
 /// Limit on a PNG decoder's row buffers and decompressed metadata.
 const PNG_BUFFER_BYTES: u64 = 32 << 20;
 /// A larger ICC profile is not copied to a thumbnail or a rotated image.
@@ -112,22 +115,28 @@ impl Prepared {
         let fits = |more: u64| decoded.saturating_add(more) <= bounds.memory_bytes;
         let can_decode = fits(memory::working_bytes(format, file, pixels));
         // Rotation needs a copy, and a lossless encoder's output can be as large again.
-        let rotates =
-            is_rotated && can_decode && fits(decoded.saturating_mul(if is_jpeg { 1 } else { 2 }));
+        let rotates = is_rotated
+            && can_decode
+            && !metadata::is_animated(format, file)
+            && fits(decoded.saturating_mul(if is_jpeg { 1 } else { 2 }));
         let is_accepted = match is_jpeg {
             true => pixels / JPEG_PIXELS_PER_BYTE_MAX <= self.full.len() as u64,
             // A browser needs four bytes per pixel, even for a tiny file with one channel.
-            false => can_decode && rotates == is_rotated && pixels <= bounds.memory_bytes / 4,
+            false => can_decode && pixels <= bounds.memory_bytes / 4,
         };
         if !is_accepted {
             return Err(limit_error());
         }
+        let mut needs_tag = is_rotated;
         if can_decode {
             let mut image = DynamicImage::from_decoder(decoder)?;
             if rotates {
-                // The orientation tag is removed with the EXIF data.
                 image.apply_orientation(orientation);
-                self.full = encode(&image, format, &colours)?;
+                let rotated = encode(&image, format, &colours)?;
+                if rotated.len() <= ROTATED_BYTES_ALLOWED.max(2 * self.full.len()) {
+                    self.full = rotated;
+                    needs_tag = false;
+                }
             }
             if width.max(height) > THUMBNAIL_PIXELS {
                 image = image.thumbnail(THUMBNAIL_PIXELS, THUMBNAIL_PIXELS);
@@ -137,8 +146,8 @@ impl Prepared {
             }
             self.thumbnail = Some(encode_thumbnail(image, &colours)?);
         }
-        if is_rotated && !rotates {
-            metadata::add_orientation(&mut self.full, orientation.to_exif());
+        if needs_tag {
+            metadata::add_orientation(format, &mut self.full, orientation.to_exif());
         }
         self.size = Some(if orientation.to_exif() > 4 { (height, width) } else { (width, height) });
         Ok(())
@@ -273,6 +282,20 @@ mod tests {
             let Prepared { full, size, .. } = prepare(&photo(format, 6), format, BOUNDS).unwrap();
             assert_eq!((size, decoded(&full).height()), (Some((20, 600)), 600));
             assert!(!has_secret(&full), "{format:?}");
+        }
+    }
+
+    #[test]
+    fn an_image_that_rotation_would_inflate_or_freeze_keeps_only_its_orientation() {
+        for name in ["lossy.webp", "palette.png", "animated.webp", "animated.png"] {
+            let file =
+                std::fs::read(format!("{}/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+            let format = image::guess_format(&file).unwrap();
+            let Prepared { full, size, thumbnail } = prepare(&file, format, BOUNDS).unwrap();
+            assert!(has_secret(&file) && !has_secret(&full) && full.len() < file.len(), "{name}");
+            assert_eq!(decoder(&full).orientation().unwrap(), Orientation::Rotate90, "{name}");
+            assert!(decoded(&full) == decoded(&file), "{name}");
+            assert_eq!((size, decoded(&thumbnail.unwrap().0).height()), (Some((192, 256)), 256));
         }
     }
 

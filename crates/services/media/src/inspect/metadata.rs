@@ -8,6 +8,11 @@ use image::ImageFormat;
 
 /// The offset in a PNG file after the signature and the header chunk.
 const PNG_HEADER_END: usize = 33;
+/// The offset of the flags in a WebP file that has metadata or animation, and three of those flags.
+const WEBP_FLAGS: usize = 20;
+const WEBP_ANIMATION: u8 = 0x02;
+const WEBP_XMP: u8 = 0x04;
+const WEBP_EXIF: u8 = 0x08;
 
 /// Returns the stripped file, and whether its container is intact. A damaged file loses the metadata
 /// that precedes the damage, because viewers still read that.
@@ -26,28 +31,57 @@ pub(super) fn strip(format: ImageFormat, mut file: &[u8]) -> (Vec<u8>, bool) {
     (out, parsed.is_some())
 }
 
-/// Adds EXIF data that contains only an orientation to an intact, stripped JPEG.
-pub(super) fn add_orientation(jpeg: &mut Vec<u8>, orientation: u8) {
-    let head = b"\xff\xe1\0\x22Exif\0\0II*\0\x08\0\0\0\x01\0\x12\x01\x03\0\x01\0\0\0";
-    // A JFIF segment must stay first.
-    let at = match jpeg[2..] {
-        [0xff, 0xe0, high, low, ..] => 4 + usize::from(u16::from_be_bytes([high, low])),
-        _ => 2,
-    };
-    jpeg.splice(at..at, [&head[..], &[orientation], &[0; 7]].concat());
+/// Adds EXIF data that contains only an orientation to an intact file that has lost its own.
+pub(super) fn add_orientation(format: ImageFormat, file: &mut Vec<u8>, orientation: u8) {
+    let directory = b"II*\0\x08\0\0\0\x01\0\x12\x01\x03\0\x01\0\0\0";
+    let exif = [&directory[..], &[orientation], &[0; 7]].concat();
+    match format {
+        ImageFormat::Jpeg => {
+            // A JFIF segment must stay first.
+            let at = match file[2..] {
+                [0xff, 0xe0, high, low, ..] => 4 + usize::from(u16::from_be_bytes([high, low])),
+                _ => 2,
+            };
+            file.splice(at..at, [&b"\xff\xe1\0\x22Exif\0\0"[..], &exif[..]].concat());
+        }
+        ImageFormat::Png => {
+            let chunk = [&b"\0\0\0\x1aeXIf"[..], &exif[..]].concat();
+            add_png_chunks(file, &[&chunk[..], &crc32fast::hash(&chunk[4..]).to_be_bytes()[..]]);
+        }
+        ImageFormat::WebP => {
+            file.extend([&b"EXIF\x1a\0\0\0"[..], &exif[..]].concat());
+            file[WEBP_FLAGS] |= WEBP_EXIF;
+            let length = file.len() as u32 - 8;
+            file[4..8].copy_from_slice(&length.to_le_bytes());
+        }
+        _ => {}
+    }
+}
+
+/// Returns whether a file with EXIF data has several frames.
+pub(super) fn is_animated(format: ImageFormat, file: &[u8]) -> bool {
+    match format {
+        ImageFormat::Png => png_chunks(file).any(|chunk| &chunk[4..8] == b"acTL"),
+        ImageFormat::WebP => file.get(WEBP_FLAGS).is_some_and(|flags| flags & WEBP_ANIMATION != 0),
+        _ => false,
+    }
 }
 
 /// Returns the chunks with which a PNG describes its colours without an ICC profile.
 pub(super) fn png_colour_chunks(png: &[u8]) -> Vec<&[u8]> {
-    let mut rest = png.get(PNG_HEADER_END..).unwrap_or_default();
     let is_colour = |chunk: &&[u8]| {
         matches!(&chunk[4..8], b"cICP" | b"sRGB" | b"gAMA" | b"cHRM") && chunk.len() <= 44
     };
-    std::iter::from_fn(|| png_chunk(&mut rest)).filter(is_colour).take(4).collect()
+    png_chunks(png).filter(is_colour).take(4).collect()
 }
 
 pub(super) fn add_png_chunks(png: &mut Vec<u8>, chunks: &[&[u8]]) {
     png.splice(PNG_HEADER_END..PNG_HEADER_END, chunks.concat());
+}
+
+fn png_chunks(png: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = png.get(PNG_HEADER_END..).unwrap_or_default();
+    std::iter::from_fn(move || png_chunk(&mut rest))
 }
 
 fn png_chunk<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
@@ -110,7 +144,6 @@ fn png(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
 /// Strips a WebP file (RFC 9649, section 2).
 fn webp(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
     const ALLOWED: [&[u8]; 7] = [b"VP8X", b"VP8 ", b"VP8L", b"ALPH", b"ICCP", b"ANIM", b"ANMF"];
-    const EXIF_AND_XMP_FLAGS: u8 = 0b1100;
     let size = |chunk: &[u8]| {
         let length = u32::from_le_bytes(*chunk.get(4..)?.first_chunk()?) as usize;
         length.checked_add(8 + length % 2)
@@ -124,7 +157,7 @@ fn webp(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
             out.extend_from_slice(chunk);
         }
         if chunk.starts_with(b"VP8X") {
-            *out.get_mut(offset + 8)? &= !EXIF_AND_XMP_FLAGS;
+            *out.get_mut(offset + 8)? &= !(WEBP_EXIF | WEBP_XMP);
         }
     }
     let length = u32::try_from(out.len() - 8).ok()?;
