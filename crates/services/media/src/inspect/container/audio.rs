@@ -1,49 +1,43 @@
-//! Reads the duration of plain audio formats. Their content is not changed.
+//! Reads the duration of plain audio formats, and turns their tags into padding.
 
 use super::parser::Parser;
 
-const OGG_PAGE_BYTES_MAX: u64 = 65_307;
-
-/// Opus (RFC 7845) and Vorbis in Ogg (RFC 3533). The last page has the number of samples.
-pub(super) fn ogg(parser: &mut Parser<'_>) -> Option<()> {
-    parser.plan.content_type = Some("audio/ogg");
-    let mut first = parser.read(0, 512)?;
-    let (stream, segments) = (first.skip(14)?.code()?, first.skip(8)?.le(1)?);
-    let (skipped, rate) = match &first.skip(segments as usize)?.code()? {
-        b"Opus" => (first.skip(6)?.le(2)?, 48_000),
-        b"\x01vor" => (0, first.skip(8)?.le(4)?),
-        b"\x80the" => {
-            parser.plan.content_type = Some("video/ogg");
-            return None;
-        }
-        _ => return None,
-    };
-    let tail = parser.read(parser.end.saturating_sub(OGG_PAGE_BYTES_MAX), OGG_PAGE_BYTES_MAX)?.0;
-    let last = tail.windows(18).rfind(|it| it.starts_with(b"OggS\0") && it.ends_with(&stream))?;
-    parser.add_duration(u64::from_le_bytes(*last[6..].first_chunk()?).checked_sub(skipped)?, rate);
-    Some(())
-}
-
-pub(super) fn wave(parser: &mut Parser<'_>) -> Option<()> {
-    let (mut at, mut bytes_per_second) = (12, 0);
+/// FLAC (RFC 9639, section 8).
+pub(super) fn flac(parser: &mut Parser<'_>, start: u64) -> Option<()> {
+    const LAST_FLAG: u8 = 0x80;
+    const PADDING: u8 = 1;
+    /// The stream information, the seek table and the cue sheet.
+    const KEPT: [u8; 3] = [0, 3, 5];
+    let bits = parser.read(start + 18, 8)?.be(8)?;
+    parser.add_duration(bits & 0xf_ffff_ffff, bits >> 44);
+    erase_trailing_tags(parser);
+    let mut at = start + 4;
     loop {
-        let mut chunk = parser.read(at, 20)?;
-        let (kind, size) = (chunk.code()?, chunk.le(4)?);
-        if &kind == b"fmt " {
-            bytes_per_second = chunk.skip(8)?.le(4)?;
-        } else if &kind == b"data" {
-            parser.add_duration(size.min(parser.end - at - 8), bytes_per_second);
+        let mut header = parser.read(at, 4)?;
+        let (kind, bytes) = (header.be(1)? as u8, header.be(3)?);
+        if !KEPT.contains(&(kind & !LAST_FLAG)) {
+            parser.overwrite(at, 1, &[(kind & LAST_FLAG) | PADDING], 0)?;
+            parser.zero(at + 4, bytes)?;
+        }
+        if kind & LAST_FLAG != 0 {
             return Some(());
         }
-        at += 8 + size + size % 2;
+        at += 4 + bytes;
     }
 }
 
-/// FLAC (RFC 9639, section 8.2).
-pub(super) fn flac(parser: &mut Parser<'_>) -> Option<()> {
-    let bits = parser.read(18, 8)?.be(8)?;
-    parser.add_duration(bits & 0xf_ffff_ffff, bits >> 44);
-    Some(())
+/// Empties an ID3v1 tag at the end of the file, and an APE tag before it.
+fn erase_trailing_tags(parser: &mut Parser<'_>) -> Option<()> {
+    let mut end = parser.end;
+    if parser.read(end.checked_sub(128)?, 3)?.0.starts_with(b"TAG") {
+        end -= 128;
+        parser.zero(end + 3, 124)?;
+    }
+    let mut footer =
+        parser.read(end.checked_sub(32)?, 32).filter(|it| it.0.starts_with(b"APETAGEX"))?;
+    let bytes = footer.skip(12)?.le(4)?;
+    let header_bytes = 32 * (footer.skip(4)?.le(4)? >> 31);
+    parser.zero(end.checked_sub(header_bytes + bytes)?, header_bytes + bytes)
 }
 
 /// Narrowband AMR (RFC 4867, section 5), which has 50 frames per second.
@@ -60,12 +54,26 @@ pub(super) fn amr(parser: &mut Parser<'_>) -> Option<()> {
 
 /// MP3, and AAC in ADTS. The bit rate can vary, so all frames are counted.
 pub(super) fn mpeg(parser: &mut Parser<'_>) -> Option<()> {
+    erase_trailing_tags(parser);
     let (mut at, mut samples) = (0, 0);
     loop {
         let header = parser.read(at, 10)?.0;
         if header.starts_with(b"ID3") {
-            at += 10 + header.get(6..)?.iter().fold(0, |size, it| (size << 7) | u64::from(*it));
+            const FOOTER_FLAG: u8 = 0x10;
+            let bytes =
+                header.get(6..)?.iter().fold(0_u64, |size, it| (size << 7) | u64::from(*it));
+            // The signature may have matched a file in another format.
+            if !(2..=4).contains(&header[3]) {
+                return None;
+            }
+            let flags = header[5] & FOOTER_FLAG;
+            parser.overwrite(at + 5, 1, &[flags], 0)?;
+            parser.zero(at + 10, bytes)?;
+            at += bytes + if flags == 0 { 10 } else { 20 };
             continue;
+        }
+        if header.starts_with(b"fLaC") {
+            return flac(parser, at);
         }
         let frame = Frame::parse(&header)?;
         (at, samples) = (at + frame.bytes, samples + frame.samples);

@@ -5,10 +5,19 @@ use std::collections::BTreeMap;
 
 use super::boxes::Atom;
 use super::parser::Parser;
+use super::tiff::strip_jpeg;
 
 /// The offset of a TIFF header, the header, and a directory with only the default resolution unit.
 const EMPTY_EXIF: &[u8] = b"\0\0\0\0MM\0*\0\0\0\x08\0\x01\x01\x28\0\x03\0\0\0\x01\0\x02";
 const EMPTY_XMP: &[u8] = br#"<x:xmpmeta xmlns:x="adobe:ns:meta/"></x:xmpmeta>"#;
+
+/// An item that has metadata.
+#[derive(Clone, Copy)]
+enum Item {
+    /// It gets this content and padding.
+    Replaced(&'static [u8], u8),
+    Jpeg,
+}
 
 pub(super) fn is_picture(parser: &mut Parser<'_>, meta: Atom) -> bool {
     meta.after(4).find(parser, b"iloc").is_some()
@@ -22,7 +31,16 @@ pub(super) fn parse(parser: &mut Parser<'_>, meta: Atom) {
         }
     }
     empty_items(parser, meta);
+    strip_jpeg_headers(parser, meta);
     read_size(parser, meta);
+}
+
+/// The first segments of a JPEG item can be in a property.
+fn strip_jpeg_headers(parser: &mut Parser<'_>, meta: Atom) -> Option<()> {
+    for header in meta.find(parser, b"iprp")?.find(parser, b"ipco")?.all(parser, b"jpgC") {
+        strip_jpeg(parser, header.body);
+    }
+    Some(())
 }
 
 /// Returns the size of an item id or count, which later versions of a box have widened.
@@ -30,14 +48,15 @@ fn id_bytes(is_wide: bool) -> usize {
     if is_wide { 4 } else { 2 }
 }
 
-/// Returns the id of a metadata item, with its new content and padding.
-fn replacement(parser: &mut Parser<'_>, infe: Atom) -> Option<(u64, (&'static [u8], u8))> {
+/// Returns the id and kind of an item that has metadata.
+fn replacement(parser: &mut Parser<'_>, infe: Atom) -> Option<(u64, Item)> {
     let (version, _, mut fields) = infe.full(parser)?;
     let id = fields.be(id_bytes(version > 2))?;
     match &if version < 2 { *b"mime" } else { fields.skip(2)?.code()? } {
-        b"Exif" | b"exif" => Some((id, (EMPTY_EXIF, 0))),
-        b"mime" => Some((id, (EMPTY_XMP, b' '))),
-        b"uri " | b"iptc" => Some((id, (&[], 0))),
+        b"Exif" | b"exif" => Some((id, Item::Replaced(EMPTY_EXIF, 0))),
+        b"mime" => Some((id, Item::Replaced(EMPTY_XMP, b' '))),
+        b"uri " | b"iptc" => Some((id, Item::Replaced(&[], 0))),
+        b"jpeg" => Some((id, Item::Jpeg)),
         _ => None,
     }
 }
@@ -65,8 +84,12 @@ fn empty_items(parser: &mut Parser<'_>, meta: Atom) -> Option<()> {
             parser.charge(0)?;
             iloc.skip(if version > 0 { index_bytes } else { 0 })?;
             let (offset, length) = (iloc.be(offset_bytes)?, iloc.be(length_bytes)?);
-            let (Some((prefix, fill)), Some((start, end))) = (&mut item, area) else { continue };
+            let (Some(item), Some((start, end))) = (&mut item, area) else { continue };
             let at = start.saturating_add(base).saturating_add(offset);
+            let Item::Replaced(prefix, fill) = item else {
+                strip_jpeg(parser, at);
+                continue;
+            };
             // Editors give a deleted item the length 0, so that must not be read as "all".
             parser.overwrite(at, length.min(end.saturating_sub(at)), prefix, *fill)?;
             *prefix = prefix.get(length as usize..).unwrap_or_default();

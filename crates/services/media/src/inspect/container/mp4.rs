@@ -1,5 +1,5 @@
 //! MP4, QuickTime and 3GP (ISO/IEC 14496-12). A location can be in user data, in metadata keys, in
-//! XMP, in a vendor's trailer, or in the samples of a timed metadata track.
+//! XMP, in a vendor's trailer, or in the samples of a timed metadata or subtitle track.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +15,8 @@ const KEPT: [&[u8; 4]; 12] = [
 ];
 const METADATA: [&[u8; 4]; 9] =
     [b"udta", b"meta", b"meco", b"uuid", b"free", b"skip", b"XMP_", b"loci", b"gps "];
-/// The handlers of pictures, sound, captions and time codes.
-const PLAYED: [&[u8; 4]; 10] =
-    [b"vide", b"pict", b"auxv", b"soun", b"text", b"sbtl", b"subt", b"subp", b"clcp", b"tmcd"];
+/// The handlers of pictures, sound and time codes. Drones and dashcams write positions as subtitles.
+const PLAYED: [&[u8; 4]; 5] = [b"vide", b"pict", b"auxv", b"soun", b"tmcd"];
 const TRACKS_MAX: usize = 1_024;
 
 #[derive(Default)]

@@ -32,6 +32,22 @@ const AUDIO: [(&str, Description); 5] = [
     ("voice.mp3", ("audio/mpeg", None, Some(1_656))),
     ("voice.aac", ("audio/aac", None, Some(1_664))),
 ];
+const TAGGED: [&str; 14] = [
+    "tagged.mp3",
+    "tagged.flac",
+    "tagged.opus",
+    "tagged.ogg",
+    "tagged.wav",
+    "tagged.aiff",
+    "tagged.caf",
+    "tagged.avi",
+    "subtitles.mp4",
+    "subtitles.mkv",
+    "jpeg.heif",
+    "skeleton.raf",
+    "skeleton.rw2",
+    "skeleton.cr3",
+];
 
 fn fixture(name: &str) -> Vec<u8> {
     std::fs::read(format!("{}/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
@@ -73,11 +89,23 @@ fn every_phone_format_loses_its_location_and_keeps_its_description() {
 }
 
 #[test]
-fn audio_has_a_duration_and_is_unchanged() {
+fn audio_has_a_duration_and_keeps_its_sound() {
     let amr = [&b"#!AMR\n"[..], &[4; 13 * 75]].concat();
     let files = AUDIO.map(|(name, expected)| (fixture(name), expected));
     for (file, expected) in files.into_iter().chain([(amr, ("audio/amr", None, Some(1_500)))]) {
-        assert_eq!(strip(&file), (file, expected));
+        let (stripped, description) = strip(&file);
+        // The encoder's name is in a tag at the start.
+        assert_eq!((&stripped[160..], description), (&file[160..], expected));
+    }
+}
+
+#[test]
+fn tags_subtitles_and_embedded_pictures_lose_their_location() {
+    for name in TAGGED {
+        let file = fixture(name);
+        let stripped = strip(&file);
+        assert!(has_location(&file) && !has_location(&stripped.0), "{name}");
+        assert!(strip(&stripped.0) == stripped, "{name}");
     }
 }
 
@@ -124,7 +152,7 @@ fn a_file_is_not_served_if_it_cannot_be_read_or_exceeds_a_limit() {
 
 #[test]
 fn corruption_and_truncation_do_not_make_a_parser_panic() {
-    for (name, _) in WITH_LOCATION.into_iter().chain(AUDIO) {
+    for name in WITH_LOCATION.into_iter().chain(AUDIO).map(|(name, _)| name).chain(TAGGED) {
         let mut file = fixture(name);
         let container = container(&file);
         for at in (0..file.len()).step_by(7) {

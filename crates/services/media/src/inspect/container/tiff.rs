@@ -1,10 +1,15 @@
-//! TIFF 6.0 and DNG. Most tags are needed to render the picture, so only those that can contain a
+//! TIFF 6.0, DNG and most raw formats. Most tags are needed to render the picture, so only those that can contain a
 //! location are removed.
 
 use std::collections::BTreeSet;
 
 use super::parser::{Fields, Parser};
 
+/// TIFF in both byte orders, the raw formats of Olympus and Panasonic, and JPEG XR.
+pub(super) const SIGNATURES: [&[u8]; 7] =
+    [b"II*\0", b"MM\0*", b"IIRO\x08", b"IIRS\x08", b"MMOR\0", b"IIU\0", b"II\xbc\x01"];
+
+const PANASONIC_PREVIEWS: [u64; 2] = [46, 295];
 const WIDTH: u64 = 256;
 const HEIGHT: u64 = 257;
 const STRIP_OFFSETS: u64 = 273;
@@ -26,11 +31,15 @@ struct Entry {
     bytes: u64,
     /// The first value if all values fit in four bytes, and otherwise their offset.
     value: u64,
+    /// The value as an offset in the file.
+    offset: u64,
     encoded: [u8; ENTRY_BYTES as usize],
 }
 
 #[derive(Default)]
 struct Tiff {
+    /// The position of the header, from which offsets count.
+    base: u64,
     is_little_endian: bool,
     is_dng: bool,
     /// The orientation in the first directory, which applies to the others too.
@@ -39,15 +48,15 @@ struct Tiff {
     pending: Vec<u64>,
 }
 
-pub(super) fn parse(parser: &mut Parser<'_>) -> Option<()> {
-    let mut header = parser.read(0, 8)?;
-    let mut tiff = Tiff { is_little_endian: header.code()?[0] == b'I', ..Tiff::default() };
+pub(super) fn parse(parser: &mut Parser<'_>, base: u64) -> Option<()> {
+    let mut header = parser.read(base, 8)?;
+    let mut tiff = Tiff { base, is_little_endian: header.code()?[0] == b'I', ..Tiff::default() };
     tiff.pending.push(tiff.int(&mut header, 4)?);
     let mut seen = BTreeSet::from([0]);
     while let Some(at) = tiff.pending.pop() {
         parser.require(seen.len() <= DIRECTORIES_MAX)?;
         if seen.insert(at) {
-            tiff.directory(parser, at);
+            tiff.directory(parser, base + at);
         }
     }
     Some(())
@@ -77,7 +86,7 @@ impl Tiff {
         let width = if bytes > 4 { 4 } else { unit.min(4) as usize };
         let value = self.int(fields, width)?;
         fields.skip(4 - width)?;
-        Some(Entry { tag, bytes, value, encoded })
+        Some(Entry { tag, bytes, value, offset: self.base + value, encoded })
     }
 
     fn directory(&mut self, parser: &mut Parser<'_>, at: u64) -> Option<()> {
@@ -111,17 +120,18 @@ impl Tiff {
     fn follow(&mut self, parser: &mut Parser<'_>, entry: &Entry) -> Option<()> {
         match entry.tag {
             SUB_DIRECTORIES if entry.bytes > 4 => {
-                let mut offsets = parser.read(entry.value, entry.bytes)?;
+                let mut offsets = parser.read(entry.offset, entry.bytes)?;
                 while let Some(offset) = self.int(&mut offsets, 4) {
                     self.pending.push(offset);
                 }
             }
             SUB_DIRECTORIES | EXIF => self.pending.push(entry.value),
-            STRIP_OFFSETS | JPEG_OFFSET if entry.bytes <= 4 => strip_preview(parser, entry.value)?,
+            STRIP_OFFSETS | JPEG_OFFSET if entry.bytes <= 4 => strip_jpeg(parser, entry.offset)?,
+            tag if PANASONIC_PREVIEWS.contains(&tag) => strip_jpeg(parser, entry.offset)?,
             GPS if entry.value > 0 => {
-                let (entries, _) = self.entries(parser, entry.value)?;
+                let (entries, _) = self.entries(parser, entry.offset)?;
                 entries.iter().for_each(|entry| erase_values(parser, entry));
-                parser.zero(entry.value, entries.len() as u64 * ENTRY_BYTES + 2)?;
+                parser.zero(entry.offset, entries.len() as u64 * ENTRY_BYTES + 2)?;
             }
             _ => {}
         }
@@ -131,22 +141,26 @@ impl Tiff {
 
 fn erase_values(parser: &mut Parser<'_>, entry: &Entry) {
     if entry.bytes > 4 {
-        parser.zero(entry.value, entry.bytes);
+        parser.zero(entry.offset, entry.bytes);
     }
 }
 
-/// Zeroes the EXIF, XMP and IPTC segments of an embedded JPEG.
-fn strip_preview(parser: &mut Parser<'_>, start: u64) -> Option<()> {
+/// Zeroes the EXIF, XMP, IPTC and comment segments of an embedded JPEG.
+pub(super) fn strip_jpeg(parser: &mut Parser<'_>, start: u64) -> Option<()> {
     parser.read(start, 2)?.be(2).filter(|marker| *marker == 0xffd8)?;
-    let mut at = start + 2;
+    strip_segments(parser, start + 2)
+}
+
+/// Continues [`strip_jpeg`] from the segment at `at`.
+pub(super) fn strip_segments(parser: &mut Parser<'_>, mut at: u64) -> Option<()> {
     loop {
         let mut header = parser.read(at, 8)?;
         let (marker, length) = (header.be(2)?, header.be(2)?);
         match (marker, &header.code()?) {
-            (0xffe1 | 0xffed, b"Exif" | b"http" | b"Phot") => {
+            (0xffe1 | 0xffed, b"Exif" | b"http" | b"Phot") | (0xfffe, _) => {
                 parser.zero(at + 4, length.checked_sub(2)?)?
             }
-            (0xffc0..=0xffcf | 0xffdb..=0xfffe, _) => {}
+            (0xffc0..=0xffcf | 0xffdb..=0xfffd, _) => {}
             _ => return Some(()),
         }
         at += 2 + length;
