@@ -14,6 +14,7 @@ pub(crate) mod thread;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::visibility::page::PageFilter;
 use limits::{Capacity, Pool};
 use store::{Store, StoreError};
 use telemetry::queue;
@@ -87,24 +88,6 @@ pub(crate) enum Read {
     },
 }
 
-/// The part of a page that its reader may see. See [`conversation::visibility`].
-pub(crate) struct Visible {
-    /// `None` if a node reads on its own behalf.
-    pub(crate) reader: Option<UserId>,
-    pub(crate) first_seq: u64,
-    pub(crate) is_forward: bool,
-}
-
-impl Visible {
-    pub(crate) fn filter(self, mut answer: Answer) -> Answer {
-        conversation::visibility::filter_answer(&mut answer, self.is_forward, self.first_seq);
-        if let Some(reader) = &self.reader {
-            conversation::visibility::withheld::filter_answer(&mut answer, reader);
-        }
-        answer
-    }
-}
-
 /// Runs the reads of one shard, with bounded concurrency.
 #[derive(Clone)]
 pub(crate) struct Reads {
@@ -158,7 +141,7 @@ impl Reads {
         rid: u64,
         Holder { tenant, user }: Holder,
         read: Read,
-        visible: Visible,
+        visible: PageFilter,
         committed: Slot,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
         let bound = if user.is_some() { self.admitted_per_user } else { usize::MAX };

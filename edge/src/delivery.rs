@@ -13,10 +13,12 @@ pub(crate) mod dispatcher;
 pub(crate) mod effects;
 pub(crate) mod encoder;
 pub(crate) mod own_writes;
+mod payloads;
 mod reads;
 pub(crate) mod receipts;
 pub(crate) mod recipient;
 mod relayed;
+pub(crate) mod retractions;
 mod seen;
 mod settings;
 mod signals;
@@ -249,6 +251,7 @@ impl Interest {
         encoder: &EventEncoder,
         effects: &mut Effects,
     ) {
+        encoder.retract(&delivery.change);
         let conversation = delivery.change.conversation;
         let Some(entry) = self.conversations.get_mut(&conversation) else { return };
         let ver = delivery.change.ver;

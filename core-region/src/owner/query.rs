@@ -6,7 +6,7 @@ use std::time::Duration;
 use conversation::inbox::search::Search;
 use conversation::projection::HandshakeRow;
 use conversation::sequencer::Conversation;
-use conversation::visibility;
+use conversation::visibility::page::PageFilter;
 use tasks::Tasks;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
@@ -19,7 +19,7 @@ use crate::outbox::Outcome;
 use crate::reads::inbox::Recent;
 use crate::reads::reactors::ReactorsPage;
 use crate::reads::thread::ThreadPage;
-use crate::reads::{LINES_MAX, Page, Read, Reads, Visible, count_fitting};
+use crate::reads::{LINES_MAX, Page, Read, Reads, count_fitting};
 
 pub(super) struct Queries {
     pub(super) reads: Reads,
@@ -47,12 +47,7 @@ impl Queries {
         let holder = holder(actor.as_ref());
         let first_seq =
             actor.as_ref().map_or(1, |actor| entry.conversation.first_visible_seq(&actor.user));
-        visibility::narrow_query(&mut query, first_seq);
-        let visible = Visible {
-            reader: holder.user.clone(),
-            first_seq,
-            is_forward: visibility::is_forward(&query),
-        };
+        let visible = PageFilter::new(&mut query, holder.user.clone(), first_seq);
         let read = match plan(decider, entry, actor, query, first_seq) {
             Plan::Reply(outcome) => return to.reply(outcome),
             Plan::Confirm(outcome) => return decider.reply(entry, to, outcome),

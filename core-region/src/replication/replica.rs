@@ -20,7 +20,7 @@ use std::sync::Arc;
 use conversation::completeness::{Anonymized, ChangeRange, Revisions};
 use conversation::inbox::search::Search;
 use conversation::sequencer::Conversation;
-use conversation::visibility;
+use conversation::visibility::page::PageFilter;
 use limits::WeightedLru;
 use lru::LruCache;
 use mesh::WallClock;
@@ -41,7 +41,7 @@ use crate::outbox::Outcome;
 use crate::reads::changes::needs_view;
 use crate::reads::inbox::Recent;
 use crate::reads::thread::ThreadPage;
-use crate::reads::{Page, Pages, Read, Visible};
+use crate::reads::{Page, Pages, Read};
 use shard_client::ShardClient;
 
 /// Maximum number of changes checked for one response. Beyond that, the edge falls back to the
@@ -109,7 +109,7 @@ impl Replica {
         &self,
         reader: Actor,
         (conversation, shard): (ConversationId, ShardId),
-        mut query: Query,
+        query: Query,
         at_least_ver: u64,
     ) -> Outcome {
         let Some((as_of, first_seq)) =
@@ -118,7 +118,6 @@ impl Replica {
             return finish(None);
         };
         let pages = Pages { heads: Some(self.heads.clone()), ..self.pages.clone() };
-        visibility::narrow_query(&mut query, first_seq);
         self.serve_from(&pages, reader, conversation, query, as_of, first_seq).await
     }
 
@@ -151,13 +150,12 @@ impl Replica {
         pages: &Pages,
         reader: Actor,
         conversation: ConversationId,
-        query: Query,
+        mut query: Query,
         as_of: AsOf,
         first_seq: u64,
     ) -> Outcome {
         let Holder { tenant, user } = holder(Some(&reader));
-        let visible =
-            Visible { reader: user.clone(), first_seq, is_forward: visibility::is_forward(&query) };
+        let visible = PageFilter::new(&mut query, user.clone(), first_seq);
         let inbox_pages;
         let (permits, pages) = if matches!(query, Query::Recent { .. }) {
             inbox_pages = Pages { read_permits: self.inbox_read_permits.clone(), ..pages.clone() };

@@ -48,12 +48,9 @@ pub(crate) async fn changes(
     page::check_ver(head_ver, at_least_ver)?;
     // Some changes are invisible to clients, but the page's `ver` still covers them.
     let ver = changes.last().map_or(head_ver, |delivery| delivery.change.ver);
-    let to_json = |mut delivery: Delivery| {
-        if let Some(change) = shared.auth.erased.replacement(&reader.tenant, &delivery.change) {
-            delivery.change = change.into();
-        }
+    let to_json = |delivery: Delivery| {
         let event = shared.dispatcher.encoder.encode(delivery);
-        let json = event.frame_for(&reader.user)?.json().to_vec();
+        let json = event.frame_for(&reader)?.json().to_vec();
         RawValue::from_string(String::from_utf8(json).ok()?).ok()
     };
     let bytes = changes.iter().map(|delivery| page::json_size(&delivery.change)).sum();

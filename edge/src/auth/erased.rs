@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use conversation::redact::without_erased;
+use conversation::visibility::{self, Viewer};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -20,6 +20,7 @@ pub(crate) struct ErasedUsers {
     tenants: RwLock<HashMap<TenantId, Arc<TenantErasures>>>,
     /// Notified when a user has been added. It has one listener.
     pub(crate) added: Notify,
+    generation: AtomicU64,
 }
 
 #[derive(Default)]
@@ -137,7 +138,18 @@ impl ErasedUsers {
 
     /// Returns the change that clients receive instead of one that an erasure has yet to rewrite.
     pub(crate) fn replacement(&self, tenant: &TenantId, change: &Change) -> Option<Change> {
-        without_erased(change, |user| self.contains(tenant, user))
+        let erased = &self.named_in(tenant, change);
+        visibility::replacement(&Viewer { erased, ..Viewer::default() }, change)
+    }
+
+    /// Returns the value of [`Viewer::erased`] for a change.
+    pub(crate) fn named_in(&self, tenant: &TenantId, change: &Change) -> Vec<UserId> {
+        visibility::erased_in(change, |user| self.contains(tenant, user))
+    }
+
+    /// Returns a number that rises whenever a user is added.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
     }
 
     /// Adds a user ahead of the next poll.
@@ -151,6 +163,7 @@ impl ErasedUsers {
         let before = subjects.len();
         subjects.extend(new.iter().map(number));
         if subjects.len() > before {
+            self.generation.fetch_add(1, Ordering::Release);
             self.added.notify_one();
         }
     }

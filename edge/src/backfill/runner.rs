@@ -28,6 +28,8 @@ use crate::admission::page_memory::Reservation;
 use crate::client::backfill_queue::BackfillRequest;
 use crate::client::{Session, TOO_SLOW};
 use crate::delivery::effects::Effects;
+use crate::delivery::encoder::EncodedEvent;
+use crate::delivery::retractions::Recording;
 use crate::outbox::Bound;
 use crate::problem::internal;
 use crate::route::feed::Feed as _;
@@ -38,7 +40,7 @@ const IN_FLIGHT_MAX: usize = 8;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A query result with its reservation, which is held until the changes are in the outbox.
-type Response = (ConversationId, u64, Result<Answer, Refusal>, Option<Reservation>);
+type Response = (ConversationId, u64, Result<Answer, Refusal>, Option<Reservation>, Arc<Recording>);
 
 struct Runner {
     backfills: Arc<Backfills>,
@@ -97,8 +99,8 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
             return;
         }
         tokio::select! {
-            Some((conversation, generation, result, reservation)) = runner.in_flight.next(), if !runner.in_flight.is_empty() => {
-                runner.on_response(conversation, generation, result).await;
+            Some((conversation, generation, result, reservation, recording)) = runner.in_flight.next(), if !runner.in_flight.is_empty() => {
+                runner.on_response(conversation, generation, result, recording).await;
                 drop(reservation);
             }
             Some(checked) = runner.checks.next(), if !runner.checks.is_empty() => runner.on_checked(checked),
@@ -267,9 +269,10 @@ impl Runner {
                 PAGE_SIZE / queries,
             );
             let generation = job.generation;
+            let recording = self.backfills.dispatcher.encoder.record(conversation);
             self.in_flight.push(Box::pin(async move {
                 let (result, reservation) = response.await;
-                (conversation, generation, result, reservation)
+                (conversation, generation, result, reservation, recording)
             }));
         }
     }
@@ -279,6 +282,7 @@ impl Runner {
         conversation: ConversationId,
         generation: u64,
         result: Result<Answer, Refusal>,
+        recording: Arc<Recording>,
     ) {
         let Some(job) = self.jobs.get(&conversation).filter(|job| job.generation == generation)
         else {
@@ -321,8 +325,13 @@ impl Runner {
         };
         let (deliveries, next): (Vec<Delivery>, Option<u64>) = deliveries;
         let is_empty = deliveries.is_empty() && next.is_none();
-        for delivery in deliveries {
-            if !self.deliver(conversation, delivery, next.is_none()).await {
+        let Some(events) = self.backfills.dispatcher.encoder.encode_page(deliveries, &recording)
+        else {
+            return self.paused.push(conversation);
+        };
+        drop(recording);
+        for event in events {
+            if !self.deliver(conversation, event, next.is_none()).await {
                 return;
             }
         }
@@ -344,7 +353,7 @@ impl Runner {
     async fn deliver(
         &mut self,
         conversation: ConversationId,
-        delivery: Delivery,
+        event: EncodedEvent,
         advances: bool,
     ) -> bool {
         let bound = Bound::new(&self.backfills.env.limits);
@@ -363,7 +372,6 @@ impl Runner {
                 return false;
             }
         }
-        let event = self.backfills.dispatcher.encoder.encode(delivery);
         let Some(job) = self.jobs.get_mut(&conversation) else { return false };
         if advances && event.ver() <= job.position().ver {
             return true;

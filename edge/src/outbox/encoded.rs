@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use conversation::visibility::Sight;
 use serde::Serialize;
 use wire::client::Envelope;
 
@@ -15,34 +16,58 @@ const TEXT: u8 = 0x81;
 
 /// JSON preceded by a WebSocket frame header. Most clients use WebSocket, and the shared buffer can
 /// be written to each of them without a copy. Other transports skip the header.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Encoded(Bytes);
+#[derive(Clone)]
+pub(crate) struct Encoded {
+    bytes: Bytes,
+    /// Set if the content can be retracted while the frame waits.
+    source: Option<(Arc<dyn Source>, Sight)>,
+}
+
+/// The change from which a frame was encoded.
+pub(crate) trait Source: Send + Sync {
+    /// Returns the frame to send instead, if the content has been retracted.
+    fn replacement(&self, sight: Sight) -> Option<Encoded>;
+}
 
 impl Encoded {
     pub(crate) fn new<P: Serialize>(envelope: &Envelope<P>) -> Self {
         let (frame, start) = frame(envelope);
-        Self(Bytes::from(frame).slice(start..))
+        Self { bytes: Bytes::from(frame).slice(start..), source: None }
     }
 
     /// Encodes an event that may be queued in many outboxes, and charges it to `memory`.
     pub(crate) fn event<P: Serialize>(envelope: &Envelope<P>, memory: &Arc<Memory>) -> Self {
         let (frame, start) = frame(envelope);
-        Self(memory.track(frame).slice(start..))
+        Self { bytes: memory.track(frame).slice(start..), source: None }
+    }
+
+    pub(crate) fn with_source(self, source: Arc<dyn Source>, sight: Sight) -> Self {
+        Self { bytes: self.bytes, source: Some((source, sight)) }
+    }
+
+    /// Returns the frame without any content that has been retracted since it was encoded.
+    pub(crate) fn current(mut self) -> Self {
+        if let Some((source, sight)) = &self.source
+            && let Some(replacement) = source.replacement(*sight)
+        {
+            self.bytes = replacement.bytes;
+        }
+        self
     }
 
     /// Returns the size that counts against an outbox's bound.
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.bytes.len()
     }
 
     /// Returns the WebSocket text frame.
     pub(crate) fn websocket(self) -> Bytes {
-        self.0
+        self.bytes
     }
 
     /// Returns the JSON without the frame header.
     pub(crate) fn json(&self) -> Bytes {
-        self.0.slice(header_len(&self.0)..)
+        self.bytes.slice(header_len(&self.bytes)..)
     }
 }
 
@@ -96,7 +121,7 @@ fn header_len(frame: &[u8]) -> usize {
 impl Encoded {
     /// Creates a dummy frame of `len` bytes.
     pub(super) fn dummy(byte: u8, len: usize) -> Self {
-        Self(Bytes::from(vec![byte; len]))
+        Self { bytes: Bytes::from(vec![byte; len]), source: None }
     }
 }
 

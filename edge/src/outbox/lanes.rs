@@ -167,7 +167,8 @@ impl Lanes {
             None if self.is_holding() => None,
             None => self.lossy.as_mut()?.iter_mut().find_map(VecDeque::pop_front),
         };
-        self.record_removal(event)
+        let event = self.record_removal(event)?;
+        Some(Queued { frame: event.frame.current(), ..event })
     }
 
     /// Drops all events of a lane.

@@ -20,15 +20,13 @@ pub fn segment_of(user: &UserId) -> u8 {
 
 /// Returns whether the new member count is sent to all readers. The affected users are always
 /// notified.
-#[must_use]
-pub fn announces_members(changed: &MembersChanged) -> bool {
+pub(crate) fn announces_members(changed: &MembersChanged) -> bool {
     changed.member_count as usize <= GROUP_MEMBERS
 }
 
 /// Returns whether a reaction is sent to all readers, which is the case if its count has at most
 /// two significant digits. The reacting user is always notified.
-#[must_use]
-pub fn announces_reaction(reacted: &Reacted) -> bool {
+pub(crate) fn announces_reaction(reacted: &Reacted) -> bool {
     is_round(reacted.count)
 }
 

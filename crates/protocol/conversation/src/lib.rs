@@ -33,7 +33,7 @@
 //! | [`rebuild`] | Reconstructs frames for a consumer whose position has been trimmed from the log |
 //! | [`edge_cursor`] | The next change that an edge delivers |
 //! | [`delivery`] | Which subscribers at an edge receive a change, and when |
-//! | [`visibility`] | The messages that are hidden from members who joined later |
+//! | [`visibility`] | What a viewer sees of a change |
 //! | [`presence`] | Users' online status and its fan-out to watchers |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -56,7 +56,7 @@ pub mod presence;
 pub mod projection;
 pub mod rebuild;
 pub mod receipts;
-pub mod redact;
+mod redact;
 pub mod request_queue;
 pub mod restore;
 pub mod roles;

@@ -1,43 +1,56 @@
 //! Removes the content of a message and keeps its envelope.
 
-use wire::change::{Change, Event, Revised};
+use wire::codec::UnknownFields;
 use wire::message::{Body, Draft, Message, Revision};
 use wire::{ClientMsgId, UserId};
 
 use crate::dedupe::FORGOTTEN;
 
-/// Anticipates an erasure that has not reached a message or an edit yet: deletes and anonymizes it
-/// if its sender is erased, and replaces erased users in its mentions. Returns `None` if it is
-/// unaffected.
-#[must_use]
-pub fn without_erased(change: &Change, is_erased: impl Fn(&UserId) -> bool) -> Option<Change> {
-    let redact = |message: &Message| {
-        if is_erased(&message.sender) {
-            let (by, ts_ms) = (UserId::erased(), change.ts_ms);
-            let revision = Revision { by, ts_ms, deleted: true, sent_fingerprint: FORGOTTEN };
-            let mut message = without_content(message.clone());
-            let by_other = message.revision.take().filter(|it| it.deleted && !is_erased(&it.by));
-            message.revision = by_other.or(Some(revision));
-            message.draft.client_msg_id = send_id(message.seq);
-            return Some(Message { sender: UserId::erased(), device: None, ..message });
-        }
-        let mut message = message.draft.mentions.iter().any(&is_erased).then(|| message.clone())?;
-        for user in message.draft.mentions.iter_mut().filter(|user| is_erased(user)) {
+/// Anticipates an erasure that has not reached a message yet: deletes and anonymizes it if its
+/// sender is erased, and replaces erased users in its mentions.
+pub(crate) fn remove_erased(message: &mut Message, erased: &[UserId], ts_ms: u64) {
+    let reviser = message.revision.iter_mut().map(|revision| &mut revision.by);
+    for user in message.draft.mentions.iter_mut().chain(reviser) {
+        if erased.contains(user) {
             *user = UserId::erased();
         }
-        Some(message)
-    };
-    let event = if let Event::Revised(revised) = &change.event {
-        // A deletion has no content, and must identify the message as clients know it.
-        if revised.message.is_deleted() {
-            return None;
+    }
+    if erased.contains(&message.sender) {
+        let mut deleted = tombstone(message, ts_ms);
+        deleted.draft.reply_to = message.draft.reply_to;
+        if message.is_deleted() {
+            deleted.revision = message.revision.take();
         }
-        let message = redact(&revised.message)?;
-        Event::Revised(Revised { message, ..revised.clone() })
-    } else {
-        Event::Message(redact(change.event.message()?)?)
-    };
-    Some(Change { event, ..*change })
+        *message = deleted;
+    }
+}
+
+/// Returns a deleted message that has only the seq and the thread of this one.
+pub(crate) fn tombstone(message: &Message, ts_ms: u64) -> Message {
+    let by = UserId::erased();
+    Message {
+        sender: UserId::erased(),
+        device: None,
+        draft: Draft { thread: message.draft.thread, ..Draft::text(send_id(message.seq), "") },
+        revision: Some(Revision { by, ts_ms, deleted: true, sent_fingerprint: FORGOTTEN }),
+        withheld_from: None,
+        unknown: UnknownFields::default(),
+        ..*message
+    }
+}
+
+/// Copies the fields that identify a message, without copying its content.
+pub(crate) fn envelope(message: &Message) -> Message {
+    let Draft { reply_to, thread, .. } = message.draft;
+    Message {
+        sender: message.sender.clone(),
+        device: None,
+        draft: Draft { reply_to, thread, ..Draft::text(message.draft.client_msg_id.clone(), "") },
+        revision: message.revision.clone(),
+        withheld_from: None,
+        unknown: UnknownFields::default(),
+        ..*message
+    }
 }
 
 /// Removes a message's body, mentions, `meta` and attachments.

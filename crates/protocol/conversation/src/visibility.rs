@@ -1,70 +1,259 @@
-//! Hides the messages from before a member joined, in groups whose
-//! [`HistoryVisibility`](wire::change::HistoryVisibility) is `Joined`.
+//! Decides what a viewer sees of a change.
 //!
-//! The setting is applied when reading, so changing it affects existing members too. Every function
-//! takes `first_seq`, the first message that the reader may see.
+//! [`sight`] is the only rule. Shard owners and replicas apply it to [pages](page), which is also
+//! how search, push and media read messages. Edges apply it to every event, the store to previews
+//! and unread counts, and the webhook service to its deliveries. Whether a user may read the
+//! conversation at all is decided before.
+//!
+//! The rule is applied when reading, so a changed setting affects earlier changes too.
 
-pub mod withheld;
+pub mod held;
+pub mod page;
+pub mod reference;
+pub(crate) mod withheld;
 
-use wire::change::{Change, Event, Expired, Pinned, Revised, TableEvent, UserEvent};
-use wire::command::{Answer, Query};
+use wire::change::{Change, Event, MembersChanged, Message, Reacted, Role, TableEvent, UserEvent};
+use wire::{ConversationKind, UserId};
 
-/// Moves the start of a forward page past the hidden messages.
-pub fn narrow_query(query: &mut Query, first_seq: u64) {
-    if let Query::History { after: Some(after), .. } | Query::Thread { after: Some(after), .. } =
-        query
-    {
-        *after = first_seq.saturating_sub(1).max(*after);
-    }
+use crate::{channel, redact};
+
+/// The facts about a reader that limit what they see. The default sees the whole history.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Viewer<'a> {
+    /// `None` for a tenant-wide subscription, or a node that reads on its own behalf.
+    pub user: Option<&'a UserId>,
+    /// Earlier messages have expired, or are hidden because they precede the user's membership.
+    pub first_seq: u64,
+    /// The users whom the viewer has blocked, ordered by id.
+    pub blocked: &'a [UserId],
+    /// The erased users whom the change still names. See [`erased_in`].
+    pub erased: &'a [UserId],
 }
 
-/// Removes the hidden messages from the response to a [narrowed](narrow_query) query.
-pub fn filter_answer(answer: &mut Answer, is_forward: bool, first_seq: u64) {
-    if first_seq <= 1 {
-        return;
-    }
-    if let Answer::History { messages, notes, has_more, .. } = answer {
-        let seq = |change: &Change| change.event.message().map_or(0, |message| message.seq);
-        if !is_forward && messages.first().is_some_and(|oldest| seq(oldest) <= first_seq) {
-            *has_more = false;
-        }
-        messages.retain(|change| seq(change) >= first_seq);
-        notes.retain(|notes| notes.seq >= first_seq);
-    } else if let Answer::Changes { changes, .. } = answer {
-        for delivery in changes {
-            if let Some(replacement) = replacement(&delivery.change, first_seq) {
-                delivery.change = replacement.into();
-            }
-        }
-    }
+/// What a viewer sees of a change. Viewers with equal sights receive the same event, so it is
+/// encoded once for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sight {
+    /// No event.
+    Nothing,
+    /// Only the `ver`, because a missing one would look like a lost change.
+    Placeholder,
+    Whole,
+    /// The change without this many of the oldest pinned messages, and without erased users.
+    Redacted {
+        hidden_pins: u16,
+    },
+    /// A deleted message in place of this one, because seqs have no gaps.
+    Deleted,
+    /// A blocked user's message. Clients receive it, but it is not counted, found or pushed.
+    Folded,
+    /// The new number of reactions or members, without any user id.
+    Count,
+    /// The viewer's own admission, with this role.
+    Joined(Role),
+    /// The viewer's own removal.
+    Left,
+    /// Only the viewer's own new role. This is the one event that viewers cannot share.
+    OwnRole(Role),
 }
 
-/// Returns the change that the reader receives instead, if this one concerns a hidden message. It
-/// has the same `ver`, because a missing `ver` would look like a lost change.
+/// Returns what a viewer sees of a change. It allocates nothing, because fan-out calls it for every
+/// session.
 #[must_use]
-pub fn replacement(change: &Change, first_seq: u64) -> Option<Change> {
-    let hidden_if = |seq: u64| (seq < first_seq).then(Event::hidden);
-    // Returns `None` if every pin is visible.
-    let filter_pins = |pins: &[u64]| {
-        let visible: Vec<u64> = pins.iter().copied().filter(|seq| *seq >= first_seq).collect();
-        (visible.len() < pins.len()).then_some(visible)
-    };
-    let event = match &change.event {
-        Event::Message(message) => hidden_if(message.seq),
-        Event::Revised(revised) => hidden_if(revised.message.seq).or_else(|| {
-            let pins = filter_pins(revised.pins.as_deref()?)?;
-            Some(Event::Revised(Revised { pins: Some(pins), ..revised.clone() }))
-        }),
-        Event::Reacted(reacted) => hidden_if(reacted.seq),
-        Event::Pinned(pinned) => hidden_if(pinned.seq).or_else(|| {
-            let pins = filter_pins(pinned.pins.as_slice())?;
-            Some(Event::Pinned(Pinned { pins, ..pinned.clone() }))
-        }),
-        Event::Expired(expired) => {
-            let pins = filter_pins(expired.pins.as_deref()?)?;
-            Some(Event::Expired(Expired { pins: Some(pins), ..expired.clone() }))
+pub fn sight(viewer: &Viewer<'_>, change: &Change) -> Sight {
+    let kind = change.conversation.kind;
+    let is_hidden = |seq: u64| seq < viewer.first_seq;
+    match &change.event {
+        Event::Message(message) => viewer.message(message),
+        Event::Revised(revised) => match viewer.message(&revised.message) {
+            Sight::Placeholder | Sight::Deleted => Sight::Placeholder,
+            sight => revised.pins.as_deref().map_or(sight, |pins| viewer.pins(pins)),
+        },
+        Event::Reacted(reacted) if is_hidden(reacted.seq) => Sight::Placeholder,
+        Event::Reacted(reacted) if kind == ConversationKind::Channel => {
+            viewer.channel_reaction(reacted)
         }
-        Event::Unknown(_) => change.event.deleted_reaction_seq().and_then(hidden_if),
+        Event::Pinned(pinned) if is_hidden(pinned.seq) => Sight::Placeholder,
+        Event::Pinned(pinned) => viewer.pins(&pinned.pins),
+        Event::Expired(expired) => viewer.pins(expired.pins.as_deref().unwrap_or_default()),
+        // Clients do not see a user stream as a conversation.
+        Event::Created(_) | Event::MembersChanged(_) | Event::Scrubbed(_) | Event::Closed(_)
+            if !kind.is_chat() =>
+        {
+            Sight::Nothing
+        }
+        Event::Created(created) => {
+            viewer.role_in(&created.members).map_or(Sight::Placeholder, Sight::Joined)
+        }
+        Event::MembersChanged(changed) => viewer.members(kind, changed),
+        Event::Closed(_) => Sight::Left,
+        Event::Reacted(_)
+        | Event::SettingsChanged(_)
+        | Event::MovedIn(_)
+        | Event::Scrubbed(_)
+        | Event::Mls(_) => Sight::Whole,
+        // These keep the user's other devices in sync.
+        Event::Blocked(_) if kind == ConversationKind::User => Sight::Whole,
+        Event::User(UserEvent::ProfileChanged(_) | UserEvent::Configured(_)) => Sight::Whole,
+        // Blocks are private, and admins list invite links through a route of their own.
+        Event::Blocked(_) | Event::InvitesChanged(_) | Event::MovedOut(_) => Sight::Placeholder,
+        // The user is notified through the conversation itself.
+        Event::User(
+            UserEvent::Joined(_)
+            | UserEvent::Left(_)
+            | UserEvent::Active(_)
+            | UserEvent::Consented(_),
+        ) => Sight::Nothing,
+        Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_)) => Sight::Nothing,
+        Event::Unknown(_) if change.event.is_hidden() => Sight::Placeholder,
+        // Only a newer node can convert it to a client event.
+        Event::Unknown(_) => Sight::Nothing,
+    }
+}
+
+impl<'a> Viewer<'a> {
+    /// Returns a member who can see the whole history and has blocked nobody.
+    #[must_use]
+    pub fn member(user: &'a UserId) -> Self {
+        Self { user: Some(user), ..Self::default() }
+    }
+
+    /// Returns whether a message may become an unread count, a search hit or a notification.
+    #[must_use]
+    pub fn notices(&self, message: &Message) -> bool {
+        matches!(self.message(message), Sight::Whole | Sight::Redacted { .. })
+            && !message.is_deleted()
+            && !self.erased.contains(&message.sender)
+    }
+
+    #[must_use]
+    pub fn has_blocked(&self, user: &UserId) -> bool {
+        self.blocked.binary_search(user).is_ok()
+    }
+
+    fn message(&self, message: &Message) -> Sight {
+        if message.seq < self.first_seq {
+            Sight::Placeholder
+        } else if self.user.is_some_and(|user| withheld::applies(message, user)) {
+            Sight::Deleted
+        } else if self.has_blocked(&message.sender) {
+            Sight::Folded
+        } else if !self.erased.is_empty() {
+            Sight::Redacted { hidden_pins: 0 }
+        } else {
+            Sight::Whole
+        }
+    }
+
+    fn pins(&self, pins: &[u64]) -> Sight {
+        match pins.iter().filter(|seq| **seq < self.first_seq).count() {
+            0 => Sight::Whole,
+            count => Sight::Redacted { hidden_pins: u16::try_from(count).unwrap_or(u16::MAX) },
+        }
+    }
+
+    fn channel_reaction(&self, reacted: &Reacted) -> Sight {
+        let is_party = |user: &UserId| reacted.by == *user || reacted.reactor() == Some(user);
+        if self.user.is_some_and(is_party) {
+            Sight::Whole
+        } else if !channel::announces_reaction(reacted) {
+            Sight::Nothing
+        } else if self.user.is_none() {
+            // Only a tenant admin can subscribe to a whole tenant.
+            Sight::Whole
+        } else {
+            Sight::Count
+        }
+    }
+
+    fn members(&self, kind: ConversationKind, changed: &MembersChanged) -> Sight {
+        if let Some(role) = self.role_in(&changed.added) {
+            Sight::Joined(role)
+        } else if self.user.is_some_and(|user| changed.removed.binary_search(user).is_ok()) {
+            Sight::Left
+        } else if kind != ConversationKind::Channel {
+            Sight::Whole
+        } else if let Some(role) = self.role_in(&changed.roles) {
+            Sight::OwnRole(role)
+        } else if channel::announces_members(changed) {
+            Sight::Count
+        } else {
+            Sight::Nothing
+        }
+    }
+
+    fn role_in(&self, sorted: &[(UserId, Role)]) -> Option<Role> {
+        let user = self.user?;
+        let index = sorted.binary_search_by(|(listed, _)| listed.cmp(user)).ok()?;
+        Some(sorted[index].1)
+    }
+}
+
+/// Returns a change without the messages that a viewer must not see, or `None` if it has none. The
+/// other sights only select a payload, because an edge needs those changes to track memberships.
+#[must_use]
+pub fn replacement(viewer: &Viewer<'_>, change: &Change) -> Option<Change> {
+    let event = match sight(viewer, change) {
+        Sight::Placeholder => {
+            target_seq(&change.event)?;
+            // Replicas need the seq in the placeholder of a reaction while its message is visible.
+            if change.event.deleted_reaction_seq().is_some_and(|seq| seq >= viewer.first_seq) {
+                return None;
+            }
+            Event::hidden()
+        }
+        Sight::Deleted => Event::Message(redact::tombstone(change.event.message()?, change.ts_ms)),
+        Sight::Redacted { .. } | Sight::Folded => redacted(viewer, change),
+        Sight::Nothing
+        | Sight::Whole
+        | Sight::Count
+        | Sight::Joined(_)
+        | Sight::Left
+        | Sight::OwnRole(_) => return None,
+    };
+    Some(Change { event, ..*change })
+}
+
+fn redacted(viewer: &Viewer<'_>, change: &Change) -> Event {
+    let hide_pins = |pins: &mut Vec<u64>| pins.retain(|seq| *seq >= viewer.first_seq);
+    let mut event = change.event.clone();
+    if let Event::Message(message) = &mut event {
+        redact::remove_erased(message, viewer.erased, change.ts_ms);
+    } else if let Event::Revised(revised) = &mut event {
+        redact::remove_erased(&mut revised.message, viewer.erased, change.ts_ms);
+        revised.pins.iter_mut().for_each(hide_pins);
+    } else if let Event::Pinned(pinned) = &mut event {
+        hide_pins(&mut pinned.pins);
+    } else if let Event::Expired(expired) = &mut event {
+        expired.pins.iter_mut().for_each(hide_pins);
+    }
+    event
+}
+
+/// Returns the erased sender and mentions of a message or an edit that their erasure has not
+/// rewritten yet. The result is the same for all viewers.
+#[must_use]
+pub fn erased_in(change: &Change, is_erased: impl Fn(&UserId) -> bool) -> Vec<UserId> {
+    let message = if let Event::Revised(revised) = &change.event {
+        // A deletion has no content, and must identify the message as clients know it.
+        Some(&revised.message).filter(|message| !message.is_deleted())
+    } else {
+        change.event.message()
+    };
+    let Some(Message { sender, draft, revision, .. }) = message else { return Vec::new() };
+    let named = draft.mentions.iter().chain([sender]).chain(revision.iter().map(|it| &it.by));
+    named.filter(|user| is_erased(user)).cloned().collect()
+}
+
+/// Returns the seq of the message that an event sends or refers to.
+#[must_use]
+pub fn target_seq(event: &Event) -> Option<u64> {
+    match event {
+        Event::Message(message) => Some(message.seq),
+        Event::Revised(revised) => Some(revised.message.seq),
+        Event::Reacted(reacted) => Some(reacted.seq),
+        Event::Pinned(pinned) => Some(pinned.seq),
+        Event::Unknown(_) => event.deleted_reaction_seq(),
         Event::Created(_)
         | Event::MembersChanged(_)
         | Event::SettingsChanged(_)
@@ -74,151 +263,23 @@ pub fn replacement(change: &Change, first_seq: u64) -> Option<Change> {
         | Event::Blocked(_)
         | Event::Scrubbed(_)
         | Event::Closed(_)
+        | Event::Expired(_)
         | Event::Mls(_)
-        | Event::User(
-            UserEvent::Joined(_)
-            | UserEvent::Left(_)
-            | UserEvent::Active(_)
-            | UserEvent::Consented(_)
-            | UserEvent::ProfileChanged(_)
-            | UserEvent::Configured(_),
-        )
-        | Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_)) => None,
-    }?;
-    let Change { conversation, ver, epoch, ts_ms, .. } = *change;
-    Some(Change { conversation, ver, epoch, ts_ms, event })
+        | Event::User(_)
+        | Event::Table(_) => None,
+    }
 }
 
 /// Returns the placeholder for a change that sends or amends a message below the retention floor.
 #[must_use]
 pub fn expired_placeholder(change: &Change, first_seq: u64) -> Option<Change> {
-    let hidden = replacement(change, first_seq).filter(|it| it.event.is_hidden())?;
+    let viewer = Viewer { first_seq, ..Viewer::default() };
+    let hidden = replacement(&viewer, change).filter(|it| it.event.is_hidden())?;
     Some(match change.event.message() {
         Some(message) => Change { event: Event::expired_message(message.seq), ..hidden },
         None => hidden,
     })
 }
 
-/// Returns whether the query pages towards newer messages.
-#[must_use]
-pub fn is_forward(query: &Query) -> bool {
-    matches!(query, Query::History { after: Some(_), .. } | Query::Thread { after: Some(_), .. })
-}
-
 #[cfg(test)]
-mod tests {
-    use wire::change::Message;
-    use wire::codec::UnknownFields;
-    use wire::command::Delivery;
-    use wire::message::Draft;
-    use wire::{
-        ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, RegionId, ShardId,
-        UserId, ZoneId,
-    };
-
-    use super::*;
-
-    fn change(event: Event) -> Change {
-        let shard =
-            ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
-        let conversation = ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] };
-        Change { conversation, ver: 9, epoch: Epoch(1), ts_ms: 1, event }
-    }
-
-    fn message(seq: u64) -> Message {
-        Message {
-            seq,
-            sender: UserId::new("ann").unwrap(),
-            device: None,
-            draft: Draft::text(ClientMsgId::new("c").unwrap(), "hello"),
-            recovered: false,
-            reply_no: None,
-            withheld_from: None,
-            revision: None,
-            unknown: UnknownFields::default(),
-        }
-    }
-
-    fn sent(seq: u64) -> Change {
-        change(Event::Message(message(seq)))
-    }
-
-    fn revised(seq: u64, pins: Option<Vec<u64>>) -> Change {
-        change(Event::Revised(Revised {
-            message: message(seq),
-            sent_ver: 1,
-            sent_epoch: Epoch(1),
-            sent_ts_ms: 1,
-            client_msg_id: ClientMsgId::new("e").unwrap(),
-            fingerprint: 0,
-            pins,
-            detached: Vec::new(),
-            recovered_from: None,
-        }))
-    }
-
-    fn pinned(seq: u64, pins: Vec<u64>) -> Change {
-        change(Event::Pinned(Pinned {
-            seq,
-            by: UserId::new("ann").unwrap(),
-            pinned: true,
-            pins,
-            author: UserId::new("ann").unwrap(),
-            sent_as: ClientMsgId::new("c").unwrap(),
-            recovered_from: None,
-        }))
-    }
-
-    fn history(seqs: &[u64], has_more: bool) -> Answer {
-        let messages = seqs.iter().map(|seq| sent(*seq).into()).collect();
-        Answer::History {
-            messages,
-            head_seq: 9,
-            head_ver: 9,
-            has_more,
-            notes: Vec::new(),
-            first_seq: 1,
-        }
-    }
-
-    #[test]
-    fn only_changes_to_earlier_messages_are_hidden() {
-        for original in
-            [sent(3), revised(3, None), pinned(3, vec![3]), change(Event::deleted_reaction(3))]
-        {
-            assert_eq!(replacement(&original, 4), Some(change(Event::hidden())));
-            assert_eq!(replacement(&original, 3), None);
-        }
-    }
-
-    #[test]
-    fn lists_of_pins_omit_hidden_messages() {
-        assert_eq!(replacement(&pinned(5, vec![1, 5]), 4), Some(pinned(5, vec![5])));
-        assert_eq!(replacement(&revised(5, Some(vec![1, 4])), 4), Some(revised(5, Some(vec![4]))));
-        assert_eq!(replacement(&revised(5, Some(vec![4])), 4), None);
-    }
-
-    #[test]
-    fn paging_backwards_ends_at_the_first_visible_message() {
-        for (mut answer, is_forward, expected) in [
-            (history(&[3, 4, 5], true), false, history(&[4, 5], false)),
-            (history(&[5, 6], true), false, history(&[5, 6], true)),
-            (history(&[4, 5], true), true, history(&[4, 5], true)),
-        ] {
-            filter_answer(&mut answer, is_forward, 4);
-            assert_eq!(answer, expected);
-        }
-    }
-
-    #[test]
-    fn a_page_of_changes_keeps_a_placeholder_for_each_hidden_change() {
-        let page = |first: Change| {
-            let changes =
-                [first, sent(4)].map(|it| Delivery { change: it.into(), view: None, trace: None });
-            Answer::Changes { changes: Vec::from(changes), head_ver: 9 }
-        };
-        let mut answer = page(sent(3));
-        filter_answer(&mut answer, true, 4);
-        assert_eq!(answer, page(change(Event::hidden())));
-    }
-}
+mod tests;

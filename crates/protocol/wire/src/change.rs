@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::{
     CodecError, Head, Numbered, Reader, Record as _, Unknown, numbered, pack_record,
 };
-use crate::ids::{ClientMsgId, ConversationId, ConversationKind, Epoch, UserId};
+use crate::ids::{ClientMsgId, ConversationId, Epoch, UserId};
 
 pub use crate::message::Message;
 pub use deletion::{Closed, Expired, Recounted, RowPartition, RowWrite, Scrubbed};
@@ -205,19 +205,6 @@ impl Numbered for Event {
 
 numbered!(Event);
 
-/// The clients that are notified of an event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Audience {
-    /// No client is notified.
-    Nobody,
-    /// All members receive the same frame.
-    Members,
-    /// Current and removed members each receive a frame specific to them.
-    EachMember,
-    /// The sessions of the stream's user, which then subscribe to a conversation.
-    Sessions,
-}
-
 /// Properties of events. The matches are exhaustive so that a new event must define all of them.
 impl Event {
     /// Returns whether the event changes who may read or write, where the conversation is served,
@@ -323,44 +310,6 @@ impl Event {
         };
         // Nobody retries as `erased:`.
         request.filter(|(user, _)| !user.is_erased())
-    }
-
-    /// Returns the clients that an edge notifies of this event in a conversation of the given kind.
-    #[must_use]
-    pub fn audience(&self, kind: ConversationKind) -> Audience {
-        match self {
-            Self::Message(_)
-            | Self::Revised(_)
-            | Self::Reacted(_)
-            | Self::SettingsChanged(_)
-            | Self::Pinned(_) => Audience::Members,
-            // Nothing changes for members, but a skipped `ver` would look like a lost change.
-            Self::InvitesChanged(_) | Self::MovedOut(_) => Audience::Members,
-            // Clients do not see a user stream as a conversation.
-            Self::Created(_) | Self::MembersChanged(_) if kind == ConversationKind::User => {
-                Audience::Nobody
-            }
-            Self::Created(_) | Self::MembersChanged(_) => Audience::EachMember,
-            Self::User(UserEvent::Joined(_)) => Audience::Sessions,
-            // Clients see only a new epoch and acting region.
-            Self::MovedIn(_) => Audience::Members,
-            // The user is notified through the conversation itself.
-            Self::User(UserEvent::Left(_) | UserEvent::Active(_) | UserEvent::Consented(_)) => {
-                Audience::Nobody
-            }
-            // Keeps the user's other devices in sync.
-            Self::User(UserEvent::ProfileChanged(_) | UserEvent::Configured(_)) => {
-                Audience::Members
-            }
-            // In a direct conversation only the `ver` is sent.
-            Self::Blocked(_) => Audience::Members,
-            Self::Table(TableEvent::Listed(_) | TableEvent::Stored(_)) => Audience::Nobody,
-            Self::Scrubbed(_) | Self::Closed(_) if !kind.is_chat() => Audience::Nobody,
-            Self::Scrubbed(_) | Self::Expired(_) | Self::Mls(_) => Audience::Members,
-            Self::Closed(_) => Audience::EachMember,
-            // Only a newer node can convert it to a client frame.
-            Self::Unknown(_) => Audience::Nobody,
-        }
     }
 
     /// Returns whether delivery needs the conversation's view as of right after this event.

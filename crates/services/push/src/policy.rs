@@ -1,5 +1,6 @@
 //! Decides which messages a user is notified of and how much of them may be shown. Performs no I/O.
 
+use conversation::visibility::Viewer;
 use topology::World;
 use topology::world::{Transit, Zone};
 use wire::UserId;
@@ -17,7 +18,8 @@ pub(crate) fn choose<'a>(
     blocked: &[UserId],
     now_ms: u64,
 ) -> Option<&'a Candidate> {
-    let mut allowed = missed.iter().rev().filter(|it| blocked.binary_search(&it.sender).is_err());
+    let viewer = Viewer { blocked, ..Viewer::member(user) };
+    let mut allowed = missed.iter().rev().filter(|it| !viewer.has_blocked(&it.sender));
     let mention = allowed.clone().find(|it| user.is_mentioned_in(&it.mentions));
     match level(settings, now_ms) {
         Notify::All => mention.or_else(|| allowed.next()),

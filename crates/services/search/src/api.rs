@@ -79,6 +79,7 @@ impl Api {
             rights.check_direct(&self.context, &actor, only).await?;
         }
         request.blocked = rights.blocked;
+        request.blocked.sort_unstable();
         let mut joined_seqs = JoinedSeqs::new();
         for Readable { conversation, from_seq } in rights.conversations {
             if only.is_none_or(|only| only == conversation) {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::visibility::Viewer;
 use futures_util::future::join_all;
 use serde::Serialize;
 use service::ServiceContext;
@@ -227,12 +228,12 @@ fn verify(request: &Request, ranks: &[Rank], messages: &Messages) -> Vec<(Rank, 
 /// Checks every condition again, because after a fork the seq may refer to a different message.
 fn hit(request: &Request, rank: Rank, messages: &Messages) -> Option<Hit> {
     let change = messages.get(&(rank.tag, rank.seq))?;
-    let message = change.event.message().filter(|message| !message.is_deleted())?;
-    let is_match = message.seq >= request.scope.get(&rank.tag)?.from_seq
-        && request.sent_ms.contains(&change.ts_ms)
+    let first_seq = request.scope.get(&rank.tag)?.from_seq;
+    let viewer = Viewer { first_seq, blocked: &request.blocked, ..Viewer::default() };
+    let message = change.event.message().filter(|message| viewer.notices(message))?;
+    let is_match = request.sent_ms.contains(&change.ts_ms)
         && request.sender.as_ref().is_none_or(|sender| *sender == message.sender)
-        && request.has.is_none_or(|kind| FileKind::all_in(&message.draft).contains(&kind))
-        && !request.blocked.contains(&message.sender);
+        && request.has.is_none_or(|kind| FileKind::all_in(&message.draft).contains(&kind));
     let texts = texts(&message.draft).filter(|_| is_match)?;
     let snippet_of = |text: &str| Some(Snippet::new(text, &request.query.find(text)?));
     // Prefer the body or a single file name, if it matches by itself.

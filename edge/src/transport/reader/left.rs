@@ -70,7 +70,7 @@ pub(super) async fn since(
             let frame = frame::notice("conversation.left", Some(id.to_string()), payload);
             return Some((id, Some((position, frame))));
         }
-        Some((id, Some((position, shared.dispatcher.encoder.encode(leave).frame_for(user)?))))
+        Some((id, Some((position, shared.dispatcher.encoder.encode(leave).frame_for(actor)?))))
     };
     Ok(join_all(leaves.into_iter().map(read)).await.into_iter().flatten().collect())
 }

@@ -88,6 +88,7 @@ impl Model {
     pub(in super::super) fn on_reaction(&mut self, id: ConversationId, reaction: &ReactionPayload) {
         let ReactionPayload { seq, sender, emoji, active, count, removed_by, .. } = reaction;
         let (user, emoji) = (sanitize(removed_by.as_ref().unwrap_or(sender)), sanitize(emoji));
+        let user = if user.is_empty() { "a reader" } else { &user };
         let action = if *active { "reacted to" } else { "removed a reaction from" };
         self.amend(id, *seq, format!("{user} {action} message {seq}: {emoji}"), |shown| {
             if *count == 0 {

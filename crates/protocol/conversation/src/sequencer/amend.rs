@@ -22,7 +22,7 @@ use crate::moving::DecisionContext;
 use crate::projection::{LoadedMessage, RequiredMessage};
 use crate::redact::without_content;
 use crate::roles;
-use crate::visibility::withheld;
+use crate::visibility::Viewer;
 
 /// Runs the checks that do not depend on the conversation's state.
 ///
@@ -201,8 +201,7 @@ impl Conversation {
             return Err(no_message());
         }
         let target = self.targets.get(seq).ok_or_else(message_not_loaded)?;
-        let sent = target.meta.as_ref().filter(|sent| !sent.message.is_deleted());
-        let sent = sent.filter(|sent| !withheld::applies(&sent.message, user));
+        let sent = target.meta.as_ref().filter(|sent| Viewer::member(user).notices(&sent.message));
         Ok((target, sent.ok_or_else(no_message)?))
     }
 

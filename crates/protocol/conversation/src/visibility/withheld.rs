@@ -5,14 +5,8 @@
 //! no id to erase. They receive a deleted message instead, because seqs have no gaps.
 
 use wire::UserId;
-use wire::change::{Change, Event};
-use wire::codec::UnknownFields;
-use wire::command::Answer;
-use wire::message::{Draft, Message, Revision};
+use wire::message::Message;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-use crate::dedupe::FORGOTTEN;
-use crate::redact::send_id;
 
 /// These give a false positive rate below 10⁻⁷ for up to 1,024 users, and 0.2 % for 5,000.
 const BYTES_PER_USER: usize = 16;
@@ -40,49 +34,9 @@ fn bits(user: &UserId, size: usize) -> impl Iterator<Item = (usize, u8)> {
 }
 
 /// Returns whether a message is withheld from the reader.
-#[must_use]
-pub fn applies(message: &Message, reader: &UserId) -> bool {
+pub(crate) fn applies(message: &Message, reader: &UserId) -> bool {
     let filter = message.withheld_from.as_deref().unwrap_or_default();
     !filter.is_empty()
         && message.sender != *reader
         && bits(reader, filter.len()).all(|(index, mask)| filter[index] & mask != 0)
-}
-
-/// Returns the change that the reader receives instead, if this one shows a withheld message.
-#[must_use]
-pub fn replacement(change: &Change, reader: &UserId) -> Option<Change> {
-    if let Event::Revised(revised) = &change.event {
-        return applies(&revised.message, reader)
-            .then(|| Change { event: Event::hidden(), ..*change });
-    }
-    let message = change.event.message().filter(|message| applies(message, reader))?;
-    let (by, ts_ms) = (UserId::erased(), change.ts_ms);
-    let deleted = Message {
-        sender: UserId::erased(),
-        device: None,
-        draft: Draft { thread: message.draft.thread, ..Draft::text(send_id(message.seq), "") },
-        revision: Some(Revision { by, ts_ms, deleted: true, sent_fingerprint: FORGOTTEN }),
-        withheld_from: None,
-        unknown: UnknownFields::default(),
-        ..*message
-    };
-    Some(Change { event: Event::Message(deleted), ..*change })
-}
-
-/// Replaces the withheld messages in a page of messages or changes.
-pub fn filter_answer(answer: &mut Answer, reader: &UserId) {
-    if let Answer::History { messages, notes, .. } = answer {
-        for change in messages {
-            if let Some(deleted) = replacement(change, reader) {
-                notes.retain(|it| Some(it.seq) != deleted.event.message().map(|it| it.seq));
-                *change = deleted.into();
-            }
-        }
-    } else if let Answer::Changes { changes, .. } = answer {
-        for delivery in changes {
-            if let Some(replacement) = replacement(&delivery.change, reader) {
-                delivery.change = replacement.into();
-            }
-        }
-    }
 }

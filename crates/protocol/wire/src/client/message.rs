@@ -267,7 +267,9 @@ pub struct ReactionPayload {
     pub ver: u64,
     /// The epoch in which the change was committed.
     pub epoch: u64,
-    /// The user whose reaction changed. With `all`, the user who removed the reactions.
+    /// The user whose reaction changed. With `all`, the user who removed the reactions. In a channel
+    /// it is absent, like `removed_by`, unless the recipient is one of those two users.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub sender: String,
     /// When the change was made, in Unix milliseconds.
     pub ts_ms: u64,
@@ -301,5 +303,11 @@ impl ReactionPayload {
             removed_by: reacted.removed.as_ref().map(|_| reacted.by.to_string()),
             all: reacted.reactor().is_none(),
         }
+    }
+
+    /// Removes the user ids.
+    #[must_use]
+    pub fn anonymous(self) -> Self {
+        Self { sender: String::new(), removed_by: None, ..self }
     }
 }

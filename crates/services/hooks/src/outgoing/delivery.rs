@@ -401,7 +401,8 @@ impl Delivery {
         change: &Change,
         slot: &UserPermit,
     ) -> Verdict {
-        let (id, body) = (event::id(&subscription.id, change), event::body(change));
+        let (id, body) =
+            (event::id(&subscription.id, change), event::body(&subscription.viewer(), change));
         let zone = self.cursor.shard.zone;
         let queued_ms = self.cursor.resent_ms().unwrap_or(change.ts_ms);
         self.cursor.pending_ms = Some(queued_ms);

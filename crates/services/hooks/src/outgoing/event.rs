@@ -1,9 +1,8 @@
 //! Converts a change to a webhook event, which has the same envelope that a member's session would
 //! receive.
 
-use conversation::channel;
+use conversation::visibility::{Sight, Viewer, sight};
 use serde::{Deserialize, Serialize};
-use wire::ConversationKind;
 use wire::change::{Change, Event};
 use wire::client::Envelope;
 use wire::client::event::{
@@ -35,20 +34,20 @@ pub(super) enum EventType {
 impl EventType {
     /// Returns the event type of a change, or `None` if the change is never sent to subscribers.
     pub(super) fn from_change(change: &Change) -> Option<Self> {
-        let is_channel = change.conversation.kind == ConversationKind::Channel;
+        if matches!(sight(&Viewer::default(), change), Sight::Nothing | Sight::Placeholder) {
+            return None;
+        }
         match &change.event {
             // A subscriber has no keys.
             Event::Message(_) | Event::Revised(_) if change.conversation.is_encrypted() => None,
             Event::Message(_) => Some(Self::New),
             Event::Revised(revised) if revised.message.is_deleted() => Some(Self::Deleted),
             Event::Revised(_) => Some(Self::Edited),
-            Event::Reacted(reacted) => {
-                (!is_channel || channel::announces_reaction(reacted)).then_some(Self::Reaction)
-            }
-            Event::MembersChanged(changed) => {
-                (!is_channel || channel::announces_members(changed)).then_some(Self::Updated)
-            }
-            Event::SettingsChanged(_) | Event::Pinned(_) | Event::Expired(_) => Some(Self::Updated),
+            Event::Reacted(_) => Some(Self::Reaction),
+            Event::MembersChanged(_)
+            | Event::SettingsChanged(_)
+            | Event::Pinned(_)
+            | Event::Expired(_) => Some(Self::Updated),
             Event::Created(_)
             | Event::InvitesChanged(_)
             | Event::MovedOut(_)
@@ -72,7 +71,7 @@ pub(super) fn id(subscription: &str, change: &Change) -> String {
 }
 
 /// Returns the request body for a change that has an [`EventType`].
-pub(super) fn body(change: &Change) -> String {
+pub(super) fn body(viewer: &Viewer<'_>, change: &Change) -> String {
     if let Event::Message(message) = &change.event {
         envelope(change, "message.new", MessagePayload::new(change, message))
     } else if let Event::Revised(revised) = &change.event {
@@ -83,7 +82,9 @@ pub(super) fn body(change: &Change) -> String {
             None => envelope(change, "message.edited", EditedPayload::new(change, revised)),
         }
     } else if let Event::Reacted(reacted) = &change.event {
-        envelope(change, "reaction", ReactionPayload::new(change, reacted))
+        let payload = ReactionPayload::new(change, reacted);
+        let is_named = sight(viewer, change) == Sight::Whole;
+        envelope(change, "reaction", if is_named { payload } else { payload.anonymous() })
     } else {
         envelope(change, "conversation.updated", UpdatedPayload::new(change))
     }

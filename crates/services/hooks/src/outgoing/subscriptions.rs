@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::visibility::Viewer;
 use serde::{Deserialize, Serialize};
 use service::{Cache, ServiceContext, Table};
 use tasks::clock::unix_ms;
@@ -108,6 +109,11 @@ impl Subscription {
         if renewal_ms.abs_diff(expires_at_ms) >= RENEWAL_STEP_MS {
             self.expires_at_ms = Some(renewal_ms);
         }
+    }
+
+    /// A subscription to one conversation sees no more than its creator does.
+    pub(super) fn viewer(&self) -> Viewer<'_> {
+        Viewer { user: self.conversation.map(|_| &self.owner), ..Viewer::default() }
     }
 
     /// Returns whether the subscription includes changes of this type.

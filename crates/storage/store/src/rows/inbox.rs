@@ -9,7 +9,7 @@ use conversation::projection::{
     Partition, PreviewRow, ReadCursorRow, ReadReceiptRow, SummaryRow, preview_of,
 };
 use conversation::sequencer::LoadedConversation;
-use conversation::visibility::withheld;
+use conversation::visibility::{Sight, Viewer, sight};
 use futures_util::future::try_join;
 use wire::change::{HistoryVisibility, Recorded, Setting};
 use wire::command::{InboxPreview, LastMessage};
@@ -161,7 +161,7 @@ async fn last(
         return Ok(line.last.clone());
     }
     let change = message(rows, line.conversation, line.head_seq()).await?;
-    let change = change.filter(|change| withheld::replacement(change, user).is_none());
+    let change = change.filter(|change| sight(&Viewer::member(user), change) == Sight::Whole);
     Ok(change.and_then(|change| Some(preview_of(change.event.message()?, change.ts_ms))))
 }
 

@@ -1,0 +1,131 @@
+use wire::change::{Expired, Reactors, Setting, SettingsChanged};
+use wire::command::{Answer, Delivery, Query};
+use wire::message::Body;
+
+use super::held::Outline;
+use super::page::PageFilter;
+use super::reference::{change, message, pinned, reacted, revised, sent, user};
+use super::*;
+
+fn seen_from(change: &Change, first_seq: u64) -> Option<Change> {
+    replacement(&Viewer { first_seq, ..Viewer::default() }, change)
+}
+
+fn filtered(answer: Answer, is_forward: bool) -> Answer {
+    let after = is_forward.then_some(0);
+    let mut query = Query::History { before: None, after, limit: 9, notes: false };
+    PageFilter::new(&mut query, None, 4).filter(answer)
+}
+
+fn history(seqs: &[u64], has_more: bool) -> Answer {
+    let messages = seqs.iter().map(|seq| sent(*seq).into()).collect();
+    Answer::History {
+        messages,
+        head_seq: 9,
+        head_ver: 9,
+        has_more,
+        notes: Vec::new(),
+        first_seq: 1,
+    }
+}
+
+#[test]
+fn only_changes_to_earlier_messages_are_hidden() {
+    for original in
+        [sent(3), revised(3, None), pinned(3, vec![3]), change(Event::deleted_reaction(3))]
+    {
+        assert_eq!(seen_from(&original, 4), Some(change(Event::hidden())));
+        assert_eq!(seen_from(&original, 3), None);
+    }
+}
+
+#[test]
+fn lists_of_pins_omit_hidden_messages() {
+    assert_eq!(seen_from(&pinned(5, vec![1, 5]), 4), Some(pinned(5, vec![5])));
+    assert_eq!(seen_from(&revised(5, Some(vec![1, 4])), 4), Some(revised(5, Some(vec![4]))));
+    assert_eq!(seen_from(&revised(5, Some(vec![4])), 4), None);
+}
+
+#[test]
+fn paging_backwards_ends_at_the_first_visible_message() {
+    for (answer, is_forward, expected) in [
+        (history(&[3, 4, 5], true), false, history(&[4, 5], false)),
+        (history(&[5, 6], true), false, history(&[5, 6], true)),
+        (history(&[4, 5], true), true, history(&[4, 5], true)),
+    ] {
+        assert_eq!(filtered(answer, is_forward), expected);
+    }
+}
+
+#[test]
+fn a_page_of_changes_keeps_a_placeholder_for_each_hidden_change() {
+    let page = |first: Change| {
+        let changes =
+            [first, sent(4)].map(|it| Delivery { change: it.into(), view: None, trace: None });
+        Answer::Changes { changes: Vec::from(changes), head_ver: 9 }
+    };
+    let answer = page(sent(3));
+    assert_eq!(filtered(answer, true), page(change(Event::hidden())));
+}
+
+#[test]
+fn a_reaction_in_a_channel_names_its_user_only_to_them_and_to_whoever_removes_it() {
+    let mut change = reacted(1, 1);
+    change.conversation.kind = ConversationKind::Channel;
+    let users = ["ann", "bob", "cat"].map(user);
+    let sights = |change: &Change| users.each_ref().map(|it| sight(&Viewer::member(it), change));
+    assert_eq!(sights(&change), [Sight::Whole, Sight::Count, Sight::Count]);
+    let Event::Reacted(reaction) = &mut change.event else { unreachable!() };
+    reaction.removed = Some(Reactors::User(user("bob")));
+    assert_eq!(sights(&change), [Sight::Whole, Sight::Whole, Sight::Count]);
+}
+
+#[test]
+fn hidden_withheld_blocked_and_erased_messages_are_not_noticed() {
+    let (ann, bob) = ([user("ann")], user("bob"));
+    let viewer = Viewer::member(&bob);
+    assert!(viewer.notices(&message(3)));
+    let withheld = Message { withheld_from: withheld::add(None, &[&bob]), ..message(3) };
+    assert!(!viewer.notices(&withheld));
+    assert!(!Viewer { first_seq: 4, ..viewer }.notices(&message(3)));
+    assert!(!Viewer { blocked: &ann, ..viewer }.notices(&message(3)));
+    assert!(!Viewer { erased: &ann, ..viewer }.notices(&message(3)));
+}
+
+fn outline(change: Change) -> Outline {
+    let change = Change { ver: 1, ..change }.into();
+    Outline::of(&Delivery { change, view: None, trace: None }).unwrap()
+}
+
+#[test]
+fn a_held_message_follows_its_edits_until_it_expires() {
+    let edit = |ver, text: &str| {
+        let mut change = Change { ver, ..revised(3, None) };
+        let Event::Revised(revised) = &mut change.event else { unreachable!() };
+        revised.message.draft.body = Body::Text(text.into());
+        change
+    };
+    let mut held = outline(sent(3));
+    assert!(!held.apply(&revised(4, None)));
+    assert!(held.apply(&edit(3, "third")));
+    assert!(!held.apply(&edit(2, "second")), "the feed has repeated an earlier edit");
+    assert_eq!(held.change.event.message().unwrap().draft.body.text(), Some("third"));
+    let expiry = |first_seq| {
+        change(Event::Expired(Expired { first_seq, detached: vec![], pins: None, after_ver: 0 }))
+    };
+    assert!(!held.apply(&expiry(3)));
+    assert!(held.apply(&expiry(4)));
+    assert_eq!(held.change.event.message(), Some(&redact::tombstone(&message(3), 1)));
+}
+
+#[test]
+fn a_held_topic_is_replaced_by_the_next_one() {
+    let set = |setting| {
+        let (by, settings) = (user("ann"), vec![setting]);
+        Event::SettingsChanged(SettingsChanged { by, settings, recovered_from: None })
+    };
+    let mut held = outline(change(set(Setting::Topic("old".into()))));
+    assert!(!held.apply(&Change { ver: 2, ..change(set(Setting::Name("name".into()))) }));
+    assert!(held.apply(&change(set(Setting::Topic("new".into())))));
+    assert_eq!(held.change.event, set(Setting::Topic("new".into())));
+}
