@@ -96,7 +96,8 @@ pub(super) async fn read(
     is_abandoned: impl Fn(Position) -> bool,
 ) -> Result<LoadedMessage, StoreError> {
     let loaded = retry_forever(|| store.message(id, needed)).await?;
-    if !loaded.stamps.iter().copied().any(&is_abandoned) {
+    // Of an expired message only the thread remains, whose count is not shown.
+    if loaded.change.is_none() || !loaded.stamps.iter().copied().any(&is_abandoned) {
         return Ok(loaded);
     }
     let mut after = loaded.change.as_ref().map_or(head_ver, |sent| sent.ver);

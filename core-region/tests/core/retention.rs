@@ -68,9 +68,9 @@ async fn last_rows(harness: &Harness, id: ConversationId) -> Vec<StampedRow> {
     project(&frames.rfind(|frame| frame.changes.iter().any(|it| it.conversation == id)).unwrap())
 }
 
-fn reply(name: &str) -> UserCommand {
+fn reply(name: &str, root: u64) -> UserCommand {
     UserCommand::Send(Draft {
-        thread: Some(1),
+        thread: Some(root),
         ..Draft::text(ClientMsgId::new(name).unwrap(), "x")
     })
 }
@@ -80,7 +80,7 @@ async fn expired_messages_cannot_be_read_amended_or_resent_and_stay_hidden_after
     let (mut harness, edge, ann, id) = setup_group("demo", Durability::MultiRegion).await;
     let worker = harness.edge(&node("r2/worker/1"));
     let pin = |seq| UserCommand::Pin { seq, pinned: true };
-    for command in [reply("t"), react("r", 1), pin(1), pin(3)] {
+    for command in [reply("t", 1), react("r", 1), pin(1), pin(3)] {
         edge.request(&ann, id, command).await.unwrap();
     }
     let (lower, command) = (expire(&harness, id, 2).await, expire(&harness, id, 3).await);
@@ -90,7 +90,7 @@ async fn expired_messages_cannot_be_read_amended_or_resent_and_stay_hidden_after
     for command in [command, lower] {
         assert_eq!(submit(&worker, ("demo", id), &command).await, Ok(Answer::Noted));
     }
-    for command in [reply("u"), react("s", 1), pin(2), amend("d", 2, Amendment::Delete)] {
+    for command in [reply("u", 2), react("s", 1), pin(2), amend("d", 2, Amendment::Delete)] {
         assert_eq!(edge.request(&ann, id, command).await.unwrap_err().code, ErrorCode::NotFound);
     }
     assert!(edge.send(&ann, id, "m-1", "1").await.duplicate);

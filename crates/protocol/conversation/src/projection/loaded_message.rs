@@ -26,6 +26,8 @@ pub struct LoadedMessage {
     pub user_withdrawn: Vec<SmolStr>,
     /// The number of replies in the message's thread.
     pub replies: u32,
+    /// The seq of the latest reply, even if it is deleted, or 0 if there is none.
+    pub last_reply_seq: u64,
     /// The stamps of the rows from which the reactions and replies were read.
     pub stamps: Vec<Position>,
 }
@@ -35,6 +37,7 @@ impl LoadedMessage {
     pub fn replay(&mut self, seq: u64, user: Option<&UserId>, change: &Change) {
         if let Some(reply) = change.event.message().filter(|it| it.draft.thread == Some(seq)) {
             self.replies = self.replies.max(reply.reply_no.unwrap_or(0));
+            self.last_reply_seq = reply.seq;
         } else if let Event::Reacted(reacted) = &change.event
             && reacted.seq == seq
         {

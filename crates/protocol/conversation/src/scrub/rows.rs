@@ -8,7 +8,7 @@ use super::{Plan, Scrub};
 use crate::projection::{
     ClusteringKey, DedupeRow, EntryRow, FactsRow, HandshakeRow, InboxRow, InviteRow, Kind,
     MemberRow, MentionRow, MessageRow, MlsDeviceRow, Partition, PreviewRow, ReactorIndexRow,
-    ReactorRow, ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, WholeRow,
+    ReactorRow, ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, ThreadRow, WholeRow,
     stamp_of_receipt,
 };
 
@@ -62,8 +62,8 @@ impl Plan<'_> {
             }
             Kind::Mention if user.is_none() => self.remove_ended_mention(row),
             Kind::Reactor => self.remove_with_index(row),
-            // A thread stays readable after its root has expired.
-            Kind::Reply if self.is_unexpired_reply(row) => {}
+            // A thread stays open after its root has expired.
+            Kind::Reply | Kind::Thread if self.has_unexpired_reply(row) => {}
             // Only the rows of the user, of expired messages, or beyond the head are selected.
             Kind::Member
             | Kind::Role
@@ -132,8 +132,10 @@ impl Plan<'_> {
         }
     }
 
-    fn is_unexpired_reply(&self, row: &StampedRow) -> bool {
-        row.read::<ReplyRow>().is_some_and(|it| it.seq >= self.cursor.first_seq)
+    fn has_unexpired_reply(&self, row: &StampedRow) -> bool {
+        let reply_seq = row.read::<ReplyRow>().map(|it| it.seq);
+        let last_seq = row.read::<ThreadRow>().map(|it| it.last_seq);
+        reply_seq.or(last_seq).is_some_and(|seq| seq >= self.cursor.first_seq)
     }
 
     fn clear_cached_name(&mut self, row: &StampedRow) {

@@ -44,7 +44,7 @@ impl Conversation {
         let command = match command {
             Command::User(command) => command,
             Command::Mesh(MeshCommand::Post(draft)) => {
-                return self.missing_message(draft.thread?, None);
+                return self.missing_root(draft.thread?);
             }
             Command::Mesh(MeshCommand::Remove { seq, .. }) => {
                 return self.missing_message(*seq, None);
@@ -52,7 +52,11 @@ impl Conversation {
             Command::Mesh(_) | Command::Unknown(_) => return None,
         };
         let (seq, user) = match command {
-            UserCommand::Send(draft) => (draft.thread?, None),
+            UserCommand::Send(draft) => {
+                let root = draft.thread?;
+                self.members.get(&actor.user)?;
+                return self.missing_root(root);
+            }
             UserCommand::Amend { seq, amendment, .. } => match amendment {
                 Amendment::Edit(_) | Amendment::Delete => (*seq, None),
                 Amendment::React { .. } => (*seq, Some(&actor.user)),
@@ -81,6 +85,12 @@ impl Conversation {
         self.missing_message(seq, user)
     }
 
+    /// Unlike other messages, the root of a thread is also loaded after it has expired.
+    pub(super) fn missing_root(&self, seq: u64) -> Option<RequiredMessage> {
+        let is_missing = (1..=self.head_seq).contains(&seq) && self.targets.get(seq).is_none();
+        is_missing.then_some(RequiredMessage { seq, user: None })
+    }
+
     pub(super) fn missing_message(
         &self,
         seq: u64,
@@ -107,8 +117,10 @@ impl Conversation {
         &mut self,
         generation: u64,
         needed: &RequiredMessage,
-        loaded: LoadedMessage,
+        mut loaded: LoadedMessage,
     ) {
+        // The row of an expired message remains until the next scrub.
+        loaded.change.take_if(|_| needed.seq < self.first_seq);
         self.targets.load(generation, needed.seq, needed.user.as_ref(), loaded);
     }
 
@@ -232,15 +244,21 @@ impl Conversation {
         Ok(Some(Ack { seq, epoch, ts_ms, duplicate: true, ver }))
     }
 
-    /// Returns the number of the next reply in a thread.
-    pub(super) fn next_reply(&self, thread: Option<u64>) -> Result<Option<u32>, Refusal> {
+    /// Returns the number of the next reply in a thread, for a sender who sees the messages from
+    /// `first_seq` on. An earlier root needs a reply that they can see, so that the result reveals
+    /// nothing about hidden messages.
+    pub(super) fn next_reply(
+        &self,
+        thread: Option<u64>,
+        first_seq: u64,
+    ) -> Result<Option<u32>, Refusal> {
         let Some(root) = thread else { return Ok(None) };
-        if root < self.first_seq {
-            return Err(no_message());
-        }
         let target = self.targets.get(root).ok_or_else(message_not_loaded)?;
-        let sent = target.meta.as_ref().ok_or_else(no_message)?;
-        if sent.message.draft.thread.is_some() {
+        if root < first_seq {
+            if target.last_reply_seq < first_seq {
+                return Err(no_message());
+            }
+        } else if target.meta.as_ref().ok_or_else(no_message)?.message.draft.thread.is_some() {
             let message = "thread: this message is itself a reply in a thread";
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }

@@ -276,7 +276,8 @@ impl Conversation {
                 ));
             }
         }
-        let reply_no = self.next_reply(draft.thread)?;
+        let first_seq = draft.thread.map_or(1, |_| self.first_visible_seq(&actor.user));
+        let reply_no = self.next_reply(draft.thread, first_seq)?;
         Ok(self.commit(
             context,
             Event::Message(Message {

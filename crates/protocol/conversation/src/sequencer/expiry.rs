@@ -1,4 +1,4 @@
-//! Raises the retention floor, below which messages cannot be read, amended or replied to.
+//! Raises the retention floor, below which messages cannot be read or amended.
 //!
 //! The floor only covers messages that every region has, so their seqs are never reassigned, and an
 //! expiry has the same meaning on both sides of a fork.

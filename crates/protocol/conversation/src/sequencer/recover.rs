@@ -46,7 +46,9 @@ impl Conversation {
             Event::Pinned(Pinned { seq, author, sent_as, .. }) => {
                 (self.current_seq(*seq, author, sent_as, first_seq)?, None)
             }
-            Event::Message(message) => (self.replied_seq(message.draft.thread, first_seq)?, None),
+            Event::Message(message) => {
+                return self.missing_root(self.replied_seq(message.draft.thread, first_seq)?);
+            }
             Event::Created(_)
             | Event::MembersChanged(_)
             | Event::MovedOut(_)
@@ -187,7 +189,7 @@ impl Conversation {
             return None;
         }
         let thread = self.replied_seq(stranded.draft.thread, first_seq);
-        let (thread, reply_no) = match self.next_reply(thread) {
+        let (thread, reply_no) = match self.next_reply(thread, self.first_seq) {
             Ok(reply_no) => (thread, reply_no),
             Err(_) => (None, None),
         };

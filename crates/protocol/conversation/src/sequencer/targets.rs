@@ -33,6 +33,8 @@ pub(super) struct Target {
     /// The reactions of each user whose reactions have been loaded.
     by_user: BTreeMap<UserId, BTreeSet<SmolStr>>,
     pub(super) replies: u32,
+    /// See [`LoadedMessage::last_reply_seq`].
+    pub(super) last_reply_seq: u64,
     /// The `ver` of the last change applied to this entry.
     touched_ver: u64,
 }
@@ -96,8 +98,15 @@ impl Targets {
         if generation != self.generation {
             return;
         }
-        let LoadedMessage { change, reactions, generations, mut user_reactions, replies, .. } =
-            loaded;
+        let LoadedMessage {
+            change,
+            reactions,
+            generations,
+            mut user_reactions,
+            replies,
+            last_reply_seq,
+            ..
+        } = loaded;
         let generations: BTreeMap<SmolStr, u32> = generations.into_iter().collect();
         let target = self.cached.entry(seq).or_insert_with(|| Target {
             meta: change.map(Recorded::into_change).and_then(MessageMeta::from_change),
@@ -105,6 +114,7 @@ impl Targets {
             generations: generations.clone(),
             by_user: BTreeMap::new(),
             replies,
+            last_reply_seq,
             touched_ver: 0,
         });
         if let Some(user) = user {
@@ -191,7 +201,9 @@ impl Targets {
 
     /// Drops the messages before `first_seq`, and discards reads that could bring them back.
     pub(super) fn on_expired(&mut self, first_seq: u64) {
-        self.cached = self.cached.split_off(&first_seq);
+        // A thread outlives its root, and its last replies may not be projected yet.
+        self.cached.retain(|seq, target| target.last_reply_seq.max(*seq) >= first_seq);
+        self.cached.range_mut(..first_seq).for_each(|(_, root)| root.meta = None);
         self.generation += 1;
     }
 
@@ -199,6 +211,7 @@ impl Targets {
     pub(super) fn on_reply(&mut self, change: &Change, root: u64, reply_no: u32) {
         let Some(target) = self.cached.get_mut(&root) else { return };
         (target.touched_ver, target.replies) = (change.ver, reply_no);
+        target.last_reply_seq = change.event.message().map_or(0, |reply| reply.seq);
     }
 }
 

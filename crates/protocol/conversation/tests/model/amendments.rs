@@ -170,6 +170,7 @@ impl Amendments {
                 user_reactions: own.filter(|_| is_known).map(|row| row.emoji).collect(),
                 user_withdrawn: Vec::new(),
                 replies: 0,
+                last_reply_seq: 0,
                 stamps: Vec::new(),
                 generations: generations.clone(),
             };

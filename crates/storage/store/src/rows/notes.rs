@@ -55,6 +55,7 @@ pub(super) async fn message(
         user_reactions: own.map(|row| row.emoji).collect(),
         user_withdrawn,
         replies: thread.map_or(0, |thread| thread.replies),
+        last_reply_seq: thread.map_or(0, |thread| thread.last_seq),
         stamps,
     })
 }
