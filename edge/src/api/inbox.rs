@@ -45,8 +45,7 @@ pub(crate) async fn inbox(
     }
     for last in lines.iter_mut().filter_map(|line| line.preview.last.as_mut()) {
         if shared.auth.erased.contains(&user.actor.tenant, &last.sender) {
-            last.preview.clear();
-            last.sender = wire::UserId::erased();
+            *last = LastMessage::erased(last.seq, last.ts_ms);
         }
     }
     let conversations = lines.into_iter().map(entry).collect();
@@ -101,11 +100,13 @@ fn entry(item: InboxItem) -> InboxEntry {
     let unread = item.unread();
     let InboxItem { conversation, name, head_seq, read_seq, last_ts_ms, .. } = item;
     let InboxPreview { last, mentions, counterpart, avatar, .. } = item.preview;
-    let last = last.map(|LastMessage { seq, sender, preview, ts_ms }| LastEntry {
-        seq,
-        sender: sender.to_string(),
-        preview,
-        ts_ms,
+    let last = last.map(|last| LastEntry {
+        seq: last.seq,
+        sender: last.sender.to_string(),
+        preview: last.preview,
+        ts_ms: last.ts_ms,
+        deleted: last.deleted,
+        attachment_count: Some(last.attachment_count).filter(|count| *count > 0),
     });
     InboxEntry {
         conversation_id: conversation,

@@ -221,7 +221,8 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
       // Only the edge knows whether the message was counted, and whom it mentioned.
       if (event.payload.seq > row.read_seq) recountSoon();
       const preview = event.type === "edited" ? event.payload.body.slice(0, PREVIEW_CHARS) : "";
-      return row.last?.seq === event.payload.seq ? { last: { ...row.last, preview } } : undefined;
+      if (row.last?.seq !== event.payload.seq) return undefined;
+      return { last: { ...row.last, preview, deleted: event.type === "deleted" } };
     }
     case "receipt": {
       const { user_id, kind, seq } = event.payload;
@@ -240,14 +241,14 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
 }
 
 function withMessage(row: Row, message: MessagePayload): Row {
-  const { seq, sender, ts_ms, mentions, thread, recovered } = message;
-  const counts = sender !== me && !blocked.value.includes(sender);
+  const { seq, sender, ts_ms, mentions, thread, recovered, deleted } = message;
+  const counts = !deleted && sender !== me && !blocked.value.includes(sender);
   const added = Math.max(0, seq - row.head_seq - (counts ? 0 : 1));
   const next = {
     ...row,
     head_seq: Math.max(row.head_seq, seq),
     last_ts_ms: ts_ms,
-    last: { seq, sender, ts_ms, preview: summaryOf(message).slice(0, PREVIEW_CHARS) },
+    last: { seq, sender, ts_ms, deleted, preview: summaryOf(message).slice(0, PREVIEW_CHARS) },
     unread: row.unread + added,
     mentions: row.mentions + (counts && mentionsMe(mentions) ? 1 : 0),
   };

@@ -58,7 +58,7 @@ impl PreviewRow {
         {
             preview_of(message, change.ts_ms)
         } else {
-            LastMessage { seq: 0, sender: UserId::erased(), preview: String::new(), ts_ms: 0 }
+            LastMessage::erased(0, 0)
         };
         Self { conversation: change.conversation, message, ver: change.ver }
     }
@@ -85,6 +85,8 @@ pub fn preview_of(message: &Message, ts_ms: u64) -> LastMessage {
         sender: message.sender.clone(),
         preview: text.unwrap_or_default().chars().take(PREVIEW_CHARS).collect(),
         ts_ms,
+        deleted: message.is_deleted(),
+        attachment_count: u32::try_from(message.draft.attachments.len()).unwrap_or(u32::MAX),
     }
 }
 

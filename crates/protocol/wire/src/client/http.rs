@@ -342,6 +342,12 @@ pub struct LastEntry {
     pub preview: String,
     /// When the message was ordered, in Unix milliseconds.
     pub ts_ms: u64,
+    /// True if the message was deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deleted: bool,
+    /// Number of attached files. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attachment_count: Option<u32>,
 }
 
 /// The rate and size limits that apply to the caller. A burst is the number of requests allowed at

@@ -148,6 +148,19 @@ pub struct LastMessage {
     pub preview: String,
     /// When the message was ordered, in Unix milliseconds.
     pub ts_ms: u64,
+    /// Whether the message was deleted.
+    pub deleted: bool,
+    /// Number of attached files.
+    pub attachment_count: u32,
+}
+
+impl LastMessage {
+    /// Returns the preview of a message whose sender is erased.
+    #[must_use]
+    pub fn erased(seq: u64, ts_ms: u64) -> Self {
+        let (sender, preview) = (UserId::erased(), String::new());
+        Self { seq, sender, preview, ts_ms, deleted: true, attachment_count: 0 }
+    }
 }
 
 /// The reactions and thread counters of a message.

@@ -493,7 +493,14 @@ pub(super) fn inbox_item() -> InboxItem {
 }
 
 pub(super) fn inbox_preview() -> InboxPreview {
-    let last = LastMessage { seq: 12, sender: user("bob"), preview: "hi".into(), ts_ms: 300 };
+    let last = LastMessage {
+        seq: 12,
+        sender: user("bob"),
+        preview: "hi".into(),
+        ts_ms: 300,
+        deleted: false,
+        attachment_count: 2,
+    };
     let counterpart = Some(user("bob"));
     InboxPreview { last: Some(last), mentions: 1, counterpart, uncounted: 0, avatar: None }
 }

@@ -79,13 +79,17 @@ function Preview({ row: { conversation_id: id, last, kind } }: { row: Row }) {
   return (
     <>
       {sender && `${isolate(sender)}: `}
-      {/* The edge's preview is empty for a deleted message and for files alone. */}
       <bdi class="clip">
-        {excerpt(last.preview, privateMentions(id, last.preview)) ||
-          (isEncrypted(id) ? t.e2ee.message : t.noText)}
+        {excerpt(last.preview, privateMentions(id, last.preview)) || withoutText(id, last)}
       </bdi>
     </>
   );
+}
+
+function withoutText(id: string, { deleted, attachment_count }: NonNullable<Row["last"]>) {
+  if (deleted) return t.deleted;
+  if (isEncrypted(id)) return t.e2ee.message;
+  return attachment_count ? t.files(attachment_count) : t.noText;
 }
 
 function shortName(user: string) {
