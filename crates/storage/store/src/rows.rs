@@ -389,8 +389,11 @@ impl<S: Rows> Projections for S {
         blocked: &[UserId],
         lines: &[InboxLine],
     ) -> Result<Vec<InboxPreview>, StoreError> {
-        let reads: Vec<_> =
-            lines.iter().map(|line| inbox::inbox_preview(self, user, blocked, line)).collect();
+        let reserve = &unread::Reserve::new();
+        let reads: Vec<_> = lines
+            .iter()
+            .map(|line| inbox::inbox_preview(self, user, blocked, line, reserve))
+            .collect();
         stream::iter(reads).buffered(CONCURRENT_LINES_MAX).try_collect().await
     }
 }

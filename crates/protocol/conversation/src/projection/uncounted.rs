@@ -12,6 +12,10 @@ impl RowBuilder {
     /// because its sender may not have seen the rest of the conversation.
     pub(super) fn sent(&mut self, conversation: ConversationId, message: &Message, at: Position) {
         let (user, seq) = (message.sender.clone(), message.seq);
+        // It arrives as deleted, for everyone or for those from whom it is withheld.
+        if message.is_deleted() || message.withheld_from.is_some() {
+            self.put(&LastDeletedRow { conversation, seq }, stamp_of_receipt(seq));
+        }
         if message.draft.thread.is_some() || message.recovered {
             self.put(&LastReplyRow { conversation, user, seq }, stamp_of_receipt(seq));
         } else {

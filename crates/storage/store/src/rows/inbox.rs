@@ -16,7 +16,7 @@ use wire::command::{InboxPreview, LastMessage};
 use wire::{ConversationId, UserId};
 
 use super::receipts::surviving_seq;
-use super::unread::{self, Counts};
+use super::unread::{self, Counts, Reserve};
 use super::{Rows, decode, decode_error, read_one};
 use crate::contract::{Heads, InboxLine, StoreError};
 
@@ -138,13 +138,14 @@ pub(super) async fn inbox_preview(
     user: &UserId,
     blocked: &[UserId],
     line: &InboxLine,
+    reserve: &Reserve,
 ) -> Result<InboxPreview, StoreError> {
     // The user's own stream may not reflect yet that the user has left.
     if line.has_left {
         return Ok(InboxPreview::default());
     }
     let (last, Counts { mentions, uncounted }) =
-        try_join(last(rows, user, line), unread::count(rows, user, blocked, line)).await?;
+        try_join(last(rows, user, line), unread::count(rows, user, blocked, line, reserve)).await?;
     let counterpart = line.counterpart.clone();
     Ok(InboxPreview { last, mentions, counterpart, uncounted, avatar: line.avatar.clone() })
 }

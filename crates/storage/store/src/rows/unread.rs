@@ -4,20 +4,34 @@
 //! candidate and is bounded. Messages beyond the bounds count as unread, but not as mentions.
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-use conversation::projection::{ClusteringKey, Kind, MentionRow, Partition};
+use conversation::projection::{
+    ClusteringKey, Kind, LastReplyRow, MentionRow, Partition, ReadCursorRow,
+};
+use conversation::visibility::Viewer;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use tokio::time::Instant;
 use wire::limits::MENTIONS_COUNTED;
 use wire::message::Message;
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, ConversationKind, UserId};
 
 use super::{CONCURRENT_READS_MAX, ROWS_MAX, Rows, decode};
 use crate::contract::{InboxLine, Projections as _, StoreError};
 
-/// Maximum number of messages searched for those that do not count.
-const SCAN_MESSAGES_MAX: u64 = 2_048;
-/// That search also ends once it has read this many bytes.
-const SCAN_BYTES_MAX: usize = 1024 * 1024;
+/// The search for messages that do not count ends after this many that do, so a lower unread count
+/// is exact.
+const COUNTED_MAX: usize = 2_048;
+/// Number of bytes that the search may read for each line. Further reads use the [`Reserve`].
+const SCAN_BYTES_PER_LINE: usize = 1024 * 1024;
+/// A short message is charged this many bytes.
+const MESSAGE_BYTES_MIN: usize = 512;
+const RESERVE_BYTES: usize = 64 * 1024 * 1024;
+/// Well below the timeout of a read, so that a flood of messages cannot make an inbox fail.
+const RESERVE_TIME: Duration = Duration::from_millis(1_500);
+/// Maximum number of blocked users whose last messages are looked up before a search.
+const BLOCKED_LOOKUPS_MAX: usize = 32;
 /// Number of messages per read of that search.
 const SCAN_PAGE: u64 = 128;
 /// Number of buckets searched for mentions.
@@ -34,24 +48,37 @@ pub(super) struct Counts {
     pub(super) uncounted: u32,
 }
 
+/// The further reads that the lines of one inbox page share.
+pub(super) struct Reserve {
+    used_bytes: AtomicUsize,
+    deadline: Instant,
+}
+
+impl Reserve {
+    pub(super) fn new() -> Self {
+        Self { used_bytes: AtomicUsize::new(0), deadline: Instant::now() + RESERVE_TIME }
+    }
+
+    /// Charges a read, and returns whether another may follow.
+    fn charge(&self, bytes: usize) -> bool {
+        self.used_bytes.fetch_add(bytes, Ordering::Relaxed) < RESERVE_BYTES
+            && Instant::now() < self.deadline
+    }
+}
+
 /// The user for whom messages are counted.
 struct Reader<'a> {
     user: &'a UserId,
-    /// Ordered by id.
-    blocked: &'a [UserId],
+    viewer: Viewer<'a>,
 }
 
 impl Reader<'_> {
-    fn has_blocked(&self, user: &UserId) -> bool {
-        self.blocked.binary_search(user).is_ok()
-    }
-
     fn is_mentioned(&self, message: &Message) -> bool {
         self.counts(message) && self.user.is_mentioned_in(&message.draft.mentions)
     }
 
     fn counts(&self, message: &Message) -> bool {
-        !message.is_deleted() && message.sender != *self.user && !self.has_blocked(&message.sender)
+        self.viewer.notices(message) && message.sender != *self.user
     }
 }
 
@@ -60,9 +87,10 @@ pub(super) async fn count(
     user: &UserId,
     blocked: &[UserId],
     line: &InboxLine,
+    reserve: &Reserve,
 ) -> Result<Counts, StoreError> {
-    let reader = Reader { user, blocked };
-    let uncounted = find_uncounted(rows, &reader, line).await?;
+    let reader = Reader { user, viewer: Viewer { blocked, ..Viewer::member(user) } };
+    let uncounted = find_uncounted(rows, &reader, line, reserve).await?;
     let mentions = count_mentions(rows, &reader, line, &uncounted).await?;
     let narrow = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     Ok(Counts { mentions: narrow(mentions), uncounted: narrow(uncounted.len()) })
@@ -73,25 +101,67 @@ async fn find_uncounted(
     rows: &impl Rows,
     reader: &Reader<'_>,
     line: &InboxLine,
+    reserve: &Reserve,
 ) -> Result<HashSet<u64>, StoreError> {
-    let may_have_blocked = match &line.counterpart {
-        Some(counterpart) => reader.has_blocked(counterpart),
-        None => !reader.blocked.is_empty(),
-    };
-    let last_seq = if may_have_blocked { u64::MAX } else { line.last_uncounted_seq };
+    let last_seq = last_blocked_seq(rows, &reader.viewer, line).await?.max(line.last_uncounted_seq);
     let mut to = last_seq.min(line.head_seq());
-    let after_seq = line.read_seq.max(to.saturating_sub(SCAN_MESSAGES_MAX));
-    let (mut uncounted, mut bytes) = (HashSet::new(), 0);
-    while to > after_seq && bytes < SCAN_BYTES_MAX {
-        let from = to.saturating_sub(SCAN_PAGE).max(after_seq) + 1;
-        for change in rows.messages(line.conversation, from, to).await? {
-            bytes += change.bytes().len();
-            let message = change.event.message().filter(|message| !reader.counts(message));
-            uncounted.extend(message.map(|message| message.seq));
+    let (mut uncounted, mut counted, mut bytes) = (HashSet::new(), 0, 0);
+    while to > line.read_seq && counted < COUNTED_MAX {
+        let from = to.saturating_sub(SCAN_PAGE).max(line.read_seq) + 1;
+        let page = rows.messages(line.conversation, from, to).await?;
+        for message in page.iter().filter_map(|change| change.event.message()) {
+            if reader.counts(message) {
+                counted += 1;
+            } else {
+                uncounted.insert(message.seq);
+            }
+        }
+        let page_bytes: usize = page.iter().map(|change| change.bytes().len()).sum();
+        let page_bytes = page_bytes.max(SCAN_PAGE as usize * MESSAGE_BYTES_MIN);
+        bytes += page_bytes;
+        if bytes >= SCAN_BYTES_PER_LINE && !reserve.charge(page_bytes) {
+            break;
         }
         to = from - 1;
     }
     Ok(uncounted)
+}
+
+/// Returns a seq after which no message is from a blocked user.
+async fn last_blocked_seq(
+    rows: &impl Rows,
+    viewer: &Viewer<'_>,
+    line: &InboxLine,
+) -> Result<u64, StoreError> {
+    let (id, head_seq) = (line.conversation, line.head_seq());
+    if viewer.blocked.is_empty()
+        || line.counterpart.as_ref().is_some_and(|it| !viewer.has_blocked(it))
+    {
+        return Ok(0);
+    }
+    // The lookup must be a single request, and replace more than one.
+    if id.kind == ConversationKind::Channel
+        || viewer.blocked.len() > BLOCKED_LOOKUPS_MAX
+        || head_seq <= line.read_seq.saturating_add(SCAN_PAGE)
+    {
+        return Ok(head_seq);
+    }
+    // Every message writes one of these two rows of its sender.
+    let mut keys = Vec::new();
+    for user in viewer.blocked {
+        let key = ClusteringKey::of_member(id, user);
+        keys.extend([(Kind::ReadCursor, key.clone()), (Kind::LastReply, key)]);
+    }
+    let mut last_seq = 0;
+    for (kind, value) in rows.rows_at(&Partition::Conversation(id), &keys).await? {
+        let seq = if kind == Kind::ReadCursor {
+            decode::<ReadCursorRow>(rows, &value)?.read_seq
+        } else {
+            decode::<LastReplyRow>(rows, &value)?.seq
+        };
+        last_seq = seq.max(last_seq);
+    }
+    Ok(last_seq)
 }
 
 /// Counts the unread messages that currently mention the user. An edit or deletion may have removed

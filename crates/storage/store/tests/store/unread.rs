@@ -79,6 +79,7 @@ struct History {
     store: std::sync::Arc<dyn Store>,
     state: Conversation,
     slot: u64,
+    body: String,
     messages: Vec<Sent>,
     read: [usize; USERS],
 }
@@ -122,7 +123,7 @@ impl History {
     fn draft(&self, mentions: u8) -> Draft {
         let users = (0..USERS).filter(|n| mentions & (1 << n) != 0).map(user);
         let mentions = users.chain((mentions & EVERYONE != 0).then(UserId::everyone)).collect();
-        Draft { mentions, ..Draft::text(self.request_id(), "hi") }
+        Draft { mentions, ..Draft::text(self.request_id(), self.body.clone()) }
     }
 
     fn request_id(&self) -> ClientMsgId {
@@ -212,7 +213,7 @@ impl History {
     }
 }
 
-async fn check(steps: Vec<Step>) {
+async fn check(steps: Vec<Step>, body: String) {
     let world = Simulated::new(SimulatedOptions {
         seed: 1,
         regions: REGIONS.to_vec(),
@@ -221,7 +222,8 @@ async fn check(steps: Vec<Step>) {
         sync_all: false,
     });
     let (store, state) = (world.store(SHARD.home), Conversation::empty(ID));
-    let mut history = History { store, state, slot: 0, messages: Vec::new(), read: [0; USERS] };
+    let mut history =
+        History { store, state, slot: 0, body, messages: Vec::new(), read: [0; USERS] };
     let members = (1..USERS).map(user).collect();
     history.run(0, UserCommand::create_group("tea", members)).await;
     for step in steps {
@@ -234,12 +236,19 @@ async fn check(steps: Vec<Step>) {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn counts_are_exact_behind_many_or_long_messages_of_a_blocked_user() {
+    let send = |by, count| Step::Send { by, mentions: 0, thread: None, count };
+    check(vec![send(2, 3), send(1, 300), send(2, 150)], "x".repeat(16_000)).await;
+    check(vec![send(2, 3), send(1, 2_200)], "hi".into()).await;
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
     fn counts_match_a_naive_model(steps in prop::collection::vec(step(), 1..25)) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        runtime.enable_time().start_paused(true).build().unwrap().block_on(check(steps));
+        runtime.enable_time().start_paused(true).build().unwrap().block_on(check(steps, "hi".into()));
     }
 }
