@@ -8,7 +8,7 @@ pub(crate) mod changes;
 pub(crate) mod inbox;
 mod later;
 pub(crate) mod reactors;
-mod receipts;
+pub(crate) mod receipts;
 pub(crate) mod thread;
 
 use std::sync::Arc;
@@ -28,6 +28,7 @@ use wire::{ConversationId, ErrorCode, Slot, TenantId, UserId, codec};
 use self::inbox::Recent;
 use self::later::{Bounds, LaterChanges};
 use self::reactors::ReactorsRead;
+use self::receipts::ReceiptsRead;
 use self::thread::ThreadPage;
 use crate::heads::Heads;
 use crate::input::{Holder, Turns};
@@ -80,12 +81,7 @@ pub(crate) enum Read {
     /// See [`wire::command::Query::Recent`].
     Recent(Box<Recent>),
     /// See [`wire::command::Query::Receipts`].
-    Receipts {
-        conversation: ConversationId,
-        reader: UserId,
-        members: Vec<UserId>,
-        seq: Option<u64>,
-    },
+    Receipts(Box<ReceiptsRead>),
 }
 
 /// Runs the reads of one shard, with bounded concurrency.
@@ -193,7 +189,7 @@ impl Reads {
             | Read::Reactors(_)
             | Read::Heads { .. }
             | Read::Recent(_)
-            | Read::Receipts { .. } => {
+            | Read::Receipts(_) => {
                 return None;
             }
         };
@@ -222,9 +218,7 @@ impl Pages {
             }
             Read::Recent(recent) => self.recent(*recent).await,
             Read::Handshake(row) => self.handshake(row).await,
-            Read::Receipts { conversation, reader, members, seq } => {
-                self.receipts(conversation, &reader, &members, seq).await
-            }
+            Read::Receipts(read) => self.receipts(&read).await,
         };
         answer.map_err(|error| {
             tracing::warn!(%error, "failed to read from the projections");

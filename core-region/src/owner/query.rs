@@ -10,7 +10,7 @@ use conversation::visibility::page::PageFilter;
 use tasks::Tasks;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
-use wire::{ConversationId, ConversationKind, ErrorCode, Slot, UserId, codec};
+use wire::{ConversationId, ConversationKind, ErrorCode, Slot, codec};
 
 use super::decide::{Decider, ReplyTo};
 use super::entry::Entry;
@@ -18,6 +18,7 @@ use crate::input::holder;
 use crate::outbox::Outcome;
 use crate::reads::inbox::Recent;
 use crate::reads::reactors::ReactorsPage;
+use crate::reads::receipts::ReceiptsRead;
 use crate::reads::thread::ThreadPage;
 use crate::reads::{LINES_MAX, Page, Read, Reads, count_fitting};
 
@@ -128,12 +129,12 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
         }
         Query::Receipts { seq, since_ms } => {
             let Some(actor) = actor else { return Plan::Reply(Err(inbox_needs_user())) };
-            match since_ms {
-                Some(since_ms) => {
-                    recent_receipts(entry, actor.user, now_ms.saturating_sub(since_ms))
-                }
-                None => receipts(&entry.conversation, actor.user, seq),
+            let mut read =
+                ReceiptsRead::new(&entry.conversation, actor, seq, decider.world.clone());
+            if let Some(since_ms) = since_ms {
+                keep_recent(&mut read, entry, now_ms.saturating_sub(since_ms));
             }
+            Read::Receipts(Box::new(read))
         }
         Query::Reactors { seq, emoji, after, limit } => {
             let Some(actor) = actor.filter(|_| (from..=head_seq).contains(&seq)) else {
@@ -180,27 +181,14 @@ fn plan_inbox(
     Plan::Read(Read::Heads { user: actor.user, blocked, lines, next, head_ver })
 }
 
-/// Builds the read for a receipts query. In a channel it covers only the reader's own receipts, and
-/// has no read count.
-fn receipts(state: &Conversation, reader: UserId, seq: Option<u64>) -> Read {
-    let conversation = state.id();
-    if conversation.kind == ConversationKind::Channel {
-        return Read::Receipts { conversation, members: vec![reader.clone()], reader, seq: None };
+/// Limits a read to the receipts that a session of its reader may have been sent recently.
+fn keep_recent(read: &mut ReceiptsRead, entry: &Entry, within_ms: u64) {
+    if !entry.conversation.shares_signals() {
+        read.members = vec![read.reader.user.clone()];
     }
-    Read::Receipts { conversation, reader, members: state.members().keys().cloned().collect(), seq }
-}
-
-/// Builds the read for the receipts that a session of `reader` may have been sent recently.
-fn recent_receipts(entry: &Entry, reader: UserId, within_ms: u64) -> Read {
-    let state = &entry.conversation;
-    let mut members: Vec<_> = if state.shares_signals() {
-        state.members().keys().cloned().collect()
-    } else {
-        vec![reader.clone()]
-    };
     let within = Duration::from_millis(within_ms);
-    members.retain(|user| entry.receipt_times.may_have_advanced(user, within));
-    Read::Receipts { conversation: state.id(), reader, members, seq: None }
+    read.members.retain(|user| entry.receipt_times.may_have_advanced(user, within));
+    read.seq = None;
 }
 
 fn conversation_count(entry: &Entry) -> Answer {
