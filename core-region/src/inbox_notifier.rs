@@ -398,6 +398,7 @@ mod tests {
             head_seq: 41,
             member_count: 2,
             invite: None,
+            authority: wire::change::Authority::Member,
             restated: Vec::new(),
             recovered_from: None,
             restriction: None,

@@ -2,6 +2,7 @@
 //! frames. Bodies are defined in `wire::client::http`, and every error is a [problem
 //! document](crate::problem).
 
+mod administration;
 mod around;
 mod bans;
 mod bots;

@@ -15,6 +15,7 @@ mod used_tickets;
 use std::sync::Arc;
 
 use auth::{Claims, DevIssuer, Verifier};
+use conversation::rights::{self, Action};
 use futures_util::future::join;
 use wire::command::{Actor, Refusal};
 
@@ -96,8 +97,7 @@ impl Auth {
     /// erased or awaits its erasure.
     pub(crate) async fn is_officer(self: &Arc<Self>, claims: &Claims) -> bool {
         let Actor { tenant, user, .. } = &actor_of(claims);
-        let has_role = claims.roles.iter().any(|it| it == "compliance" || it == "tenant_admin");
-        has_role
+        rights::check_tenant(&claims.roles, Action::ViewErasures).is_ok()
             && !user.is_bot()
             && self.erased.is_loaded(tenant)
             && !self.erased.rejects_user(tenant, user)

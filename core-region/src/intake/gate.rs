@@ -196,7 +196,9 @@ fn check_query(
             | Query::Restrictions { .. }
             | Query::Invites
             | Query::InvitePreview { .. }
-            | Query::MayPost
+            | Query::May(_)
+            | Query::Successors { .. }
+            | Query::Details { .. }
             | Query::MlsGroup
             | Query::Handshake { .. }
             | Query::Membership
@@ -306,7 +308,7 @@ fn check_user_command(
         // In a direct conversation the sequencer rejects these, with `not_found` for third parties.
         UserCommand::ChangeMembers { .. }
         | UserCommand::ChangeSettings(_)
-        | UserCommand::Leave
+        | UserCommand::Leave { .. }
         | UserCommand::Invite { .. }
         | UserCommand::Join { .. }
         | UserCommand::Restrict { .. }
@@ -355,7 +357,9 @@ fn check_mesh_command(
             check_tenant_zone(world, shard, actor)?;
             world.user_stream_id(&actor.tenant, &actor.user) == Some(*id)
         }
-        MeshCommand::Post(_) => {
+        MeshCommand::Post(_)
+        | MeshCommand::Administer { .. }
+        | MeshCommand::AppointSuccessor { .. } => {
             check_tenant_zone(world, shard, actor)?;
             id.kind.has_roles()
         }

@@ -124,6 +124,14 @@ impl Dispatch {
         let defer = |from, request, lookup| {
             Err(QueuedRequest { input: Input { from, request, bytes, arrived }, lookup })
         };
+        if let OwnerRequest::Query { rid, actor: Some(actor), query, .. } = &request
+            && entry.is_membership_committed()
+            && let Err(refusal) =
+                entry.conversation.authorize_query(actor, query, self.decider.now_ms)
+        {
+            self.decider.reply(entry, ReplyTo { outbox: from, rid: *rid }, Err(refusal));
+            return Ok(());
+        }
         let committed = self.decider.pending.committed();
         match request {
             request @ (OwnerRequest::Command { .. } | OwnerRequest::Recover { .. }) => {
@@ -243,10 +251,10 @@ impl Dispatch {
             return Ok(());
         }
         if let OwnerRequest::Command { rid, actor, command, .. } = &input.request
-            && let Command::Mesh(MeshCommand::Scrub { target, cursor }) = command
+            && let Command::Mesh(MeshCommand::Scrub { target, cursor, barred }) = command
         {
             let parts = (&mut self.decider, &self.loader, &mut self.receipts);
-            let served = self.scrubs.serve(parts, entry, actor, (target, &cursor[..]));
+            let served = self.scrubs.serve(parts, entry, actor, (target, &cursor[..]), barred);
             let Some(outcome) = served.transpose() else {
                 return Err(QueuedRequest { input, lookup });
             };

@@ -8,7 +8,7 @@ use conversation::projection::HandshakeRow;
 use conversation::sequencer::Conversation;
 use conversation::visibility::page::PageFilter;
 use tasks::Tasks;
-use wire::command::{Actor, Answer, Query, Refusal};
+use wire::command::{Actor, Answer, Query, Refusal, View};
 use wire::limits::INBOX_PAGE_MAX;
 use wire::{ConversationId, ConversationKind, ErrorCode, Slot, codec};
 
@@ -28,8 +28,8 @@ pub(super) struct Queries {
 }
 
 impl Queries {
-    /// Serves a query. All slots before `committed` are committed. `actor` is `None` if an edge
-    /// queries on its own behalf.
+    /// Serves an authorized query. All slots before `committed` are committed. `actor` is `None` if
+    /// an edge queries on its own behalf.
     ///
     /// A result may be stale. A rejection that depends on the state is final for the client, so it
     /// goes through `decider`, which confirms the term first.
@@ -42,7 +42,7 @@ impl Queries {
         mut query: Query,
         committed: Slot,
     ) {
-        if let Err(refusal) = check_readable(&entry.conversation, actor.as_ref()) {
+        if let Err(refusal) = check_exists(&entry.conversation) {
             return decider.reply(entry, to, Err(refusal));
         }
         let holder = holder(actor.as_ref());
@@ -81,6 +81,13 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
         Query::View { members_after } => {
             let reader = actor.as_ref().map(|actor| &actor.user);
             let view = Box::new(entry.view(decider.region, reader, members_after.as_ref()));
+            return Plan::Reply(Ok(decider.in_era(Answer::View { view, created: false })));
+        }
+        Query::Details { members_after } => {
+            let Some(actor) = actor else { return Plan::Reply(Err(unsupported())) };
+            let view =
+                entry.conversation.details(decider.region, &actor.user, members_after.as_ref());
+            let view = Box::new(View { head_seq, head_ver, ..view });
             return Plan::Reply(Ok(decider.in_era(Answer::View { view, created: false })));
         }
         // The edge resets a client whose position is beyond the head, so these heads must not be
@@ -151,7 +158,8 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
         | Query::Restrictions { .. }
         | Query::Invites
         | Query::InvitePreview { .. }
-        | Query::MayPost
+        | Query::May(_)
+        | Query::Successors { .. }
         | Query::MlsGroup
         | Query::DeviceKeys { .. }
         | Query::MayAdd { .. }
@@ -218,15 +226,11 @@ fn inbox_needs_user() -> Refusal {
     Refusal::new(ErrorCode::BadRequest, "an inbox can only be read by its user")
 }
 
-fn check_readable(conversation: &Conversation, actor: Option<&Actor>) -> Result<(), Refusal> {
-    match actor {
-        Some(actor) => conversation.readable_by(&actor.tenant, &actor.user),
-        None if conversation.facts().is_none()
-            && ![ConversationKind::User, ConversationKind::Registry]
-                .contains(&conversation.id().kind) =>
-        {
-            Err(Refusal::new(ErrorCode::NotFound, "no such conversation"))
-        }
-        None => Ok(()),
+fn check_exists(conversation: &Conversation) -> Result<(), Refusal> {
+    let is_implicit =
+        [ConversationKind::User, ConversationKind::Registry].contains(&conversation.id().kind);
+    if conversation.facts().is_none() && !is_implicit {
+        return Err(Refusal::new(ErrorCode::NotFound, "no such conversation"));
     }
+    Ok(())
 }

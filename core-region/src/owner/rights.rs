@@ -1,5 +1,5 @@
-//! Answers queries about bans, invite links, blocks and MLS groups. They depend on the latest
-//! decided state, so their replies wait for the commit like those of commands.
+//! Answers authorized queries about bans, invite links, blocks and MLS groups. They depend on the
+//! latest decided state, so their replies wait for the commit like those of commands.
 
 use conversation::sequencer::Conversation;
 use wire::ErrorCode;
@@ -15,13 +15,15 @@ pub(super) fn answer(
     now_ms: u64,
 ) -> Option<Outcome> {
     if let Query::Restrictions { after, limit } = query {
-        Some(state.list_restrictions(actor, (after.as_ref(), *limit), now_ms))
+        Some(Ok(state.list_restrictions(after.as_ref(), *limit, now_ms)))
     } else if *query == Query::Invites {
-        Some(state.list_invites(actor, now_ms))
+        Some(Ok(state.list_invites(now_ms)))
     } else if let Query::InvitePreview { key } = query {
         Some(state.preview_invite(actor, key, now_ms))
-    } else if *query == Query::MayPost {
-        Some(state.check_may_post(actor, now_ms).map(|()| Answer::Noted))
+    } else if matches!(query, Query::May(_)) {
+        Some(Ok(Answer::Noted))
+    } else if let Query::Successors { if_owner } = query {
+        Some(state.list_successors(actor, *if_owner, now_ms))
     } else if *query == Query::MlsGroup {
         Some(state.mls_group(actor))
     } else if let Query::MayAdd { user } = query {

@@ -14,7 +14,7 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use store::{Store, StoreError};
 use wire::command::{Actor, Answer, Refusal, ScrubTarget};
-use wire::{ConversationId, Durability, ErrorCode, Position, Slot};
+use wire::{ConversationId, Durability, ErrorCode, Position, Slot, UserId};
 
 use super::decide::Decider;
 use super::entry::Entry;
@@ -58,6 +58,7 @@ impl Scrubs {
         entry: &mut Entry,
         actor: &Actor,
         (target, cursor): (&ScrubTarget, &[u8]),
+        barred: &[UserId],
     ) -> Result<Option<Answer>, Refusal> {
         if self.in_flight.contains(&entry.conversation.id()) {
             return Ok(None);
@@ -69,7 +70,9 @@ impl Scrubs {
             let next = Some(bytes::Bytes::new());
             return Ok(Some(Answer::Scrubbed { next, deleted: 0, is_waiting: true }));
         }
-        if let Some(step) = entry.conversation.remove_before_scrub(decider.context(), &scrub) {
+        if let Some(step) =
+            entry.conversation.remove_before_scrub(decider.context(), &scrub, barred)
+        {
             return Ok(Some(commit(decider, entry, step)));
         }
         let Some(horizon) = self.horizon(decider, entry, &scrub) else {

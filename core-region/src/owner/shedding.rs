@@ -116,7 +116,9 @@ fn is_read(request: &OwnerRequest) -> bool {
         | Query::People { .. } => true,
         // These precede a write.
         Query::InvitePreview { .. }
-        | Query::MayPost
+        | Query::May(_)
+        | Query::Successors { .. }
+        | Query::Details { .. }
         | Query::MayAdd { .. }
         | Query::MlsGroup
         | Query::Handshake { .. }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use conversation::rights::Action;
 use conversation::shard::Term;
 use conversation::shard::owner::Stopped;
 use futures_util::stream::StreamExt;
@@ -383,10 +384,10 @@ impl OwnerTask {
         }
         let Some(entry) = self.requests.cache.entry(&conversation) else { return };
         let state = &entry.conversation;
-        let is_allowed = state.readable_by(&actor.tenant, &actor.user).is_ok()
-            && state.shares_signals()
-            && state.check_not_muted(&actor.user, self.dispatch.decider.now_ms).is_ok()
-            && state.check_served_by(self.dispatch.decider.shard).is_ok();
+        let is_allowed =
+            state.authorize(&actor, Action::Type, self.dispatch.decider.now_ms).is_ok()
+                && state.shares_signals()
+                && state.check_served_by(self.dispatch.decider.shard).is_ok();
         if is_allowed {
             self.dispatch.feed.signal(SignalDelivery { conversation, user: actor.user, signal });
         }

@@ -270,7 +270,9 @@ impl Replica {
             | Query::Restrictions { .. }
             | Query::Invites
             | Query::InvitePreview { .. }
-            | Query::MayPost
+            | Query::May(_)
+            | Query::Successors { .. }
+            | Query::Details { .. }
             | Query::MlsGroup
             | Query::Handshake { .. }
             | Query::DeviceKeys { .. }

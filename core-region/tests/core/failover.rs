@@ -597,6 +597,7 @@ async fn projected_rows_of_lost_changes_are_ignored() {
         head_seq: 3,
         member_count: 3,
         invite: None,
+        authority: wire::change::Authority::Member,
         restated: Vec::new(),
         recovered_from: None,
         restriction: None,

@@ -227,7 +227,9 @@ async fn recovered_from_admin(later: Option<UserCommand>) -> Vec<String> {
     outage.run(&bob, outage.group, lost).await;
     outage.fail_over().await;
     let by = if later.is_some() { &outage.ann } else { &bob };
-    outage.run(by, outage.group, [later.unwrap_or(UserCommand::Leave)]).await;
+    outage
+        .run(by, outage.group, [later.unwrap_or(UserCommand::Leave { barred: Vec::new() })])
+        .await;
     outage.salvage().await;
     let mut recovered = Vec::new();
     for event in outage.events_since_fork().await.iter().skip(1) {

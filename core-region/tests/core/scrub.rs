@@ -53,7 +53,11 @@ impl Job {
     }
 
     fn command(&self) -> MeshCommand {
-        MeshCommand::Scrub { target: self.target.clone(), cursor: self.cursor.clone() }
+        MeshCommand::Scrub {
+            target: self.target.clone(),
+            cursor: self.cursor.clone(),
+            barred: Vec::new(),
+        }
     }
 
     /// Runs up to `steps` steps, and returns whether the scrub is complete.

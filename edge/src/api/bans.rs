@@ -7,7 +7,7 @@ use axum::extract::State;
 use http::StatusCode;
 use wire::change::RestrictionKind;
 use wire::client::rights::{BanEntry, BansResponse, PermissionsResponse, PutBan};
-use wire::command::{Answer, Query, UserCommand};
+use wire::command::{Answer, Permission, Query, UserCommand};
 use wire::{ErrorCode, UserId};
 
 use crate::admission::rates::RequestKind;
@@ -42,9 +42,10 @@ pub(crate) async fn permissions(
     path: PathParam,
 ) -> Result<JsonResponse<PermissionsResponse>, Refused> {
     let id = path.conversation(&shared, &user)?;
-    let may_post = match shared.route.query(id, Some(user.actor), Query::MayPost).await {
+    let query = Query::May(Permission::Post);
+    let may_post = match shared.route.query(id, Some(user.actor), query).await {
         Ok(_) => true,
-        Err(refusal) if refusal.code == ErrorCode::Forbidden => false,
+        Err(refusal) if [ErrorCode::Forbidden, ErrorCode::Blocked].contains(&refusal.code) => false,
         Err(refusal) => return Err(refusal.into()),
     };
     Ok(JsonResponse(PermissionsResponse { may_post }))

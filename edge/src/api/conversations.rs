@@ -11,9 +11,10 @@ use serde::Deserialize;
 use wire::client::event::GroupPayload;
 use wire::client::http::{ChangeMembers, CreateGroup, OpenConversation};
 use wire::client::mls::{E2ee, Encryption};
-use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
+use wire::command::{Actor, Administration, Answer, Query, Refusal, UserCommand};
 use wire::{ClientMsgId, ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
+use super::administration;
 use super::group_ids::NewGroup;
 use super::own_membership::{self, Membership};
 use crate::admission::pacing::{MEMBER_CHANGE_WEIGHT, Paced};
@@ -262,7 +263,8 @@ pub(crate) async fn view(
 ) -> Result<JsonResponse<GroupPayload>, Refused> {
     let id = path.conversation(&shared, &user)?;
     let members_after = members_after.as_deref().map(user_id).transpose()?;
-    let answer = shared.route.query(id, Some(user.actor), Query::View { members_after }).await;
+    let query = administration::view_query(&user, members_after);
+    let answer = shared.route.query(id, Some(user.actor), query).await;
     Ok(JsonResponse(group_payload(&shared, answer)?.0))
 }
 
@@ -278,7 +280,7 @@ pub(crate) async fn change_members(
     let roles = roles
         .into_iter()
         .map(|(user, role)| Ok((user_id(&user)?, role)))
-        .collect::<Result<_, Refused>>()?;
+        .collect::<Result<Vec<_>, Refused>>()?;
     let (add, remove) = (user_ids(&add)?, user_ids(&remove)?);
     charge_added_members(&shared, &user, &add)?;
     known_users::check(&shared.admission, &shared.route, &user.actor, &add).await?;
@@ -286,8 +288,16 @@ pub(crate) async fn change_members(
     shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
     let joined = add.contains(&user.actor.user).then_some(Membership::Joined);
     let left = remove.contains(&user.actor.user).then_some(Membership::Left);
-    let command = UserCommand::ChangeMembers { add, remove, roles };
-    let answer = shared.route.command(id, user.actor.clone(), command).await;
+    let command = UserCommand::ChangeMembers {
+        add: add.clone(),
+        remove: remove.clone(),
+        roles: roles.clone(),
+    };
+    let mut answer = shared.route.command(id, user.actor.clone(), command).await;
+    if answer.as_ref().is_err_and(|refusal| administration::overrides(&user, id, refusal)) {
+        let change = Administration::ChangeMembers { add, remove, roles };
+        answer = Box::pin(administration::apply(&shared, &user, id, change)).await;
+    }
     if let (Ok(answer), Some(expected)) = (&answer, joined.or(left)) {
         own_membership::wait_for_inbox(&shared, &user.actor, answer, expected).await;
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use bytes::Bytes;
+use conversation::rights::{self, Action};
 use http::StatusCode;
 use region_cache::{SoftState, Unavailable, UserKey};
 use serde::{Deserialize, Serialize};
@@ -54,7 +55,7 @@ pub(super) async fn add_to_takeout(
     let Some(Caller { actor, roles }) = caller else { return Ok(()) };
     let user = match request["user_id"].as_str().map(UserId::new) {
         None => actor.user.clone(),
-        Some(Ok(user)) if roles.iter().any(|role| role == "tenant_admin") => user,
+        Some(Ok(user)) if rights::check_tenant(roles, Action::ExportUsers).is_ok() => user,
         Some(_) => return Ok(()),
     };
     let devices = known_devices(shared, &Actor { user, ..actor.clone() }).await?;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{Claims, TokenKind};
+use conversation::rights::{self, Action};
 use lru::LruCache;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -52,7 +53,7 @@ impl RoleReports {
         if claims.kind != TokenKind::Identity || claims.user.is_bot() {
             return;
         }
-        let is_admin = claims.roles.iter().any(|role| role == "tenant_admin");
+        let is_admin = rights::check_tenant(&claims.roles, Action::ManageSubscriptions).is_ok();
         let minute = is_admin.then(|| tasks::clock::unix_ms() / 60_000);
         let (key, token) = (Subject::of(&claims.tenant, &claims.user), (minute, claims.exp_ms));
         let mut state = self.0.lock();

@@ -76,6 +76,7 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Invited { .. }
         | Answer::Restrictions { .. }
         | Answer::Invites(_)
+        | Answer::Successors(_)
         | Answer::MlsGroup { .. }
         | Answer::Handshake(_)
         | Answer::DeviceKeys(_)

@@ -473,7 +473,9 @@ impl Homes {
             | Query::Restrictions { .. }
             | Query::Invites
             | Query::InvitePreview { .. }
-            | Query::MayPost
+            | Query::May(_)
+            | Query::Successors { .. }
+            | Query::Details { .. }
             | Query::Membership
             | Query::Reactors { .. }
             | Query::MayAdd { .. }

@@ -115,7 +115,11 @@ async fn a_new_owner_rejects_a_member_whose_departure_its_early_read_missed() {
         scene.id = scene.edge.group_in(scene.id.shard);
         scene.edge.create(&ann(), scene.id, &["bob"]).await;
         sleep(SETTLE).await;
-        scene.edge.request(&bob, scene.id, UserCommand::Leave).await.unwrap();
+        scene
+            .edge
+            .request(&bob, scene.id, UserCommand::Leave { barred: Vec::new() })
+            .await
+            .unwrap();
         let mut stream =
             if is_move { scene.start_move().await.0 } else { scene.start_takeover(&far).await };
         let refusal = stream.command(&bob, scene.id, send("a", "x")).await.unwrap().unwrap_err();

@@ -316,6 +316,7 @@ mod tests {
                 head_seq: 1,
                 member_count: 1,
                 invite: None,
+                authority: wire::change::Authority::Member,
                 restated: Vec::new(),
                 recovered_from: None,
                 restriction: None,

@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::inbox::Inbox;
 use crate::people;
+use crate::rights::{self, Action};
 
 /// Maximum number of a user's conversations that count as shared, so that their hashes fit in a
 /// mesh frame.
@@ -121,7 +122,7 @@ pub fn visible_presence(
 /// [`sees_profile`] decides.
 #[must_use]
 pub fn sees_all_profiles(has_directory: bool, roles: &[impl AsRef<str>]) -> bool {
-    has_directory || roles.iter().any(|role| matches!(role.as_ref(), "tenant_admin" | "moderator"))
+    has_directory || rights::check_tenant(roles, Action::ViewAllProfiles).is_ok()
 }
 
 /// Returns whether `viewer` sees the profile and avatar of `user` without the directory or a role.

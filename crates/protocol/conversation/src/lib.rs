@@ -13,7 +13,8 @@
 //! | [`sequencer`] | Authorizes and deduplicates a conversation's commands, and assigns `seq` and `ver` |
 //! | [`inbox`] | A user's conversations, ordered by recent activity |
 //! | [`activity`] | The messages that are reported to the members' inboxes |
-//! | [`roles`] | Permissions to add, remove and promote members |
+//! | [`rights`] | Whether an actor may perform an action |
+//! | [`roles`] | The effect of a request to add, remove and promote members |
 //! | [`channel`] | Storage for up to a million members, and which of their events other members receive |
 //! | [`receipts`] | Members' read positions, and the recipients of each receipt |
 //! | [`directory`] | User lookup by name |
@@ -59,6 +60,7 @@ pub mod receipts;
 mod redact;
 pub mod request_queue;
 pub mod restore;
+pub mod rights;
 pub mod roles;
 pub mod scrub;
 pub mod sequencer;

@@ -1,27 +1,16 @@
-//! Permissions for changing the membership of a group.
+//! Turns a request to change a group's members into the actions that it needs and its effect.
 //!
-//! | | member | admin | owner |
-//! |---|---|---|---|
-//! | post, leave, lower one's own role | yes | yes | yes |
-//! | add members | | yes | yes |
-//! | remove, ban and mute members | | yes | yes |
-//! | remove, ban and mute admins and owners | | | yes |
-//! | grant and revoke roles | | | yes |
-//!
-//! A change is applied atomically. A group that has any members always has an owner. The members of
-//! direct conversations and user streams never change.
-//!
-//! When the last owner leaves, ownership passes to the longest-standing admin or, if there are no
-//! admins, to the longest-standing member. Ownership of a channel never passes to an ordinary
-//! reader.
+//! A change is applied atomically. The members of direct conversations and user streams never
+//! change.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use wire::change::{MembersChanged, Role};
+use wire::change::{Authority, MembersChanged, Role};
 use wire::command::Refusal;
 use wire::limits::{CHANNEL_MEMBERS, GROUP_MEMBERS, MEMBERS_PER_CHANGE};
 use wire::{ConversationKind, ErrorCode, UserId};
+
+use crate::rights::{self, Action, Standing};
 
 #[derive(Clone, Copy, Debug)]
 pub struct MembershipRequest<'a> {
@@ -40,23 +29,10 @@ pub struct MembershipRequest<'a> {
 /// Returns `not_a_member`, `forbidden` or `too_large`, or `bad_request` if the request contradicts
 /// itself or would leave the members without an owner.
 pub fn change_members<M>(
-    kind: ConversationKind,
     members: &BTreeMap<UserId, M>,
     role_of: impl Fn(&M) -> Role,
     by: &UserId,
-    request: MembershipRequest<'_>,
-    head_seq: u64,
-) -> Result<Option<MembersChanged>, Refusal> {
-    let actor_role = role_of(members.get(by).ok_or_else(not_a_member)?);
-    change_members_as(kind, members, role_of, (by, actor_role), request, head_seq)
-}
-
-/// Like [`change_members`], but `by` acts with the given role and need not be a member.
-pub(crate) fn change_members_as<M>(
-    kind: ConversationKind,
-    members: &BTreeMap<UserId, M>,
-    role_of: impl Fn(&M) -> Role,
-    (by, actor_role): (&UserId, Role),
+    standing: &Standing,
     request: MembershipRequest<'_>,
     head_seq: u64,
 ) -> Result<Option<MembersChanged>, Refusal> {
@@ -84,7 +60,7 @@ pub(crate) fn change_members_as<M>(
     if remove.iter().any(|user| add.contains(user) || roles.contains_key(user)) {
         return Err(contradiction());
     }
-    check_permissions(members, &role_of, by, actor_role, &add, &remove, &roles)?;
+    check_permissions(members, &role_of, by, standing, &add, &remove, &roles)?;
 
     let mut changed = MembersChanged {
         by: by.clone(),
@@ -108,6 +84,7 @@ pub(crate) fn change_members_as<M>(
         head_seq,
         member_count: 0,
         invite: None,
+        authority: standing.authority,
         restated: Vec::new(),
         recovered_from: None,
         restriction: None,
@@ -117,54 +94,14 @@ pub(crate) fn change_members_as<M>(
     if changed.added.is_empty() && changed.removed.is_empty() && changed.roles.is_empty() {
         return Ok(None);
     }
-    check_size(kind, count)?;
-    check_owner_remains(members, &role_of, &changed)?;
+    // A restored group may be full before the removals that made room have been repeated.
+    if !changed.added.is_empty() && standing.authority != Authority::Restore {
+        check_size(standing.kind.unwrap_or(ConversationKind::Group), count)?;
+    }
+    if standing.authority == Authority::Member {
+        check_owner_remains(members, &role_of, &changed)?;
+    }
     Ok(Some(changed))
-}
-
-/// Returns the membership change for `by` leaving a group. `seniority` returns a member's role and
-/// the first seq that counts as unread for them.
-///
-/// # Errors
-/// Returns `not_a_member`, or `bad_request` if a channel would be left with only readers.
-pub fn leave<M>(
-    kind: ConversationKind,
-    members: &BTreeMap<UserId, M>,
-    seniority: impl Fn(&M) -> (Role, u64),
-    by: &UserId,
-    head_seq: u64,
-) -> Result<MembersChanged, Refusal> {
-    let role_of = |member| seniority(member).0;
-    let actor_role = role_of(members.get(by).ok_or_else(not_a_member)?);
-    // Scan the other members only when an owner leaves, because there may be a million of them.
-    let others = members.iter().filter(|(user, _)| *user != by);
-    let senior = || {
-        others.min_by_key(|(_, member)| {
-            let (role, joined_seq) = seniority(member);
-            (Reverse(role), joined_seq)
-        })
-    };
-    let senior = (actor_role == Role::Owner).then(senior).flatten();
-    let successor = match senior.map(|(user, member)| (user, role_of(member))) {
-        None | Some((_, Role::Owner)) => None,
-        Some((_, Role::Member)) if kind == ConversationKind::Channel => {
-            let message = "would leave the channel without an owner: appoint an admin first";
-            return Err(Refusal::new(ErrorCode::BadRequest, message));
-        }
-        Some((user, Role::Admin | Role::Member)) => Some((user.clone(), Role::Owner)),
-    };
-    Ok(MembersChanged {
-        by: by.clone(),
-        added: Vec::new(),
-        removed: vec![by.clone()],
-        roles: successor.into_iter().collect(),
-        head_seq,
-        member_count: u32::try_from(members.len() - 1).unwrap_or(u32::MAX),
-        invite: None,
-        restated: Vec::new(),
-        recovered_from: None,
-        restriction: None,
-    })
 }
 
 /// Returns the users who are not members after the change at `ver`, each with the
@@ -198,47 +135,37 @@ fn check_permissions<M>(
     members: &BTreeMap<UserId, M>,
     role_of: &impl Fn(&M) -> Role,
     by: &UserId,
-    actor_role: Role,
+    standing: &Standing,
     add: &BTreeSet<&UserId>,
     remove: &BTreeSet<&UserId>,
     roles: &BTreeMap<&UserId, Role>,
 ) -> Result<(), Refusal> {
-    if !add.is_empty() && actor_role < Role::Admin {
-        return Err(Refusal::new(ErrorCode::Forbidden, "only admins and owners can add members"));
+    let may = |action| rights::check(standing, action);
+    if !add.is_empty() {
+        may(Action::AddMembers)?;
     }
-    for user in remove.iter().filter(|user| **user != by) {
-        match (actor_role, members.get(*user).map(role_of)) {
-            (Role::Owner, _) | (Role::Admin, None | Some(Role::Member)) => {}
-            (Role::Admin, _) => {
-                return Err(Refusal::new(
-                    ErrorCode::Forbidden,
-                    "only owners can remove admins and owners",
-                ));
-            }
-            (Role::Member, _) => {
-                return Err(Refusal::new(
-                    ErrorCode::Forbidden,
-                    "only admins and owners can remove other members",
-                ));
-            }
+    for user in remove {
+        if *user == by && may(Action::Leave).is_ok() {
+            continue;
+        }
+        // This comes first, or the error would reveal a channel's admins to a reader.
+        may(Action::RemoveMembers)?;
+        if members.get(*user).map(role_of) > Some(Role::Member) {
+            may(Action::RemoveAdmins)?;
         }
     }
     for (user, role) in roles {
-        match members.get(*user).map(role_of) {
-            // New members get this role by default.
-            None if add.contains(user) && *role == Role::Member => {}
-            None if add.contains(user) => require_owner(actor_role)?,
-            None => {
-                // Check the permission first, or the error would reveal a channel's members to a
-                // reader.
-                require_owner(actor_role)?;
-                return Err(Refusal::new(
-                    ErrorCode::BadRequest,
-                    "cannot assign a role to a user who is not a member",
-                ));
-            }
-            Some(_) if *user == by && *role <= actor_role => {}
-            Some(_) => require_owner(actor_role)?,
+        let current = members.get(*user).map(role_of);
+        let is_default = current.is_none() && add.contains(user) && *role == Role::Member;
+        let steps_down = *user == by && Some(*role) <= current;
+        if is_default || (steps_down && may(Action::LowerOwnRole).is_ok()) {
+            continue;
+        }
+        // This comes first, or the error would reveal a channel's members to a reader.
+        may(Action::AssignRoles)?;
+        if current.is_none() && !add.contains(user) {
+            let message = "cannot assign a role to a user who is not a member";
+            return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
     }
     Ok(())
@@ -268,23 +195,11 @@ fn check_owner_remains<M>(
     Ok(())
 }
 
-fn require_owner(actor_role: Role) -> Result<(), Refusal> {
-    if actor_role == Role::Owner {
-        Ok(())
-    } else {
-        Err(Refusal::new(ErrorCode::Forbidden, "only owners can grant and revoke roles"))
-    }
-}
-
 fn contradiction() -> Refusal {
     Refusal::new(
         ErrorCode::BadRequest,
         "the request contains conflicting changes for the same user",
     )
-}
-
-pub(crate) fn not_a_member() -> Refusal {
-    Refusal::new(ErrorCode::NotAMember, "not a member of this conversation")
 }
 
 #[cfg(test)]
@@ -309,6 +224,10 @@ mod tests {
             .into()
     }
 
+    fn standing(role: Option<Role>) -> Standing {
+        Standing { kind: Some(Group), role, ..Standing::default() }
+    }
+
     fn request(
         by: &str,
         add: &str,
@@ -317,7 +236,8 @@ mod tests {
     ) -> Result<Option<MembersChanged>, ErrorCode> {
         let roles: Vec<_> = roles.iter().map(|&(name, role)| (user(name), role)).collect();
         let request = MembershipRequest { add: &users(add), remove: &users(remove), roles: &roles };
-        change_members(Group, &group(), |role| *role, &user(by), request, 9)
+        let standing = standing(group().get(&user(by)).copied());
+        change_members(&group(), |role| *role, &user(by), &standing, request, 9)
             .map_err(|refusal| refusal.code)
     }
 
@@ -377,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_non_empty_group_always_has_an_owner() {
+    fn the_last_owner_must_name_a_successor() {
         let bad = Err(ErrorCode::BadRequest);
         assert_eq!(request("ann", "", "ann", &[]), bad);
         assert_eq!(request("ann", "", "", &[("ann", Role::Member)]), bad);
@@ -385,32 +305,6 @@ mod tests {
         assert!(request("ann", "", "", &[("ann", Role::Member), ("bob", Role::Owner)]).is_ok());
         assert!(request("ann", "eve", "ann", &[("eve", Role::Owner)]).is_ok());
         assert!(request("ann", "", "ann bob cat dan", &[]).is_ok(), "nobody is left");
-    }
-
-    #[test]
-    fn the_longest_standing_admin_or_member_succeeds_the_last_owner() {
-        let members = |list: &[(&str, Role, u64)]| -> BTreeMap<UserId, (Role, u64)> {
-            list.iter().map(|&(name, role, seq)| (user(name), (role, seq))).collect()
-        };
-        let successors = |list: &[(&str, Role, u64)], by: &str| {
-            let left = leave(Group, &members(list), |member| *member, &user(by), 9).unwrap();
-            assert_eq!((left.removed, left.head_seq), (users(by), 9));
-            assert_eq!(left.member_count as usize, list.len() - 1);
-            left.roles
-        };
-        use Role::{Admin, Member, Owner};
-        let group = [("ann", Owner, 1), ("bob", Member, 1), ("cat", Admin, 7), ("dan", Admin, 4)];
-        assert_eq!(
-            successors(&group, "ann"),
-            [(user("dan"), Owner)],
-            "an admin takes precedence over a member"
-        );
-        assert_eq!(successors(&group[..2], "ann"), [(user("bob"), Owner)]);
-        assert_eq!(successors(&group, "bob"), [], "an owner is left");
-        assert_eq!(successors(&[("ann", Owner, 1), ("eve", Owner, 2)], "ann"), []);
-        assert_eq!(successors(&group[..1], "ann"), [], "nobody is left");
-        let non_member = leave(Group, &members(&group), |member| *member, &user("eve"), 9);
-        assert_eq!(non_member.unwrap_err().code, ErrorCode::NotAMember);
     }
 
     #[test]
@@ -431,7 +325,7 @@ mod tests {
             (0..GROUP_MEMBERS).map(|n| (user(&format!("u{n}")), Role::Owner)).collect();
         let add = |add: &str, remove: &str| {
             let wish = MembershipRequest { add: &users(add), remove: &users(remove), roles: &[] };
-            change_members(Group, &full, |role| *role, &user("u0"), wish, 0)
+            change_members(&full, |role| *role, &user("u0"), &standing(Some(Role::Owner)), wish, 0)
                 .map_err(|refusal| refusal.code)
         };
         assert_eq!(add("eve", ""), Err(ErrorCode::TooLarge));

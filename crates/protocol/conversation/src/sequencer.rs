@@ -7,6 +7,7 @@
 //! until everything decided before it is acknowledged and the term has been confirmed.** All
 //! speculative state is discarded when the term ends.
 
+mod access;
 mod amend;
 mod closed;
 mod conflicts;
@@ -17,6 +18,7 @@ mod facts;
 mod final_revisions;
 mod footprint;
 mod invites;
+mod members;
 mod mls;
 mod outcome;
 mod person;
@@ -43,9 +45,7 @@ use wire::change::{
     Change, Created, Event, Home, MembersChanged, Message, Recorded, Role, TableEvent, UserEvent,
 };
 use wire::command::{Actor, Refusal};
-use wire::{
-    ConversationId, ConversationKind, Epoch, ErrorCode, Position, ShardId, TenantId, UserId,
-};
+use wire::{ConversationId, Epoch, ErrorCode, Position, ShardId, TenantId, UserId};
 
 use crate::dedupe::{Dedupe, DedupeEntry, fingerprint_of_message};
 use crate::directory::PeopleIndex;
@@ -53,6 +53,7 @@ use crate::inbox::{Inbox, Join};
 use crate::moving::Location;
 use crate::people::Person;
 use crate::receipts::KnownCursors;
+use crate::rights::Standing;
 use crate::roles;
 use crate::shard::Starts;
 use invites::Invites;
@@ -180,12 +181,11 @@ pub struct Gap {
     pub found: u64,
 }
 
-/// The actor of a send or an amendment, and the role in which it acts.
+/// The actor of a command, and the rights with which it acts.
 #[derive(Clone, Copy)]
 struct Caller<'a> {
     actor: &'a Actor,
-    /// `None` for a non-member.
-    role: Option<Role>,
+    standing: Standing,
 }
 
 impl Conversation {
@@ -441,23 +441,6 @@ impl Conversation {
         if let Some(restriction) = &changed.restriction {
             self.restrictions.apply(restriction);
         }
-    }
-
-    /// Checks that a user of a tenant may read the conversation. A user may read their own stream
-    /// even while it is empty.
-    ///
-    /// # Errors
-    /// Returns `not_found` if the conversation does not exist, belongs to another tenant, or is
-    /// another user's stream or a direct conversation of other users. Returns `not_a_member` if
-    /// the user is not a member of a group or channel.
-    pub fn readable_by(&self, tenant: &TenantId, user: &UserId) -> Result<(), Refusal> {
-        if self.id.kind == ConversationKind::User {
-            let is_own = self.id.unique == ConversationId::user_key(tenant, user);
-            return if is_own { self.check_open() } else { Err(not_found()) };
-        }
-        self.facts_for(tenant)?;
-        self.check_not_third_party(user)?;
-        if self.members.contains_key(user) { Ok(()) } else { Err(roles::not_a_member()) }
     }
 
     fn facts_for(&self, tenant: &TenantId) -> Result<&Facts, Refusal> {

@@ -10,6 +10,7 @@ use hearth_conversation::moving::{DecisionContext, Offer};
 use hearth_conversation::projection::{
     ClusteringKey, DedupeRow, Kind, MessageRow, Partition, RowId, StampedRow, project, project_all,
 };
+use hearth_conversation::rights::Action;
 use hearth_conversation::sequencer::{Conversation, Decision, LoadedConversation};
 use hearth_conversation::shard::Starts;
 use proptest::prelude::*;
@@ -95,7 +96,7 @@ fn settings_or_invite() -> impl Strategy<Value = UserCommand> {
         }),
         3 => key().prop_map(|key| UserCommand::Join { key }),
         1 => proptest::option::of(key()).prop_map(|key| UserCommand::RevokeInvites { key }),
-        1 => Just(UserCommand::Leave),
+        1 => Just(UserCommand::Leave { barred: Vec::new() }),
         3 => (1..5u8, 0..3usize, proptest::option::of(1_000..1_060u64)).prop_map(|(n, kind, until_ms)| {
             let kind = [None, Some(RestrictionKind::Ban), Some(RestrictionKind::Mute)][kind];
             UserCommand::Restrict { user: user(n), kind, until_ms }
@@ -269,7 +270,7 @@ fn observable(state: &Conversation) -> impl PartialEq + std::fmt::Debug {
     let rights = |n| {
         let actor = Actor { tenant: tenant(), user: user(n), device: None };
         let join = |key| state.decide(moment, &actor, UserCommand::Join { key: [key; 16] }, None);
-        ([0, 1, 2].map(join), state.check_not_muted(&actor.user, moment.now_ms))
+        ([0, 1, 2].map(join), state.authorize(&actor, Action::React, moment.now_ms))
     };
     (
         view,

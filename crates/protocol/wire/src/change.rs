@@ -29,7 +29,7 @@ pub use crate::message::Message;
 pub use deletion::{Closed, Expired, Recounted, RowPartition, RowWrite, Scrubbed};
 pub use invite::{Invite, InvitesChanged};
 pub use lifecycle::Created;
-pub use membership::{MembersChanged, Role};
+pub use membership::{Authority, MembersChanged, Role};
 pub use mls::{
     Handshake, HandshakePart, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest,
 };

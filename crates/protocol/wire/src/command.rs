@@ -17,9 +17,9 @@ pub use answer::{
     Ack, Answer, Delivery, InboxItem, InboxPreview, LastMessage, MemberView, MessageAnnotations,
     PersonView, PrivateData, Reaction, View,
 };
-pub use mesh::{ExpectedTransfer, MeshCommand, ScrubTarget, TableWrite, TextField};
+pub use mesh::{Administration, ExpectedTransfer, MeshCommand, ScrubTarget, TableWrite, TextField};
 pub use mls::{DeviceKeys, KeyPackage, MlsCommand, VerifiedCommit};
-pub use query::{InboxCursor, Query};
+pub use query::{InboxCursor, Permission, Query};
 pub use refusal::Refusal;
 pub use user::{Amendment, Edit, UserCommand};
 
@@ -68,7 +68,7 @@ impl Command {
                 | UserCommand::ChangeMembers { .. }
                 | UserCommand::Register
                 | UserCommand::ChangeSettings(_)
-                | UserCommand::Leave
+                | UserCommand::Leave { .. }
                 | UserCommand::Pin { .. }
                 | UserCommand::Invite { .. }
                 | UserCommand::Join { .. }

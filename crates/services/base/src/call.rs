@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
+use conversation::rights::{self, Action};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shard_client::calls::{self, Body};
@@ -106,16 +107,10 @@ impl Call {
         })
     }
 
-    /// Returns `forbidden` unless the token has one of these roles.
-    pub fn require(&self, roles: &[&str]) -> Result<(), Refusal> {
-        let mut granted = self.head.caller.iter().flat_map(|caller| &caller.roles);
-        if granted.any(|role| roles.contains(&role.as_str())) {
-            return Ok(());
-        }
-        Err(Refusal::new(
-            ErrorCode::Forbidden,
-            format!("this request requires the role {}", roles.join(" or ")),
-        ))
+    /// Returns `forbidden` unless the token's roles permit the action.
+    pub fn require(&self, action: Action) -> Result<(), Refusal> {
+        let roles = self.head.caller.as_ref().map(|caller| caller.roles.as_slice());
+        rights::check_tenant(roles.unwrap_or_default(), action)
     }
 
     /// Returns the path parameter at the zero-based `index`.

@@ -10,6 +10,7 @@
 //! | [`audit`] | a tenant's audit log |
 //! | [`decisions`] | the decisions that a restore must not undo |
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
+//! | [`succession`] | passes on the groups of an owner who can no longer use their account |
 //! | [`erasure_grace`] | the users and conversations whose erasure can still be cancelled |
 //! | [`legal_holds`] | delays the removal of files until legal holds have copied them |
 //! | [`call`] | the requests that edges forward to a service |
@@ -43,6 +44,7 @@ pub mod pools;
 pub mod profiles;
 mod progress;
 pub mod server;
+pub mod succession;
 pub mod suspensions;
 pub mod table;
 mod worker;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::rights::Action;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -314,7 +315,7 @@ struct PageQuery {
 }
 
 pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
-    call.require(&["compliance"])?;
+    call.require(Action::ReadAudit)?;
     let PageQuery { after, limit } = call.parameters()?;
     let limit = limit.unwrap_or(PAGE_MAX);
     if !(1..=PAGE_MAX).contains(&limit) {

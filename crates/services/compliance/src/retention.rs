@@ -5,6 +5,7 @@ mod sweep;
 
 use std::sync::Arc;
 
+use conversation::rights::Action;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use service::decisions::{self, Decision};
@@ -123,7 +124,7 @@ impl Schedule {
 
 pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let tenant = call.actor()?.tenant;
-    call.require(&["tenant_admin"])?;
+    call.require(Action::SetRetention)?;
     let Schedule { policy, effective_ms, .. } = match call.operation() {
         "retention.show" => Schedule::load(shared, &tenant).await?,
         "retention.set" => Box::pin(set(shared, call)).await?,

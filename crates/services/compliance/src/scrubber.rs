@@ -118,7 +118,8 @@ async fn scrub(
     let actor = Actor { tenant, user: UserId::erased(), device: None };
     let (mut cursor, mut progressed) = (Bytes::new(), Instant::now());
     loop {
-        let command = MeshCommand::Scrub { target: ScrubTarget::Superseded { after_ver }, cursor };
+        let target = ScrubTarget::Superseded { after_ver };
+        let command = MeshCommand::Scrub { target, cursor, barred: Vec::new() };
         let answer = context.command(id, actor.clone(), command).await?;
         let Answer::Scrubbed { next, is_waiting, .. } = answer else {
             return Err(Refusal::new(ErrorCode::Internal, "unexpected response to a scrub"));

@@ -5,9 +5,11 @@
 
 use std::time::Duration;
 
+use conversation::rights::Action;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use service::decisions::Revocation;
+use service::succession::{Departure, Succession};
 use service::{Call, Reply, ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal, UserCommand};
@@ -17,7 +19,7 @@ use wire::{ErrorCode, Subject, TenantId, UserId};
 use crate::accounts::{Account, Accounts, is_bot_listed};
 use crate::names::{self, Name, NameRequest};
 use crate::outgoing::Outgoing;
-use crate::{ADMIN, bot_table, not_found, record};
+use crate::{bot_table, not_found, record};
 
 /// A bot user.
 #[derive(Serialize, Deserialize)]
@@ -48,7 +50,7 @@ fn describe_token(schema: &mut schemars::Schema) {
 
 /// `POST /v1/bots`. The edge adds the token to the reply.
 pub(crate) async fn create(context: &ServiceContext, mut call: Call) -> Result<Reply, Refusal> {
-    call.require(ADMIN)?;
+    call.require(Action::ManageBots)?;
     let (admin, name) = (call.actor()?, call.json::<NameRequest>().await?.validate()?);
     let user_id = format!("{}{}", UserId::BOT_PREFIX, names::random::<8>());
     let user_id = UserId::new(user_id).expect("a short hex id is valid");
@@ -71,7 +73,7 @@ pub(crate) async fn create(context: &ServiceContext, mut call: Call) -> Result<R
 
 /// `GET /v1/bots`
 pub(crate) async fn list(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
-    call.require(ADMIN)?;
+    call.require(Action::ManageBots)?;
     let bots = bot_table(context, &call.head.tenant).list::<Bot>("").await?;
     let bots: Vec<Bot> = bots.into_iter().map(|(_, bot)| bot).collect();
     Ok(Reply::json(200, &BotList { bots }))
@@ -83,7 +85,7 @@ pub(crate) async fn delete(
     outgoing: &Outgoing,
     call: Call,
 ) -> Result<Reply, Refusal> {
-    call.require(ADMIN)?;
+    call.require(Action::ManageBots)?;
     let admin = call.actor()?;
     let bot = UserId::new(call.path(0)?).ok().filter(UserId::is_bot);
     let bot = bot.ok_or_else(|| not_found("bot"))?;
@@ -96,9 +98,9 @@ pub(crate) async fn delete(
         };
         audit::perform(context, &admin, "bot.delete", json!({"user_id": bot}), delete).await?;
     }
-    // Do this even if the bot was not listed: an earlier request may have failed between the two
-    // steps.
+    // Do this even if the bot was not listed: an earlier request may have failed between the steps.
     outgoing.unsubscribe_user(&admin.tenant, &bot).await?;
+    Succession::new(context, &admin.tenant, &bot).depart_all(Departure::Leave).await?;
     was_listed.then(Reply::empty).ok_or_else(|| not_found("bot"))
 }
 
@@ -111,7 +113,9 @@ pub(crate) async fn revoke(
 ) -> Result<(), Refusal> {
     for (_, bot) in bot_table(context, tenant).list::<Bot>("").await? {
         if Subject::of(tenant, &bot.user_id) == *subject {
-            forget(context, outgoing, tenant, &bot.user_id).await?;
+            // The restore repeats the bot's departures from its groups separately.
+            outgoing.unsubscribe_user(tenant, &bot.user_id).await?;
+            bot_table(context, tenant).delete(bot.user_id.as_str()).await?;
         }
     }
     Ok(())
@@ -128,6 +132,7 @@ pub(crate) async fn forget(
     for (key, bot) in table.list::<Bot>("").await? {
         if bot.user_id == *user || bot.created_by == *user {
             outgoing.unsubscribe_user(tenant, &bot.user_id).await?;
+            Succession::new(context, tenant, &bot.user_id).depart_all(Departure::Leave).await?;
             table.delete(&key).await?;
         }
     }

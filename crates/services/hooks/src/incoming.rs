@@ -24,9 +24,8 @@ use service::decisions::Revocation;
 use service::{Call, Reply, ServiceContext, Table, Target, audit};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
-use wire::change::Role;
 use wire::client::event::AckPayload;
-use wire::command::{Actor, Answer, MeshCommand, Query, Refusal};
+use wire::command::{Actor, Answer, MeshCommand, Permission, Query, Refusal};
 use wire::service::{MESSAGES_HEADER, TRUNCATED_HEADER, locator, parse_locator};
 use wire::{ConversationId, ErrorCode, MessageId, TenantId, UserId};
 
@@ -34,11 +33,12 @@ use crate::accounts::{Account, Accounts};
 use crate::names::{self, Name, NameRequest};
 use crate::parsers::Parsers;
 use crate::rate::RateLimiter;
-use crate::{bad_request, not_found, over_quota, record, unexpected_answer};
+use crate::{not_found, over_quota, record, unexpected_answer};
 use body::Post;
 
 const HOOKS_PER_CONVERSATION: usize = 20;
 const TABLES: u8 = 16;
+const MAY_MANAGE: Query = Query::May(Permission::ManageHooks);
 
 pub(crate) struct Incoming {
     context: ServiceContext,
@@ -113,7 +113,7 @@ impl Incoming {
     pub(crate) async fn create(&self, mut call: Call) -> Result<Reply, Refusal> {
         let name = call.json::<NameRequest>().await?.validate()?;
         let actor = call.actor()?;
-        let conversation = self.require_admin(&actor, call.path(0)?).await?;
+        let conversation = self.authorize(&actor, call.path(0)?).await?;
         let rest = format!("{conversation}.{}", names::random::<24>());
         let secret = locator(&actor.tenant, None, &rest);
         let hook = Hook {
@@ -146,7 +146,7 @@ impl Incoming {
     /// `GET /v1/conversations/{id}/hooks`
     pub(crate) async fn list(&self, call: Call) -> Result<Reply, Refusal> {
         let actor = call.actor()?;
-        let conversation = self.require_admin(&actor, call.path(0)?).await?;
+        let conversation = self.authorize(&actor, call.path(0)?).await?;
         let hooks = self.hooks(&actor.tenant, conversation).await?;
         Ok(Reply::json(200, &HookList { hooks: hooks.iter().map(Hook::view).collect() }))
     }
@@ -154,7 +154,7 @@ impl Incoming {
     /// `DELETE /v1/conversations/{id}/hooks/{hook}`
     pub(crate) async fn delete(&self, call: Call) -> Result<Reply, Refusal> {
         let (actor, id) = (call.actor()?, call.path(1)?);
-        let conversation = self.require_admin(&actor, call.path(0)?).await?;
+        let conversation = self.authorize(&actor, call.path(0)?).await?;
         if !self.hooks(&actor.tenant, conversation).await?.iter().any(|hook| hook.id == id) {
             return Err(not_found("hook"));
         }
@@ -253,7 +253,7 @@ impl Incoming {
         Ok((conversation, hook))
     }
 
-    /// Returns `forbidden` unless the hook's creator could create it now, and is not muted.
+    /// Returns `forbidden` unless the hook's creator could create it now.
     async fn check_creator(
         &self,
         tenant: &TenantId,
@@ -273,9 +273,7 @@ impl Incoming {
             Account::Deleted => return forbidden("the hook's creator was deleted"),
         }
         let creator = Actor { tenant: tenant.clone(), user: hook.created_by.clone(), device: None };
-        let id = conversation.to_string();
-        let may_post = self.context.query(conversation, Some(creator.clone()), Query::MayPost);
-        match tokio::try_join!(Box::pin(self.require_admin(&creator, &id)), may_post) {
+        match self.context.query(conversation, Some(creator), MAY_MANAGE).await {
             Err(refusal)
                 if [ErrorCode::Forbidden, ErrorCode::NotAMember].contains(&refusal.code) =>
             {
@@ -287,30 +285,10 @@ impl Incoming {
         }
     }
 
-    /// Returns the group or channel with this id if the actor is one of its admins or its owner.
-    async fn require_admin(&self, actor: &Actor, id: &str) -> Result<ConversationId, Refusal> {
+    /// Returns the group or channel with this id if the actor may manage its hooks.
+    async fn authorize(&self, actor: &Actor, id: &str) -> Result<ConversationId, Refusal> {
         let conversation = self.context.conversation(&actor.tenant, id)?;
-        let mut members_after = None;
-        let role = loop {
-            let query = Query::View { members_after };
-            let answer = self.context.query(conversation, Some(actor.clone()), query).await?;
-            let Answer::View { view, .. } = answer else { return Err(unexpected_answer()) };
-            let own = view.members.iter().find(|member| member.user_id == actor.user);
-            if own.is_some() || view.members_next.is_none() {
-                break own.map(|member| member.role);
-            }
-            members_after = view.members_next;
-        };
-        // A hook in a direct conversation could bypass a block.
-        if !conversation.kind.has_roles() {
-            return Err(bad_request("a direct conversation cannot have hooks"));
-        }
-        if role < Some(Role::Admin) {
-            return Err(Refusal::new(
-                ErrorCode::Forbidden,
-                "only admins and owners can manage hooks",
-            ));
-        }
+        self.context.query(conversation, Some(actor.clone()), MAY_MANAGE).await?;
         Ok(conversation)
     }
 

@@ -37,9 +37,6 @@ use incoming::Incoming;
 use outgoing::{Dispatcher, Outgoing};
 use previews::Previews;
 
-/// The role required to manage bots and tenant-wide subscriptions.
-const ADMIN: &[&str] = &["tenant_admin"];
-
 config::section! {
     /// Incoming webhooks, outgoing webhooks, bots and link previews.
     #[derive(Clone, Debug)]

@@ -11,6 +11,7 @@ mod uploads;
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
+use conversation::rights::Action;
 use objects::verified::is_lost;
 use service::{Call, Forget, Forgotten, Handler, Reply};
 use wire::ZoneId;
@@ -96,7 +97,7 @@ async fn continue_upload(file: File, mut call: Call) -> Result<Reply, Refusal> {
 /// `GET /v1/media/{id}`
 async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
     let links = Links::new(&file, &call)?;
-    let record = if call.require(&["moderator", "tenant_admin"]).is_ok()
+    let record = if call.require(Action::Moderate).is_ok()
         && let Some(kept) = file.record().await?
         && let Some(key) = kept.evidence_key()
     {

@@ -2,6 +2,7 @@
 //! the reply.
 
 use boxed_async::boxed_async;
+use conversation::rights::Action;
 use serde::{Deserialize, Serialize};
 use service::journal::EntryId;
 use service::suspensions::{Suspension, Suspensions};
@@ -14,11 +15,8 @@ use wire::{UserId, ZoneId};
 
 use crate::reports::{Reports, State, actions, erasure, intake};
 use crate::rules::Rule;
-use crate::{Config, consumer, suspensions, tenants};
+use crate::{Config, consumer, groups, suspensions, tenants};
 
-const MODERATORS: &[&str] = &["moderator", "tenant_admin"];
-/// Only admins may manage rules, because a classifier receives every message of the tenant.
-const ADMINS: &[&str] = &["tenant_admin"];
 /// Maximum page size. This many reports with evidence of the maximum size fit in one reply.
 const PAGE_MAX: u16 = 50;
 
@@ -88,6 +86,8 @@ impl Handler for Api {
             "rules" => self.rules(call).await,
             "set_rules" => self.set_rules(call).await,
             "audit" => self.audit(call).await,
+            // An edge calls this for a tenant admin whose role in the group is insufficient.
+            "administer" => Box::pin(groups::administer(&self.context, call)).await,
             // Used by edges themselves. This operation has no public route.
             "poll_suspensions" => suspensions::poll(&self.context, call).await,
             _ => Err(call.unsupported()),
@@ -100,7 +100,13 @@ impl Handler for Api {
         if let Target::User(user) = &request.target {
             Suspensions::new(&self.context, &request.tenant).forget(user).await?;
         }
-        Box::pin(erasure::forget(&self.context, request)).await
+        let mut forgotten = Box::pin(erasure::forget(&self.context, request)).await?;
+        if let Target::User(user) = &request.target {
+            forgotten
+                .conversations
+                .extend(groups::administered_by(&self.context, &request.tenant, user).await?);
+        }
+        Ok(forgotten)
     }
 
     /// All state is in tables, which are purged with the store.
@@ -118,7 +124,7 @@ impl Api {
     }
 
     async fn reports(&self, call: Call) -> Result<Reply, Refusal> {
-        call.require(MODERATORS)?;
+        call.require(Action::Moderate)?;
         let ReportsQuery { state, limit, cursor } = call.parameters()?;
         let (after, limit) = page(cursor, limit)?;
         let page = Reports::new(&self.context, &call.head.tenant).page(state, after, limit).await?;
@@ -126,52 +132,52 @@ impl Api {
     }
 
     async fn resolve(&self, mut call: Call) -> Result<Reply, Refusal> {
-        call.require(MODERATORS)?;
+        call.require(Action::Moderate)?;
         let (request, actor, id) = (call.json().await?, call.actor()?, call.path(0)?.parse()?);
         Ok(Reply::json(200, &actions::resolve(&self.context, &actor, id, request).await?))
     }
 
     async fn erase_evidence(&self, call: Call) -> Result<Reply, Refusal> {
-        call.require(ADMINS)?;
+        call.require(Action::EraseEvidence)?;
         let (actor, id) = (call.actor()?, call.path(0)?.parse()?);
         actions::erase_evidence(&self.context, &actor, &id).await?;
         Ok(Reply::empty())
     }
 
     async fn suspensions(&self, call: Call) -> Result<Reply, Refusal> {
-        call.require(MODERATORS)?;
+        call.require(Action::Moderate)?;
         let list = Suspensions::new(&self.context, &call.head.tenant).list(unix_ms()).await?;
         Ok(Reply::json(200, &SuspensionList { suspensions: list }))
     }
 
     async fn suspend(&self, mut call: Call) -> Result<Reply, Refusal> {
-        call.require(MODERATORS)?;
+        call.require(Action::Moderate)?;
         let (request, actor, user) = (call.json().await?, call.actor()?, user_in_path(&call)?);
         Ok(Reply::json(200, &suspensions::suspend(&self.context, &actor, user, request).await?))
     }
 
     async fn lift(&self, call: Call) -> Result<Reply, Refusal> {
-        call.require(MODERATORS)?;
+        call.require(Action::Moderate)?;
         let (actor, user) = (call.actor()?, user_in_path(&call)?);
         suspensions::lift(&self.context, &actor, &user).await?;
         Ok(Reply::empty())
     }
 
     async fn rules(&self, call: Call) -> Result<Reply, Refusal> {
-        call.require(ADMINS)?;
+        call.require(Action::ManageRules)?;
         let stored = tenants::read_rules(&self.context, &call.head.tenant).await?;
         Ok(Reply::json(200, &RuleList { rules: stored.into_iter().map(|it| it.rule).collect() }))
     }
 
     async fn set_rules(&self, mut call: Call) -> Result<Reply, Refusal> {
-        call.require(ADMINS)?;
+        call.require(Action::ManageRules)?;
         let (list, actor) = (call.json::<RuleList>().await?, call.actor()?);
         tenants::write_rules(&self.context, &actor, &list.rules).await?;
         Ok(Reply::json(200, &list))
     }
 
     async fn audit(&self, call: Call) -> Result<Reply, Refusal> {
-        call.require(MODERATORS)?;
+        call.require(Action::Moderate)?;
         let AuditQuery { limit, cursor } = call.parameters()?;
         let (after, limit) = page(cursor, limit)?;
         let page = audit::page(&self.context, &call.head.tenant, after.as_ref(), limit).await?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
+use conversation::rights::Action;
 use serde::Deserialize;
 use serde_json::json;
 use service::{Call, Forget, Forgotten, Handler, Reply, ServiceContext, bad_request};
@@ -104,7 +105,7 @@ impl Api {
     }
 
     async fn status(&self, zone: &Zone, call: Call) -> Result<Reply, Refusal> {
-        call.require(&["tenant_admin"])?;
+        call.require(Action::ManageSearch)?;
         let index = zone.index().await?;
         let current = index.refresh().await;
         let status = json!({
@@ -118,7 +119,7 @@ impl Api {
     }
 
     async fn rebuild(&self, call: Call) -> Result<Reply, Refusal> {
-        call.require(&["tenant_admin"])?;
+        call.require(Action::ManageSearch)?;
         let (table, now_ms) = (self.context.table(&call.head.tenant, REBUILD_TABLE), unix_ms());
         let request = |last_ms: Option<u64>| {
             // An identical timestamp is this same write, whose response was lost.

@@ -76,6 +76,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         head_seq: 8,
         member_count: 2,
         invite: None,
+        authority: wire::change::Authority::Member,
         restated: Vec::new(),
         recovered_from: None,
         restriction: None,

@@ -157,6 +157,7 @@ impl<'a> Anonymizer<'a> {
             restriction,
             head_seq: _,
             member_count: _,
+            authority: _,
             recovered_from: _,
         } = changed;
         self.id(by);

@@ -1,15 +1,9 @@
 //! Edits, deletions and reactions.
 //!
-//! | | author | admin, owner, moderator | other members |
-//! |---|---|---|---|
-//! | edit | yes | | |
-//! | delete | yes | yes | |
-//! | [react](super::reactions) | yes | yes | yes |
-//!
 //! Deletion is final: any later amendment is rejected. A tenant may limit how long its users can
 //! edit a message.
 
-use wire::change::{Event, MlsRequest, Reacted, Reactors, Revised, Role};
+use wire::change::{Event, MlsRequest, Reacted, Reactors, Revised};
 use wire::command::{Ack, Actor, Amendment, Command, Edit, MeshCommand, Refusal, UserCommand};
 use wire::message::{Draft, Message, Revision};
 use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
@@ -21,7 +15,7 @@ use crate::dedupe::{DedupeEntry, FORGOTTEN, fingerprint_of_amendment, is_anonymi
 use crate::moving::DecisionContext;
 use crate::projection::{LoadedMessage, RequiredMessage};
 use crate::redact::without_content;
-use crate::roles;
+use crate::rights::{self, Action};
 use crate::visibility::Viewer;
 
 /// Runs the checks that do not depend on the conversation's state.
@@ -71,7 +65,7 @@ impl Conversation {
             | UserCommand::ChangeMembers { .. }
             | UserCommand::Register
             | UserCommand::ChangeSettings(_)
-            | UserCommand::Leave
+            | UserCommand::Leave { .. }
             | UserCommand::Invite { .. }
             | UserCommand::Join { .. }
             | UserCommand::RevokeInvites { .. }
@@ -133,13 +127,12 @@ impl Conversation {
     pub(super) fn decide_amend(
         &self,
         context: DecisionContext<'_>,
-        Caller { actor, role }: Caller<'_>,
+        Caller { actor, standing }: Caller<'_>,
         client_msg_id: ClientMsgId,
         seq: u64,
         mut amendment: Amendment,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
-        self.facts_for(&actor.tenant)?;
         if self.id.kind == ConversationKind::User {
             return Err(not_found());
         }
@@ -153,11 +146,6 @@ impl Conversation {
         let expected = (!may_differ).then_some(fingerprint);
         if let Some(ack) = self.find_duplicate(context, actor, &client_msg_id, expected, stored)? {
             return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
-        }
-        let role = role.ok_or_else(roles::not_a_member)?;
-        if !is_retraction(&amendment) {
-            self.check_not_blocked(&actor.user)?;
-            self.check_not_muted(&actor.user, context.now_ms)?;
         }
         let (target, sent) = self.amendable(&actor.user, seq)?;
         let is_author = sent.message.sender == actor.user;
@@ -175,21 +163,18 @@ impl Conversation {
                 let message = "it is too late to edit this message";
                 return Err(Refusal::new(ErrorCode::Forbidden, message));
             }
-            Amendment::Edit(_) if self.may_post(role).is_err() => {
-                let message = "only admins and owners can post or edit their messages here";
-                return Err(Refusal::new(ErrorCode::Forbidden, message));
-            }
-            Amendment::Delete if !is_author && role < Role::Admin => {
-                let message = "only the author, admins and owners can delete a message";
-                return Err(Refusal::new(ErrorCode::Forbidden, message));
-            }
             Amendment::Edit(edit) => {
-                self.may_mention(role, &edit.draft.mentions)?;
+                if edit.draft.mentions.iter().any(UserId::is_everyone) {
+                    rights::check(&standing, Action::MentionAll)?;
+                }
                 self.check_encryption(actor, &edit.draft.body, require_current_epoch)?;
                 let by = Requester { by: &actor.user, client_msg_id, fingerprint };
                 Event::Revised(revise(ts_ms, sent, by, Some(edited(sent, edit))))
             }
             Amendment::Delete => {
+                if !is_author {
+                    rights::check(&standing, Action::DeleteAny)?;
+                }
                 let by = Requester { by: &actor.user, client_msg_id, fingerprint };
                 self.without_pins(revise(ts_ms, sent, by, None))
             }
@@ -346,14 +331,6 @@ impl Conversation {
         let found = conflicts.and_then(|conflicts| conflicts.seq_of(sender, client_msg_id));
         let found = found.or_else(|| self.dedupe.find(sender, client_msg_id).map(|it| it.seq));
         found.filter(|seq| *seq != MlsRequest::LOST_SEQ)
-    }
-}
-
-/// Returns whether the amendment only removes content and shows nothing new to others.
-fn is_retraction(amendment: &Amendment) -> bool {
-    match amendment {
-        Amendment::Delete | Amendment::React { active: false, .. } => true,
-        Amendment::Edit(_) | Amendment::React { active: true, .. } => false,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Closed conversations, and direct conversations with an erased user.
+//! Closed conversations, and the ids that cannot be members.
 
 use wire::change::{Closed, Event};
 use wire::command::{Actor, Command, MeshCommand, Refusal};
@@ -81,6 +81,8 @@ impl Conversation {
             | MeshCommand::Write(_)
             | MeshCommand::Post(_)
             | MeshCommand::Remove { .. }
+            | MeshCommand::Administer { .. }
+            | MeshCommand::AppointSuccessor { .. }
             | MeshCommand::ResetText { .. }
             | MeshCommand::Expire { .. }
             | MeshCommand::ExpectTransfer(_)
@@ -92,14 +94,6 @@ impl Conversation {
     /// of a user still needs to know where they were a member.
     pub(super) fn is_closed_to(&self, stranded: &Event) -> bool {
         self.is_closed && !matches!(stranded, Event::Created(_) | Event::Scrubbed(_))
-    }
-
-    /// Rejects new content in a direct conversation whose other user was erased.
-    pub(super) fn check_counterpart(&self) -> Result<(), Refusal> {
-        if self.id.kind == ConversationKind::Direct && self.members.len() == 1 {
-            return Err(Refusal::new(ErrorCode::Forbidden, "the other user has been erased"));
-        }
-        Ok(())
     }
 }
 

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use smol_str::SmolStr;
-use wire::change::{Change, Event, HistoryVisibility, Role, StreamPosition};
+use wire::change::{Authority, Change, Event, HistoryVisibility, Role, StreamPosition};
 use wire::message::Message;
 use wire::{ClientMsgId, Epoch, Position, UserId};
 
@@ -208,15 +208,12 @@ pub(super) fn origin(change: &Change) -> StreamPosition {
     recovered_from.unwrap_or(StreamPosition { epoch: change.epoch, ver: change.ver })
 }
 
-/// Returns the member who became the owner because the last one left or was erased. That is no
+/// Returns the member who became the owner because the last one has gone. That is no
 /// decision to keep this member, so it does not supersede their stranded removal.
 fn successor(event: &Event) -> Option<&UserId> {
     let Event::MembersChanged(changed) = event else { return None };
-    let ([left], [(user, Role::Owner)]) = (&changed.removed[..], &changed.roles[..]) else {
-        return None;
-    };
-    let has_left = *left == changed.by || changed.by.is_erased();
-    (has_left && changed.recovered_from.is_none()).then_some(user)
+    let [(user, Role::Owner)] = &changed.roles[..] else { return None };
+    (changed.authority == Authority::Succession && changed.recovered_from.is_none()).then_some(user)
 }
 
 fn send_id(message: &Message) -> SendId {

@@ -15,10 +15,11 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, User
 use super::closed::check_not_reserved;
 use super::reactions::Removal;
 use super::settings::check_name;
-use super::{Caller, Conversation, Decision, Member, Outcome, check_draft, not_found};
+use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
 use crate::dedupe::{DedupeEntry, Preload, fingerprint, is_anonymized};
 use crate::moving::DecisionContext;
-use crate::roles::{self, MembershipRequest};
+use crate::rights::{self, Action};
+use crate::roles::MembershipRequest;
 
 impl Conversation {
     /// Returns whether [`Conversation::decide`] needs this request's dedupe entry from the store.
@@ -67,9 +68,32 @@ impl Conversation {
         if let Some(decision) = self.decide_if_closed(&command) {
             return decision;
         }
+        let standing = self.standing_for(&actor.user, &command, context.now_ms);
+        let action = Action::of_command(&command);
+        let caller = Caller { actor, standing };
+        match action.map_or(Ok(()), |action| self.check_access(actor, &standing, action)) {
+            Ok(()) => self.decide_authorized(context, caller, command, stored),
+            // A sender who has since been removed or muted still gets the result of their request.
+            Err(refusal)
+                if command.client_msg_id().is_some() && refusal.code != ErrorCode::NotFound =>
+            {
+                let decision = self.decide_authorized(context, caller, command, stored);
+                if answers_retry(&decision) { decision } else { Decision::Reject(refusal) }
+            }
+            Err(refusal) => Decision::Reject(refusal),
+        }
+    }
+
+    fn decide_authorized(
+        &self,
+        context: DecisionContext<'_>,
+        caller: Caller<'_>,
+        command: Command,
+        stored: Option<&DedupeEntry>,
+    ) -> Decision {
         let decided = match command {
-            Command::User(command) => self.decide_for_user(context, actor, command, stored),
-            Command::Mesh(command) => self.decide_for_mesh(context, actor, command, stored),
+            Command::User(command) => self.decide_for_user(context, caller, command, stored),
+            Command::Mesh(command) => self.decide_for_mesh(context, caller, command, stored),
             Command::Unknown(_) => Err(Refusal::new(
                 ErrorCode::UnknownType,
                 "this node does not support this kind of command",
@@ -81,50 +105,37 @@ impl Conversation {
     fn decide_for_user(
         &self,
         context: DecisionContext<'_>,
-        actor: &Actor,
+        caller: Caller<'_>,
         command: UserCommand,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
-        // These apply before the conversation exists, and check its id themselves.
-        if !matches!(
-            command,
-            UserCommand::CreateGroup { .. }
-                | UserCommand::OpenDirect { .. }
-                | UserCommand::Block { .. }
-        ) {
-            self.check_not_third_party(&actor.user)?;
-        }
+        let actor = caller.actor;
         match command {
-            UserCommand::Send(draft) => self.decide_send(
-                context,
-                Caller { actor, role: self.member_role(actor) },
-                draft,
-                stored,
-            ),
+            UserCommand::Send(draft) => self.decide_send(context, caller, draft, stored),
             UserCommand::CreateGroup { name, members, settings } => {
                 self.decide_group(context, actor, name, members, settings)
             }
             UserCommand::OpenDirect { with } => self.decide_direct(context, actor, with),
             UserCommand::ChangeMembers { add, remove, roles } => self.decide_members(
                 context,
-                actor,
+                caller,
                 MembershipRequest { add: &add, remove: &remove, roles: &roles },
+                &[],
             ),
             UserCommand::Amend { client_msg_id, seq, amendment } => {
-                let by = Caller { actor, role: self.member_role(actor) };
-                self.decide_amend(context, by, client_msg_id, seq, amendment, stored)
+                self.decide_amend(context, caller, client_msg_id, seq, amendment, stored)
             }
             UserCommand::Register => self.decide_register(context, actor),
             UserCommand::ChangeSettings(settings) => self.decide_settings(context, actor, settings),
-            UserCommand::Leave => self.decide_leave(context, actor),
+            UserCommand::Leave { barred } => Ok(self.decide_leave(context, &actor.user, &barred)),
             UserCommand::Pin { seq, pinned } => self.decide_pin(context, actor, seq, pinned),
             UserCommand::Invite { key, max_uses, ttl_ms } => {
-                self.decide_invite(context, actor, key, max_uses, ttl_ms)
+                self.decide_invite(context, caller, key, max_uses, ttl_ms)
             }
             UserCommand::Join { key } => self.decide_join(context, actor, &key),
-            UserCommand::RevokeInvites { key } => self.decide_revoke(context, actor, key),
+            UserCommand::RevokeInvites { key } => self.decide_revoke(context, caller, key),
             UserCommand::Restrict { user, kind, until_ms } => {
-                self.decide_restrict(context, actor, user, kind, until_ms)
+                self.decide_restrict(context, caller, user, kind, until_ms)
             }
             UserCommand::RemoveReactions { client_msg_id, seq, emoji, of } => {
                 let removal = Removal { client_msg_id, seq, emoji: &emoji, of };
@@ -145,10 +156,11 @@ impl Conversation {
     fn decide_for_mesh(
         &self,
         context: DecisionContext<'_>,
-        actor: &Actor,
+        caller: Caller<'_>,
         command: MeshCommand,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
+        let actor = caller.actor;
         match command {
             MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver, since } => {
                 let joined = Joined { conversation, name, joined_seq, at_ver, since };
@@ -173,14 +185,15 @@ impl Conversation {
                 self.decide_listed(context, actor, display_name, since)
             }
             MeshCommand::Write(write) => self.decide_write(context, actor, write),
-            // A hook is created by an admin, so it may post wherever admins may.
-            MeshCommand::Post(draft) => {
-                let role = actor.user.is_hook().then_some(Role::Admin);
-                self.decide_send(context, Caller { actor, role }, draft, stored)
-            }
+            MeshCommand::Post(draft) => self.decide_send(context, caller, draft, stored),
             MeshCommand::Remove { client_msg_id, seq } => {
-                let by = Caller { actor, role: Some(Role::Admin) };
-                self.decide_amend(context, by, client_msg_id, seq, Amendment::Delete, stored)
+                self.decide_amend(context, caller, client_msg_id, seq, Amendment::Delete, stored)
+            }
+            MeshCommand::Administer { change, barred, .. } => {
+                self.decide_administration(context, caller, change, &barred)
+            }
+            MeshCommand::AppointSuccessor { barred } => {
+                Ok(self.decide_successor(context, &actor.user, &barred))
             }
             MeshCommand::Close => self.decide_close(context, actor),
             // The driver reads a page and calls `decide_scrub` instead.
@@ -233,20 +246,14 @@ impl Conversation {
         Decision::Commit(vec![self.new_change(context, 0, event)])
     }
 
-    fn member_role(&self, actor: &Actor) -> Option<Role> {
-        self.members.get(&actor.user).map(|member| member.role)
-    }
-
     fn decide_send(
         &self,
         context: DecisionContext<'_>,
-        Caller { actor, role }: Caller<'_>,
+        Caller { actor, standing }: Caller<'_>,
         mut draft: Draft,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
-        self.facts_for(&actor.tenant)?;
         if self.id.kind == ConversationKind::User {
-            self.readable_by(&actor.tenant, &actor.user)?;
             return Err(Refusal::new(
                 ErrorCode::BadRequest,
                 "messages cannot be sent to a user stream",
@@ -255,18 +262,14 @@ impl Conversation {
         check_draft(&draft)?;
         let require_current_epoch = super::mls::take_epoch_requirement(&mut draft.body);
         let expected = (!is_anonymized(&draft)).then(|| fingerprint(&draft));
-        // Deduplicate before checking membership, so that a sender who has since been removed still
-        // gets the result of their send.
         let duplicate =
             self.find_duplicate(context, actor, &draft.client_msg_id, expected, stored)?;
         if let Some(ack) = duplicate {
             return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
         }
-        let role = role.ok_or_else(roles::not_a_member)?;
-        self.may_post(role)?;
-        self.may_mention(role, &draft.mentions)?;
-        self.check_not_muted(&actor.user, context.now_ms)?;
-        self.check_not_blocked(&actor.user)?;
+        if draft.mentions.iter().any(UserId::is_everyone) {
+            rights::check(&standing, Action::MentionAll)?;
+        }
         self.check_encryption(actor, &draft.body, require_current_epoch)?;
         for (field, seq) in [("reply_to", draft.reply_to), ("thread", draft.thread)] {
             if seq.is_some_and(|seq| seq > self.head_seq) {
@@ -358,7 +361,7 @@ impl Conversation {
         if self.facts.is_some() {
             return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
         }
-        self.check_not_blocked(&actor.user)?;
+        self.counterpart_of(&actor.user).check()?;
         let role = Created::creator_role(ConversationKind::Direct);
         let mut members = vec![(actor.user.clone(), role), (with, role)];
         members.sort_unstable();
@@ -367,54 +370,6 @@ impl Conversation {
             context,
             Event::Created(Created { tenant: actor.tenant.clone(), name: None, by, members }),
         ))
-    }
-
-    fn decide_members(
-        &self,
-        context: DecisionContext<'_>,
-        actor: &Actor,
-        request: MembershipRequest<'_>,
-    ) -> Result<Decision, Refusal> {
-        self.readable_by(&actor.tenant, &actor.user)?;
-        if !self.id.kind.has_roles() {
-            return Err(Refusal::new(
-                ErrorCode::BadRequest,
-                "only the members of a group can change",
-            ));
-        }
-        check_not_reserved(request.add)?;
-        let changed = roles::change_members(
-            self.id.kind,
-            &self.members,
-            |member| member.role,
-            &actor.user,
-            request,
-            self.head_seq,
-        )?;
-        let changed = if context.has_forks {
-            Some(self.with_restated(&actor.user, request, changed))
-        } else {
-            changed
-        };
-        Ok(match changed {
-            Some(changed) => {
-                self.check_none_banned(&changed, self.ts_ms(context))?;
-                self.commit_members(context, changed)
-            }
-            None => Decision::AlreadyApplied(Outcome::View { created: false }),
-        })
-    }
-
-    fn decide_leave(
-        &self,
-        context: DecisionContext<'_>,
-        actor: &Actor,
-    ) -> Result<Decision, Refusal> {
-        self.role_in_group(actor)?;
-        let seniority = |member: &Member| (member.role, member.joined_seq);
-        let left =
-            roles::leave(self.id.kind, &self.members, seniority, &actor.user, self.head_seq)?;
-        Ok(self.commit_members(context, left))
     }
 
     fn decide_activity(
@@ -473,6 +428,17 @@ impl Conversation {
             Some(_) => Decision::AlreadyApplied(Outcome::Noted),
             None => self.commit(context, stream_created(actor)),
         })
+    }
+}
+
+/// Returns whether a decision comes from the dedupe entry of an earlier request.
+fn answers_retry(decision: &Decision) -> bool {
+    match decision {
+        Decision::AlreadyApplied(outcome) => matches!(outcome, Outcome::Ack(_)),
+        Decision::Reject(refusal) => {
+            [ErrorCode::ClientMsgIdReused, ErrorCode::MlsLost].contains(&refusal.code)
+        }
+        Decision::Commit(_) | Decision::Moved(_) | Decision::NeedsReload => false,
     }
 }
 

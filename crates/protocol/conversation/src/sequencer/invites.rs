@@ -10,14 +10,15 @@
 
 use std::collections::BTreeMap;
 
-use wire::change::{Event, Invite, InvitesChanged, JoinPolicy, MembersChanged, Role};
+use wire::change::{Authority, Event, Invite, InvitesChanged, MembersChanged, Role};
 use wire::command::{Actor, Answer, Refusal};
 use wire::limits::{INVITE_MS_MAX, INVITES, INVITES_PER_MEMBER};
 use wire::{ErrorCode, InviteKey, UserId};
 
-use super::{Conversation, Decision, Outcome};
+use super::{Caller, Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
 use crate::projection::InviteRow;
+use crate::rights::{self, Action};
 use crate::roles;
 
 /// Number of the [`INVITES`] slots that are reserved for admins and owners.
@@ -82,17 +83,13 @@ impl Conversation {
     pub(super) fn decide_invite(
         &self,
         context: DecisionContext<'_>,
-        actor: &Actor,
+        Caller { actor, standing }: Caller<'_>,
         key: InviteKey,
         max_uses: Option<u32>,
         ttl_ms: u64,
     ) -> Result<Decision, Refusal> {
-        let is_admin = self.role_in_group(actor)? >= Role::Admin;
+        let is_admin = rights::check(&standing, Action::ManageInvites).is_ok();
         let now_ms = self.ts_ms(context);
-        self.check_not_muted(&actor.user, now_ms)?;
-        if !self.may_invite(&actor.user, now_ms) {
-            return Err(forbidden("only admins and owners can create invite links to this group"));
-        }
         if let Some(Invite { expires_at_ms, .. }) = self.invites.find(&key) {
             return Ok(Decision::AlreadyApplied(Outcome::Invited {
                 expires_at_ms: *expires_at_ms,
@@ -160,10 +157,7 @@ impl Conversation {
     }
 
     fn may_invite(&self, user: &UserId, now_ms: u64) -> bool {
-        self.restrictions.in_force(user, now_ms).is_none()
-            && self.members.get(user).is_some_and(|member| {
-                member.role >= Role::Admin || self.settings.join_policy() == JoinPolicy::Link
-            })
+        rights::check(&self.standing(user, now_ms), Action::Invite).is_ok()
     }
 
     /// Returns the invite with this key if the actor can join with it or is already a member.
@@ -235,19 +229,14 @@ impl Conversation {
     }
 
     /// Handles [`Query::Invites`](wire::command::Query::Invites).
-    ///
-    /// # Errors
-    /// Fails unless the actor is an admin or owner of the group.
-    pub fn list_invites(&self, actor: &Actor, now_ms: u64) -> Result<Answer, Refusal> {
-        if self.role_in_group(actor)? < Role::Admin {
-            return Err(forbidden("only admins and owners can list invite links"));
-        }
+    #[must_use]
+    pub fn list_invites(&self, now_ms: u64) -> Answer {
         let now_ms = now_ms.max(self.last_ts_ms);
         let is_open =
             |invite: &&Invite| is_valid(invite, now_ms) && self.may_invite(&invite.by, now_ms);
         let mut invites: Vec<Invite> = self.invites.0.values().filter(is_open).cloned().collect();
         invites.sort_by_key(|invite| invite.created_ver);
-        Ok(Answer::Invites(invites))
+        Answer::Invites(invites)
     }
 
     fn joined_by(&self, user: &UserId, invite: &Invite) -> MembersChanged {
@@ -259,6 +248,7 @@ impl Conversation {
             head_seq: self.head_seq,
             member_count: u32::try_from(self.members.len() + 1).unwrap_or(u32::MAX),
             invite: Some(used(invite)),
+            authority: Authority::Member,
             restated: Vec::new(),
             recovered_from: None,
             restriction: None,
@@ -268,28 +258,27 @@ impl Conversation {
     pub(super) fn decide_revoke(
         &self,
         context: DecisionContext<'_>,
-        actor: &Actor,
+        Caller { actor, standing }: Caller<'_>,
         key: Option<InviteKey>,
     ) -> Result<Decision, Refusal> {
         if !self.id.kind.has_roles() || self.facts_for(&actor.tenant).is_err() {
             return Err(no_invite());
         }
-        let is_admin =
-            self.members.get(&actor.user).is_some_and(|member| member.role >= Role::Admin);
         let invites: Vec<&Invite> = match &key {
             Some(key) => {
                 let invite = self.invites.find(key).ok_or_else(no_invite)?;
-                if !is_admin && invite.by != actor.user {
-                    let message = "only admins, owners and its creator can revoke an invite link";
-                    return Err(forbidden(message));
+                let is_own = invite.by == actor.user;
+                // Its creator may have left, which has revoked it.
+                if !is_own || !invite.revoked {
+                    let action =
+                        if is_own { Action::RevokeOwnInvite } else { Action::ManageInvites };
+                    rights::check(&standing, action)
+                        .map_err(|refusal| Refusal { code: ErrorCode::Forbidden, ..refusal })?;
                 }
                 vec![invite]
             }
             None => {
-                self.role_in_group(actor)?;
-                if !is_admin {
-                    return Err(forbidden("only admins and owners can revoke all invite links"));
-                }
+                rights::check(&standing, Action::ManageInvites)?;
                 self.invites.0.values().collect()
             }
         };

@@ -22,6 +22,7 @@ use super::Conversation;
 use crate::dedupe::DedupeEntry;
 use crate::moving::DecisionContext;
 use crate::projection::{MlsDeviceRow, MlsGroupRow};
+use crate::rights::Action;
 
 pub(super) use messages::take_epoch_requirement;
 
@@ -144,6 +145,13 @@ impl Conversation {
         command: MlsCommand,
         stored: Option<&DedupeEntry>,
     ) -> Result<MlsDecision, Refusal> {
+        let authorized = self.authorize(actor, Action::of_mls_command(&command), context.now_ms);
+        // `decide_once` answers the retry of a removed member.
+        let may_be_retry = command.client_msg_id().is_some()
+            && authorized.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotAMember);
+        if !may_be_retry {
+            authorized?;
+        }
         match command {
             MlsCommand::Commit { client_msg_id, commit, verified } => {
                 self.decide_once(context, actor, client_msg_id, &commit, stored, |request| {
@@ -219,8 +227,6 @@ impl Conversation {
         stored: Option<&DedupeEntry>,
         events: impl FnOnce(MlsRequest) -> Result<Vec<Event>, Refusal>,
     ) -> Result<MlsDecision, Refusal> {
-        self.facts_for(&actor.tenant)?;
-        self.check_not_third_party(&actor.user)?;
         let fingerprint = xxh3_64(content);
         let first =
             self.find_duplicate(context, actor, &client_msg_id, Some(fingerprint), stored)?;

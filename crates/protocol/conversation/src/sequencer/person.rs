@@ -20,6 +20,7 @@ use crate::consent;
 use crate::moving::DecisionContext;
 use crate::people::{Block, Person};
 use crate::projection::{BlockRow, ProfileRow};
+use crate::rights::Counterpart;
 
 /// Runs the checks that do not depend on the current profile.
 ///
@@ -62,15 +63,6 @@ impl Conversation {
         PersonView { profile: self.person.profile().clone(), private: is_own.then(private) }
     }
 
-    /// Hides a direct conversation from everyone but its two users. Anyone can compute its id, so
-    /// the error must be the same as for a conversation that does not exist.
-    pub(super) fn check_not_third_party(&self, user: &UserId) -> Result<(), Refusal> {
-        if self.id.kind == ConversationKind::Direct && !self.members.contains_key(user) {
-            return Err(super::not_found());
-        }
-        Ok(())
-    }
-
     /// Returns whether this is a direct conversation in which `user` is blocked by the other
     /// member.
     pub(super) fn is_blocked(&self, user: &UserId) -> bool {
@@ -81,19 +73,6 @@ impl Conversation {
     pub(super) fn has_block(&self) -> bool {
         self.id.kind == ConversationKind::Direct
             && self.members.keys().any(|user| self.is_blocked(user))
-    }
-
-    /// Rejects a user who is blocked by the other member of a direct conversation, or whose
-    /// counterpart was erased.
-    pub(super) fn check_not_blocked(&self, user: &UserId) -> Result<(), Refusal> {
-        self.check_counterpart()?;
-        if self.is_blocked(user) {
-            return Err(Refusal::new(
-                ErrorCode::Blocked,
-                "the other user does not accept messages from you",
-            ));
-        }
-        Ok(())
     }
 
     pub(super) fn check_own_stream(&self, actor: &Actor) -> Result<(), Refusal> {
@@ -189,9 +168,9 @@ impl Conversation {
                 return Err(Refusal::new(ErrorCode::BadRequest, message));
             }
             // A late note must not write the id of an erased user again.
-            let is_complete = self.check_counterpart().is_ok()
-// An encrypted conversation receives earlier blocks from the edge that opens it.
-&& (self.facts.is_some() || !self.id.is_encrypted());
+            let is_complete = self.counterpart_of(&by) != Counterpart::Erased
+                // An encrypted conversation receives earlier blocks from the edge that opens it.
+                && (self.facts.is_some() || !self.id.is_encrypted());
             return Ok(match since.filter(|since| known_since < Some(*since) && is_complete) {
                 Some(since) => {
                     self.commit(context, Event::Blocked(Blocked { by, user, active, since }))

@@ -11,7 +11,6 @@ use super::amend::{message_not_loaded, no_message};
 use super::targets::MessageMeta;
 use super::{Conversation, Decision, Outcome, not_found};
 use crate::moving::DecisionContext;
-use crate::roles;
 
 impl Conversation {
     pub(super) fn decide_pin(
@@ -21,14 +20,9 @@ impl Conversation {
         seq: u64,
         pinned: bool,
     ) -> Result<Decision, Refusal> {
-        self.facts_for(&actor.tenant)?;
         if self.id.kind == ConversationKind::User {
             return Err(not_found());
         }
-        let role = self.members.get(&actor.user).ok_or_else(roles::not_a_member)?.role;
-        self.may_post(role)?;
-        self.check_not_muted(&actor.user, context.now_ms)?;
-        self.check_not_blocked(&actor.user)?;
         if !(self.first_visible_seq(&actor.user)..=self.head_seq).contains(&seq) {
             return Err(no_message());
         }

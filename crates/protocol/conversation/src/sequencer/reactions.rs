@@ -6,7 +6,7 @@
 //! A stored reaction can always be removed, even if it could no longer be added.
 
 use smol_str::SmolStr;
-use wire::change::{Event, Reacted, Reactors, Role};
+use wire::change::{Event, Reacted, Reactors};
 use wire::command::{Actor, Refusal};
 use wire::limits::{EMOJI_BYTES, REACTION_KINDS, REACTIONS_PER_USER};
 use wire::{ClientMsgId, ErrorCode, UserId};
@@ -16,7 +16,7 @@ use super::targets::{MessageMeta, Target};
 use super::{Conversation, Decision, Outcome};
 use crate::dedupe::{DedupeEntry, fingerprint_of_removal};
 use crate::moving::DecisionContext;
-use crate::roles;
+use crate::rights::{self, Action};
 
 /// Requests emoji presentation. Some keyboards append it to emoji that do not need it.
 const EMOJI_PRESENTATION: char = '\u{fe0f}';
@@ -141,7 +141,7 @@ fn count_after(target: &Target, user: &UserId, emoji: &str, active: bool) -> Res
 }
 
 impl Conversation {
-    /// Validates the reaction that `by` has named and returns its stored form. A muted or blocked
+    /// Validates the reaction that `by` has named and returns its stored form. A blocked
     /// user may only remove one that exists, because every change shows its emoji to the members.
     pub(super) fn resolve_reaction(
         &self,
@@ -154,8 +154,7 @@ impl Conversation {
         let is_stored = change.removes_stored(target, by, text);
         let emoji = stored_reaction(text, context.custom_reactions, is_stored)?;
         if !change.removes_stored(target, by, &emoji) {
-            self.check_not_blocked(by)?;
-            self.check_not_muted(by, context.now_ms)?;
+            rights::check(&self.standing(by, context.now_ms), Action::React)?;
         }
         Ok(emoji)
     }
@@ -167,16 +166,11 @@ impl Conversation {
         Removal { client_msg_id, seq, emoji, of }: Removal<'_>,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
-        self.facts_for(&actor.tenant)?;
         let fingerprint = fingerprint_of_removal(seq, emoji, &of);
         if let Some(ack) =
             self.find_duplicate(context, actor, &client_msg_id, Some(fingerprint), stored)?
         {
             return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
-        }
-        if self.members.get(&actor.user).ok_or_else(roles::not_a_member)?.role < Role::Admin {
-            let message = "only admins and owners can remove other users' reactions";
-            return Err(Refusal::new(ErrorCode::Forbidden, message));
         }
         let (target, sent) = self.amendable(&actor.user, seq)?;
         let change = ReactionChange::Remove(of);

@@ -1,13 +1,11 @@
 //! Recovers stranded changes: changes that were committed in a region that was then lost (R7).
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use wire::UserId;
 use wire::change::{
-    Change, Event, Joined, MembersChanged, Message, Pinned, Reacted, Revised, Role,
+    Authority, Change, Event, Joined, MembersChanged, Message, Pinned, Reacted, Revised, Role,
 };
-use wire::{ConversationKind, UserId};
-
 use wire::command::Draft;
 
 use super::conflicts::{Subject, origin};
@@ -15,6 +13,7 @@ use super::scrub::{recover_scrubbed, request_removal};
 use super::{Conversation, RequiredMessage};
 use crate::dedupe::DedupeEntry;
 use crate::moving::DecisionContext;
+use crate::rights::Standing;
 use crate::roles::{self, MembershipRequest};
 use crate::visibility::withheld;
 
@@ -131,7 +130,7 @@ impl Conversation {
             }
             Event::MembersChanged(changed) => {
                 let changed = self.recover_members(stranded, changed, self.ts_ms(context))?;
-                let changed = self.with_successor(changed, self.ts_ms(context));
+                let changed = self.with_successor(changed, &[], self.ts_ms(context));
                 Event::MembersChanged(MembersChanged { recovered_from, ..changed })
             }
             // An author's edit does not undo a deletion by a moderator.
@@ -225,18 +224,7 @@ impl Conversation {
         request: MembershipRequest<'_>,
         effect: Option<MembersChanged>,
     ) -> MembersChanged {
-        let effect = effect.unwrap_or_else(|| MembersChanged {
-            by: by.clone(),
-            added: Vec::new(),
-            removed: Vec::new(),
-            roles: Vec::new(),
-            head_seq: self.head_seq,
-            member_count: u32::try_from(self.members.len()).unwrap_or(u32::MAX),
-            invite: None,
-            restated: Vec::new(),
-            recovered_from: None,
-            restriction: None,
-        });
+        let effect = effect.unwrap_or_else(|| self.removal(by, Vec::new()));
         let assigned = request.roles.iter().map(|(user, _)| user);
         let mut named: BTreeSet<&UserId> =
             request.add.iter().chain(request.remove).chain(assigned).collect();
@@ -275,14 +263,21 @@ impl Conversation {
         let remove: Vec<UserId> =
             stranded.removed.iter().filter(|user| applies(user)).cloned().collect();
         let promoted = stranded.added.iter().filter(|(_, role)| *role != Role::Member);
-        let roles: Vec<(UserId, Role)> =
+        let mut roles: Vec<(UserId, Role)> =
             promoted.chain(&stranded.roles).filter(|(user, _)| applies(user)).cloned().collect();
+        roles.retain(|(user, _)| match stranded.authority {
+            Authority::Member => true,
+            Authority::Succession => self.may_inherit(user, now_ms),
+            Authority::TenantAdmin | Authority::Restore => {
+                self.members.contains_key(user) || add.contains(user)
+            }
+        });
         let request = MembershipRequest { add: &add, remove: &remove, roles: &roles };
         let changed = roles::change_members(
-            self.id.kind,
             &self.members,
             |member| member.role,
             &stranded.by,
+            &self.standing_with(&stranded.by, stranded.authority, now_ms),
             request,
             self.head_seq,
         );
@@ -297,7 +292,7 @@ impl Conversation {
     /// Reapplies a request that was authorized when `by` made it, but would be rejected now.
     ///
     /// It never demotes a current owner. Additions and promotions apply only if `by` has left
-    /// voluntarily, because whoever removed or demoted them could not see those grants.
+    /// voluntarily, because whoever removed, demoted or muted them could not see those grants.
     fn recover_with_former_role(
         &self,
         by: &UserId,
@@ -314,41 +309,16 @@ impl Conversation {
             Some(current) => current != Role::Owner && (may_grant || *role < current),
             None => add.contains(user),
         });
-        let changed = roles::change_members_as(
-            self.id.kind,
+        let changed = roles::change_members(
             &self.members,
             // Even the last owner may be removed, because a successor is appointed afterwards.
             |member| member.role.min(Role::Admin),
-            (by, Role::Owner),
+            by,
+            &Standing { role: Some(Role::Owner), restriction: None, ..self.standing(by, now_ms) },
             MembershipRequest { add, remove: request.remove, roles: &roles },
             self.head_seq,
         );
         changed.ok()?
-    }
-
-    /// If a recovered change removes the last owner, promotes the senior unrestricted member. The
-    /// readers of a channel do not qualify.
-    fn with_successor(&self, mut changed: MembersChanged, now_ms: u64) -> MembersChanged {
-        let is_owner = |user| self.members.get(user).is_some_and(|it| it.role == Role::Owner);
-        let stays = |user| changed.removed.binary_search(user).is_err();
-        let remaining = self.members.iter().filter(|(user, _)| stays(*user));
-        if !changed.removed.iter().any(is_owner)
-            || changed.added.iter().chain(&changed.roles).any(|(_, role)| *role == Role::Owner)
-            || remaining.clone().any(|(_, member)| member.role == Role::Owner)
-        {
-            return changed;
-        }
-        let candidates = remaining.filter(|(user, member)| {
-            (self.id.kind != ConversationKind::Channel || member.role == Role::Admin)
-                && self.restrictions.in_force(user, now_ms).is_none()
-        });
-        let senior = candidates.min_by_key(|(_, member)| (Reverse(member.role), member.joined_seq));
-        if let Some((user, _)) = senior {
-            changed.roles.retain(|(other, _)| other != user);
-            changed.roles.push((user.clone(), Role::Owner));
-            changed.roles.sort();
-        }
-        changed
     }
 }
 

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use wire::change::{MembersChanged, Restriction, RestrictionKind, Role, StreamPosition};
-use wire::command::{Actor, Answer, Refusal};
+use wire::command::{Answer, Refusal};
 use wire::limits::{RESTRICTIONS, USERS_PAGE_MAX};
 use wire::{ErrorCode, UserId};
 
-use super::{Conversation, Decision, Outcome};
+use super::{Caller, Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
 use crate::projection::RestrictionRow;
-use crate::roles;
+use crate::rights::{self, Action};
 
 /// Upper estimate of the size of one restriction, in bytes.
 const RESTRICTION_BYTES: usize = 640;
@@ -77,27 +77,6 @@ impl Conversation {
         self.restrictions.in_force(user, now_ms) == Some(RestrictionKind::Ban)
     }
 
-    /// Checks that the user is neither muted nor banned at the wall-clock time `now_ms`.
-    ///
-    /// # Errors
-    /// Returns `forbidden`.
-    pub fn check_not_muted(&self, user: &UserId, now_ms: u64) -> Result<(), Refusal> {
-        match self.restrictions.in_force(user, now_ms.max(self.last_ts_ms)) {
-            Some(RestrictionKind::Mute) => Err(forbidden("you are muted in this group")),
-            Some(RestrictionKind::Ban) => Err(forbidden("you are banned from this group")),
-            None => Ok(()),
-        }
-    }
-
-    /// Handles [`Query::MayPost`](wire::command::Query::MayPost).
-    ///
-    /// # Errors
-    /// Fails unless the actor may send a message to this group.
-    pub fn check_may_post(&self, actor: &Actor, now_ms: u64) -> Result<(), Refusal> {
-        self.may_post(self.role_in_group(actor)?)?;
-        self.check_not_muted(&actor.user, now_ms)
-    }
-
     /// Checks that a membership change adds no banned user.
     pub(super) fn check_none_banned(
         &self,
@@ -113,13 +92,17 @@ impl Conversation {
     pub(super) fn decide_restrict(
         &self,
         context: DecisionContext<'_>,
-        actor: &Actor,
+        Caller { actor, standing }: Caller<'_>,
         user: UserId,
         kind: Option<RestrictionKind>,
         until_ms: Option<u64>,
     ) -> Result<Decision, Refusal> {
-        self.role_in_group(actor)?;
-        self.check_may_restrict(&actor.user, &user, kind)?;
+        if user == actor.user && kind.is_some() {
+            return Err(Refusal::new(ErrorCode::BadRequest, "you cannot ban or mute yourself"));
+        }
+        if self.members.get(&user).is_some_and(|target| target.role != Role::Member) {
+            rights::check(&standing, Action::RestrictAdmins)?;
+        }
         let now_ms = self.ts_ms(context);
         if until_ms.is_some_and(|until_ms| until_ms <= now_ms) {
             return Err(Refusal::new(ErrorCode::BadRequest, "until_ms: must be in the future"));
@@ -144,43 +127,13 @@ impl Conversation {
         Ok(self.commit_members(context, self.restricted(restriction)))
     }
 
-    /// Checks the role hierarchy. Nobody can ban themselves, so a group always keeps an owner.
-    fn check_may_restrict(
-        &self,
-        by: &UserId,
-        user: &UserId,
-        kind: Option<RestrictionKind>,
-    ) -> Result<(), Refusal> {
-        let role_of = |user: &UserId| self.members.get(user).map(|member| member.role);
-        match (role_of(by).ok_or_else(roles::not_a_member)?, role_of(user)) {
-            (Role::Member, _) => Err(forbidden("only admins and owners can ban and mute")),
-            (Role::Admin | Role::Owner, _) if user == by && kind.is_some() => {
-                Err(Refusal::new(ErrorCode::BadRequest, "you cannot ban or mute yourself"))
-            }
-            (Role::Admin, Some(Role::Admin | Role::Owner)) => {
-                Err(forbidden("only owners can change the bans and mutes of admins and owners"))
-            }
-            (Role::Admin, None | Some(Role::Member)) | (Role::Owner, _) => Ok(()),
-        }
-    }
-
     /// Builds the change that records a restriction and removes a banned member.
     fn restricted(&self, restriction: Restriction) -> MembersChanged {
         let is_removed = restriction.kind == Some(RestrictionKind::Ban)
             && self.members.contains_key(&restriction.user);
-        let member_count = self.members.len() - usize::from(is_removed);
-        MembersChanged {
-            by: restriction.by.clone(),
-            added: Vec::new(),
-            removed: is_removed.then(|| restriction.user.clone()).into_iter().collect(),
-            roles: Vec::new(),
-            head_seq: self.head_seq,
-            member_count: u32::try_from(member_count).unwrap_or(u32::MAX),
-            invite: None,
-            restated: Vec::new(),
-            recovered_from: None,
-            restriction: Some(Box::new(restriction)),
-        }
+        let removed = Vec::from_iter(is_removed.then(|| restriction.user.clone()));
+        let removal = self.removal(&restriction.by, removed);
+        MembersChanged { restriction: Some(Box::new(restriction)), ..removal }
     }
 
     /// Reapplies a stranded restriction unless the user's restriction has changed since (R7).
@@ -199,18 +152,8 @@ impl Conversation {
     }
 
     /// Handles [`Query::Restrictions`](wire::command::Query::Restrictions).
-    ///
-    /// # Errors
-    /// Fails unless the actor is an admin or owner of the group.
-    pub fn list_restrictions(
-        &self,
-        actor: &Actor,
-        (after, limit): (Option<&UserId>, u16),
-        now_ms: u64,
-    ) -> Result<Answer, Refusal> {
-        if self.role_in_group(actor)? < Role::Admin {
-            return Err(forbidden("only admins and owners can list bans and mutes"));
-        }
+    #[must_use]
+    pub fn list_restrictions(&self, after: Option<&UserId>, limit: u16, now_ms: u64) -> Answer {
         let now_ms = now_ms.max(self.last_ts_ms);
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.restrictions.by_user.range::<UserId, _>((from, Bound::Unbounded));
@@ -218,6 +161,6 @@ impl Conversation {
         let limit = usize::from(limit.clamp(1, USERS_PAGE_MAX));
         let restrictions: Vec<Restriction> = rest.by_ref().take(limit).cloned().collect();
         let next = rest.next().and(restrictions.last()).map(|last| last.user.clone());
-        Ok(Answer::Restrictions { restrictions, next })
+        Answer::Restrictions { restrictions, next }
     }
 }

@@ -74,8 +74,14 @@ impl Conversation {
     /// takes precedence over every other step and restarts the scrub, so that no send can land
     /// behind the walk.
     #[must_use]
-    pub fn remove_before_scrub(&self, context: DecisionContext<'_>, scrub: &Scrub) -> Option<Step> {
-        let removal = self.erased_members(&scrub.target).map(Event::MembersChanged);
+    pub fn remove_before_scrub(
+        &self,
+        context: DecisionContext<'_>,
+        scrub: &Scrub,
+        barred: &[UserId],
+    ) -> Option<Step> {
+        let removal = self.erased_members(&scrub.target, barred, self.ts_ms(context));
+        let removal = removal.map(Event::MembersChanged);
         let event = removal.or_else(|| self.reset_for_erasure(&scrub.target))?;
         let changes = vec![self.new_change(context, 0, event)];
         Some(Step { changes, next: Some(Bytes::new()) })

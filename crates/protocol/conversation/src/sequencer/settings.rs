@@ -6,17 +6,16 @@ use std::collections::BTreeMap;
 
 use smol_str::SmolStr;
 use wire::change::{
-    Change, Event, HistoryVisibility, JoinPolicy, PostPolicy, Role, Setting, SettingsChanged,
+    Change, Event, HistoryVisibility, JoinPolicy, PostPolicy, Setting, SettingsChanged,
 };
 use wire::command::{Actor, Refusal};
 use wire::ids::is_unprintable;
-use wire::limits::{GROUP_NAME_BYTES, MEDIA_ID_CHARS, MENTION_ALL_MEMBERS, TOPIC_BYTES};
-use wire::{ConversationKind, Epoch, ErrorCode, UserId};
+use wire::limits::{GROUP_NAME_BYTES, MEDIA_ID_CHARS, TOPIC_BYTES};
+use wire::{ConversationKind, Epoch, ErrorCode};
 
 use super::{Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
 use crate::projection::SettingRow;
-use crate::roles;
 
 /// The settings that have ever been changed, by kind, each with the epoch in which it was set.
 #[derive(Clone, Debug)]
@@ -50,7 +49,7 @@ impl Settings {
         })
     }
 
-    fn post_policy(&self) -> PostPolicy {
+    pub(super) fn post_policy(&self) -> PostPolicy {
         let configured = self.0.values().find_map(|(setting, _)| match setting {
             Setting::PostPolicy(policy) => Some(*policy),
             _ => None,
@@ -157,48 +156,12 @@ impl Conversation {
         self.history_visibility().first_seq(joined_seq).max(self.first_seq)
     }
 
-    /// Checks that a member with this role may post and edit their own messages.
-    pub(super) fn may_post(&self, role: Role) -> Result<(), Refusal> {
-        match self.settings.post_policy() {
-            PostPolicy::Admins if role < Role::Admin => {
-                Err(Refusal::new(ErrorCode::Forbidden, "only admins and owners can post here"))
-            }
-            PostPolicy::All | PostPolicy::Admins => Ok(()),
-        }
-    }
-
-    /// Checks that only admins and owners use `@all` in a channel or a large group.
-    pub(super) fn may_mention(&self, role: Role, mentions: &[UserId]) -> Result<(), Refusal> {
-        let is_large =
-            self.id.kind == ConversationKind::Channel || self.members.len() > MENTION_ALL_MEMBERS;
-        if is_large && role < Role::Admin && mentions.iter().any(UserId::is_everyone) {
-            let message = "only admins and owners can mention everyone here";
-            return Err(Refusal::new(ErrorCode::Forbidden, message));
-        }
-        Ok(())
-    }
-
-    /// Returns the actor's role. Fails if the actor is not a member or the conversation has no
-    /// roles.
-    pub(super) fn role_in_group(&self, actor: &Actor) -> Result<Role, Refusal> {
-        self.readable_by(&actor.tenant, &actor.user)?;
-        if !self.id.kind.has_roles() {
-            return Err(Refusal::new(ErrorCode::BadRequest, "this is not a group"));
-        }
-        Ok(self.members.get(&actor.user).ok_or_else(roles::not_a_member)?.role)
-    }
-
     pub(super) fn decide_settings(
         &self,
         context: DecisionContext<'_>,
         actor: &Actor,
         mut requested: Vec<Setting>,
     ) -> Result<Decision, Refusal> {
-        if self.role_in_group(actor)? < Role::Admin {
-            let message = "only admins and owners can change group settings";
-            return Err(Refusal::new(ErrorCode::Forbidden, message));
-        }
-        self.check_not_muted(&actor.user, context.now_ms)?;
         if requested.is_empty() {
             return Err(Refusal::new(ErrorCode::BadRequest, "the request contains no changes"));
         }

@@ -23,7 +23,7 @@ use wire::limits::{
     META_BYTES,
 };
 use wire::message::{Body, Opaque, Sealed};
-use wire::{ClientMsgId, Durability, RegionId, ShardId, Slot, ZoneId};
+use wire::{ClientMsgId, ConversationKind, Durability, RegionId, ShardId, Slot, ZoneId};
 
 use super::*;
 use crate::activity;

@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 
+use wire::change::Role;
 use wire::command::{Answer, InboxItem, InboxPreview, MemberView, View};
 use wire::limits::MEMBERS_PER_PAGE;
 use wire::{ConversationId, ConversationKind, Durability, RegionId, UserId};
@@ -18,11 +19,6 @@ impl Conversation {
         reader: Option<&UserId>,
         members_after: Option<&UserId>,
     ) -> View {
-        let member_view = |(user, member): (&UserId, &Member)| MemberView {
-            user_id: user.clone(),
-            role: member.role,
-            joined_seq: member.joined_seq,
-        };
         let mut outline = self.outline(acting);
         let first_seq = reader.map_or(1, |reader| self.first_visible_seq(reader));
         outline.pins.retain(|seq| *seq >= first_seq);
@@ -30,16 +26,43 @@ impl Conversation {
             let own = reader.and_then(|reader| self.members.get_key_value(reader));
             return View { members: own.map(member_view).into_iter().collect(), ..outline };
         }
-        let from = members_after.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut rest = self.members.range::<UserId, _>((from, Bound::Unbounded));
+        self.with_members(outline, members_after, |_, _| true)
+    }
+
+    /// Like [`Conversation::view`], for a tenant admin. A channel also lists its owners and admins.
+    #[must_use]
+    pub fn details(
+        &self,
+        acting: RegionId,
+        reader: &UserId,
+        members_after: Option<&UserId>,
+    ) -> View {
+        let mut view = self.view(acting, Some(reader), members_after);
+        if !self.members.contains_key(reader) {
+            view.pins.clear();
+        }
+        if self.id.kind != ConversationKind::Channel {
+            return view;
+        }
+        self.with_members(view, members_after, |user, member| {
+            member.role != Role::Member || user == reader
+        })
+    }
+
+    /// Fills a view with one page of the members for whom `is_listed` is true.
+    fn with_members(
+        &self,
+        outline: View,
+        after: Option<&UserId>,
+        is_listed: impl Fn(&UserId, &Member) -> bool,
+    ) -> View {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let rest = self.members.range::<UserId, _>((from, Bound::Unbounded));
+        let mut rest = rest.filter(|(user, member)| is_listed(user, member));
         let members: Vec<MemberView> =
             rest.by_ref().take(MEMBERS_PER_PAGE).map(member_view).collect();
-        let more = rest.next().is_some();
-        View {
-            members_next: if more { members.last().map(|last| last.user_id.clone()) } else { None },
-            members,
-            ..outline
-        }
+        let members_next = rest.next().and(members.last()).map(|last| last.user_id.clone());
+        View { members, members_next, ..outline }
     }
 
     /// Like [`Conversation::view`], but without any members, so that it can be sent to everyone
@@ -117,4 +140,8 @@ impl Conversation {
             .collect();
         (items, rest.next().is_some())
     }
+}
+
+fn member_view((user, member): (&UserId, &Member)) -> MemberView {
+    MemberView { user_id: user.clone(), role: member.role, joined_seq: member.joined_seq }
 }

@@ -11,11 +11,10 @@ use wire::limits::MEMBERS_PER_CHANGE;
 use super::amend::{Requester, revise};
 use super::reactions::ReactionChange;
 use super::targets::{MessageMeta, Targets};
-use super::{Conversation, LoadedMessage, Member};
+use super::{Conversation, LoadedMessage};
 use crate::dedupe::FORGOTTEN;
 use crate::moving::DecisionContext;
 use crate::projection::ChangeContent;
-use crate::roles;
 use crate::scrub::{Page, Scrub, request_id};
 
 /// A step ends once it has this many changes. Each is delivered to every member.
@@ -23,32 +22,28 @@ const STEP_CHANGES: usize = 128;
 
 impl Conversation {
     /// Returns the change that removes the erased user, or the next members of a closed group.
-    pub(super) fn erased_members(&self, target: &ScrubTarget) -> Option<MembersChanged> {
-        let (removed, roles) = match target {
+    pub(super) fn erased_members(
+        &self,
+        target: &ScrubTarget,
+        barred: &[UserId],
+        now_ms: u64,
+    ) -> Option<MembersChanged> {
+        let by = UserId::erased();
+        match target {
             ScrubTarget::Contributions(user) | ScrubTarget::User(user) => {
                 self.members.get(user)?;
-                let seniority = |member: &Member| (member.role, member.joined_seq);
-                let left = roles::leave(self.id.kind, &self.members, seniority, user, 0);
-                // A channel without admins is left without an owner.
-                (vec![user.clone()], left.map(|left| left.roles).unwrap_or_default())
+                Some(self.with_successor(self.removal(&by, vec![user.clone()]), barred, now_ms))
             }
             ScrubTarget::Everything if self.id.kind.has_roles() && !self.members.is_empty() => {
-                (self.members.keys().take(MEMBERS_PER_CHANGE).cloned().collect(), Vec::new())
+                Some(
+                    self.removal(
+                        &by,
+                        self.members.keys().take(MEMBERS_PER_CHANGE).cloned().collect(),
+                    ),
+                )
             }
-            ScrubTarget::Everything | ScrubTarget::Superseded { .. } => return None,
-        };
-        Some(MembersChanged {
-            by: UserId::erased(),
-            added: Vec::new(),
-            member_count: u32::try_from(self.members.len() - removed.len()).unwrap_or(u32::MAX),
-            removed,
-            roles,
-            head_seq: self.head_seq,
-            invite: None,
-            restated: Vec::new(),
-            recovered_from: None,
-            restriction: None,
-        })
+            ScrubTarget::Everything | ScrubTarget::Superseded { .. } => None,
+        }
     }
 
     /// Returns the events that undo the user's messages and reactions in a page of changes, and the

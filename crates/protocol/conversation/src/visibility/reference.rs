@@ -174,6 +174,7 @@ fn members(edit: impl FnOnce(&mut MembersChanged)) -> Change {
         head_seq: 7,
         member_count: 4,
         invite: None,
+        authority: wire::change::Authority::Member,
         restated: Vec::new(),
         recovered_from: None,
         restriction: None,

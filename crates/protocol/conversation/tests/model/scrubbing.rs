@@ -100,7 +100,7 @@ impl Scenario {
         let Some(cursor) = state.cursors[index].clone() else { return };
         let (shard, context) = (&state.shard, state.shard.context());
         let scrub = shard.resume(&self.targets[index], &cursor);
-        let removal = shard.owner.remove_before_scrub(context, &scrub);
+        let removal = shard.owner.remove_before_scrub(context, &scrub, &[]);
         let step = if let Some(step) = removal.filter(|_| !self.is(Mutant::MemberNotRemoved)) {
             step
         } else {

@@ -18,6 +18,20 @@ pub enum Role {
     Owner,
 }
 
+/// The source of the right to make a membership change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Authority {
+    /// The requester's own role in the group.
+    #[default]
+    Member,
+    /// The requester was the last owner, and the group chose the new one.
+    Succession,
+    /// The requester's role `tenant_admin`.
+    TenantAdmin,
+    /// A restore repeats a change that was authorized when it was first made.
+    Restore,
+}
+
 /// See [`Event::MembersChanged`]. The three lists are sorted and contain only actual changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
@@ -51,6 +65,9 @@ pub struct MembersChanged {
     /// contains a banned member.
     #[serde(default)]
     pub restriction: Option<Box<Restriction>>,
+    /// Why `by` could make the change. Salvage reapplies it with the same authority.
+    #[serde(default)]
+    pub authority: Authority,
 }
 
 impl MembersChanged {

@@ -12,7 +12,7 @@ use crate::ids::UserId;
 pub enum RestrictionKind {
     /// The user is removed, and can neither join nor be added.
     Ban,
-    /// The user can read, but cannot send, edit, react or pin.
+    /// The user can only read, send receipts, report, delete their own messages and leave.
     Mute,
 }
 

@@ -348,6 +348,8 @@ pub enum Answer {
         /// The cursor for the next page.
         next: Option<UserId>,
     },
+    /// Response to [`Query::Successors`](super::Query::Successors).
+    Successors(Vec<UserId>),
     /// Response to [`Query::Invites`](super::Query::Invites).
     Invites(Vec<Invite>),
     /// Response to [`Query::InvitePreview`](super::Query::InvitePreview).
@@ -454,6 +456,7 @@ kinds! {
     121 => Blocked { since },
     122 => Configured(settings),
     123 => People(users),
+    140 => Successors(users),
     200 => Entries { entries, has_more },
     220 => Scrubbed { next, deleted, is_waiting },
     230 => MlsGroup { group, devices, head_ver, head_epoch },

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::change::{Activity, StreamPosition};
+use crate::change::{Activity, Authority, RestrictionKind, Role, Setting, StreamPosition};
 use crate::codec::{CodecError, Head, Reader, pack, pack_record};
-use crate::ids::{ClientMsgId, ConversationId, Epoch, Position, ShardId, Slot, UserId};
+use crate::ids::{ClientMsgId, ConversationId, Epoch, InviteKey, Position, ShardId, Slot, UserId};
 use crate::message::Draft;
 
 /// A command from one core to another.
@@ -87,6 +87,20 @@ pub enum MeshCommand {
         /// The text to remove.
         text: SmolStr,
     },
+    /// Changes a group with an authority other than the actor's role in it.
+    Administer {
+        /// The source of the actor's rights.
+        authority: Authority,
+        /// The change.
+        change: Administration,
+        /// See [`UserCommand::Leave`](super::UserCommand::Leave).
+        barred: Vec<UserId>,
+    },
+    /// Appoints another owner if the actor is an owner and all owners are barred.
+    AppointSuccessor {
+        /// See [`UserCommand::Leave`](super::UserCommand::Leave).
+        barred: Vec<UserId>,
+    },
     /// Closes a user stream, group or channel permanently, as the first step of its erasure.
     Close,
     /// Performs one step of a scrub. The response is [`Answer::Scrubbed`](super::Answer::Scrubbed).
@@ -95,6 +109,8 @@ pub enum MeshCommand {
         target: ScrubTarget,
         /// The cursor that the previous step returned. Empty for the first step.
         cursor: Bytes,
+        /// See [`UserCommand::Leave`](super::UserCommand::Leave).
+        barred: Vec<UserId>,
     },
     /// Expires the oldest messages.
     Expire {
@@ -148,6 +164,33 @@ pub enum TextField {
 impl TextField {
     /// The name of a group after a reset.
     pub const REMOVED_NAME: &str = "[removed]";
+}
+
+/// See [`MeshCommand::Administer`]. Each has the effect of the corresponding user command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Administration {
+    /// Changes the members atomically.
+    ChangeMembers {
+        /// Users to add as members.
+        add: Vec<UserId>,
+        /// Users to remove.
+        remove: Vec<UserId>,
+        /// Roles to assign, by user id.
+        roles: Vec<(UserId, Role)>,
+    },
+    /// Changes the settings.
+    ChangeSettings(Vec<Setting>),
+    /// Bans or mutes a user, or lifts that restriction.
+    Restrict {
+        /// The user, who need not be a member.
+        user: UserId,
+        /// The new restriction, or `None` to lift the current one.
+        kind: Option<RestrictionKind>,
+        /// The end in Unix milliseconds.
+        until_ms: Option<u64>,
+    },
+    /// Revokes an invite link.
+    RevokeInvite(InviteKey),
 }
 
 /// See [`MeshCommand::ExpectTransfer`].
@@ -224,7 +267,11 @@ impl MeshCommand {
             Self::Post(draft) => pack_record(240, draft, out),
             Self::Remove { client_msg_id, seq } => pack(241, &(client_msg_id, seq), out),
             Self::ResetText { field, text } => pack(249, &(field, text), out),
-            Self::Scrub { target, cursor } => pack(220, &(target, cursor), out),
+            Self::Administer { authority, change, barred } => {
+                pack(242, &(authority, change, barred), out)
+            }
+            Self::AppointSuccessor { barred } => pack(243, barred, out),
+            Self::Scrub { target, cursor, barred } => pack(220, &(target, cursor, barred), out),
             Self::Close => pack(221, &(), out),
             Self::Expire { first_seq, detached, after_ver, last_stamp } => {
                 pack(222, &(first_seq, detached, after_ver, last_stamp), out)
@@ -271,7 +318,11 @@ impl MeshCommand {
                 Self::NoteListed { display_name, since }
             }
             200 => Self::Write(fields.record()?),
-            220 => Self::Scrub { target: fields.fields()?, cursor: fields.fields()? },
+            220 => Self::Scrub {
+                target: fields.fields()?,
+                cursor: fields.fields()?,
+                barred: fields.optional()?,
+            },
             221 => Self::Close,
             222 => {
                 let (first_seq, detached, after_ver, last_stamp) = fields.fields()?;
@@ -283,6 +334,11 @@ impl MeshCommand {
                 let (client_msg_id, seq) = fields.fields()?;
                 Self::Remove { client_msg_id, seq }
             }
+            242 => {
+                let (authority, change, barred) = fields.fields()?;
+                Self::Administer { authority, change, barred }
+            }
+            243 => Self::AppointSuccessor { barred: fields.fields()? },
             _ => return Ok(None),
         }))
     }

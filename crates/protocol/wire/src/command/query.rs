@@ -110,8 +110,20 @@ pub enum Query {
         /// Maximum number of results.
         limit: u16,
     },
-    /// Whether the actor may send a message to a group. Fails like that send.
-    MayPost,
+    /// Whether the actor has a permission. Fails like a request that needs it.
+    May(Permission),
+    /// Like [`Query::View`], for a tenant admin, who need not be a member. A channel lists its
+    /// owners and admins.
+    Details {
+        /// Exclusive lower bound on user ids.
+        members_after: Option<UserId>,
+    },
+    /// A group's owners, and then the members who could inherit it, in order. The group does not
+    /// know which of them are suspended, so the node that removes an owner checks that.
+    Successors {
+        /// If set, the result is empty unless the actor is an owner.
+        if_owner: bool,
+    },
     /// Whether the actor may add a user to a conversation. Sent to that user's stream, which fails
     /// with `blocked` if the user has blocked the actor.
     MayAdd {
@@ -158,6 +170,17 @@ pub enum Query {
     },
     /// Sent by a newer node. The owner rejects it with `unknown_type`.
     Unknown(Unknown),
+}
+
+/// See [`Query::May`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Permission {
+    /// To send messages.
+    Post,
+    /// To manage incoming webhooks, and to post through them.
+    ManageHooks,
+    /// To create an outgoing webhook for the conversation.
+    Subscribe,
 }
 
 /// Special cases of [`Query::History`]. Each fails if its actor is not a member.
@@ -236,10 +259,12 @@ kinds! {
     113 => InvitePreview { key },
     114 => Reactors { seq, emoji, after, limit },
     115 => MayAdd { user },
-    116 => MayPost,
+    116 => May(permission),
     119 => Membership,
     120 => Person { user },
     121 => People { begins, limit },
+    140 => Details { members_after },
+    141 => Successors { if_owner },
     200 => Entries { prefix, after, limit },
     230 => MlsGroup,
     231 => Handshake { ver, part },

@@ -50,7 +50,10 @@ pub enum UserCommand {
     /// Changes a group's settings.
     ChangeSettings(Vec<Setting>),
     /// Removes the actor from the group. If they are the last owner, another member becomes owner.
-    Leave,
+    Leave {
+        /// Those of the [successors](super::Query::Successors) who cannot use their accounts.
+        barred: Vec<UserId>,
+    },
     /// Pins or unpins a message.
     Pin {
         /// The `seq` of the message.
@@ -182,7 +185,7 @@ impl UserCommand {
             },
             Self::Register => pack(160, &(), out),
             Self::ChangeSettings(settings) => pack(110, settings, out),
-            Self::Leave => pack(111, &(), out),
+            Self::Leave { barred } => pack(111, barred, out),
             Self::Pin { seq, pinned } => pack(112, &(seq, pinned), out),
             Self::Invite { key, max_uses, ttl_ms } => pack(113, &(key, max_uses, ttl_ms), out),
             Self::Join { key } => pack(114, key, out),
@@ -230,7 +233,7 @@ impl UserCommand {
                 Self::Register
             }
             110 => Self::ChangeSettings(fields.fields()?),
-            111 => Self::Leave,
+            111 => Self::Leave { barred: fields.optional()? },
             112 => {
                 let (seq, pinned) = fields.fields()?;
                 Self::Pin { seq, pinned }

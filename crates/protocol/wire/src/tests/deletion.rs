@@ -22,7 +22,11 @@ fn scrub_encoding_is_stable_and_extensible() {
         recounted: Some(Recounted { seq: 1, unchanged: vec![Position::default()] }),
     });
     let closed = Event::Closed(Closed { tenant });
-    let scrub = MeshCommand::Scrub { target: ScrubTarget::User(user), cursor: "c".into() };
+    let scrub = MeshCommand::Scrub {
+        target: ScrubTarget::User(user),
+        cursor: "c".into(),
+        barred: Vec::new(),
+    };
     let [scrub, close] = [scrub, MeshCommand::Close].map(Command::Mesh);
     let answer = Answer::Scrubbed { next: Some("c".into()), deleted: 2, is_waiting: true };
     let cases = [

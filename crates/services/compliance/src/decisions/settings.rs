@@ -2,7 +2,7 @@
 
 use service::decisions::{GroupSetting, UserSetting};
 use wire::change::Setting;
-use wire::command::UserCommand;
+use wire::command::{Administration, UserCommand};
 use wire::person::ProfileChange;
 
 pub(super) fn of_group(setting: &Setting) -> Option<GroupSetting> {
@@ -30,8 +30,8 @@ pub(super) fn of_user(change: &ProfileChange) -> Vec<UserSetting> {
     all.into_iter().flatten().collect()
 }
 
-pub(crate) fn group_command(setting: GroupSetting) -> UserCommand {
-    UserCommand::ChangeSettings(vec![match setting {
+pub(crate) fn group_command(setting: GroupSetting) -> Administration {
+    Administration::ChangeSettings(vec![match setting {
         GroupSetting::NoTopic => Setting::Topic("".into()),
         GroupSetting::NoAvatar => Setting::AvatarMediaId("".into()),
         GroupSetting::PostPolicy(it) => Setting::PostPolicy(it),

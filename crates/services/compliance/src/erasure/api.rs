@@ -5,6 +5,7 @@ mod tenant;
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
+use conversation::rights::Action;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use service::journal::EntryId;
@@ -21,7 +22,6 @@ use super::{READS_MAX, gate, job, no_tenant, operator, zone_of};
 use crate::erasure_queue::{Counts, ErasureId, Job, Queue, Request, not_found};
 use crate::{Shared, unknown_users};
 
-const READERS: &[&str] = &["tenant_admin", "compliance"];
 /// Set by an edge on the calls of an erased user. In a reply, it makes the edge reload the
 /// scheduled erasures.
 const ERASED_HEADER: &str = "hearth-erased";
@@ -116,7 +116,7 @@ struct Attestation {
 
 pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let tenant = &call.head.tenant.clone();
-    let api = Api { shared, tenant, sees_confidential: call.require(&["compliance"]).is_ok() };
+    let api = Api { shared, tenant, sees_confidential: call.require(Action::ManageHolds).is_ok() };
     match call.operation() {
         "erasure.create_own" => Box::pin(api.create_own(call)).await,
         "erasure.create" => Box::pin(api.create(call)).await,
@@ -159,7 +159,7 @@ impl Api<'_> {
     }
 
     async fn create(&self, mut call: Call) -> Result<Reply, Refusal> {
-        call.require(&["tenant_admin"])?;
+        call.require(Action::Erase)?;
         let CreateErasure { user_id, conversation_id } = call.json().await?;
         let by = call.actor()?.user;
         let job = match (user_id, conversation_id) {
@@ -244,14 +244,14 @@ impl Api<'_> {
             if call.header(ERASED_HEADER).is_some() {
                 return Err(Refusal::new(ErrorCode::Erased, "this account has been erased"));
             }
-            call.require(READERS)?;
+            call.require(Action::ViewErasures)?;
         }
         let id = call.path(0)?.parse()?;
         Ok(Reply::json(200, &self.find(&id).await?.ok_or_else(not_found)?))
     }
 
     async fn cancel(&self, call: Call) -> Result<Reply, Refusal> {
-        call.require(&["tenant_admin"])?;
+        call.require(Action::Erase)?;
         let (id, by) = (call.path(0)?.parse::<ErasureId>()?, call.actor()?.user);
         if id.is_tenant() {
             let message = "only an operator can cancel the erasure of a tenant";
@@ -262,7 +262,7 @@ impl Api<'_> {
     }
 
     async fn list(&self, call: Call) -> Result<Reply, Refusal> {
-        call.require(READERS)?;
+        call.require(Action::ViewErasures)?;
         let ListQuery { limit, cursor } = call.parameters()?;
         let limit = limit.unwrap_or(PAGE_DEFAULT);
         if !(1..=PAGE_MAX).contains(&limit) {

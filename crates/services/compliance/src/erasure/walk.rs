@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use service::succession::Succession;
 use tokio::time::{Instant, sleep};
 use wire::change::{Event, Message};
 use wire::command::{Actor, Answer, MeshCommand, Query, Refusal, ScrubTarget};
@@ -150,8 +151,14 @@ impl Walk<'_> {
     ) -> Result<(), Blocked> {
         let (mut cursor, mut steps, mut advanced) = (Bytes::new(), 0, Instant::now());
         self.spend(STEP_COST).await;
+        let mut barred = Vec::new();
+        if let ScrubTarget::Contributions(user) = &target {
+            let succession = Succession::new(&self.shared.context, self.tenant, user);
+            barred = succession.barred(id).await?.unwrap_or_default();
+        }
         loop {
-            let command = MeshCommand::Scrub { target: target.clone(), cursor };
+            let command =
+                MeshCommand::Scrub { target: target.clone(), cursor, barred: barred.clone() };
             let Some(answer) = self.command(id, command).await? else { return Ok(()) };
             let Answer::Scrubbed { next, deleted, is_waiting } = answer else {
                 return Err(unexpected());

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conversation::rights;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use service::{Call, Reply, bad_request};
@@ -89,7 +90,7 @@ pub(crate) async fn call(shared: &Shared, call: Call) -> Result<Reply, Refusal> 
         }
         return Box::pin(vault::serve(shared, call)).await;
     }
-    call.require(&["compliance"])?;
+    call.require(rights::Action::ManageHolds)?;
     let tenant = &call.head.tenant;
     match call.operation() {
         "holds.place" => Box::pin(place(shared, call)).await,

@@ -1,15 +1,18 @@
-//! Repeats a change of a conversation with an ordinary command to its owner.
+//! Repeats a change of a conversation with a command to its owner.
 
 use boxed_async::boxed_async;
 use service::decisions::{Action, Decision, Entry, Person};
 use tasks::clock::unix_ms;
-use wire::change::{Change, RestrictionKind, Role, StreamPosition};
-use wire::command::{Amendment, Answer, Draft, MeshCommand, Query, Refusal, UserCommand};
+use wire::change::{Authority, Change, RestrictionKind, Role, StreamPosition};
+use wire::command::{
+    Administration, Amendment, Answer, Draft, MeshCommand, Query, Refusal, UserCommand,
+};
 use wire::{ClientMsgId, ConversationId, ErrorCode, UserId};
 
 use super::{Replay, is_final};
 use crate::archive::found;
 use crate::decisions::settings;
+use crate::restores::stand_in;
 
 const LOST_EDIT: &str = "[This message was edited. Its new text was lost in a restore.]";
 
@@ -53,14 +56,14 @@ impl Replay<'_> {
                     return Ok(());
                 }
                 let user = self.require(&user).await?;
-                self.administer(id, by, UserCommand::Restrict { user, kind, until_ms }).await
+                self.administer(id, by, Administration::Restrict { user, kind, until_ms }).await
             }
             Action::Block { user, active } => {
                 let (by, user) = (self.require(by).await?, self.require(&user).await?);
                 self.send(id, by, UserCommand::Block { user, active, since: None }).await
             }
             Action::RevokeInvite { key } => {
-                self.administer(id, by, UserCommand::RevokeInvites { key: Some(key) }).await
+                self.administer(id, by, Administration::RevokeInvite(key)).await
             }
         }
     }
@@ -116,47 +119,47 @@ impl Replay<'_> {
         member: &Person,
     ) -> Result<(), Refusal> {
         let Some(user) = self.resolve(member).await? else { return Ok(()) };
-        if by != member {
-            let remove = vec![user.clone()];
-            let command = UserCommand::ChangeMembers { add: vec![], remove, roles: vec![] };
-            match self.administer(id, by, command).await {
-                // In the backup, the member may be the only owner.
-                Err(error) if is_final(&error) => {}
-                outcome => return outcome,
-            }
-        }
-        match self.send(id, user, UserCommand::Leave).await {
-            Err(error) if error.code == ErrorCode::NotAMember => Ok(()),
-            outcome => outcome,
-        }
+        let change =
+            Administration::ChangeMembers { add: vec![], remove: vec![user], roles: vec![] };
+        self.administer(id, by, change).await
     }
 
-    /// Sends a command as its author or, if they lack the right in the backup, as an owner.
+    /// Repeats a change, whatever its author's rights are in the backup. It names the author only if
+    /// they are a member, because their erasure would not find the group otherwise.
     pub(super) async fn administer(
         &self,
         id: ConversationId,
         by: &Person,
-        command: UserCommand,
+        change: Administration,
     ) -> Result<(), Refusal> {
-        if let Some(by) = self.resolve(by).await? {
-            match self.send(id, by, command.clone()).await {
-                Err(it) if [ErrorCode::Forbidden, ErrorCode::NotAMember].contains(&it.code) => {}
-                outcome => return outcome,
-            }
+        if let Some(by) = self.resolve(by).await?
+            && self.is_member(id, by.clone()).await?
+        {
+            return self.repeat_as(id, by, change).await;
         }
-        // The actor must differ from the target: a self-ban is rejected, and a member who leaves
-        // can rejoin by a link.
-        let targets = if let UserCommand::Restrict { user, kind: Some(_), .. } = &command {
-            vec![user.clone()]
-        } else if let UserCommand::ChangeMembers { remove, .. } = &command {
-            remove.clone()
-        } else {
-            Vec::new()
-        };
-        let Some(owner) = self.find_owner(id, &targets).await? else {
-            return Err(Refusal::new(ErrorCode::Conflict, "the conversation has no other owner"));
-        };
-        self.send(id, owner, command).await
+        self.repeat_as(id, stand_in(), change).await
+    }
+
+    pub(super) async fn repeat_as(
+        &self,
+        id: ConversationId,
+        by: UserId,
+        change: Administration,
+    ) -> Result<(), Refusal> {
+        let command =
+            MeshCommand::Administer { authority: Authority::Restore, change, barred: Vec::new() };
+        self.shared.context.command(id, self.actor(by), command).await.map(drop)
+    }
+
+    pub(super) async fn is_member(
+        &self,
+        id: ConversationId,
+        user: UserId,
+    ) -> Result<bool, Refusal> {
+        match self.shared.context.query(id, Some(self.actor(user)), Query::Membership).await {
+            Err(it) if [ErrorCode::NotAMember, ErrorCode::NotFound].contains(&it.code) => Ok(false),
+            answer => answer.map(|_| true),
+        }
     }
 
     pub(super) async fn find_owner(
@@ -166,7 +169,8 @@ impl Replay<'_> {
     ) -> Result<Option<UserId>, Refusal> {
         let mut members_after = None;
         loop {
-            let answer = self.shared.context.query(id, None, Query::View { members_after }).await?;
+            let query = Query::Details { members_after };
+            let answer = self.shared.context.query(id, Some(self.actor(stand_in())), query).await?;
             let Answer::View { view, .. } = answer else { return Err(incomplete()) };
             if let Some(owner) = view
                 .members
@@ -225,9 +229,9 @@ pub(super) fn origin(entry: &Entry) -> Option<(ConversationId, StreamPosition)> 
     Some((id, entry.position?))
 }
 
-pub(super) fn set_role(user: UserId, role: Role) -> UserCommand {
+pub(super) fn set_role(user: UserId, role: Role) -> Administration {
     let add = if role == Role::Owner { vec![user.clone()] } else { Vec::new() };
-    UserCommand::ChangeMembers { add, remove: vec![], roles: vec![(user, role)] }
+    Administration::ChangeMembers { add, remove: vec![], roles: vec![(user, role)] }
 }
 
 fn request_id() -> ClientMsgId {

@@ -5,8 +5,9 @@
 use boxed_async::boxed_async;
 use serde::de::IgnoredAny;
 use service::decisions::{Action, Decision, Entry, Person};
+use service::succession::{Departure, Succession};
 use wire::change::{RestrictionKind, Role};
-use wire::command::{Refusal, UserCommand};
+use wire::command::{Administration, Refusal};
 use wire::{ConversationId, ErrorCode};
 
 use super::conversations::set_role;
@@ -47,15 +48,16 @@ impl Replay<'_> {
         person: &Person,
     ) -> Result<(), Refusal> {
         if !self.is_erased(person).await?
+            && self.is_member(id, stand_in()).await?
             && let Some(user) = self.resolve(person).await?
         {
             let appoint = set_role(user.clone(), Role::Owner);
-            match self.send(id, stand_in(), appoint.clone()).await {
+            match self.repeat_as(id, stand_in(), appoint.clone()).await {
                 // An admin could ban the owner while they were not a member.
                 Err(error) if error.code == ErrorCode::Forbidden => {
-                    let lift = UserCommand::Restrict { user, kind: None, until_ms: None };
-                    ignore_final(self.send(id, stand_in(), lift).await)?;
-                    ignore_final(self.send(id, stand_in(), appoint).await)?;
+                    let lift = Administration::Restrict { user, kind: None, until_ms: None };
+                    ignore_final(self.repeat_as(id, stand_in(), lift).await)?;
+                    ignore_final(self.repeat_as(id, stand_in(), appoint).await)?;
                 }
                 outcome => ignore_final(outcome)?,
             }
@@ -83,7 +85,8 @@ impl Replay<'_> {
                 return Ok(());
             }
         }
-        ignore_final(self.send(id, stand_in(), UserCommand::Leave).await)
+        let succession = Succession::new(&self.shared.context, self.tenant, &stand_in());
+        ignore_final(succession.depart(id, Departure::Leave).await)
     }
 
     /// Erased owners are still members, because their erasures wait for the replay.

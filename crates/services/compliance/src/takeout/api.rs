@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use conversation::rights::Action;
 use data_encoding::BASE64URL_NOPAD;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use objects::verified::is_lost;
@@ -101,11 +102,11 @@ async fn create(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
             Input::User { user: actor.user.clone(), devices }
         }
         (Some(user), None) => {
-            call.require(&["tenant_admin"])?;
+            call.require(Action::ExportUsers)?;
             let user = UserId::new(user).ok().filter(|user| !user.is_erased());
             Input::User { user: user.ok_or_else(|| bad_request("user_id: invalid id"))?, devices }
         }
-        (None, Some(hold)) => call.require(&["compliance"]).map(|()| Input::Hold(hold))?,
+        (None, Some(hold)) => call.require(Action::ManageHolds).map(|()| Input::Hold(hold))?,
         (Some(_), Some(_)) => return Err(bad_request("user_id and legal_hold_id are exclusive")),
     };
     let of = match &input {
@@ -162,8 +163,8 @@ async fn show(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
     let takeout = takeout.filter(|it| it.requester == caller).ok_or_else(not_found)?;
     match &takeout.of {
         Origin::User { subject, .. } if *subject == caller => {}
-        Origin::User { .. } => call.require(&["tenant_admin"])?,
-        Origin::Hold(_) => call.require(&["compliance"])?,
+        Origin::User { .. } => call.require(Action::ExportUsers)?,
+        Origin::Hold(_) => call.require(Action::ManageHolds)?,
     }
     let running = TakeoutPayload { takeout_id: id.to_owned(), ..TakeoutPayload::default() };
     let Phase::Ready(output) = takeout.phase else { return Ok(Reply::json(200, &running)) };

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conversation::rights::Action;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use service::decisions::Revocation;
@@ -10,7 +11,7 @@ use service::pools::{self, Exhausted};
 use service::{Call, Reply, UrlSource, audit};
 use tasks::clock::unix_ms;
 use wire::client::Envelope;
-use wire::command::{Query, Refusal};
+use wire::command::{Permission, Query, Refusal};
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
 
 use super::Outgoing;
@@ -19,7 +20,7 @@ use super::event::EventType;
 use super::health::DeliveryError;
 use super::signature::Secret;
 use super::subscriptions::{COPY_TTL, SUBSCRIPTIONS_PER_USER, State, Subscription};
-use crate::{ADMIN, accounts, bad_request, names, not_found, over_quota, record};
+use crate::{accounts, bad_request, names, not_found, over_quota, record};
 
 const URL_BYTES: usize = 2_048;
 const DEAD_LETTERS_LISTED: usize = 200;
@@ -115,10 +116,10 @@ impl Outgoing {
         let conversation = conversation_id.map(|id| self.context.conversation(&actor.tenant, &id));
         let conversation = conversation.transpose()?;
         if let Some(conversation) = conversation {
-            let view = Query::View { members_after: None };
-            self.context.query(conversation, Some(actor.clone()), view).await?;
+            let query = Query::May(Permission::Subscribe);
+            self.context.query(conversation, Some(actor.clone()), query).await?;
         } else {
-            call.require(ADMIN)?;
+            call.require(Action::ManageSubscriptions)?;
         }
         self.check_url(&actor.tenant, &url).await?;
         let subscription = Subscription {
@@ -315,7 +316,7 @@ impl Outgoing {
 
     async fn manageable(&self, call: Call) -> Result<Vec<Subscription>, Refusal> {
         let actor = call.actor()?;
-        if call.require(ADMIN).is_ok() {
+        if call.require(Action::ManageSubscriptions).is_ok() {
             self.subscriptions.all(&actor.tenant).await
         } else {
             self.subscriptions.for_user(&actor.tenant, &actor.user).await

@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use conversation::rights::Action;
 use futures_util::future::try_join_all;
 use service::{Call, Reply};
 use tasks::clock::unix_ms;
@@ -19,7 +20,7 @@ use super::dead_letters::{DeadLetter, DeadLetters};
 use super::delivery::HOLDERS;
 use super::notices::{Notice, Queue, Stage};
 use super::subscriptions::Subscription;
-use crate::{ADMIN, not_found};
+use crate::not_found;
 
 /// How long a `skip` request waits for the deliveries.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -150,7 +151,7 @@ impl Outgoing {
     }
 
     async fn lookup_running(&self, call: Call) -> Result<(TenantId, Subscription), Refusal> {
-        let as_admin = call.require(ADMIN);
+        let as_admin = call.require(Action::ManageSubscriptions);
         let (tenant, subscription) = self.lookup(call).await?;
         if subscription.conversation.is_none() {
             as_admin?;

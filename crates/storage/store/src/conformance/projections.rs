@@ -118,6 +118,7 @@ async fn a_conversation_is_read_as_it_was_projected(fixture: &Fixture<'_>) {
             head_seq: 3,
             member_count: 3,
             invite: None,
+            authority: wire::change::Authority::Member,
             restated: Vec::new(),
             recovered_from: None,
             restriction: None,

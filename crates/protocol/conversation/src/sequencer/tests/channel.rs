@@ -63,9 +63,12 @@ fn read_cursors_in_a_channel_are_private() {
 #[test]
 fn channel_ownership_passes_to_an_admin_and_never_to_a_reader() {
     let mut channel = channel();
-    assert_eq!(code(run(&mut channel, "ann", UserCommand::Leave)), ErrorCode::BadRequest);
+    assert_eq!(
+        code(run(&mut channel, "ann", UserCommand::Leave { barred: Vec::new() })),
+        ErrorCode::BadRequest
+    );
     run(&mut channel, "ann", promote("cat"));
-    run(&mut channel, "ann", UserCommand::Leave);
+    run(&mut channel, "ann", UserCommand::Leave { barred: Vec::new() });
     assert_eq!(channel.members()[&user("cat")].role, Role::Owner);
 }
 

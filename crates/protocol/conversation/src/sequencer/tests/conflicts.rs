@@ -178,7 +178,11 @@ fn only_the_superseded_part_of_a_membership_change_is_dropped() {
 fn a_user_who_became_the_owner_by_succession_does_not_escape_a_stranded_ban_or_removal() {
     let removals = |name| {
         let ban = restrict(name, Some(RestrictionKind::Ban));
-        [("ann", ban), ("ann", members(&[], &[name], &[])), (name, UserCommand::Leave.into())]
+        [
+            ("ann", ban),
+            ("ann", members(&[], &[name], &[])),
+            (name, UserCommand::Leave { barred: Vec::new() }.into()),
+        ]
     };
     let mut base = Side::new();
     base.run("ann", members(&["cid", "dan"], &[], &[]));
@@ -188,11 +192,11 @@ fn a_user_who_became_the_owner_by_succession_does_not_escape_a_stranded_ban_or_r
             expected.run(first.0, first.1.clone());
             expected.run(second.0, second.1);
             let stranded = expected.log[base.log.len()..].to_vec();
-            expected.run("ann", UserCommand::Leave);
+            expected.run("ann", UserCommand::Leave { barred: Vec::new() });
             for interrupted in 0..=stranded.len() {
                 let mut survivor = base.successor();
                 survivor.salvage(&stranded[..interrupted]);
-                survivor.run("ann", UserCommand::Leave);
+                survivor.run("ann", UserCommand::Leave { barred: Vec::new() });
                 survivor.salvage(&stranded);
                 survivor.salvage(&stranded);
                 assert_eq!(survivor.visible(), expected.visible(), "{stranded:?}");

@@ -74,7 +74,7 @@ fn an_invalid_code_reveals_nothing() {
     run(&mut group, "ann", revoke(Some(1)));
     assert_eq!(refusal(&group, &actor("eve"), 1), wrong, "revoked");
     run(&mut group, "ann", invite(3, None));
-    run(&mut group, "ann", UserCommand::Leave);
+    run(&mut group, "ann", UserCommand::Leave { barred: Vec::new() });
     assert_eq!(refusal(&group, &actor("eve"), 3), wrong, "the invite's creator has left");
     let rejoin =
         UserCommand::ChangeMembers { add: vec![user("ann")], remove: vec![], roles: vec![] };

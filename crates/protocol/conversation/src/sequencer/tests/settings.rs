@@ -154,8 +154,11 @@ fn a_stranded_setting_is_recovered_unless_it_was_set_again_since() {
 #[test]
 fn leaving_removes_the_member_and_the_group_keeps_an_owner() {
     let mut group = group();
-    run(&mut group, "ann", UserCommand::Leave);
-    assert_eq!(code(run(&mut group, "ann", UserCommand::Leave)), ErrorCode::NotAMember);
+    run(&mut group, "ann", UserCommand::Leave { barred: Vec::new() });
+    assert_eq!(
+        code(run(&mut group, "ann", UserCommand::Leave { barred: Vec::new() })),
+        ErrorCode::NotAMember
+    );
     let members = group.view(REGION, None, None).members;
     assert_eq!((members.len(), members[0].role), (1, Role::Owner));
     let mut direct = Conversation::empty(id(
@@ -163,7 +166,10 @@ fn leaving_removes_the_member_and_the_group_keeps_an_owner() {
         ConversationId::direct_key(&actor("ann").tenant, &user("ann"), &user("bob")),
     ));
     run(&mut direct, "ann", UserCommand::OpenDirect { with: user("bob") });
-    assert_eq!(code(run(&mut direct, "ann", UserCommand::Leave)), ErrorCode::BadRequest);
+    assert_eq!(
+        code(run(&mut direct, "ann", UserCommand::Leave { barred: Vec::new() })),
+        ErrorCode::BadRequest
+    );
 }
 
 #[test]

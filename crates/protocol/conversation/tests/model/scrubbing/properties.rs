@@ -9,7 +9,7 @@ use hearth_conversation::scrub::superseded_after;
 use hearth_conversation::sequencer::Conversation;
 use proptest::prelude::*;
 use wire::change::{Event, Message, PostPolicy, Reacted, Reactors, RestrictionKind, Role, Setting};
-use wire::command::{Amendment, Draft, MeshCommand, ScrubTarget, UserCommand};
+use wire::command::{Amendment, Draft, MeshCommand, Query, ScrubTarget, UserCommand};
 use wire::{ConversationKind, InviteKey, Position, RegionId, UserId, codec};
 
 use super::shard::{Rows, Shard, actor, amend, draft, user};
@@ -96,7 +96,9 @@ fn reactions(shard: &Shard) -> Vec<Reacted> {
 fn assert_consistent(shard: &mut Shard, target: &ScrubTarget) {
     let visible = |it: &Conversation| {
         let ann = actor("ann");
-        let lists = (it.list_invites(&ann, 0), it.list_restrictions(&ann, (None, 99), 0));
+        let lists = it
+            .authorize_query(&ann, &Query::Invites, 0)
+            .map(|()| (it.list_invites(0), it.list_restrictions(None, 99, 0)));
         let outline = (!it.is_closed()).then(|| it.outline(RegionId(1)));
         (it.head_ver(), outline, it.members().clone(), it.facts().cloned(), lists)
     };

@@ -222,7 +222,7 @@ impl Shard {
         let (mut next, mut read) = (Some(Bytes::new()), 0);
         while let Some(cursor) = next {
             let (scrub, context) = (self.resume(target, &cursor), self.context());
-            let step = self.owner.remove_before_scrub(context, &scrub).unwrap_or_else(|| {
+            let step = self.owner.remove_before_scrub(context, &scrub, &[]).unwrap_or_else(|| {
                 let page = self.rows.page(self.id, &scrub);
                 read += page.entries.len();
                 self.owner.decide_scrub(context, &scrub, &self.owner.horizon(), &page)

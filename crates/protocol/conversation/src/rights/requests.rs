@@ -1,0 +1,119 @@
+//! The action that each command and query requires before it is handled. A handler checks further
+//! actions if they depend on its target, such as the author of a message.
+
+use wire::command::{
+    Administration, Amendment, Command, MeshCommand, MlsCommand, Permission, Query, UserCommand,
+};
+
+use super::action::Action;
+
+impl Action {
+    /// Returns `None` for a command that nodes send on their own behalf, or that is rejected anyway.
+    pub(crate) fn of_command(command: &Command) -> Option<Self> {
+        match command {
+            Command::User(command) => Some(Self::of_user_command(command)),
+            Command::Mesh(command) => Self::of_mesh_command(command),
+            Command::Unknown(_) => None,
+        }
+    }
+
+    fn of_user_command(command: &UserCommand) -> Self {
+        match command {
+            UserCommand::CreateGroup { .. } => Self::CreateGroup,
+            UserCommand::OpenDirect { .. } => Self::OpenDirect,
+            UserCommand::Send(_) => Self::Post,
+            UserCommand::Amend { amendment, .. } => match amendment {
+                Amendment::Edit(_) => Self::Edit,
+                Amendment::Delete => Self::DeleteOwn,
+                Amendment::React { active: true, .. } => Self::React,
+                Amendment::React { active: false, .. } => Self::RemoveOwnReaction,
+            },
+            UserCommand::RemoveReactions { .. } => Self::RemoveReactions,
+            UserCommand::Pin { .. } => Self::Pin,
+            // Each named user requires a further action.
+            UserCommand::ChangeMembers { .. } => Self::ViewDetails,
+            UserCommand::ChangeSettings(_) => Self::ChangeSettings,
+            UserCommand::Leave { .. } => Self::Leave,
+            UserCommand::Restrict { .. } => Self::RestrictMembers,
+            UserCommand::Invite { .. } => Self::Invite,
+            // The link is looked up first, so that an invalid one does not reveal the group.
+            UserCommand::Join { .. } | UserCommand::RevokeInvites { .. } => Self::UseInvite,
+            UserCommand::ChangeProfile(_) => Self::EditProfile,
+            UserCommand::Register | UserCommand::Block { .. } | UserCommand::Configure { .. } => {
+                Self::ManageAccount
+            }
+            UserCommand::Mls(command) => Self::of_mls_command(command),
+        }
+    }
+
+    pub(crate) fn of_mls_command(command: &MlsCommand) -> Self {
+        match command {
+            MlsCommand::Commit { .. }
+            | MlsCommand::Join { .. }
+            | MlsCommand::Unprocessable { .. }
+            | MlsCommand::DeleteDevice(_)
+            | MlsCommand::Publish { .. }
+            | MlsCommand::Unknown(_) => Self::ManageKeys,
+            MlsCommand::Claim(_) => Self::LookUp,
+        }
+    }
+
+    fn of_mesh_command(command: &MeshCommand) -> Option<Self> {
+        match command {
+            MeshCommand::Post(_) => Some(Self::Post),
+            MeshCommand::Remove { .. } => Some(Self::DeleteAny),
+            MeshCommand::ResetText { .. } => Some(Self::Moderate),
+            MeshCommand::Administer { change, .. } => Some(match change {
+                Administration::ChangeMembers { .. } => Self::AssignRoles,
+                Administration::ChangeSettings(_) => Self::ChangeSettings,
+                Administration::Restrict { .. } => Self::RestrictMembers,
+                Administration::RevokeInvite(_) => Self::ManageInvites,
+            }),
+            // Leaving would have the same effect on the ownership.
+            MeshCommand::AppointSuccessor { .. } => Some(Self::Leave),
+            MeshCommand::NoteJoined { .. }
+            | MeshCommand::NoteLeft { .. }
+            | MeshCommand::NoteActive { .. }
+            | MeshCommand::NoteConsented { .. }
+            | MeshCommand::NoteBlocked { .. }
+            | MeshCommand::NoteListed { .. }
+            | MeshCommand::Write(_)
+            | MeshCommand::Close
+            | MeshCommand::Scrub { .. }
+            | MeshCommand::Expire { .. }
+            | MeshCommand::Move { .. }
+            | MeshCommand::AcceptTransfer { .. }
+            | MeshCommand::ExpectTransfer(_) => None,
+        }
+    }
+
+    /// Returns `None` for a query whose result only nodes see, or that is rejected anyway.
+    pub(crate) fn of_query(query: &Query) -> Option<Self> {
+        Some(match query {
+            Query::History { .. }
+            | Query::Changes { .. }
+            | Query::Thread { .. }
+            | Query::Receipts { .. }
+            | Query::Reactors { .. }
+            | Query::Membership
+            | Query::Inbox { .. }
+            | Query::InboxEntry { .. }
+            | Query::Recent { .. }
+            | Query::ConversationCount
+            | Query::Leaves { .. } => Self::Read,
+            Query::View { .. } | Query::Details { .. } => Self::ViewDetails,
+            Query::MlsGroup | Query::Handshake { .. } => Self::ManageKeys,
+            Query::Restrictions { .. } => Self::RestrictMembers,
+            Query::Invites => Self::ManageInvites,
+            Query::InvitePreview { .. } => Self::UseInvite,
+            Query::May(Permission::Post) => Self::Post,
+            Query::May(Permission::ManageHooks) => Self::ManageHooks,
+            Query::May(Permission::Subscribe) => Self::Subscribe,
+            Query::Person { .. }
+            | Query::People { .. }
+            | Query::MayAdd { .. }
+            | Query::DeviceKeys { .. } => Self::LookUp,
+            Query::Entries { .. } | Query::Successors { .. } | Query::Unknown(_) => return None,
+        })
+    }
+}

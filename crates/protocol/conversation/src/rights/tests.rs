@@ -1,0 +1,90 @@
+use std::fmt::Write as _;
+
+use super::*;
+
+const PAGE: &str = "../../../docs/reference/permissions.md";
+const MARKER: &str = "<!-- actions -->";
+
+fn in_group(role: Option<Role>) -> Standing {
+    Standing { kind: Some(ConversationKind::Group), role, ..Standing::default() }
+}
+
+fn muted_owner() -> Standing {
+    Standing { restriction: Some(RestrictionKind::Mute), ..in_group(Some(Role::Owner)) }
+}
+
+fn tenant_admin() -> Standing {
+    Standing { tenant_roles: TenantRoles::ADMIN, ..in_group(None) }
+}
+
+fn allowed(standing: Standing) -> Vec<Action> {
+    let actions = Action::ALL.iter().copied();
+    actions.filter(|it| needs_conversation(*it) && check(&standing, *it).is_ok()).collect()
+}
+
+#[test]
+fn a_muted_owner_can_only_read_delete_their_messages_and_leave() {
+    use Action::{DeleteOwn, Leave, ManageKeys, Read, ViewDetails};
+    assert_eq!(allowed(muted_owner()), [ViewDetails, Read, ManageKeys, DeleteOwn, Leave]);
+}
+
+#[test]
+fn a_tenant_admin_manages_the_members_of_groups_and_reads_nothing() {
+    use Action::{AddMembers, AssignRoles, RemoveAdmins, RemoveMembers, ViewDetails};
+    let expected = [ViewDetails, AddMembers, RemoveMembers, RemoveAdmins, AssignRoles];
+    assert_eq!(allowed(tenant_admin()), expected);
+    assert!(
+        allowed(Standing { kind: Some(ConversationKind::Direct), ..tenant_admin() }).is_empty()
+    );
+    assert!(allowed(in_group(None)).is_empty());
+}
+
+fn cell(standing: Standing, action: Action) -> &'static str {
+    let usual = Policy::default();
+    let may = |policy| check(&Standing { policy, ..standing }, action).is_ok();
+    let variants = [
+        (Policy { post: PostPolicy::Admins, ..usual }, "If `post_policy` is `all`"),
+        (Policy { join: JoinPolicy::Link, ..usual }, "If `join_policy` is `link`"),
+        (Policy { is_large: true, ..usual }, "Not in channels and large groups"),
+    ];
+    let condition = variants.into_iter().find(|(policy, _)| may(*policy) != may(usual));
+    condition.map_or(if may(usual) { "Yes" } else { "No" }, |(_, text)| text)
+}
+
+fn table(in_conversation: bool, columns: &[(&str, Standing)]) -> String {
+    let names: Vec<&str> = columns.iter().map(|(name, _)| *name).collect();
+    let mut text =
+        format!("| May | {} |\n|{}\n", names.join(" | "), "---|".repeat(names.len() + 1));
+    for action in Action::ALL.iter().filter(|it| needs_conversation(**it) == in_conversation) {
+        let cells: Vec<&str> = columns.iter().map(|(_, it)| cell(*it, *action)).collect();
+        writeln!(text, "| {} | {} |", action.description(), cells.join(" | ")).unwrap();
+    }
+    text
+}
+
+#[test]
+fn the_permissions_reference_is_current() {
+    let members = [
+        ("Member", in_group(Some(Role::Member))),
+        ("Admin", in_group(Some(Role::Admin))),
+        ("Owner", in_group(Some(Role::Owner))),
+        ("Muted, with any role", muted_owner()),
+        ("Tenant admin who is not a member", tenant_admin()),
+    ];
+    let holders = ["Any user", "`moderator`", "`tenant_admin`", "`compliance`"].map(|name| {
+        let tenant_roles = TenantRoles::from_names(&[name.trim_matches('`')]);
+        (name, Standing { tenant_roles, ..Standing::default() })
+    });
+    let tables = format!(
+        "\n\n## Actions in a conversation\n\n{}\n## Actions in a tenant\n\n{}\n",
+        table(true, &members),
+        table(false, &holders)
+    );
+    let page = std::fs::read_to_string(PAGE).unwrap();
+    let mut parts: Vec<&str> = page.split(MARKER).collect();
+    if std::env::var_os("HEARTH_BLESS").is_some() {
+        parts[1] = &tables;
+        std::fs::write(PAGE, parts.join(MARKER)).unwrap();
+    }
+    assert_eq!(parts[1], tables, "run this test with HEARTH_BLESS=1 to update the page");
+}

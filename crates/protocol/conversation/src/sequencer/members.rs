@@ -1,0 +1,189 @@
+//! Membership changes, and the succession of a group's last owner.
+//!
+//! Ownership passes to the longest-standing admin or, except in a channel, member. It never passes
+//! to a bot or to a user who is muted or `barred`: suspended, or about to be erased. Without such a
+//! person the group has no owner until a tenant admin appoints one.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use wire::change::{Authority, MembersChanged, Role};
+use wire::command::{Actor, Administration, Answer, Refusal};
+use wire::limits::MEMBERS_PER_PAGE;
+use wire::{ConversationKind, UserId};
+
+use super::closed::check_not_reserved;
+use super::{Caller, Conversation, Decision, Member, Outcome};
+use crate::moving::DecisionContext;
+use crate::roles::{self, MembershipRequest};
+
+impl Conversation {
+    pub(super) fn decide_administration(
+        &self,
+        context: DecisionContext<'_>,
+        caller: Caller<'_>,
+        change: Administration,
+        barred: &[UserId],
+    ) -> Result<Decision, Refusal> {
+        match change {
+            Administration::ChangeMembers { add, remove, roles } => {
+                let request = MembershipRequest { add: &add, remove: &remove, roles: &roles };
+                self.decide_members(context, caller, request, barred)
+            }
+            Administration::ChangeSettings(settings) => {
+                self.decide_settings(context, caller.actor, settings)
+            }
+            Administration::Restrict { user, kind, until_ms } => {
+                self.decide_restrict(context, caller, user, kind, until_ms)
+            }
+            Administration::RevokeInvite(key) => self.decide_revoke(context, caller, Some(key)),
+        }
+    }
+
+    pub(super) fn decide_members(
+        &self,
+        context: DecisionContext<'_>,
+        Caller { actor, standing }: Caller<'_>,
+        request: MembershipRequest<'_>,
+        barred: &[UserId],
+    ) -> Result<Decision, Refusal> {
+        check_not_reserved(request.add)?;
+        let (by, now_ms) = (&actor.user, self.ts_ms(context));
+        let role_of = |member: &Member| member.role;
+        let mut changed =
+            roles::change_members(&self.members, role_of, by, &standing, request, self.head_seq)?;
+        // An owner must name a successor, and a restore repeats the original choice.
+        if standing.authority == Authority::TenantAdmin {
+            changed = changed.map(|changed| self.with_successor(changed, barred, now_ms));
+        }
+        if context.has_forks {
+            changed = Some(self.with_restated(by, request, changed));
+        }
+        let Some(changed) = changed else {
+            return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
+        };
+        self.check_none_banned(&changed, now_ms)?;
+        Ok(self.commit_members(context, changed))
+    }
+
+    pub(super) fn decide_leave(
+        &self,
+        context: DecisionContext<'_>,
+        user: &UserId,
+        barred: &[UserId],
+    ) -> Decision {
+        let left = self.removal(user, vec![user.clone()]);
+        self.commit_members(context, self.with_successor(left, barred, self.ts_ms(context)))
+    }
+
+    /// The suspended owner keeps their role, because a suspension can end. If it already has,
+    /// they are not in `barred`, and nothing changes.
+    pub(super) fn decide_successor(
+        &self,
+        context: DecisionContext<'_>,
+        user: &UserId,
+        barred: &[UserId],
+    ) -> Decision {
+        let heir = self
+            .heir(&barred.iter().collect(), self.ts_ms(context))
+            .filter(|_| self.is_owner(user));
+        let Some(heir) = heir else { return Decision::AlreadyApplied(Outcome::Noted) };
+        self.commit_members(context, promote(self.removal(user, Vec::new()), heir))
+    }
+
+    /// Builds a change that removes these members, who must be sorted, and does nothing else.
+    pub(super) fn removal(&self, by: &UserId, removed: Vec<UserId>) -> MembersChanged {
+        MembersChanged {
+            by: by.clone(),
+            added: Vec::new(),
+            member_count: u32::try_from(self.members.len() - removed.len()).unwrap_or(u32::MAX),
+            removed,
+            roles: Vec::new(),
+            head_seq: self.head_seq,
+            invite: None,
+            restated: Vec::new(),
+            recovered_from: None,
+            restriction: None,
+            authority: Authority::Member,
+        }
+    }
+
+    /// Adds the promotion of a successor to a change that removes or demotes the last owner.
+    pub(super) fn with_successor(
+        &self,
+        changed: MembersChanged,
+        barred: &[UserId],
+        now_ms: u64,
+    ) -> MembersChanged {
+        let demoted = changed.roles.iter().filter(|(user, role)| {
+            self.members.get(user).is_some_and(|member| *role < member.role)
+        });
+        let mut excluded: BTreeSet<&UserId> =
+            demoted.map(|(user, _)| user).chain(&changed.removed).collect();
+        let appoints =
+            changed.added.iter().chain(&changed.roles).any(|(_, role)| *role == Role::Owner);
+        // Scan the members only when an owner goes, because there may be a million of them.
+        if appoints || !excluded.iter().any(|user| self.is_owner(user)) {
+            return changed;
+        }
+        excluded.extend(barred);
+        match self.heir(&excluded, now_ms) {
+            Some(heir) => promote(changed, heir),
+            None => changed,
+        }
+    }
+
+    /// Handles [`Query::Successors`](wire::command::Query::Successors).
+    ///
+    /// # Errors
+    /// Returns `not_found` unless the conversation exists in the actor's tenant.
+    pub fn list_successors(
+        &self,
+        actor: &Actor,
+        if_owner: bool,
+        now_ms: u64,
+    ) -> Result<Answer, Refusal> {
+        self.facts_for(&actor.tenant)?;
+        if if_owner && !self.is_owner(&actor.user) {
+            return Ok(Answer::Successors(Vec::new()));
+        }
+        Ok(Answer::Successors(self.successors(now_ms.max(self.last_ts_ms))))
+    }
+
+    /// Returns the member to promote, or `None` if an owner remains or nobody qualifies.
+    fn heir(&self, excluded: &BTreeSet<&UserId>, now_ms: u64) -> Option<UserId> {
+        let first = self.successors(now_ms).into_iter().find(|user| !excluded.contains(user));
+        first.filter(|user| !self.is_owner(user))
+    }
+
+    /// Returns the owners, and then the possible heirs by seniority, up to one page in total.
+    fn successors(&self, now_ms: u64) -> Vec<UserId> {
+        let qualified = self.members.iter().filter(|(user, member)| match member.role {
+            Role::Owner => true,
+            Role::Member if self.id.kind == ConversationKind::Channel => false,
+            Role::Admin | Role::Member => self.may_inherit(user, now_ms),
+        });
+        let mut qualified: Vec<_> = qualified.collect();
+        qualified.sort_by_key(|(_, member)| (Reverse(member.role), member.joined_seq));
+        qualified.into_iter().take(MEMBERS_PER_PAGE).map(|(user, _)| user.clone()).collect()
+    }
+
+    pub(super) fn may_inherit(&self, user: &UserId, now_ms: u64) -> bool {
+        let is_person = !user.is_bot() && !user.as_str().starts_with(UserId::ERASED);
+        is_person && self.restrictions.in_force(user, now_ms).is_none()
+    }
+
+    fn is_owner(&self, user: &UserId) -> bool {
+        self.members.get(user).is_some_and(|member| member.role == Role::Owner)
+    }
+}
+
+fn promote(mut changed: MembersChanged, heir: UserId) -> MembersChanged {
+    changed.roles.retain(|(user, _)| *user != heir);
+    changed.roles.push((heir, Role::Owner));
+    changed.roles.sort();
+    if changed.authority == Authority::Member {
+        changed.authority = Authority::Succession;
+    }
+    changed
+}

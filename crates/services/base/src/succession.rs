@@ -1,0 +1,114 @@
+//! Passes on the groups of an owner who is suspended, erased or a deleted bot. The group chooses the
+//! heir, but it does not know who is [barred](Barred), so each command lists those candidates.
+
+use boxed_async::boxed_async;
+use futures_util::future::join_all;
+use tokio::sync::OnceCell;
+use wire::command::{Actor, Answer, Command, MeshCommand, Query, Refusal, UserCommand};
+use wire::{ConversationId, ErrorCode, TenantId, UserId};
+
+use crate::context::ServiceContext;
+use crate::suspensions::Barred;
+
+const GROUPS_AT_ONCE: usize = 64;
+
+/// How a user gives up a group.
+#[derive(Clone, Copy)]
+pub enum Departure {
+    Leave,
+    /// The user remains an owner, beside the heir.
+    Suspension,
+}
+
+/// The succession of one user. Its methods are idempotent.
+pub struct Succession<'a> {
+    context: &'a ServiceContext,
+    actor: Actor,
+    /// Loaded only if the user owns a group.
+    barred: OnceCell<Barred>,
+}
+
+impl<'a> Succession<'a> {
+    #[must_use]
+    pub fn new(context: &'a ServiceContext, tenant: &TenantId, user: &UserId) -> Self {
+        let actor = Actor { tenant: tenant.clone(), user: user.clone(), device: None };
+        Self { context, actor, barred: OnceCell::new() }
+    }
+}
+
+#[boxed_async]
+impl Succession<'_> {
+    /// Returns the candidates who must not inherit a group, or `None` if the user does not own it.
+    pub async fn barred(&self, id: ConversationId) -> Result<Option<Vec<UserId>>, Refusal> {
+        if !id.kind.has_roles() {
+            return Ok(None);
+        }
+        let query = Query::Successors { if_owner: true };
+        let answer = unless_gone(self.context.query(id, Some(self.actor.clone()), query).await)?;
+        let Some(answer) = answer else { return Ok(None) };
+        let Answer::Successors(mut users) = answer else { return Err(unexpected()) };
+        if users.is_empty() {
+            return Ok(None);
+        }
+        let tenant = &self.actor.tenant;
+        let barred = self.barred.get_or_try_init(|| Barred::load(self.context, tenant)).await?;
+        users.retain(|user| barred.has_user(tenant, user));
+        Ok(Some(users))
+    }
+
+    /// Gives up one group. Has no effect unless the user is a member.
+    pub async fn depart(&self, id: ConversationId, departure: Departure) -> Result<(), Refusal> {
+        let command: Command = match (departure, self.barred(id).await?) {
+            (Departure::Leave, barred) => {
+                UserCommand::Leave { barred: barred.unwrap_or_default() }.into()
+            }
+            (Departure::Suspension, Some(barred)) => {
+                MeshCommand::AppointSuccessor { barred }.into()
+            }
+            (Departure::Suspension, None) => return Ok(()),
+        };
+        unless_gone(self.context.command(id, self.actor.clone(), command).await).map(drop)
+    }
+
+    /// Gives up all of the user's groups. If one fails, the others are still processed.
+    pub async fn depart_all(&self, departure: Departure) -> Result<(), Refusal> {
+        let (groups, mut outcome) = (self.groups().await?, Ok(()));
+        for batch in groups.chunks(GROUPS_AT_ONCE) {
+            let departures: Vec<_> = batch.iter().map(|id| self.depart(*id, departure)).collect();
+            outcome = join_all(departures).await.into_iter().fold(outcome, Result::and);
+        }
+        outcome
+    }
+
+    async fn groups(&self) -> Result<Vec<ConversationId>, Refusal> {
+        let (mut groups, mut after) = (Vec::new(), None);
+        let stream = self.context.world.user_stream_id(&self.actor.tenant, &self.actor.user);
+        let Some(stream) = stream else { return Ok(groups) };
+        loop {
+            let query = Query::Inbox { after, limit: 0 };
+            let answer = self.context.query(stream, Some(self.actor.clone()), query).await;
+            let Some(answer) = unless_gone(answer)? else { return Ok(groups) };
+            let Answer::Inbox { lines, next, .. } = answer else { return Err(unexpected()) };
+            groups.extend(
+                lines.iter().map(|line| line.conversation).filter(|id| id.kind.has_roles()),
+            );
+            after = next;
+            if after.is_none() {
+                return Ok(groups);
+            }
+        }
+    }
+}
+
+/// Returns `None` if the user, the group or the membership no longer exists.
+fn unless_gone(answer: Result<Answer, Refusal>) -> Result<Option<Answer>, Refusal> {
+    let gone = [ErrorCode::NotFound, ErrorCode::NotAMember, ErrorCode::Erased];
+    match answer {
+        Err(refusal) if gone.contains(&refusal.code) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+fn unexpected() -> Refusal {
+    Refusal::new(ErrorCode::Internal, "unexpected response from a conversation's owner")
+}
