@@ -26,6 +26,7 @@ mod people;
 mod presence;
 mod receipts;
 mod services;
+mod sign_out;
 mod signals;
 mod token;
 mod unread;
@@ -86,6 +87,9 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .route("/v1/conversations/{id}/settings", patch(people::configure))
         .route("/v1/users/me", get(people::me).patch(people::change_me))
         .route("/v1/users/{user}", get(people::user))
+        .route("/v1/users/me/sign-out", post(sign_out::me))
+        .route("/v1/users/{user}/sign-out", post(sign_out::user))
+        .route("/v1/bots/{user}/token", post(sign_out::replace_bot_token))
         .route("/v1/users", get(people::users))
         .route("/v1/presence", get(presence::presence))
         .route("/v1/blocks", get(people::blocks))

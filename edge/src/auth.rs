@@ -6,6 +6,8 @@ mod bots;
 pub(crate) mod erased;
 mod erasure_poll;
 pub(crate) mod issuers;
+mod revocation_poll;
+mod revocations;
 mod roles;
 mod spent_tokens;
 mod suspension_poll;
@@ -25,6 +27,7 @@ use crate::env::Env;
 use bots::Bots;
 use erased::ErasedUsers;
 use issuers::{Fetch, Issuers};
+use revocations::Revocations;
 use roles::RoleReports;
 use spent_tokens::SpentTokens;
 use suspensions::Suspensions;
@@ -39,6 +42,7 @@ pub(crate) struct Auth {
     pub(crate) spent_tokens: SpentTokens,
     pub(crate) used_tickets: UsedTickets,
     pub(crate) erased: Arc<ErasedUsers>,
+    pub(crate) revocations: Revocations,
     bots: Arc<Bots>,
     roles: Arc<RoleReports>,
     suspensions: Suspensions,
@@ -62,6 +66,7 @@ impl Auth {
             spent_tokens: SpentTokens::default(),
             used_tickets: UsedTickets::default(),
             erased,
+            revocations: Revocations::new(),
             bots: Arc::new(Bots::new(env.world.clone(), env.mesh.clone())),
             roles: RoleReports::new(),
             suspensions: Suspensions::default(),

@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use wire::client::close;
 use wire::command::{Actor, Refusal};
 use wire::presence::Privacy;
+use wire::revocation::Issued;
 use wire::{ConversationId, DeviceId};
 
 use crate::admission::rates::RETRY_MIN;
@@ -43,6 +44,8 @@ pub(crate) struct Session {
     pub(crate) has_device_id: bool,
     /// The start time, in Unix milliseconds.
     pub(crate) started_ms: u64,
+    /// The age of the token that opened the session. A renewal does not escape its revocation.
+    pub(crate) issued: Issued,
     /// The expiry time in Unix milliseconds, and the key that signed the session's token.
     credential: Mutex<(u64, SignedBy)>,
     /// Closed when the latest `token.renew` has been processed.
@@ -98,6 +101,7 @@ impl Session {
     pub(crate) fn new(
         (number, started_ms): (u64, u64),
         mut actor: Actor,
+        issued: Issued,
         credential: (u64, SignedBy),
         now_ms: u64,
         account: Account,
@@ -111,6 +115,7 @@ impl Session {
             actor,
             has_device_id,
             started_ms,
+            issued,
             credential: Mutex::new(credential),
             renewal: Mutex::default(),
             ticket: rand::random(),
@@ -411,7 +416,14 @@ mod tests {
     fn session() -> Session {
         let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new("u").unwrap());
         let actor = Actor { tenant, user, device: None };
-        Session::new((1, 1), actor, (100 * SECOND, signed_by()), 0, Account::standalone(usize::MAX))
+        Session::new(
+            (1, 1),
+            actor,
+            Issued::default(),
+            (100 * SECOND, signed_by()),
+            0,
+            Account::standalone(usize::MAX),
+        )
     }
 
     fn signed_by() -> SignedBy {

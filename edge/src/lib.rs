@@ -18,7 +18,7 @@
 //! | `presence` | online status, and the regional presence hub |
 //! | `delivery` | fans changes and signals out to sessions, encoding each once |
 //! | `route` | links to shard owners, which survive takeovers and moves |
-//! | `auth` | token verification, identity providers, bots, erasures, suspensions, replay protection |
+//! | `auth` | token verification, identity providers, bots, erasures, suspensions, revocations, replay protection |
 //! | `region` | sessions and rate counters shared with the region's other edges |
 //! | `client` | per-session state and the session registry |
 //! | `outbox` | per-session send queues and frame encoding |

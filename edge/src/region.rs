@@ -92,11 +92,6 @@ impl Region {
         self.zones.values().map(|zone| zone.live_edges.lock().len()).max().unwrap_or(0)
     }
 
-    /// Returns whether a session is at this edge.
-    pub(crate) fn is_local(&self, session: &SessionEntry) -> bool {
-        session.run == self.run
-    }
-
     /// Builds a session's cache entry. A generated device ID is omitted.
     fn entry(
         &self,

@@ -7,12 +7,12 @@
 //! message either: after an outbox overflow, the [backfill](crate::backfill) continues from the
 //! last queued position.
 
-pub(crate) mod devices;
 pub(crate) mod erasure;
 mod parked;
 pub(crate) mod peers;
 pub(crate) mod requests;
 mod resume;
+pub(crate) mod revocation;
 mod start;
 
 use std::collections::BTreeMap;
@@ -59,7 +59,6 @@ pub(crate) struct Sessions {
     pub(crate) backfills: Arc<Backfills>,
     pub(crate) registry: Arc<Registry>,
     parked: parked::Parked,
-    removals: devices::Removals,
     next_number: AtomicU64,
 }
 
@@ -94,7 +93,6 @@ impl Sessions {
             backfills: Backfills::new(env, admission, region, dispatcher),
             registry,
             parked: parked::Parked::default(),
-            removals: devices::Removals::default(),
             next_number: AtomicU64::new(0),
         });
         dispatcher.set_observer(Arc::<Self>::downgrade(&sessions));
@@ -118,14 +116,20 @@ impl Sessions {
 
     /// Creates the state of an admitted session from verified claims.
     pub(crate) fn create(&self, claims: auth::Claims, starting: &Starting) -> Arc<Session> {
-        let auth::Claims { tenant, user, device, session_exp_ms, signed_by, .. } = claims;
+        let auth::Claims { tenant, user, device, issued, session_exp_ms, signed_by, .. } = claims;
         let expires_ms = self.env.limits.session_ends_ms(session_exp_ms, unix_ms());
         let actor = Actor { tenant, user, device };
         let account = self.dispatcher.outboxes.account(&actor);
         let credential = (expires_ms, signed_by);
         tracing::debug!(session = starting.id.0, "session started");
-        let session =
-            Arc::new(Session::new(starting.id, actor, credential, self.env.now_ms(), account));
+        let session = Arc::new(Session::new(
+            starting.id,
+            actor,
+            issued,
+            credential,
+            self.env.now_ms(),
+            account,
+        ));
         self.auth.watch_bot(&session);
         session
     }
@@ -152,6 +156,7 @@ impl Sessions {
         drop(handshake);
         self.end_if_erased(session);
         self.auth.recheck_suspension(session);
+        self.end_if_revoked(session);
         self.presences.begin(session);
     }
 

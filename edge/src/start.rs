@@ -26,7 +26,7 @@ use crate::options::Limits;
 use crate::presence::Presences;
 use crate::region::{self, Region};
 use crate::send_metrics::SendMetrics;
-use crate::session::{Sessions, erasure, peers};
+use crate::session::{Sessions, erasure, peers, revocation};
 use crate::shared::{Origins, Shared};
 use crate::{api, maintenance, transport};
 
@@ -150,6 +150,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
         listener::accept(listener.clone(), socket, Protocol::Http(router)),
     );
     tasks.spawn_until_stop("erased users", erasure::run(shared.sessions.clone()));
+    tasks.spawn_until_stop("revoked sessions", revocation::run(shared.sessions.clone()));
     if let Some(MqttListener { socket, address_of }) = mqtt {
         let protocol = Protocol::Mqtt(shared.clone(), address_of);
         tasks.spawn_until_stop(

@@ -26,7 +26,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
             }
             Ok(
                 NodeRequest::EndSession { rid, .. }
-                | NodeRequest::RemoveDevice { rid, .. }
+                | NodeRequest::Revoked { rid, .. }
                 | NodeRequest::IdleTime { rid, .. }
                 | NodeRequest::PurgeCaches { rid, .. },
             ) => {

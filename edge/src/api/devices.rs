@@ -23,7 +23,7 @@ use crate::client::mqtt::table_write;
 use crate::extract::{PathParams, User};
 use crate::problem::Refused;
 use crate::route::OwnerRequest;
-use crate::session::devices;
+use crate::session::revocation;
 use crate::shared::Shared;
 
 /// Retry delay while the region cache is unavailable.
@@ -74,7 +74,12 @@ async fn known_devices(shared: &Shared, actor: &Actor) -> Result<Vec<Device>, Re
             Some(registered) => serde_json::from_slice(&registered).map_err(|_| unavailable())?,
             None => Vec::new(),
         };
+    let cutoffs = shared.auth.revocations.of(&actor.tenant, &actor.user);
     for known in known {
+        // This region may have been cut off when the device was removed.
+        if cutoffs.as_ref().is_some_and(|it| known.last_seen_ms < it.removed_ms(&known.device)) {
+            continue;
+        }
         let (device_id, region) = (known.device.to_string(), shared.env.region_name.clone());
         let view = DeviceView { device_id, last_seen_ms: known.last_seen_ms, region };
         match devices.iter_mut().find(|device| device.view.device_id == view.device_id) {
@@ -86,9 +91,9 @@ async fn known_devices(shared: &Shared, actor: &Actor) -> Result<Vec<Device>, Re
     Ok(devices)
 }
 
-/// Ends the device's sessions in every region, deletes its push registration, key packages and stored
-/// MQTT session, and proposes its removal from MLS groups. Its token remains valid. An error may
-/// leave the removal incomplete; retrying is safe.
+/// Revokes the device's tokens, deletes its push registration, key packages and stored MQTT session,
+/// and proposes its removal from MLS groups. An error may leave the removal incomplete; retrying is
+/// safe.
 pub(crate) async fn remove(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
@@ -96,15 +101,18 @@ pub(crate) async fn remove(
 ) -> Result<StatusCode, Refused> {
     let device = DeviceId::new(device).map_err(|error| Refused::bad_request(error.to_string()))?;
     let user = UserKey { tenant: actor.tenant.clone(), user: actor.user.clone() };
-    let removed = devices::remove(&shared.sessions, &user, &device);
+    if actor.device.as_ref() == Some(&device) {
+        // A device that removes itself has no token with which to retry after the revocation.
+        Box::pin(super::key_packages::delete_device(&shared, &actor, &device)).await?;
+    }
+    // The tokens go first, so that the device cannot recreate what is deleted next.
+    Box::pin(revocation::revoke(&shared.sessions, &user, Some(device.clone()), None)).await?;
     let unregistered =
         call_push(&shared, &actor, "unregister", vec![device.to_string()], Bytes::new());
     let left = Box::pin(super::key_packages::delete_device(&shared, &actor, &device));
-    let (removed, unregistered, left) = tokio::join!(removed, unregistered, left);
+    let (unregistered, left) = tokio::join!(unregistered, left);
     left?;
     unregistered?;
-    removed?;
-    // A connection that is still open would store its session again.
     delete_mqtt_session(&shared, actor, &device).await?;
     Ok(StatusCode::NO_CONTENT)
 }

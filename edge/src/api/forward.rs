@@ -13,6 +13,7 @@ use http::request::Parts;
 use shard_client::calls::{self, Body};
 use telemetry::trace::{Kind, Span, Value};
 use wire::command::Refusal;
+use wire::revocation::ISSUED_HEADER;
 use wire::service::{
     CallHead, Caller, ERASED_HEADER, MESSAGES_HEADER, TRUNCATED_HEADER, parse_locator,
 };
@@ -188,6 +189,7 @@ impl Forward {
     async fn admit(self, parts: &mut Parts, shared: &Arc<Shared>) -> Result<CallHead, Refused> {
         let path = Path::<Vec<String>>::from_request_parts(parts, shared).await;
         let Path(path) = path.map_err(|_| Refused::bad_request("invalid path parameter"))?;
+        let mut headers = Vec::new();
         let (tenant, region, mut caller) = if self.has_token {
             parts.extensions.insert(self.weight);
             if let Some(officers) = self.officers {
@@ -201,6 +203,7 @@ impl Forward {
             if let Some(permits) = parts.extensions.get::<Arc<RequestPermits>>() {
                 permits.mark_forwarded();
             }
+            headers.push((ISSUED_HEADER.to_owned(), serde_json::json!(claims.issued).to_string()));
             let roles = claims.roles.iter().map(Into::into).collect();
             let caller = Caller { actor: actor_of(&claims), roles };
             (claims.tenant, None, Some(caller))
@@ -222,7 +225,7 @@ impl Forward {
         let header = |name: &str| {
             Some((name.to_owned(), parts.headers.get(name)?.to_str().ok()?.to_owned()))
         };
-        let mut headers: Vec<_> = HEADERS.into_iter().filter_map(header).collect();
+        headers.extend(HEADERS.into_iter().filter_map(header));
         if let Some(caller) = &mut caller
             && shared.auth.erased.rejects_user(&tenant, &caller.actor.user)
         {

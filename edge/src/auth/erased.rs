@@ -85,7 +85,7 @@ impl ErasedUsers {
         })
     }
 
-    fn contains_user(&self, tenant: &TenantId, user: &UserId) -> bool {
+    pub(super) fn contains_user(&self, tenant: &TenantId, user: &UserId) -> bool {
         self.tenants.read().get(tenant).is_some_and(|erasures| {
             let subjects = erasures.subjects.read();
             !subjects.is_empty() && subjects.contains(&number(&Subject::of(tenant, user)))

@@ -3,8 +3,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use futures_util::future::join;
 use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use http::{Extensions, HeaderMap};
+use tasks::clock::unix_ms;
 use wire::ErrorCode;
 use wire::client::TOKEN_SUBPROTOCOL_PREFIX;
 
@@ -65,7 +67,7 @@ pub(crate) async fn authenticate_token(
         Endpoint::Stream => auth::Verifier::verify_any,
         Endpoint::Api => auth::Verifier::verify_identity,
     };
-    let claims = shared.auth.issuers.verify(token, check).await.map_err(|error| {
+    let mut claims = shared.auth.issuers.verify(token, check).await.map_err(|error| {
         metrics::counter!("hearth_edge_auth_failures_total", "code" => error.code().as_str())
             .increment(1);
         let refused = Refused::new(error.code(), error.to_string());
@@ -75,6 +77,9 @@ pub(crate) async fn authenticate_token(
             refused
         }
     })?;
+    shared.auth.revocations.correct_date(&mut claims, unix_ms());
+    // A revoked token must not use up its user's rate limit.
+    shared.auth.check_revocation(&claims)?;
     if let Some(unauthenticated) = unauthenticated {
         unauthenticated.mark_authenticated();
     }
@@ -85,7 +90,12 @@ pub(crate) async fn authenticate_token(
     shared.admission.admit(&actor, endpoint, extensions)?;
     let admits_erased = extensions.get::<AdmitsErased>().is_some();
     let admits_officers = extensions.get::<AdmitsOfficers>().is_some();
-    match shared.auth.check_account(&actor).await {
+    let (account, loaded) =
+        join(shared.auth.check_account(&actor), shared.auth.load_revocations(&actor.tenant)).await;
+    loaded?;
+    // The request may have waited for its turn, for the list or for the end of a restore.
+    shared.auth.check_revocation(&claims)?;
+    match account {
         Ok(()) => shared.auth.report_roles(&claims),
         Err(refusal) if refusal.code == ErrorCode::Erased => {
             let is_admitted = (admits_erased

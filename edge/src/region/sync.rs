@@ -12,7 +12,6 @@ use wire::ZoneId;
 
 use super::{Region, Unpublished, Zone};
 use crate::admission::rates::regional::Usage;
-use crate::client::DEVICE_REMOVED;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -40,18 +39,12 @@ pub(crate) async fn run(region: Arc<Region>) {
     }
 }
 
-/// Sends a heartbeat, and closes the sessions whose device was removed at another edge. Returns the
-/// number of live edges.
+/// Sends a heartbeat, and returns the number of live edges.
 async fn heartbeat(region: &Region, zone: &Zone) -> usize {
     let Ok(beat) = zone.state.heartbeat(&region.run).await else {
         *zone.live_edges.lock() = Arc::default();
         return 0;
     };
-    for number in beat.to_end {
-        if let Some(session) = region.sessions.find(number) {
-            session.outbox.close(DEVICE_REMOVED);
-        }
-    }
     let live_edges = beat.live_runs.len();
     *zone.live_edges.lock() = Arc::new(beat.live_runs);
     live_edges

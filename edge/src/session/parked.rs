@@ -8,12 +8,11 @@
 use std::sync::Arc;
 
 use limits::TenantMap;
-use region_cache::UserKey;
 use wire::limits::TYPING_MS;
-use wire::{DeviceId, TenantId, UserId};
+use wire::{TenantId, UserId};
 
 use super::Sessions;
-use crate::client::{DEVICE_REMOVED, Session};
+use crate::client::Session;
 use crate::outbox::encoded::Encoded;
 
 /// A session ends unless the next poll arrives within this time.
@@ -56,7 +55,6 @@ impl Sessions {
     }
 
     /// Ends a parked session of the successor's user, and returns the events that it has collected.
-    /// If its device was removed in the meantime, the successor is closed.
     pub(crate) fn unpark(&self, successor: &Session, id: u64) -> Vec<Encoded> {
         let actor = &successor.actor;
         let entry = self.parked.0.with(&actor.tenant, &actor.user, |entries| {
@@ -66,22 +64,7 @@ impl Sessions {
         // After a longer gap, a typing signal may have expired.
         let events = session.outbox.take_parked(self.env.now_ms() < since_ms + TYPING_MS);
         self.detach(&session);
-        if session.outbox.closing() == Some(DEVICE_REMOVED) {
-            successor.outbox.close(DEVICE_REMOVED);
-        }
         events
-    }
-
-    /// Closes the parked sessions that a device had started by `removed_ms`, in Unix milliseconds.
-    pub(super) fn close_parked(&self, user: &UserKey, device: &DeviceId, removed_ms: u64) {
-        self.parked.0.with(&user.tenant, &user.user, |entries| {
-            for Entry { session, .. } in entries {
-                if session.actor.device.as_ref() == Some(device) && session.started_ms <= removed_ms
-                {
-                    session.outbox.close(DEVICE_REMOVED);
-                }
-            }
-        });
     }
 
     /// Ends the parked sessions whose client has not returned.

@@ -17,7 +17,7 @@ use wire::presence::DevicePresence;
 use wire::stream::{NodeReply, NodeRequest, Purpose};
 use wire::{ErrorCode, NodeId, NodeRole};
 
-use super::{Sessions, devices, erasure};
+use super::{Sessions, erasure, revocation};
 use crate::client::RESUMED_ELSEWHERE;
 
 /// The tolerated clock difference between edges.
@@ -66,9 +66,9 @@ async fn serve_control(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) 
                     Err(refusal) => NodeReply::Done { rid, result: Err(refusal) },
                 }
             }
-            Ok(NodeRequest::RemoveDevice { rid, tenant, user, device, age_ms }) => {
+            Ok(NodeRequest::Revoked { rid, tenant, user, device, before_ms }) => {
                 let user = UserKey { tenant, user };
-                let result = devices::serve(&sessions, &peer, &user, &device, age_ms);
+                let result = revocation::serve(&sessions, &peer, &user, device, before_ms);
                 NodeReply::Done { rid, result: result.await }
             }
             Ok(NodeRequest::PurgeCaches { rid, zone }) => {

@@ -323,12 +323,14 @@ async fn renew_token(
 ) -> Result<TokenRenewedPayload, Refusal> {
     let refused = |reason: String| Refusal::new(ErrorCode::Unauthenticated, reason);
     let claims = sessions.auth.issuers.verify(token, auth::Verifier::verify_identity).await;
-    let claims = claims.map_err(|error| refused(error.to_string()))?;
+    let mut claims = claims.map_err(|error| refused(error.to_string()))?;
     let actor = &session.actor;
     let is_same_device = claims.device.is_none() || claims.device == actor.device;
     if (&claims.tenant, &claims.user) != (&actor.tenant, &actor.user) || !is_same_device {
         return Err(refused("the token belongs to another user or device".to_owned()));
     }
+    sessions.auth.revocations.correct_date(&mut claims, unix_ms());
+    sessions.auth.check_revocation(&claims)?;
     let expires_at_ms = sessions.env.limits.session_ends_ms(claims.session_exp_ms, unix_ms());
     session.renew(expires_at_ms, claims.signed_by);
     if !sessions.auth.verifier().trusts(claims.signed_by) {

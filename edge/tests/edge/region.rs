@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use hearth_edge::Limits;
-use region_cache::{EdgeRun, RegionCache, SessionEntry, UserKey};
+use region_cache::RegionCache;
 use serde_json::{Value, json};
 use wire::command::Query;
 
-use crate::harness::{Harness, TIMEOUT, tenant, user, wait_until};
+use crate::harness::{Harness, TIMEOUT, wait_until};
 use crate::socket::{Client, HttpResponse, http};
 
 async fn open(edge: &hearth_edge::Edge, token: &str) -> Result<Client, HttpResponse> {
@@ -59,38 +59,6 @@ async fn a_user_can_list_devices_and_end_a_devices_sessions_on_all_edges() {
         session.send(json!({"type": "ping"})).await;
         assert_eq!(session.next_of("pong").await["type"], "pong");
     }
-}
-
-#[tokio::test]
-async fn a_device_removal_outlives_the_edge_outside_the_zone_that_received_it() {
-    let harness = Harness::start().await;
-    let cache = RegionCache::in_process();
-    let state = cache.zone(wire::ZoneId(1));
-    let ann = UserKey { tenant: tenant("demo"), user: user("ann") };
-    let sessions = ["phone", "web"].map(|device| SessionEntry {
-        user: ann.clone(),
-        device: wire::DeviceId::new(device).ok(),
-        device_type: device.to_owned(),
-        run: EdgeRun { edge: "r1/edge/2".parse().unwrap(), number: 1 },
-        number: 1,
-        since_ms: 1,
-    });
-    state.register(&sessions).await.unwrap();
-
-    let (outside, token) = (harness.remote_edge().await, harness.token("ann"));
-    let removed = http(outside.edge.local_addr(), "DELETE", "/v1/devices/phone", Some(&token), "");
-    assert_eq!(removed.await.status, 204);
-    outside.crash();
-    assert_eq!(state.devices(&ann).await.unwrap().len(), 2);
-
-    let _late = harness.another_edge_with(&cache).await;
-    let is_removed = async {
-        while state.devices(&ann).await.unwrap().len() == 2 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, is_removed).await.expect("the zone's edge forwards the removal");
-    assert_eq!(state.devices(&ann).await.unwrap()[0].device.as_str(), "web");
 }
 
 #[tokio::test]

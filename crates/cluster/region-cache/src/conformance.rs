@@ -25,7 +25,7 @@ pub async fn suite(state: &dyn SoftState) {
     the_session_limit_counts_only_live_edges(state).await;
     sessions_and_devices_per_user_are_bounded(state).await;
     a_device_is_remembered_until_it_is_forgotten(state).await;
-    a_run_receives_each_end_request_once(state).await;
+    a_heartbeat_returns_the_live_runs(state).await;
     concurrent_charges_are_all_counted(state).await;
     a_purge_removes_pages_and_only_the_selected_users(state).await;
     history_pages_are_cached_within_bounds(state).await;
@@ -137,16 +137,11 @@ async fn a_device_is_remembered_until_it_is_forgotten(state: &dyn SoftState) {
     );
 }
 
-async fn a_run_receives_each_end_request_once(state: &dyn SoftState) {
+async fn a_heartbeat_returns_the_live_runs(state: &dyn SoftState) {
     let first = state.heartbeat(&run(1)).await.expect("call succeeds");
-    assert_eq!((first.live_runs, first.to_end), (BTreeSet::from([run(1)]), vec![]));
+    assert_eq!(first.live_runs, BTreeSet::from([run(1)]));
     let second = state.heartbeat(&run(2)).await.expect("call succeeds");
     assert_eq!(second.live_runs, BTreeSet::from([run(1), run(2)]));
-    state.end_session(&run(1), 7).await.expect("request is recorded");
-    state.end_session(&run(1), 8).await.expect("request is recorded");
-    assert_eq!(state.heartbeat(&run(2)).await.expect("call succeeds").to_end, [0; 0]);
-    assert_eq!(state.heartbeat(&run(1)).await.expect("call succeeds").to_end, [7, 8]);
-    assert_eq!(state.heartbeat(&run(1)).await.expect("call succeeds").to_end, [0; 0]);
 }
 
 async fn concurrent_charges_are_all_counted(state: &dyn SoftState) {

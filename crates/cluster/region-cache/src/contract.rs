@@ -118,8 +118,6 @@ pub struct Device {
 pub struct HeartbeatResponse {
     /// All live runs, including the caller.
     pub live_runs: BTreeSet<EdgeRun>,
-    /// Numbers of the sessions that the caller should end. Each request is delivered once.
-    pub to_end: Vec<u64>,
 }
 
 /// Usage to charge to a token bucket, expressed as time. For example, a bucket that refills at 20
@@ -157,10 +155,6 @@ pub struct PageKey {
 pub trait SoftState: Send + Sync {
     /// Records a heartbeat, which marks the edge run as live for [`RUN_TTL`].
     async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable>;
-
-    /// Requests that a run end one of its sessions. The run receives the request with its next
-    /// heartbeat.
-    async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable>;
 
     /// Registers a session, unless the other sessions of its user at `live_runs` have reached
     /// `limit`. Returns false if the session is rejected.

@@ -120,10 +120,6 @@ impl<S: SoftState> SoftState for Guarded<S> {
         self.call("heartbeat", BULK_TIMEOUT, self.inner.heartbeat(run)).await
     }
 
-    async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable> {
-        self.call("end_session", TIMEOUT, self.inner.end_session(run, number)).await
-    }
-
     async fn admit(
         &self,
         session: &SessionEntry,

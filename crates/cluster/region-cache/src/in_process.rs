@@ -43,8 +43,6 @@ struct State {
     seen_ttl: Duration,
     buckets: LruCache<BucketKey, Bucket>,
     runs: BTreeMap<EdgeRun, Duration>,
-    /// Numbers of the sessions that each run should end.
-    end_requests: BTreeMap<EdgeRun, Vec<u64>>,
     pages: WeightedLru<(TenantId, ConversationId), Pages>,
 }
 
@@ -84,7 +82,6 @@ impl InProcess {
             seen_ttl,
             buckets: LruCache::new(BUCKETS),
             runs: BTreeMap::new(),
-            end_requests: BTreeMap::new(),
             pages: WeightedLru::new(ALL_PAGES_BYTES),
         }))
     }
@@ -161,7 +158,6 @@ impl State {
     fn evict_expired(&mut self) {
         let now = self.now;
         self.runs.retain(|_, expiry| *expiry > now);
-        self.end_requests.retain(|run, _| self.runs.contains_key(run));
         self.sessions.retain(|_, sessions| {
             sessions.retain(|_, expiry| *expiry > now);
             !sessions.is_empty()
@@ -189,19 +185,7 @@ impl SoftState for InProcess {
         let expiry = state.now + RUN_TTL;
         state.runs.insert(run.clone(), expiry);
         state.evict_expired();
-        let to_end = state.end_requests.remove(run).unwrap_or_default();
-        Ok(HeartbeatResponse {
-            live_runs: state.runs.keys().cloned().collect::<BTreeSet<_>>(),
-            to_end,
-        })
-    }
-
-    async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable> {
-        let mut state = self.state();
-        if state.runs.contains_key(run) {
-            state.end_requests.entry(run.clone()).or_default().push(number);
-        }
-        Ok(())
+        Ok(HeartbeatResponse { live_runs: state.runs.keys().cloned().collect::<BTreeSet<_>>() })
     }
 
     async fn admit(

@@ -145,19 +145,12 @@ async fn run_all<T>(
 impl SoftState for Redis {
     async fn heartbeat(&self, run: &EdgeRun) -> Result<HeartbeatResponse, Unavailable> {
         let mut call = SCRIPTS.heartbeat.prepare_invoke();
-        call.key(self.keys.runs()).key(self.keys.end_requests(run));
+        call.key(self.keys.runs());
         call.arg(run.to_string()).arg(millis(RUN_TTL));
-        let (live_runs, to_end): (Vec<String>, Vec<u64>) = self.invoke(&call).await?;
+        let live_runs: Vec<String> = self.invoke(&call).await?;
         Ok(HeartbeatResponse {
             live_runs: live_runs.iter().filter_map(|run| EdgeRun::parse(run)).collect(),
-            to_end,
         })
-    }
-
-    async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable> {
-        let mut call = SCRIPTS.end_session.prepare_invoke();
-        call.key(self.keys.end_requests(run)).arg(number).arg(millis(RUN_TTL));
-        self.invoke(&call).await
     }
 
     async fn admit(

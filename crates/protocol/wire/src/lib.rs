@@ -15,6 +15,7 @@
 //! | [`person`] | profiles and user settings | all components |
 //! | [`command`] | commands, queries and their responses | edges and cores |
 //! | [`change`] | entries of the log and the feed | cores and their consumers |
+//! | [`revocation`] | the cutoffs of revoked tokens | edges and services |
 //! | [`stream`] | frames, by direction | nodes |
 //! | [`trace`] | the identity of a span | clients and nodes |
 //! | [`version`] | feature negotiation | nodes |
@@ -40,6 +41,7 @@ pub mod person;
 pub mod presence;
 pub mod receipt;
 mod restore;
+pub mod revocation;
 #[cfg(feature = "schema")]
 mod schema;
 pub mod service;

@@ -12,7 +12,8 @@ use crate::ids::{ConversationId, RegionId, Subject, TenantId, UserId};
 pub const NAMES: [&str; 6] = ["push", "search", "media", "hooks", "moderation", "compliance"];
 
 /// A built-in service of every core and worker. It answers the edges' polls for erased and suspended
-/// users from the store while the services that maintain these lists are unreachable.
+/// users from the store while the services that maintain these lists are unreachable. It also keeps
+/// the [revoked tokens](crate::revocation), which must not depend on an optional service.
 pub const STORED_LISTS: &str = "stored-lists";
 
 /// The roles that an identity token can grant in its tenant.

@@ -14,6 +14,7 @@ use jsonwebtoken::{Header, TokenData};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use wire::revocation::Issued;
 use wire::service::EmailClaim;
 use wire::{DeviceId, TenantId, UserId};
 
@@ -74,6 +75,8 @@ pub struct Claims {
     pub roles: Vec<String>,
     /// The `email` claim, unless the provider marks it as unverified.
     pub email: Option<EmailClaim>,
+    /// The times that decide whether a revocation covers the token.
+    pub issued: Issued,
     /// Expiry of the token, in milliseconds since the Unix epoch.
     pub exp_ms: u64,
     /// Time at which a session opened with this token must end, in milliseconds since the Unix
@@ -346,6 +349,7 @@ impl Verifier {
             exp: u64,
             session_exp: u64,
             signed_by: u64,
+            issued: Issued,
             jti: String,
             #[serde(skip_serializing_if = "Option::is_none")]
             device: Option<DeviceId>,
@@ -376,6 +380,7 @@ impl Verifier {
             exp,
             session_exp,
             signed_by: claims.signed_by.0,
+            issued: claims.issued,
             jti: HEXLOWER.encode(&token_id),
             device,
         };
@@ -431,6 +436,15 @@ impl Verifier {
                 (session_exp_ms, SignedBy(signed_by), Some(token_id))
             }
         };
+        let issued = match kind {
+            TokenKind::Identity => {
+                let device_ms = if device.is_some() { issued_ms } else { now_ms };
+                Issued { user_ms: issued_ms, device_ms }
+            }
+            TokenKind::Stream => {
+                Issued::deserialize(&claims["issued"]).map_err(|_| AuthError::Claim("issued"))?
+            }
+        };
         // The key that signed the identity token may have been withdrawn since.
         if !self.trusts(signed_by) {
             return Err(AuthError::Key);
@@ -441,6 +455,7 @@ impl Verifier {
             device,
             roles,
             email: email_claim(claims, issued_ms),
+            issued,
             exp_ms,
             session_exp_ms,
             signed_by,

@@ -16,6 +16,7 @@ use wire::change::{
 };
 use wire::command::Refusal;
 use wire::person::{PushPreview, ShowPresence};
+use wire::revocation::TokenRevocation;
 use wire::service::CallHead;
 use wire::{ConversationId, ErrorCode, InviteKey, Subject, TenantId, UserId};
 
@@ -80,6 +81,8 @@ pub enum Decision {
         user: Person,
     },
     Revocation(Revocation),
+    /// A sign-out, a new token for a bot, or the end of a removed device's tokens.
+    TokenRevocation(TokenRevocation),
     /// The removal of a push registration. `device` is a hash of the device id.
     DeviceRemoval {
         user: Person,
@@ -200,6 +203,7 @@ impl Decision {
             Self::Revocation(Revocation::Bot(_)) => "bot_revocations",
             Self::Revocation(Revocation::Hook { .. }) => "hook_revocations",
             Self::Revocation(Revocation::Subscription { .. }) => "subscription_revocations",
+            Self::TokenRevocation(_) => "token_revocations",
             Self::DeviceRemoval { .. } => "device_removals",
             Self::DeviceDeletion { .. } => "device_deletions",
             Self::Conversation { action, .. } => match action {

@@ -11,6 +11,7 @@
 //! | [`decisions`] | the decisions that a restore must not undo |
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
 //! | [`succession`] | passes on the groups of an owner who can no longer use their account |
+//! | [`revocations`] | the revoked tokens, which edges reject |
 //! | [`erasure_grace`] | the users and conversations whose erasure can still be cancelled |
 //! | [`legal_holds`] | delays the removal of files until legal holds have copied them |
 //! | [`call`] | the requests that edges forward to a service |
@@ -43,6 +44,7 @@ mod owners;
 pub mod pools;
 pub mod profiles;
 mod progress;
+pub mod revocations;
 pub mod server;
 pub mod succession;
 pub mod suspensions;

@@ -31,7 +31,11 @@ impl Handler for Api {
     }
 
     /// The erasure job handles this service's own state.
-    async fn forget(&self, _: &Forget) -> Result<Forgotten, Refusal> {
+    async fn forget(&self, request: &Forget) -> Result<Forgotten, Refusal> {
+        if let service::Target::User(user) = &request.target {
+            let subject = wire::Subject::of(&request.tenant, user);
+            service::revocations::forget(&self.0.context, &request.tenant, &subject).await?;
+        }
         Ok(Forgotten::default())
     }
 

@@ -40,8 +40,8 @@ const LEASE_MS: u64 = 30_000;
 const RENEWAL: Duration = Duration::from_secs(7);
 const HOLD_WARNING_INTERVAL: Duration = Duration::from_secs(30);
 const CONCURRENCY: usize = 32;
-/// The time for which edges and services cache the suspensions.
-const SUSPENSION_LAG: Duration = Duration::from_secs(3);
+/// The time for which edges and services cache the suspensions and revocations.
+const CACHE_LAG: Duration = Duration::from_secs(3);
 
 pub(crate) fn start(shared: &Arc<Shared>) {
     let node = shared.clone();
@@ -250,9 +250,10 @@ impl Replay<'_> {
         for id in groups {
             retry(shared, TABLE, tenant, || self.dismiss_stand_in(id, None)).await;
         }
-        let has_suspensions =
-            entries.iter().any(|it| matches!(it.decision, Decision::Suspension { .. }));
-        let caches_expired = sleep(if has_suspensions { SUSPENSION_LAG } else { Duration::ZERO });
+        let is_cached = entries.iter().any(|it| {
+            matches!(it.decision, Decision::Suspension { .. } | Decision::TokenRevocation(_))
+        });
+        let caches_expired = sleep(if is_cached { CACHE_LAG } else { Duration::ZERO });
         // Notes carry blocks to the direct conversations, and removals to the inboxes.
         history::wait_for_consumer(shared, tenant, history::INBOX_CONSUMER).await?;
         // The recorder omits the repeated changes only while the lease is held.

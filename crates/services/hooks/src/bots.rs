@@ -79,6 +79,14 @@ pub(crate) async fn list(context: &ServiceContext, call: Call) -> Result<Reply, 
     Ok(Reply::json(200, &BotList { bots }))
 }
 
+/// Returns `not_found` unless the bot is listed. An edge asks before it issues a new token.
+pub(crate) async fn find(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
+    let bot = UserId::new(call.path(0)?).map_err(|_| not_found("bot"))?;
+    let tenant = call.head.tenant.clone();
+    let is_listed = is_bot_listed(context, &tenant, &bot).await?;
+    is_listed.then(Reply::empty).ok_or_else(|| not_found("bot"))
+}
+
 /// `DELETE /v1/bots/{user}`
 pub(crate) async fn delete(
     context: &ServiceContext,

@@ -115,6 +115,7 @@ impl Handler for Hooks {
             "create_bot" => bots::create(&self.context, call).await,
             "bots" => bots::list(&self.context, call).await,
             "delete_bot" => bots::delete(&self.context, &self.outgoing, call).await,
+            "find_bot" => bots::find(&self.context, call).await,
             "check_bot" => bots::confirm(&self.accounts, call).await,
             "note_roles" => self.outgoing.note_roles(call).await,
             "wants_digests" => self.outgoing.wants_digests(call).await,

@@ -25,6 +25,8 @@ pub(super) struct PollState {
     pub(super) parked: Option<u64>,
     /// The digest of the watched users' states, as the client has received them.
     pub(super) presence: Option<Digest>,
+    /// When the first of these polls named its device, so that any edge detects a removal since.
+    pub(super) device_ms: Option<u64>,
 }
 
 pub(super) fn encode(
@@ -92,7 +94,7 @@ mod tests {
     fn a_cursor_is_valid_for_one_day_and_one_user() {
         let (ann, bob) = (actor("ann"), actor("bob"));
         let cursor = (Tracker::begin(NOW_MS, std::iter::empty(), None).cursor(), Era(2));
-        let poll = PollState { parked: Some(7), presence: None };
+        let poll = PollState { parked: Some(7), presence: None, device_ms: None };
         let text = encode(&ann, &cursor, poll, NOW_MS);
         let day = LIFETIME_MS;
         assert_eq!(decode(&ann, &text, NOW_MS + day - 1).unwrap(), (cursor, poll));

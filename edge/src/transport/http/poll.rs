@@ -97,8 +97,15 @@ pub(crate) async fn poll(
     let watch = watch_list(watch.as_deref())?;
     let from = cursor.map(|cursor| cursor::decode(&user.actor, &cursor, unix_ms())).transpose()?;
     let (from, previous) = from.unzip();
-    let PollState { mut parked, presence: previous } = previous.unwrap_or_default();
-    let mut reader = Reader::begin(shared, user.claims, (device_id, presence), from, list).await?;
+    let PollState { mut parked, presence: previous, device_ms } = previous.unwrap_or_default();
+    let mut claims = user.claims;
+    if let Some(device_ms) = device_ms {
+        // A cursor can be forged, so it may only make the credential older. A token that was issued
+        // after the removal signs the device in again.
+        claims.issued.device_ms = claims.issued.device_ms.min(device_ms.max(claims.issued.user_ms));
+    }
+    let device_ms = Some(claims.issued.device_ms);
+    let mut reader = Reader::begin(shared, claims, (device_id, presence), from, list).await?;
     let states = watch.iter().map(|user| (user.to_string(), None)).collect();
     let mut states = WatchedStates { actor: user.actor, states, previous };
     reader.watch(watch)?;
@@ -109,7 +116,7 @@ pub(crate) async fn poll(
         reader.open.is_parked = true;
         parked = Some(reader.open.shared.sessions.park(&reader.open.session));
     }
-    let cursor = reader.cursor(PollState { parked, presence: states.digest() });
+    let cursor = reader.cursor(PollState { parked, presence: states.digest(), device_ms });
     let response = PollResponse { events, cursor };
     Ok(([(CACHE_CONTROL, HeaderValue::from_static("no-store"))], JsonResponse(response)))
 }

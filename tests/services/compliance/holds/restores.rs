@@ -193,7 +193,7 @@ async fn a_restore_repeats_suspensions_bans_blocks_and_revocations() {
             "erasures": 0, "holds": 0, "suspensions": 2, "reinstatements": 1, "bans": 1, "mutes": 1,
             "removals": 1, "role_changes": 1, "blocks": 1, "invite_revocations": 1,
             "hook_revocations": 1, "bot_revocations": 1, "subscription_revocations": 1,
-            "device_removals": 1, "device_deletions": 1,
+            "device_removals": 1, "device_deletions": 1, "token_revocations": 1,
         });
         assert_eq!(repeated, counts);
     }

@@ -42,7 +42,6 @@ pub(super) const QUEUES: &[&str] = &[
     "core_votes",
     "edge_body_bytes",
     "edge_connections",
-    "edge_device_removals",
     "edge_handshakes",
     "edge_http_requests",
     "edge_http_sessions",

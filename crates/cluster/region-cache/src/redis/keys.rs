@@ -91,10 +91,6 @@ impl Keys {
     pub(super) fn runs(&self) -> String {
         format!("hearth:{{{}}}:runs", self.scope)
     }
-
-    pub(super) fn end_requests(&self, run: &EdgeRun) -> String {
-        format!("hearth:{{{}}}:orders:{run}", self.scope)
-    }
 }
 
 pub(super) fn device(device: Option<&DeviceId>) -> &str {

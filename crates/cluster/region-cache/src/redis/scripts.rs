@@ -7,7 +7,6 @@ use ::redis::Script;
 
 pub(super) struct Scripts {
     pub(super) heartbeat: Script,
-    pub(super) end_session: Script,
     pub(super) register: Script,
     pub(super) unregister: Script,
     pub(super) sessions: Script,
@@ -19,7 +18,6 @@ pub(super) static SCRIPTS: LazyLock<Scripts> = LazyLock::new(|| {
     let with = |parts: &[&str]| Script::new(&parts.concat());
     Scripts {
         heartbeat: with(&[NOW_MS, HEARTBEAT]),
-        end_session: with(&[END_SESSION]),
         register: with(&[NOW_MS, NOTE_SEEN, REGISTER]),
         unregister: with(&[NOW_MS, NOTE_SEEN, UNREGISTER]),
         sessions: with(&[NOW_MS, SESSIONS]),
@@ -41,20 +39,12 @@ local function note_seen(how, key, device, ttl, most)
 end
 ";
 
-/// Keys: the live runs, this run's end requests. Arguments: the run, its TTL.
+/// Key: the live runs. Arguments: the run, its TTL.
 const HEARTBEAT: &str = "
 redis.call('ZADD', KEYS[1], now + ARGV[2], ARGV[1])
 redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', now)
 redis.call('PEXPIRE', KEYS[1], ARGV[2])
-local orders = redis.call('LRANGE', KEYS[2], 0, -1)
-redis.call('DEL', KEYS[2])
-return {redis.call('ZRANGE', KEYS[1], 0, -1), orders}
-";
-
-/// Key: a run's end requests. Arguments: the session number, the TTL of the requests.
-const END_SESSION: &str = "
-redis.call('RPUSH', KEYS[1], ARGV[1])
-redis.call('PEXPIRE', KEYS[1], ARGV[2])
+return redis.call('ZRANGE', KEYS[1], 0, -1)
 ";
 
 /// Keys: a user's sessions, the user's devices. Arguments: session, device, TTL and maximum number

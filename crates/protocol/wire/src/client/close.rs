@@ -31,8 +31,8 @@ pub const TOO_LARGE: u16 = 1009;
 ///
 /// Reconnect with a new token. Send `token.renew` in time to avoid expiry.
 pub const TOKEN_EXPIRED: u16 = 4001;
-/// Another connection resumed the session, the device was removed, or the user was suspended or
-/// erased.
+/// Another connection resumed the session, the device was removed, or the user was signed out,
+/// suspended or erased.
 ///
 /// Do not reconnect automatically.
 pub const SESSION_MOVED: u16 = 4003;

@@ -34,20 +34,19 @@ pub enum NodeRequest {
         /// When the ticket was issued, in Unix milliseconds.
         made_ms: u64,
     },
-    /// From edge to edge: the user has removed a device. The receiver ends its sessions and removes
-    /// it from the device list of its region.
-    RemoveDevice {
+    /// From edge to edge: a revocation has been stored. The receiver applies it ahead of its next
+    /// poll.
+    Revoked {
         /// The request id, unique on the stream and echoed in the reply.
         rid: u64,
         /// The user's tenant.
         tenant: TenantId,
         /// The user.
         user: UserId,
-        /// The device.
-        device: DeviceId,
-        /// For a delayed request, the milliseconds since the removal. Sessions that began after
-        /// the removal are kept.
-        age_ms: Option<u64>,
+        /// The removed device, or `None` for all tokens of the user.
+        device: Option<DeviceId>,
+        /// Tokens that were issued before this time, in Unix milliseconds, are revoked.
+        before_ms: u64,
     },
     /// From a core or worker to an edge of its region: remove the zone's erased users and cached
     /// history from the edge's memory and from the region cache.
@@ -110,7 +109,7 @@ kinds! {
     NodeRequest:
     32 => Handover { rid, shard; committed },
     130 => EndSession { rid, session, user, tenant, ticket, made_ms },
-    132 => RemoveDevice { rid, tenant, user, device; age_ms },
+    132 => Revoked { rid, tenant, user, device, before_ms },
     133 => PurgeCaches { rid, zone },
     134 => IdleTime { rid, tenant, user },
 }

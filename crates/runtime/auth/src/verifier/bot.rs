@@ -8,7 +8,7 @@ use wire::{TenantId, UserId};
 use super::Verifier;
 use crate::{AUDIENCE, BOT_ISSUER};
 
-/// Ten years. The edge rejects a token earlier if its bot has been deleted.
+/// Ten years. The edge rejects a token earlier if it was replaced or its bot was deleted.
 const TTL_S: u64 = 10 * 365 * 24 * 3_600;
 
 impl Verifier {

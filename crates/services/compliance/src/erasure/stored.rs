@@ -2,6 +2,8 @@
 //! and suspended users while the compliance or moderation service is unreachable. It runs on every
 //! core and worker, and needs only its own region's store.
 
+mod revocations;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,7 +69,7 @@ impl Handler for StoredLists {
         let reply = match call.operation() {
             "erasure.poll" => self.erasures(&tenant, cursor).boxed(),
             "poll_suspensions" => self.suspensions(&tenant).boxed(),
-            _ => return Err(call.unsupported()),
+            _ => return self.serve_revocations(call).await,
         };
         let (checked, reply) = tokio::join!(self.require_checked(&tenant), reply);
         checked?;

@@ -64,6 +64,13 @@ impl Replay<'_> {
                 Some(_) | None => Ok(()),
             },
             Decision::Revocation(_) => self.delegate("hooks", None, entry).await,
+            Decision::TokenRevocation(revocation) => {
+                let erasure = ErasureId::User(revocation.subject.clone());
+                if Grace::new(shared, tenant).has_started(&erasure).await? {
+                    return Ok(());
+                }
+                service::revocations::add(&shared.context, tenant, &revocation).await
+            }
             Decision::DeviceRemoval { user, .. } => match self.resolve(&user).await? {
                 Some(user) => self.delegate("push", Some(self.actor(user)), entry).await,
                 None => Ok(()),

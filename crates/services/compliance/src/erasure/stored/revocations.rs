@@ -1,0 +1,85 @@
+//! The calls with which edges store and poll revoked tokens. The edge has checked the caller's role.
+
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use service::decisions::{self, Decision};
+use service::{Call, Reply, audit, revocations};
+use tasks::clock::unix_ms;
+use tokio::time::timeout;
+use wire::command::{Actor, Refusal};
+use wire::revocation::{
+    ADD_OPERATION, PARTITION_OPERATION, Partition, Request, TokenRevocation, VERSIONS_OPERATION,
+    Versions,
+};
+use wire::{ErrorCode, Subject, TenantId};
+
+use super::StoredLists;
+
+/// After this time, a table is read from the store instead.
+const OWNER_TIMEOUT: Duration = Duration::from_secs(1);
+/// A cutoff cannot be lowered, so one from an edge with a wrong clock would lock the user out.
+const AHEAD_MS_MAX: u64 = 60_000;
+
+#[boxed_async]
+impl StoredLists {
+    pub(super) async fn serve_revocations(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let tenant = call.head.tenant.clone();
+        match call.operation() {
+            ADD_OPERATION => {
+                let request = call.json().await?;
+                self.revoke(&tenant, request).await.map(|()| Reply::empty())
+            }
+            VERSIONS_OPERATION => {
+                let (versions, _) =
+                    values::<(String, u64)>(self, &tenant, revocations::INDEX).await?;
+                Ok(Reply::json(200, &Versions::from_iter(versions)))
+            }
+            PARTITION_OPERATION => {
+                let table = revocations::table_name(call.path(0)?);
+                let (users, is_current) = values(self, &tenant, &table).await?;
+                Ok(Reply::json(200, &Partition { users, is_current }))
+            }
+            _ => Err(call.unsupported()),
+        }
+    }
+
+    async fn revoke(&self, tenant: &TenantId, request: Request) -> Result<(), Refusal> {
+        let Request { user, device, before_ms, admin } = request;
+        let context = &self.0;
+        if before_ms > unix_ms() + AHEAD_MS_MAX {
+            return Err(Refusal::new(ErrorCode::Internal, "the clock of the edge is wrong"));
+        }
+        let subject = Subject::of(tenant, &user);
+        let revocation = TokenRevocation::new(subject, device.as_ref(), before_ms);
+        let store = async {
+            // An outage of the ledger must not delay the effect.
+            let decision = Decision::TokenRevocation(revocation.clone());
+            let (added, recorded) = tokio::join!(
+                revocations::add(context, tenant, &revocation),
+                decisions::record(context, tenant, unix_ms(), decision),
+            );
+            added.and(recorded)
+        };
+        let Some(admin) = admin else { return store.await };
+        let admin = Actor { tenant: tenant.clone(), user: admin, device: None };
+        let action = if user.is_bot() { "bot.revoke_tokens" } else { "user.sign_out" };
+        let detail = json!({"user_id": user});
+        audit::perform(context, &admin, action, detail, store).await
+    }
+}
+
+/// Returns the values of a table, and whether they came from its owner.
+async fn values<T: DeserializeOwned>(
+    lists: &StoredLists,
+    tenant: &TenantId,
+    name: &str,
+) -> Result<(Vec<T>, bool), Refusal> {
+    let table = lists.0.table(tenant, name);
+    if let Ok(Ok(entries)) = timeout(OWNER_TIMEOUT, table.list::<T>("")).await {
+        return Ok((entries.into_iter().map(|(_, value)| value).collect(), true));
+    }
+    Ok((lists.read::<T>(tenant, name).await?.values, false))
+}

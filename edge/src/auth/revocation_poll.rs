@@ -1,0 +1,159 @@
+//! Rejects revoked tokens. The edge polls any core of the zone for each active tenant, so only a
+//! tenant's first requests wait. Those fail closed. Later, an outage leaves the known revocations in
+//! effect.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use auth::Claims;
+use futures_util::{StreamExt as _, stream};
+use serde::de::DeserializeOwned;
+use shard_client::calls;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use wire::command::Refusal;
+use wire::revocation::{Cause, PARTITION_OPERATION, Partition, VERSIONS_OPERATION, Versions};
+use wire::service::{CallHead, STORED_LISTS};
+use wire::{ErrorCode, TenantId};
+
+use super::Auth;
+use super::revocations::TenantRevocations;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval while requests are waiting for the list.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// Short enough for a waiting request to outlast a call to a node that has just failed.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+const REQUEST_WAIT: Duration = Duration::from_secs(10);
+/// A tenant without requests or sessions during this many polls is evicted.
+const POLLS_PER_ROUND: usize = 150;
+const CONCURRENT_READS: usize = 16;
+/// The size of a full table plus the JSON separators.
+const REPLY_BYTES_MAX: usize = 17 * 1024 * 1024;
+
+impl Auth {
+    /// Checks a token against the revocations that this edge knows.
+    ///
+    /// # Errors
+    /// `unauthenticated`, except for an erased user, who is rejected as such.
+    pub(crate) fn check_revocation(&self, claims: &Claims) -> Result<(), Refusal> {
+        let Claims { tenant, user, device, issued, .. } = claims;
+        let cutoffs = self.revocations.of(tenant, user);
+        let cause = cutoffs.and_then(|cutoffs| cutoffs.cause(device.as_ref(), *issued));
+        let message = match cause.filter(|_| !self.erased.contains_user(tenant, user)) {
+            None => return Ok(()),
+            Some(Cause::SignedOut) => "the token was revoked",
+            Some(Cause::DeviceRemoved) => "the token was revoked when its device was removed",
+        };
+        let code = ErrorCode::Unauthenticated;
+        metrics::counter!("hearth_edge_auth_failures_total", "code" => code.as_str()).increment(1);
+        Err(Refusal::new(code, message))
+    }
+
+    /// Waits until the revocations of a tenant, whose zone has been checked, are being followed.
+    ///
+    /// # Errors
+    /// `home_unavailable` while they are unknown.
+    pub(crate) async fn load_revocations(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+    ) -> Result<(), Refusal> {
+        let list = self.follow_revocations(tenant);
+        if *list.is_loaded.borrow() {
+            return Ok(());
+        }
+        let mut is_loaded = list.is_loaded.subscribe();
+        let loaded = async { _ = is_loaded.wait_for(|is_loaded| *is_loaded).await };
+        Box::pin(timeout(REQUEST_WAIT, loaded)).await.map_err(|_| {
+            let message = "the tenant's revoked tokens are being loaded; retry later";
+            Refusal::new(ErrorCode::HomeUnavailable, message)
+        })
+    }
+
+    fn follow_revocations(self: &Arc<Self>, tenant: &TenantId) -> Arc<TenantRevocations> {
+        if let Some(list) = self.revocations.tenants.read().get(tenant) {
+            // Under the lock, so that the list cannot be evicted before the request has used it.
+            list.is_used.store(true, Ordering::Relaxed);
+            return list.clone();
+        }
+        let start = || {
+            let list = Arc::<TenantRevocations>::default();
+            let polling = run(self.clone(), tenant.clone(), list.clone());
+            self.env.tasks.spawn_until_stop("revocations", polling);
+            list
+        };
+        self.revocations.tenants.write().entry(tenant.clone()).or_insert_with(start).clone()
+    }
+
+    fn evict_revocations_if_idle(&self, tenant: &TenantId, list: &TenantRevocations) -> bool {
+        if self.sessions.all().iter().any(|session| session.actor.tenant == *tenant) {
+            return false;
+        }
+        let mut tenants = self.revocations.tenants.write();
+        !list.is_used.swap(false, Ordering::Relaxed) && tenants.remove(tenant).is_some()
+    }
+}
+
+async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantRevocations>) {
+    let mut known = Versions::new();
+    loop {
+        for _ in 0..POLLS_PER_ROUND {
+            let next_at = Instant::now() + POLL_INTERVAL;
+            if auth.env.lacks_stored_lists(&tenant) || poll(&auth, &tenant, &list, &mut known).await
+            {
+                list.is_loaded.send_replace(true);
+            } else {
+                metrics::counter!("hearth_edge_revocation_poll_failures_total").increment(1);
+                tracing::debug!(%tenant, "failed to poll revoked tokens");
+            }
+            let is_loaded = *list.is_loaded.borrow();
+            let pause = if is_loaded { sleep_until(next_at) } else { sleep(RETRY_INTERVAL) };
+            pause.await;
+        }
+        if auth.evict_revocations_if_idle(&tenant, &list) {
+            return;
+        }
+    }
+}
+
+/// Reads the partitions whose version differs from `known`. Returns whether all could be read.
+async fn poll(
+    auth: &Auth,
+    tenant: &TenantId,
+    list: &TenantRevocations,
+    known: &mut Versions,
+) -> bool {
+    let head = CallHead::new(STORED_LISTS, VERSIONS_OPERATION, tenant.clone());
+    let Some(mut changed) = fetch::<Versions>(auth, head).await else { return false };
+    changed.retain(|name, version| known.get(name) != Some(&*version));
+    let mut reads = Vec::new();
+    for (name, version) in changed {
+        let head = CallHead::new(STORED_LISTS, PARTITION_OPERATION, tenant.clone());
+        let head = CallHead { path: vec![name.clone()], ..head };
+        reads.push(async move { (name, version, fetch::<Partition>(auth, head).await) });
+    }
+    let mut reads = stream::iter(reads).buffer_unordered(CONCURRENT_READS);
+    let mut is_complete = true;
+    while let Some((name, version, partition)) = reads.next().await {
+        let Some(Partition { users, is_current }) = partition else {
+            is_complete = false;
+            continue;
+        };
+        for cutoffs in users {
+            if list.merge(cutoffs) {
+                auth.revocations.raised.notify_one();
+            }
+        }
+        if is_current {
+            known.insert(name, version);
+        }
+    }
+    is_complete
+}
+
+async fn fetch<T: DeserializeOwned>(auth: &Auth, head: CallHead) -> Option<T> {
+    let call = calls::call(&auth.env.world, &auth.env.mesh, head, calls::body(""));
+    let mut response = timeout(CALL_TIMEOUT, Box::pin(call)).await.ok()?.ok()?;
+    let body = calls::read(&mut response.body, REPLY_BYTES_MAX).await.ok()?;
+    serde_json::from_slice(&body).ok()
+}
