@@ -279,6 +279,7 @@ mod tests {
             pins: None,
             detached: Vec::new(),
             recovered_from: None,
+            added_mentions: 0,
         };
         let change = Box::new(change(9, ts_ms, Event::Revised(revised)));
         ChangeEntry { at, content: ChangeContent::Revised(seq, change) }

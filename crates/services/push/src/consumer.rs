@@ -140,7 +140,7 @@ impl State {
                 changed = last_slot.changed() => if changed.is_err() { return },
                 Some((id, list)) = running.next() => {
                     if let Some(list) = list {
-                        let members = MemberList::len(&list);
+                        let members = MemberList::weight(&list);
                         lists.put(id, list, members);
                     }
                     self.schedule.lock().finish(id);

@@ -2,6 +2,7 @@
 //! been sent, deliberately dropped, or stored durably in the retry queue. After a crash, it runs
 //! again.
 
+pub(crate) mod edit;
 pub(crate) mod recall;
 
 use std::time::Duration;
@@ -52,7 +53,8 @@ pub(crate) async fn notify(
         }
         return suppressed("budget");
     }
-    let Some(mut notification) = retrying(|| recipient.compose(&chosen)).await? else {
+    let Some(mut notification) = retrying(|| recipient.compose(Kind::Message, &chosen)).await?
+    else {
         return suppressed("obsolete");
     };
     let badge = notification.badge;
@@ -67,7 +69,7 @@ pub(crate) async fn notify(
     }
     send_to_all(&recipient, &entries, message_ref, &notification).await?;
     if kind == Kind::Message && started_at.elapsed() >= ORDER_TIMEOUT {
-        Box::pin(recall::after_late_push(&recipient, message_ref)).await?;
+        Box::pin(edit::after_late_push(&recipient, message_ref, &notification)).await?;
     }
     Ok(())
 }
@@ -95,7 +97,7 @@ pub(crate) async fn send_deferred(recipient: &Recipient, now_ms: u64) -> Result<
             return Ok(());
         }
         send_to_all(recipient, &entries, message_ref, &notification).await?;
-        Box::pin(recall::after_late_push(recipient, message_ref)).await?;
+        Box::pin(edit::after_late_push(recipient, message_ref, &notification)).await?;
     }
     recipient.update_state(|state| state.bucket(class).finish(deferred, sent_seq)).await
 }
@@ -121,7 +123,7 @@ async fn compose_deferred(
     let mut missed: Vec<_> = messages.iter().map(|(_, it)| Candidate::new(it)).collect();
     missed.retain(|it| it.class(conversation, user) == class);
     let Some(chosen) = recipient.choose(conversation, &missed).await? else { return Ok(None) };
-    recipient.compose(&chosen).await
+    recipient.compose(Kind::Message, &chosen).await
 }
 
 /// Sends the pushes in the retry queue that are due by `until_ms`.
@@ -148,6 +150,9 @@ async fn retry_one(recipient: &Recipient, devices: &Devices, push: &Push) -> Opt
 /// block has cancelled the push since the last attempt.
 async fn recompose(recipient: &Recipient, push: &Push) -> Result<Option<Notification>, Refusal> {
     let Push { kind, conversation, seq, .. } = *push;
+    if kind == Kind::Edit {
+        return Box::pin(edit::recompose(recipient, (conversation, seq))).await.map(Some);
+    }
     if kind != Kind::Message {
         let badge = policy::badge(&recipient.inbox().await?, unix_ms());
         return Ok((kind != Kind::Summary || badge > 0)
@@ -160,7 +165,7 @@ async fn recompose(recipient: &Recipient, push: &Push) -> Result<Option<Notifica
     let Some(message) = message.filter(|_| received_seq < seq) else { return Ok(None) };
     let missed = [Candidate::new(&message)];
     let Some(chosen) = recipient.choose(conversation, &missed).await? else { return Ok(None) };
-    recipient.compose(&chosen).await
+    recipient.compose(Kind::Message, &chosen).await
 }
 
 async fn send_to_all(

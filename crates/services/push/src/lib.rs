@@ -11,6 +11,7 @@
 //! | `recipient`, `policy`, `user_state`, `budget` | one user's mutes, blocks, badge and budget |
 //! | `delivery`, `notification`, `provider` | build and send the push |
 //! | `delivery::recall` | remove the notifications of read and deleted messages |
+//! | `delivery::edit` | replace the notifications of edited messages |
 //! | `retrier`, `retry_queue` | the timers of failed pushes, deferred pushes and digests |
 //! | `digest` | email and webhooks for users who stay offline |
 

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use wire::UserId;
+use wire::{ConversationId, UserId};
 
 use crate::schedule::{Candidate, Round};
 
@@ -11,13 +11,13 @@ use crate::schedule::{Candidate, Round};
 const SMALL_MEMBERS_MAX: usize = 100;
 /// Length of the cooldown. Reading the conversation ends it early, and a mention bypasses it.
 const COOLDOWN_MS: u64 = 10 * 60 * 1000;
-/// Maximum number of former members that are remembered. A further one evicts the oldest.
-const DEPARTED_MAX: usize = 64;
 
 pub(crate) struct MemberList {
     members: HashMap<UserId, Member>,
-    /// Former members, whose devices may still show a message that is deleted later.
-    departed: Vec<UserId>,
+    /// Former members, whose devices may still show a message that is edited or deleted later.
+    departed: HashSet<UserId>,
+    /// Whether the users who left before this list was loaded have been added.
+    pub(crate) knows_departed: bool,
 }
 
 struct Member {
@@ -37,11 +37,48 @@ impl MemberList {
     /// Creates the list from each member and the first seq that they may read.
     pub(crate) fn new(members: impl IntoIterator<Item = (UserId, u64)>) -> Self {
         let member = |(user, joined_seq)| (user, Member::new(joined_seq));
-        Self { members: members.into_iter().map(member).collect(), departed: Vec::new() }
+        Self {
+            members: members.into_iter().map(member).collect(),
+            departed: HashSet::new(),
+            knows_departed: false,
+        }
     }
 
-    pub(crate) fn len(&self) -> usize {
+    fn len(&self) -> usize {
         self.members.len()
+    }
+
+    /// Returns the number of users in memory.
+    pub(crate) fn weight(&self) -> usize {
+        self.members.len() + self.departed.len()
+    }
+
+    pub(crate) fn add_departed(&mut self, users: impl Iterator<Item = UserId>) {
+        self.departed.extend(users.filter(|user| !self.members.contains_key(user)));
+        self.knows_departed = true;
+    }
+
+    /// Returns the users to look up after edits, each with the messages that now mention them.
+    pub(crate) fn select_for_edits(
+        &mut self,
+        id: ConversationId,
+        round: &Round,
+    ) -> Vec<(UserId, Vec<Candidate>)> {
+        let Some(&edited_seq) = round.edited.first() else { return Vec::new() };
+        let is_large = self.len() > SMALL_MEMBERS_MAX;
+        let mut selected: Vec<_> =
+            self.departed.iter().map(|it| (it.clone(), Vec::new())).collect();
+        for (user, member) in &mut self.members {
+            let mut mentioning = round.late_mentions_of(id, user);
+            mentioning.retain(|it| it.seq >= member.joined_seq);
+            if let Some(newest) = mentioning.last() {
+                member.notified_seq = member.notified_seq.max(newest.seq);
+            }
+            if !is_large || edited_seq <= member.notified_seq {
+                selected.push((user.clone(), mentioning));
+            }
+        }
+        selected
     }
 
     pub(crate) fn users(&self) -> impl Iterator<Item = &UserId> {
@@ -52,7 +89,7 @@ impl MemberList {
     /// notification is being recalled, their cooldown ends.
     pub(crate) fn select_for_deletion(&mut self, deleted_seq: u64) -> Vec<UserId> {
         let is_large = self.len() > SMALL_MEMBERS_MAX;
-        let mut selected = std::mem::take(&mut self.departed);
+        let mut selected = Vec::from_iter(std::mem::take(&mut self.departed));
         for (user, member) in &mut self.members {
             if member.notified_seq == deleted_seq {
                 member.cooldown_until_ms = 0;
@@ -66,12 +103,11 @@ impl MemberList {
 
     pub(crate) fn apply(&mut self, round: &Round) {
         for (user, joined_seq) in &round.members {
-            self.departed.retain(|departed| departed != user);
+            self.departed.remove(user);
             if let Some(joined_seq) = *joined_seq {
                 self.members.insert(user.clone(), Member::new(joined_seq));
             } else if self.members.remove(user).is_some() {
-                self.departed.insert(0, user.clone());
-                self.departed.truncate(DEPARTED_MAX);
+                self.departed.insert(user.clone());
             }
         }
         for user in round.reads.keys() {

@@ -24,6 +24,10 @@ pub(crate) enum Kind {
     Clear,
     /// Removes or replaces the notification of the deleted message `seq`.
     Recall,
+    /// Silently replaces the text of the notification for the edited message `seq`.
+    Edit,
+    /// Like a recall, for an edited message whose new text is not to be shown.
+    Outdated,
     /// Lowers the badge after deletions, and removes no notification.
     Badge,
 }
@@ -34,13 +38,17 @@ impl Kind {
         match self {
             Self::Summary => Some("summary"),
             Self::Badge => Some("badge"),
-            Self::Message | Self::Clear | Self::Recall => None,
+            Self::Message | Self::Clear | Self::Recall | Self::Edit | Self::Outdated => None,
         }
     }
 
-    /// Apps handle a recall like any other `clear`.
+    /// Apps handle a recall like any other `clear`, and an edit like any other `message`.
     fn serialize_type<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let kind = if *self == Self::Recall { Self::Clear } else { *self };
+        let kind = match self {
+            Self::Recall | Self::Outdated => Self::Clear,
+            Self::Edit => Self::Message,
+            Self::Message | Self::Summary | Self::Clear | Self::Badge => *self,
+        };
         kind.serialize(to)
     }
 }
@@ -60,7 +68,7 @@ pub(crate) struct Notification {
     pub(crate) tag: String,
     pub(crate) badge: u32,
     #[serde(flatten)]
-    content: Content,
+    pub(crate) content: Content,
 }
 
 #[derive(Clone, Default, Serialize)]
@@ -72,6 +80,9 @@ pub(crate) struct Content {
     pub(crate) sender: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) body: Option<String>,
+    /// The time of the edit that `body` reflects.
+    #[serde(skip)]
+    pub(crate) edited_ms: Option<u64>,
 }
 
 impl Content {
@@ -82,6 +93,7 @@ impl Content {
             title: group.map(|name| truncate(name, NAME_CHARS_MAX)),
             sender: Some(truncate(sender, NAME_CHARS_MAX)),
             body: (!text.is_empty()).then(|| truncate(text, BODY_CHARS_MAX)),
+            edited_ms: None,
         })
     }
 
@@ -119,7 +131,11 @@ impl Notification {
         badge: u32,
         content: Content,
     ) -> Self {
-        let reason = (kind == Kind::Recall).then_some("deleted");
+        let reason = match kind {
+            Kind::Recall => Some("deleted"),
+            Kind::Edit | Kind::Outdated => Some("edited"),
+            Kind::Message | Kind::Summary | Kind::Clear | Kind::Badge => None,
+        };
         if let Some(subject) = kind.own_subject() {
             let (tag, content) = (tag(subject), Content::default());
             return Self { kind, reason, conversation_id: None, seq: None, tag, badge, content };
@@ -140,10 +156,20 @@ impl Notification {
         Self { content: self.content.clone().limited_to(preview), ..self.clone() }
     }
 
+    /// Returns the push that removes the notification which this edit would replace.
+    pub(crate) fn outdated(&self) -> Self {
+        Self { kind: Kind::Outdated, content: Content::default(), ..self.clone() }
+    }
+
     /// Returns the title and body for a phone that displays the push without involving the app.
     pub(crate) fn alert(&self) -> serde_json::Value {
-        let Content { title, sender, body } = &self.content;
-        let plain = if self.kind == Kind::Summary { "New messages" } else { "New message" };
+        let Content { title, sender, body, .. } = &self.content;
+        let plain = match self.kind {
+            Kind::Summary => "New messages",
+            Kind::Recall => "Message deleted",
+            Kind::Outdated => "Message edited",
+            Kind::Message | Kind::Edit | Kind::Clear | Kind::Badge => "New message",
+        };
         let body = body.as_deref().unwrap_or(plain);
         match (title, sender) {
             (Some(title), Some(sender)) => {

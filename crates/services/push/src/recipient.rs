@@ -93,6 +93,7 @@ impl Recipient {
     /// the user has left.
     pub(crate) async fn compose(
         &self,
+        kind: Kind,
         chosen: &ChosenMessage,
     ) -> Result<Option<Notification>, Refusal> {
         let ChosenMessage { conversation, seq, preview, .. } = *chosen;
@@ -105,9 +106,7 @@ impl Recipient {
         let content = self.content(item.and_then(|it| it.name.as_deref()), &message).await?;
         // A badge of 0 would clear the notification on iOS.
         let badge = policy::badge(&inbox, unix_ms()).max(1);
-        Ok(Some(
-            Notification::new(Kind::Message, conversation, seq, badge, content).limited_to(preview),
-        ))
+        Ok(Some(Notification::new(kind, conversation, seq, badge, content).limited_to(preview)))
     }
 
     /// Returns the full preview of a message, with display names instead of user ids.
@@ -128,7 +127,8 @@ impl Recipient {
             names.push((user.as_str(), name?));
         }
         let sender = message.username().map(str::to_owned).map_or(sender, Ok)?;
-        Ok(Content::new(group, &sender, &Body::Text(with_names(text, &names))))
+        let content = Content::new(group, &sender, &Body::Text(with_names(text, &names)));
+        Ok(Content { edited_ms: message.revision.as_ref().map(|it| it.ts_ms), ..content })
     }
 
     /// Updates the user's state, and returns the result of the `change` that was stored.

@@ -109,11 +109,11 @@ impl Registration {
         match kind {
             Kind::Message | Kind::Summary => !self.is_quiet(now_ms),
             Kind::Clear => self.address.supports_silent(),
-            Kind::Recall | Kind::Badge => true,
+            Kind::Recall | Kind::Edit | Kind::Outdated | Kind::Badge => true,
         }
     }
 
-    fn is_quiet(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_quiet(&self, now_ms: u64) -> bool {
         self.quiet_hours.as_ref().and_then(|hours| hours.contains(now_ms)).unwrap_or(false)
     }
 }

@@ -81,6 +81,14 @@ impl RetryQueue {
         if self.pushes.iter().any(|it| it.collapses_with(&new) && it.decided_ms > new.decided_ms) {
             return;
         }
+        if new.kind == Kind::Edit
+            && let Some(waiting) = self.pushes.iter_mut().find(|it| it.collapses_with(&new))
+        {
+            // The waiting push reads the new text, and must still alert the user. With a new time,
+            // it is repeated if an attempt with the old text is in progress.
+            waiting.decided_ms = new.decided_ms;
+            return;
+        }
         self.pushes.retain(|it| !it.collapses_with(&new));
         if self.pushes.len() >= RETRIES_MAX {
             self.pushes.remove(0);
@@ -130,5 +138,7 @@ mod tests {
         queue.add(queue.delayed(&push("a", 2)).unwrap());
         queue.add(push("a", 1));
         assert_eq!(queue.pushes, [Push { due_ms: 900, ..push("a", 2) }]);
+        queue.add(Push { kind: Kind::Edit, decided_ms: 7, ..push("a", 2) });
+        assert_eq!(queue.pushes, [Push { due_ms: 900, decided_ms: 7, ..push("a", 2) }]);
     }
 }

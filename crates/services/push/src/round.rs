@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::projection::MemberRow;
 use futures_util::future::try_join_all;
 use service::{ConsumerContext, pools};
 use tasks::clock::unix_ms;
@@ -13,7 +14,7 @@ use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::CHANNEL_SEGMENTS;
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 
-use crate::delivery::{self, ORDER_TIMEOUT, recall};
+use crate::delivery::{self, ORDER_TIMEOUT, edit, recall};
 use crate::digest;
 use crate::hold::Hold;
 use crate::member_list::MemberList;
@@ -45,7 +46,7 @@ impl RoundRunner<'_> {
         if let Some(list) = &mut list {
             list.apply(round);
         }
-        if (!round.candidates.is_empty() || !round.reads.is_empty() || round.deleted_seq.is_some())
+        if (!round.candidates.is_empty() || !round.reads.is_empty() || round.has_revisions())
             && let Err(refusal) = Box::pin(self.notify(round, &mut list)).await
         {
             abandon(&refusal);
@@ -61,7 +62,8 @@ impl RoundRunner<'_> {
         let tenant = &retrying(|| context.tenant_of_chat(id)).await?;
         let roster = retrying(|| rosters.as_of(tenant, since)).await?;
         let is_direct = id.kind == ConversationKind::Direct;
-        let has_personal = round.candidates.iter().any(|it| is_direct || !it.mentions.is_empty());
+        let has_personal = round.candidates.iter().any(|it| is_direct || !it.mentions.is_empty())
+            || !round.late_mentions.is_empty();
         let has_webhook = has_personal && digest::has_webhook(self.shared, tenant, since).await;
         if roster.is_empty() && !has_webhook {
             return Ok(());
@@ -71,7 +73,7 @@ impl RoundRunner<'_> {
         let readers = round.reads.iter().filter(|(user, _)| roster.contains(user));
         let readers: Vec<_> = readers.map(|(user, seq)| (user.clone(), *seq)).collect();
         self.for_each(tenant, readers, |recipient, seq| recall::on_read(recipient, id, seq)).await;
-        if round.candidates.is_empty() && round.deleted_seq.is_none() {
+        if round.candidates.is_empty() && !round.has_revisions() {
             return Ok(());
         }
         let list = match list {
@@ -79,6 +81,18 @@ impl RoundRunner<'_> {
             None if round.is_closed => return Ok(()),
             None => list.insert(retrying(|| self.load_list()).await?),
         };
+        if round.has_revisions() && !list.knows_departed && !is_direct {
+            let rows = retrying(|| self.member_rows()).await?;
+            let departed = rows.into_iter().filter(|row| row.gone && roster.contains(&row.user));
+            list.add_departed(departed.map(|row| row.user));
+        }
+        // Edits go first, because this round's new notifications already have the new text.
+        let mut affected = list.select_for_edits(id, round);
+        affected.retain(|(user, _)| roster.contains(user));
+        let edited = Arc::new(round.edited.clone());
+        let update =
+            |recipient, mentioning| edit::on_edits(recipient, id, edited.clone(), mentioning);
+        self.for_each(tenant, affected, update).await;
         let selected = list.select(round, |user| roster.contains(user), unix_ms());
         let notify =
             |recipient, missed: &[Candidate]| delivery::notify(recipient, id, missed.to_vec());
@@ -142,14 +156,23 @@ impl RoundRunner<'_> {
         let _ = tokio::time::timeout(ORDER_TIMEOUT, running.closed()).await;
     }
 
+    /// Reads the current and former members from the store.
+    async fn member_rows(&self) -> Result<Vec<MemberRow>, Refusal> {
+        let store = &self.shared.context.store;
+        if self.id.kind != ConversationKind::Channel {
+            let rows = store.conversation(self.id).await.map_err(unavailable)?;
+            return Ok(rows.unwrap_or_default().members);
+        }
+        let segments = (0..CHANNEL_SEGMENTS).map(|number| store.segment(self.id, number));
+        let segments = try_join_all(segments).await.map_err(unavailable)?;
+        Ok(segments.into_iter().flat_map(|segment| segment.members).collect())
+    }
+
     async fn load_list(&self) -> Result<MemberList, Refusal> {
         let context = &self.shared.context;
         // The shard owner does not list the members of a channel, so read them from the store.
         if self.id.kind == ConversationKind::Channel {
-            let segments =
-                (0..CHANNEL_SEGMENTS).map(|number| context.store.segment(self.id, number));
-            let segments = try_join_all(segments).await.map_err(unavailable)?;
-            let rows = segments.into_iter().flat_map(|segment| segment.members);
+            let rows = self.member_rows().await?.into_iter();
             return Ok(MemberList::new(
                 rows.filter(|row| !row.gone).map(|row| (row.user, row.joined_seq)),
             ));

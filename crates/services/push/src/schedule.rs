@@ -1,7 +1,7 @@
 //! Collects the events of each conversation in a shard and determines when a round is due. Performs
 //! no I/O: the caller passes in the time as a tick. Message bodies are not stored.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::mem::take;
 
 use wire::change::Event;
@@ -57,6 +57,10 @@ pub(crate) struct Round {
     pub(crate) seen: HashMap<UserId, u64>,
     /// The lowest seq that has been deleted or has expired since the last round.
     pub(crate) deleted_seq: Option<u64>,
+    /// The seqs that have been edited since the last round. The send rates bound their number.
+    pub(crate) edited: BTreeSet<u64>,
+    /// The messages past their grace period to which edits have added mentions, with only those.
+    pub(crate) late_mentions: BTreeMap<u64, Candidate>,
     /// Whether the conversation was erased, after which its members cannot be loaded.
     pub(crate) is_closed: bool,
     /// The read cursors that have advanced since the last round. Sending a message outside a
@@ -140,6 +144,13 @@ impl<H: Clone> Pending<H> {
             let seq = revised.message.seq;
             self.candidates.retain(|(_, candidate)| candidate.seq != seq);
             self.next.deleted_seq = Some(self.next.deleted_seq.map_or(seq, |it| it.min(seq)));
+            self.next.edited.remove(&seq);
+            self.next.late_mentions.remove(&seq);
+        } else if let Event::Revised(revised) = event {
+            self.edit(
+                Candidate::new(&revised.message),
+                revised.newly_mentioned().cloned().collect(),
+            );
         } else if let Event::Expired(_) | Event::Closed(_) = event {
             self.next.deleted_seq = Some(1);
             self.next.is_closed |= matches!(event, Event::Closed(_));
@@ -178,6 +189,22 @@ impl<H: Clone> Pending<H> {
         self.candidates.push_back((self.tick, candidate));
     }
 
+    fn edit(&mut self, mut edited: Candidate, mut added: Vec<UserId>) {
+        let seq = edited.seq;
+        self.next.edited.insert(seq);
+        if let Some((_, waiting)) = self.candidates.iter_mut().find(|(_, it)| it.seq == seq) {
+            waiting.mentions = edited.mentions;
+            return;
+        }
+        if let Some(earlier) = self.next.late_mentions.remove(&seq) {
+            added.extend(earlier.mentions);
+        }
+        edited.mentions.retain(|user| added.contains(user));
+        if !edited.mentions.is_empty() && self.next.late_mentions.len() < CANDIDATES_MAX {
+            self.next.late_mentions.insert(seq, edited);
+        }
+    }
+
     fn start(&mut self, before_tick: u64) -> Option<(Round, H)> {
         if self.is_running {
             return None;
@@ -186,8 +213,12 @@ impl<H: Clone> Pending<H> {
         let (_, hold) = self.holds.front()?.clone();
         self.holds.retain(|(tick, _)| *tick >= before_tick);
         let due = self.candidates.partition_point(|(tick, _)| *tick < before_tick);
-        let Round { reads, members, has_moved, deleted_seq, .. } = &self.next;
-        if due == 0 && reads.is_empty() && members.is_empty() && !has_moved && deleted_seq.is_none()
+        let Round { reads, members, has_moved, .. } = &self.next;
+        if due == 0
+            && reads.is_empty()
+            && members.is_empty()
+            && !has_moved
+            && !self.next.has_revisions()
         {
             return None;
         }
@@ -216,10 +247,25 @@ fn advance(cursors: &mut HashMap<UserId, u64>, user: &UserId, seq: u64) {
 }
 
 impl Round {
+    /// Returns whether messages were edited or deleted, or have expired.
+    pub(crate) fn has_revisions(&self) -> bool {
+        self.deleted_seq.is_some() || !self.edited.is_empty()
+    }
+
+    /// Returns the messages of a group or channel that edits have made mention this member.
+    pub(crate) fn late_mentions_of(&self, id: ConversationId, user: &UserId) -> Vec<Candidate> {
+        let of_others = self.late_mentions.values().filter(|it| it.sender != *user);
+        of_others.filter(|it| it.class(id, user) == Class::Mention).cloned().collect()
+    }
+
     /// Returns the seqs of the unread direct messages and mentions for this member.
     pub(crate) fn personal_for(&self, id: ConversationId, user: &UserId) -> Vec<u64> {
         let seen_seq = self.seen.get(user).copied().unwrap_or(0);
-        let unread = self.candidates.iter().filter(|it| it.seq > seen_seq && it.sender != *user);
+        let late = self.late_mentions_of(id, user);
+        let unread = late
+            .iter()
+            .chain(&self.candidates)
+            .filter(|it| it.seq > seen_seq && it.sender != *user);
         unread.filter(|it| it.class(id, user) != Class::Other).map(|it| it.seq).collect()
     }
 
@@ -280,6 +326,20 @@ mod tests {
         }
         assert!(schedule.due(16).is_empty());
         assert_eq!(schedule.len(), 0);
+    }
+
+    #[test]
+    fn edits_update_waiting_messages_and_report_only_the_mentions_that_they_add() {
+        let (mut schedule, id) = (Schedule::new(1), conversation(1));
+        let pending = schedule.entry(id, 0, &());
+        pending.message(candidate(2, "ann", &["bob"]));
+        pending.edit(candidate(2, "ann", &["eve"]), vec![user("eve")]);
+        pending.edit(candidate(1, "ann", &["old", "cat", "dan"]), vec![user("cat"), user("dan")]);
+        pending.edit(candidate(1, "ann", &["old", "cat"]), Vec::new());
+        let (_, round, ()) = schedule.due(9).remove(0);
+        assert_eq!(round.candidates[0].mentions, [user("eve")]);
+        assert_eq!(round.late_mentions[&1].mentions, [user("cat")]);
+        assert_eq!((round.edited.len(), round.late_mentions.len()), (2, 1));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use service::pools::{Capacity, FairSemaphore, UserPool, queue};
 use service::suspensions::Barred;
 use service::{Cache, ServiceContext};
 use store::StoreError;
+use tasks::clock::unix_ms;
 use tasks::{Backoff, retry};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ use wire::person::PushPreview;
 use wire::{ErrorCode, TenantId, UserId, ZoneId};
 
 use crate::config::{ApnsConfig, Config, FcmConfig, SmtpConfig};
-use crate::notification::Notification;
+use crate::notification::{Kind, Notification};
 use crate::policy::{default_preview, stricter};
 use crate::provider::apns::Apns;
 use crate::provider::client::Client;
@@ -206,6 +207,10 @@ impl Shared {
         match &registration.address {
             Address::Fcm { token } => {
                 let fcm = overrides.fcm.as_ref().or(self.providers.fcm.as_ref());
+                // Android may ring for any replacement, so quiet hours remove the old text instead.
+                let is_quiet = notification.kind == Kind::Edit && registration.is_quiet(unix_ms());
+                let outdated = is_quiet.then(|| notification.outdated());
+                let notification = outdated.as_ref().unwrap_or(notification);
                 fcm.ok_or(Failure::Unconfigured)?.send(client, token, notification).await
             }
             Address::Apns { token, topic, environment } => {

@@ -17,6 +17,8 @@ const SHOWN_MAX: usize = 64;
 /// Maximum number of pushes between two notifications that only lower the badge. Beyond that, the
 /// badge is corrected when it reaches zero.
 const BADGE_UPDATES_MAX: u8 = 16;
+/// Maximum number of pushes that replace the text of one notification.
+const EDITS_MAX: u8 = 16;
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -30,12 +32,21 @@ pub(crate) struct UserState {
     pub(crate) badge: u32,
     badge_updates: u8,
     /// The notifications being shown, oldest first and at most one per conversation.
-    shown: Vec<MessageRef>,
+    shown: Vec<Shown>,
     /// Notifications that were read, but may remain in browsers, which get no push for a read.
     lingering: Vec<MessageRef>,
     /// One conversation that keeps the badge above zero. Reading other conversations does not
     /// require a recount.
     unread_in: Option<ConversationId>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Shown {
+    conversation: ConversationId,
+    seq: u64,
+    /// Devices that were in their quiet hours at this time do not show it.
+    since_ms: u64,
+    edits: u8,
 }
 
 impl UserState {
@@ -51,12 +62,12 @@ impl UserState {
         budget: Budget,
         now_ms: u64,
     ) -> Option<Kind> {
-        if self.shown.contains(&message_ref) {
+        if self.is_shown(message_ref) {
             return Some(Kind::Message);
         }
         let kind = self.bucket(class).charge(message_ref, class, budget, now_ms)?;
         if kind == Kind::Message {
-            self.show(message_ref);
+            self.show(message_ref, now_ms);
         }
         self.unread_in = self.unread_in.or(Some(message_ref.0));
         Some(kind)
@@ -70,10 +81,10 @@ impl UserState {
         budget: Budget,
         now_ms: u64,
     ) -> bool {
-        let is_paid = self.shown.contains(&message_ref)
-            || self.bucket(class).take(message_ref.0, budget, now_ms);
+        let is_paid =
+            self.is_shown(message_ref) || self.bucket(class).take(message_ref.0, budget, now_ms);
         if is_paid {
-            self.show(message_ref);
+            self.show(message_ref, now_ms);
         }
         is_paid
     }
@@ -99,20 +110,47 @@ impl UserState {
         next.min_by_key(|(due_ms, ..)| *due_ms)
     }
 
-    fn show(&mut self, message_ref: MessageRef) {
+    fn show(&mut self, (conversation, seq): MessageRef, now_ms: u64) {
         self.badge_updates = 0;
-        self.lingering.retain(|(conversation, _)| *conversation != message_ref.0);
-        self.unread_in = Some(message_ref.0);
-        self.shown.retain(|(conversation, _)| *conversation != message_ref.0);
+        self.lingering.retain(|(other, _)| *other != conversation);
+        self.unread_in = Some(conversation);
+        self.shown.retain(|it| it.conversation != conversation);
         if self.shown.len() >= SHOWN_MAX {
             self.shown.remove(0);
         }
-        self.shown.push(message_ref);
+        self.shown.push(Shown { conversation, seq, since_ms: now_ms, edits: 0 });
+    }
+
+    fn shown(&self, conversation: ConversationId) -> Option<&Shown> {
+        self.shown.iter().find(|it| it.conversation == conversation)
+    }
+
+    fn is_shown(&self, (conversation, seq): MessageRef) -> bool {
+        self.shown_seq(conversation) == Some(seq)
     }
 
     /// Returns the seq of the conversation's current notification.
     pub(crate) fn shown_seq(&self, conversation: ConversationId) -> Option<u64> {
-        self.shown.iter().find(|(shown, _)| *shown == conversation).map(|(_, seq)| *seq)
+        self.shown(conversation).map(|it| it.seq)
+    }
+
+    /// Returns when that notification was sent, or 0.
+    pub(crate) fn shown_ms(&self, conversation: ConversationId) -> u64 {
+        self.shown(conversation).map_or(0, |it| it.since_ms)
+    }
+
+    /// Returns how often its text may still be replaced.
+    pub(crate) fn edits_left(&self, conversation: ConversationId) -> u8 {
+        EDITS_MAX.saturating_sub(self.shown(conversation).map_or(0, |it| it.edits))
+    }
+
+    /// Counts a push that has replaced the text of a notification.
+    pub(crate) fn apply_edit(&mut self, message_ref: MessageRef, badge: u32) {
+        self.badge = badge;
+        let shown = self.shown.iter_mut().find(|it| (it.conversation, it.seq) == message_ref);
+        if let Some(shown) = shown {
+            shown.edits = shown.edits.saturating_add(1);
+        }
     }
 
     pub(crate) fn lingering_seq(&self, conversation: ConversationId) -> Option<u64> {
@@ -128,7 +166,7 @@ impl UserState {
     ) -> Option<Kind> {
         let may_update = badge == 0 || self.badge_updates < BADGE_UPDATES_MAX;
         let kind = if recalled.is_some() {
-            self.shown.retain(|shown| Some(*shown) != recalled);
+            self.shown.retain(|it| Some((it.conversation, it.seq)) != recalled);
             self.lingering.retain(|shown| Some(*shown) != recalled);
             Kind::Recall
         } else if badge < self.badge && may_update {
@@ -144,7 +182,7 @@ impl UserState {
     /// Returns whether this read cursor might clear a notification or the badge.
     pub(crate) fn may_clear(&self, (conversation, read_seq): MessageRef) -> bool {
         self.unread_in == Some(conversation)
-            || self.shown.iter().any(|(shown, seq)| *shown == conversation && *seq <= read_seq)
+            || self.shown_seq(conversation).is_some_and(|seq| seq <= read_seq)
     }
 
     /// Applies a read cursor. `unread_in` is a conversation that is still unread. Returns whether
@@ -157,7 +195,7 @@ impl UserState {
     ) -> bool {
         let before = (self.shown.len(), self.unread_in.is_some());
         if let Some(seq) = self.shown_seq(conversation).filter(|seq| *seq <= read_seq) {
-            self.shown.retain(|(shown, _)| *shown != conversation);
+            self.shown.retain(|it| it.conversation != conversation);
             self.lingering.insert(0, (conversation, seq));
             self.lingering.truncate(SHOWN_MAX);
         }
@@ -193,6 +231,17 @@ mod tests {
             let (due_ms, class, deferred) = state.next_deferred(Budget::default()).unwrap();
             assert_eq!(due_ms, hour * 3_600_000 + 30_000);
             state.bucket(class).finish(deferred, None);
+        }
+    }
+
+    #[test]
+    fn each_notification_has_its_own_limit_of_edits() {
+        let (mut state, id) = (UserState::default(), conversation(1));
+        for seq in [1, 2] {
+            state.charge((id, seq), Class::Other, Budget::default(), 0);
+            assert_eq!(state.edits_left(id), EDITS_MAX);
+            (0..300).for_each(|_| state.apply_edit((id, seq), 1));
+            assert_eq!(state.edits_left(id), 0);
         }
     }
 

@@ -121,6 +121,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         pins: None,
         detached: Vec::new(),
         recovered_from: None,
+        added_mentions: 0,
     };
     let reacted = Reacted {
         seq: 8,

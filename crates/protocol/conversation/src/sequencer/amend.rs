@@ -369,6 +369,9 @@ pub(super) fn revise(
         }
         None => without_content(before.clone()),
     };
+    let mentions = message.draft.mentions.iter().zip(0..u64::BITS);
+    let added = mentions.filter(|(user, _)| !before.draft.mentions.contains(user));
+    let added_mentions = added.fold(0_u64, |bits, (_, index)| bits | (1_u64 << index));
     let detached = before.draft.attachments.iter().filter(|_| deleted);
     Revised {
         message: Message { revision: Some(revision), ..message },
@@ -380,6 +383,7 @@ pub(super) fn revise(
         pins: None,
         detached: detached.map(|attachment| attachment.media_id.clone()).collect(),
         recovered_from: None,
+        added_mentions,
     }
 }
 

@@ -133,6 +133,7 @@ pub(super) fn revised(seq: u64, pins: Option<Vec<u64>>) -> Change {
         pins,
         detached: Vec::new(),
         recovered_from: None,
+        added_mentions: 0,
     }))
 }
 

@@ -34,6 +34,22 @@ pub struct Revised {
     /// committed.
     #[serde(default)]
     pub recovered_from: Option<StreamPosition>,
+    /// One bit for each index of the message's `mentions` that this edit has added. Unlike a list
+    /// of users, it leaves nothing for an erasure to remove.
+    #[serde(default)]
+    pub added_mentions: u64,
+}
+
+const _: () = assert!(crate::limits::MENTIONS <= u64::BITS as usize);
+
+impl Revised {
+    /// Returns the users whom the message mentions now, but did not mention before.
+    pub fn newly_mentioned(&self) -> impl Iterator<Item = &UserId> {
+        let mentions = self.message.draft.mentions.iter().zip(0..u64::BITS);
+        mentions
+            .filter(|(_, index)| self.added_mentions & (1_u64 << *index) != 0)
+            .map(|(user, _)| user)
+    }
 }
 
 /// See [`Event::Reacted`].

@@ -75,6 +75,7 @@ pub(super) fn revised() -> Revised {
         pins: Some(vec![3]),
         detached: vec!["med_1".into()],
         recovered_from: None,
+        added_mentions: 0,
     }
 }
 

@@ -6,7 +6,6 @@ use wire::ConversationId;
 use wire::command::Refusal;
 
 use super::{send_to_all, without_content};
-use crate::budget::MessageRef;
 use crate::notification::Kind;
 use crate::policy;
 use crate::recipient::{Entries, Recipient};
@@ -60,27 +59,16 @@ pub(crate) async fn on_deletion(
     if recalled_seq.is_none() && entries.state.badge == 0 {
         return Ok(());
     }
-    send(&recipient, entries, conversation, recalled_seq).await
+    send(&recipient, entries, conversation, recalled_seq, Kind::Recall).await
 }
 
-/// Checks a push that was sent outside the order of its conversation's rounds. A deletion may have
-/// overtaken it.
-pub(crate) async fn after_late_push(
-    recipient: &Recipient,
-    (conversation, seq): MessageRef,
-) -> Result<(), Refusal> {
-    if retrying(|| recipient.message(conversation, seq)).await?.is_some() {
-        return Ok(());
-    }
-    let entries = retrying(|| recipient.entries()).await?;
-    send(recipient, entries, conversation, Some(seq)).await
-}
-
-async fn send(
+/// Recalls `recalled_seq` with a push of the kind `recall`, or only corrects the badge.
+pub(super) async fn send(
     recipient: &Recipient,
     mut entries: Entries,
     conversation: ConversationId,
     recalled_seq: Option<u64>,
+    recall: Kind,
 ) -> Result<(), Refusal> {
     let badge = policy::badge(&retrying(|| recipient.inbox()).await?, unix_ms());
     let recalled = recalled_seq.map(|seq| (conversation, seq));
@@ -91,6 +79,7 @@ async fn send(
         entries.devices.0.retain(|_, device| !device.registration.accepts(Kind::Clear, 0));
     }
     let Some(kind) = entries.state.apply_deletion(recalled, badge) else { return Ok(()) };
+    let kind = if kind == Kind::Recall { recall } else { kind };
     let message_ref = recalled.unwrap_or((conversation, 0));
     let notification = without_content(kind, message_ref, badge);
     send_to_all(recipient, &entries, message_ref, &notification).await?;

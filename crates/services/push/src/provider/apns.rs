@@ -75,9 +75,9 @@ impl Apns {
             Kind::Clear => ("background", "5", json!({"content-available": 1})),
             // iOS may withhold background pushes. An alert with the same collapse id replaces the
             // text without the app, and a passive one neither rings nor lights up the screen.
-            Kind::Recall => {
+            Kind::Recall | Kind::Edit | Kind::Outdated => {
                 let aps = json!({
-                    "alert": {"body": "Message deleted"},
+                    "alert": notification.alert(),
                     "badge": badge,
                     "interruption-level": "passive",
                     "thread-id": tag,
@@ -123,8 +123,8 @@ impl Apns {
 }
 
 /// Returns a UUID that is the same for all attempts of one push.
-fn apns_id(token: &str, Notification { kind, tag, seq, .. }: &Notification) -> String {
-    let name = json!([token, kind, tag, seq]).to_string();
+fn apns_id(token: &str, Notification { kind, tag, seq, content, .. }: &Notification) -> String {
+    let name = json!([token, kind, tag, seq, content.edited_ms]).to_string();
     let hex = HEXLOWER.encode(digest(&SHA256, name.as_bytes()).as_ref());
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..32]].join("-")
 }

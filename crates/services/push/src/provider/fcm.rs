@@ -146,7 +146,7 @@ fn message(token: &str, notification: &Notification) -> Value {
     }
     let ttl = format!("{TTL_S}s");
     match notification.kind {
-        Kind::Message | Kind::Summary => json!({
+        Kind::Message | Kind::Summary | Kind::Edit => json!({
             "token": token,
             "data": data,
             "notification": notification.alert(),
@@ -159,9 +159,10 @@ fn message(token: &str, notification: &Notification) -> Value {
                 "notification": {"tag": notification.tag, "notification_count": notification.badge},
             },
         }),
-        Kind::Clear | Kind::Recall | Kind::Badge => {
+        Kind::Clear | Kind::Recall | Kind::Outdated | Kind::Badge => {
             // A dozing phone would keep showing the deleted text.
-            let priority = if notification.kind == Kind::Recall { "high" } else { "normal" };
+            let is_urgent = matches!(notification.kind, Kind::Recall | Kind::Outdated);
+            let priority = if is_urgent { "high" } else { "normal" };
             json!({"token": token, "data": data, "android": {"priority": priority, "ttl": ttl}})
         }
     }
