@@ -13,6 +13,7 @@
 //! | `delivery::recall` | remove the notifications of read and deleted messages |
 //! | `delivery::edit` | replace the notifications of edited messages |
 //! | `retrier`, `retry_queue` | the timers of failed pushes, deferred pushes and digests |
+//! | `stalled` | work that waits for an unavailable shard |
 //! | `digest` | email and webhooks for users who stay offline |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -40,6 +41,7 @@ mod roster;
 mod round;
 mod schedule;
 mod shared;
+mod stalled;
 mod user_state;
 
 use std::sync::Arc;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
+use futures_util::FutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use service::pools::queue;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
@@ -28,7 +29,7 @@ use crate::recipient::Recipient;
 use crate::retry_queue::RetryQueue;
 use crate::shared::{Shared, abandon};
 use crate::user_state::UserState;
-use crate::{delivery, digest};
+use crate::{delivery, digest, stalled};
 
 const TICK: Duration = Duration::from_millis(500);
 /// Frames within this interval share a hold, so that the open holds can span the longest backoff.
@@ -141,14 +142,16 @@ impl Timer {
     async fn fire(self, shared: Arc<Shared>, key: Key) -> Key {
         let (permits, job) = (shared.permits(&self.actor.tenant), key.1);
         let permits = if job == Job::Digest { permits.digests } else { permits.retries };
-        let _permit = permits.acquire_owned().await;
+        let permit = permits.acquire_owned().await;
         let recipient = Recipient::new(shared, self.actor.clone());
         let now_ms = self.due_ms.max(unix_ms());
-        let result = match job {
-            Job::Retry => Box::pin(delivery::retry(&recipient, now_ms)).await,
-            Job::Deferred => Box::pin(delivery::send_deferred(&recipient, now_ms)).await,
-            Job::Digest => Box::pin(digest::send(&recipient, now_ms)).await,
+        let work = match job {
+            Job::Retry => delivery::retry(&recipient, now_ms).boxed(),
+            Job::Deferred => delivery::send_deferred(&recipient, now_ms).boxed(),
+            Job::Digest => digest::send(&recipient, now_ms).boxed(),
         };
+        let result =
+            stalled::run(&recipient.shared.stalled, self.actor.clone(), permit, work).await;
         result.unwrap_or_else(|refusal| abandon(&refusal));
         key
     }

@@ -15,12 +15,12 @@ use wire::limits::CHANNEL_SEGMENTS;
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 
 use crate::delivery::{self, ORDER_TIMEOUT, edit, recall};
-use crate::digest;
 use crate::hold::Hold;
 use crate::member_list::MemberList;
 use crate::recipient::Recipient;
 use crate::schedule::{Candidate, Round};
 use crate::shared::{Shared, abandon, decode_error, retrying, unavailable};
+use crate::{digest, stalled};
 
 /// Time for a deletion to reach the regions in which the members' badges are counted. It also
 /// merges a series of deletions into few rounds.
@@ -141,15 +141,17 @@ impl RoundRunner<'_> {
                 continue;
             }
             let excess = permit.is_none().then(|| (permits.excess.clone(), user.clone()));
-            let guards = (slot, permit, self.hold.clone(), running.subscribe());
+            let guards = (self.hold.clone(), running.subscribe());
             let actor = Actor { tenant: tenant.clone(), user, device: None };
-            let work = Box::pin(work(Recipient::new(self.shared.clone(), actor), input));
+            let shared = self.shared.clone();
+            let work = Box::pin(work(Recipient::new(shared.clone(), actor.clone()), input));
             self.shared.context.tasks.spawn_unboxed_until_stop("push", async move {
-                let _turn = match excess {
+                let turn = match excess {
                     Some((turns, user)) => Some(turns.acquire((), user).await),
                     None => None,
                 };
-                work.await.unwrap_or_else(|refusal| abandon(&refusal));
+                let result = stalled::run(&shared.stalled, actor, (slot, permit, turn), work).await;
+                result.unwrap_or_else(|refusal| abandon(&refusal));
                 drop(guards);
             });
         }

@@ -19,7 +19,7 @@ use wire::person::PushPreview;
 use wire::{ErrorCode, TenantId, UserId, ZoneId};
 
 use crate::config::{ApnsConfig, Config, FcmConfig, SmtpConfig};
-use crate::notification::{Kind, Notification};
+use crate::notification::{Kind, Notification, TTL_S};
 use crate::policy::{default_preview, stricter};
 use crate::provider::apns::Apns;
 use crate::provider::client::Client;
@@ -38,14 +38,16 @@ const CONCURRENT_USERS_MAX: usize = 1_024;
 const PROMPT: Capacity = Capacity::new(usize::MAX).per_user(8);
 /// The pushes of a node beyond their user's share. Further ones are dropped.
 const EXCESS: Capacity = Capacity::new(16_384).per_user(1_024);
+/// The work of a node that waits for an unavailable shard.
+const STALLED: Capacity = Capacity::new(16_384).per_user(256);
 /// Maximum number of a tenant's excess pushes that a node sends concurrently.
 const CONCURRENT_EXCESS_MAX: usize = 256;
 /// A separate limit for retries, so that dead endpoints cannot starve new pushes.
 const CONCURRENT_RETRIES_MAX: usize = 256;
 /// A separate limit for digests, each of which may hold a connection to the mail server.
 const CONCURRENT_DIGESTS_MAX: usize = 8;
-/// Time for which a lookup is retried. Longer than a region failover.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// Time for which a lookup is retried. A provider keeps a push equally long.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(TTL_S);
 const CACHED_MAX: usize = 16_384;
 
 pub(crate) struct Shared {
@@ -65,6 +67,7 @@ pub(crate) struct Shared {
     permits: Mutex<HashMap<TenantId, Permits>>,
     pub(crate) prompt: UserPool,
     pub(crate) excess: UserPool,
+    pub(crate) stalled: UserPool,
 }
 
 #[derive(Clone)]
@@ -148,6 +151,7 @@ impl Shared {
             permits: Mutex::default(),
             prompt: queue::pool("push_prompt", UserPool::reserving(PROMPT)),
             excess: queue::pool("push_excess", UserPool::reserving(EXCESS)),
+            stalled: queue::pool("push_stalled", UserPool::reserving(STALLED)),
             context,
             config,
         })

@@ -72,6 +72,7 @@ pub(super) const QUEUES: &[&str] = &[
     "push_prompt",
     "push_retries",
     "push_retry_writes",
+    "push_stalled",
     "search_indexer",
     "search_queries",
     "service_calls",
