@@ -17,6 +17,7 @@ use crate::recipient::Recipient;
 use crate::registration::{Address, Device, Devices, Registration};
 use crate::retrier::Job;
 use crate::shared::Shared;
+use crate::transfers;
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
 
@@ -28,6 +29,7 @@ impl Handler for Api {
             "note_emails" => return Box::pin(subscriber::note_claims(&self.0, call)).await,
             "unsubscribe_form" => return Box::pin(subscriber::form(&self.0, call)).await,
             "unsubscribe" => return Box::pin(subscriber::unsubscribe(&self.0, call)).await,
+            transfers::OPERATION => return Box::pin(transfers::serve(&self.0.context, call)).await,
             _ => {}
         }
         let actor = call.actor()?;
@@ -94,7 +96,8 @@ impl Api {
             rosters.add(tenant, user).await?;
         }
         let region = context.world.region_name(context.node.region);
-        recipient.claim(&registration.address).await?;
+        let claim = recipient.claim(&registration.address).await?;
+        Box::pin(transfers::begin(&recipient, claim)).await?;
         let device = Device { registration, registered_ms: unix_ms(), region };
         recipient.update_devices(|devices| devices.register(id.clone(), device.clone())).await?;
         Ok(Reply::empty())

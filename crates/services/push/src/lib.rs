@@ -5,7 +5,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `api`, `registration`, `roster` | device registration, and each tenant's set of registered users |
-//! | `owners` | the user whom each push address belongs to |
+//! | `owners`, `transfers` | the user whom each push address belongs to |
 //! | `consumer`, `schedule`, `hold` | delay messages for the grace period and hold back the cursor until they are handled |
 //! | `round`, `member_list` | find the recipients of a conversation's due messages |
 //! | `recipient`, `policy`, `user_state`, `budget` | one user's mutes, blocks, badge and budget |
@@ -42,6 +42,7 @@ mod round;
 mod schedule;
 mod shared;
 mod stalled;
+mod transfers;
 mod user_state;
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The `push-retries` consumer. Each write to a user's retry queue appears as a change in the log
 //! and sets a timer here. The cursor stays at that change, so the next owner sets the same timer.
 //! Each attempt rewrites the retry queue, which lets the cursor advance. No table is polled.
-//! Deferred pushes and digests have timers of the same kind.
+//! Deferred pushes, digests and address transfers have timers of the same kind.
 //!
 //! This consumer has its own cursor, because a shared cursor that waits for minutes would repeat
 //! all other pushes after a crash.
@@ -28,6 +28,7 @@ use crate::hold::{Hold, Holds};
 use crate::recipient::Recipient;
 use crate::retry_queue::RetryQueue;
 use crate::shared::{Shared, abandon};
+use crate::transfers::{self, Transfers};
 use crate::user_state::UserState;
 use crate::{delivery, digest, stalled};
 
@@ -50,16 +51,18 @@ pub(crate) enum Job {
     Retry,
     Deferred,
     Digest,
+    Transfer,
 }
 
 impl Job {
-    pub(crate) const ALL: [Self; 3] = [Self::Retry, Self::Deferred, Self::Digest];
+    pub(crate) const ALL: [Self; 4] = [Self::Retry, Self::Deferred, Self::Digest, Self::Transfer];
 
     pub(crate) fn key(self) -> &'static str {
         match self {
             Self::Retry => RetryQueue::KEY,
             Self::Deferred => UserState::KEY,
             Self::Digest => Pending::KEY,
+            Self::Transfer => Transfers::KEY,
         }
     }
 }
@@ -133,6 +136,10 @@ impl Timer {
                 let pending: Pending = serde_json::from_slice(value).ok()?;
                 (pending.due_ms?, pending.user)
             }
+            Job::Transfer => {
+                let transfers: Transfers = serde_json::from_slice(value).ok()?;
+                (transfers.due_ms, transfers.user)
+            }
         };
         let actor = Actor { tenant: stored.tenant.clone(), user, device: None };
         Some(Self { actor, due_ms, _hold: hold.clone() })
@@ -149,6 +156,7 @@ impl Timer {
             Job::Retry => delivery::retry(&recipient, now_ms).boxed(),
             Job::Deferred => delivery::send_deferred(&recipient, now_ms).boxed(),
             Job::Digest => digest::send(&recipient, now_ms).boxed(),
+            Job::Transfer => transfers::retry(&recipient, now_ms).boxed(),
         };
         let result =
             stalled::run(&recipient.shared.stalled, self.actor.clone(), permit, work).await;
