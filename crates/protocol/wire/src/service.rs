@@ -91,8 +91,9 @@ crate::record!(CallHead, Caller);
 /// The `email` claim of an identity token, which edges report to the push service as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EmailClaim {
-    /// The address. Its syntax has not been checked.
-    pub address: String,
+    /// The address, whose syntax has not been checked. `None` withdraws the former address, because
+    /// the new one is unverified or unusable.
+    pub address: Option<String>,
     /// When the token was issued, in Unix milliseconds. The latest token's address applies.
     pub issued_ms: u64,
 }

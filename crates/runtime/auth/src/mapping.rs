@@ -110,11 +110,12 @@ impl ClaimMapping {
     }
 }
 
-/// Returns the `email` claim. An unverified address may belong to someone else, and is ignored.
+/// Returns the `email` claim. An unverified address may belong to someone else, and is omitted.
 pub(crate) fn email_claim(claims: &Value, issued_ms: u64) -> Option<EmailClaim> {
-    let address = claims["email"].as_str().filter(|address| address.len() <= EMAIL_BYTES_MAX)?;
+    let address = claims["email"].as_str()?;
     let is_unverified = has_one_of(claims, "email_verified", &["false".to_owned()]);
-    (!is_unverified).then(|| EmailClaim { address: address.to_owned(), issued_ms })
+    let is_usable = !is_unverified && (1..=EMAIL_BYTES_MAX).contains(&address.len());
+    Some(EmailClaim { address: is_usable.then(|| address.to_owned()), issued_ms })
 }
 
 fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {

@@ -73,7 +73,7 @@ pub struct Claims {
     pub device: Option<DeviceId>,
     /// The user's roles in the tenant, such as `tenant_admin`. Bots and stream tokens have none.
     pub roles: Vec<String>,
-    /// The `email` claim, unless the provider marks it as unverified.
+    /// The `email` claim, if the token has one.
     pub email: Option<EmailClaim>,
     /// The times that decide whether a revocation covers the token.
     pub issued: Issued,

@@ -10,6 +10,7 @@ use service::{Call, Forget, Forgotten, Handler, Reply, Target, UrlSource, bad_re
 use tasks::clock::unix_ms;
 use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
+use wire::revocation::{ISSUED_HEADER, Issued};
 use wire::{DeviceId, ZoneId};
 
 use crate::digest::subscriber;
@@ -35,7 +36,11 @@ impl Handler for Api {
         let actor = call.actor()?;
         let device = call.path(0).and_then(|id| DeviceId::new(id).map_err(bad_request));
         match call.head.operation.as_str() {
-            "register" => self.register(&actor, device?, parse(call.json().await?)?).await,
+            "register" => {
+                let issued = call.header(ISSUED_HEADER).unwrap_or_default();
+                let issued: Issued = serde_json::from_str(issued).map_err(bad_request)?;
+                self.register(&actor, issued, device?, parse(call.json().await?)?).await
+            }
             "unregister" => self.unregister(&actor, &device?).await,
             decisions::REPEAT_OPERATION => Box::pin(self.repeat(&actor, call)).await,
             "devices" => self.devices(&actor).await,
@@ -73,6 +78,7 @@ impl Api {
     async fn register(
         &self,
         actor: &Actor,
+        issued: Issued,
         id: DeviceId,
         registration: Registration,
     ) -> Result<Reply, Refusal> {
@@ -98,7 +104,9 @@ impl Api {
         let region = context.world.region_name(context.node.region);
         let claim = recipient.claim(&registration.address).await?;
         Box::pin(transfers::begin(&recipient, claim)).await?;
-        let device = Device { registration, registered_ms: unix_ms(), region };
+        let token_device = actor.device.clone();
+        let device =
+            Device { registration, registered_ms: unix_ms(), region, issued, token_device };
         recipient.update_devices(|devices| devices.register(id.clone(), device.clone())).await?;
         Ok(Reply::empty())
     }
@@ -133,7 +141,8 @@ impl Api {
     async fn devices(&self, actor: &Actor) -> Result<Reply, Refusal> {
         let recipient = Recipient::new(self.0.clone(), actor.clone());
         let devices: Devices = recipient.table.get(Devices::KEY).await?.unwrap_or_default();
-        let checks: Vec<_> = devices.0.values().map(|device| recipient.owns(device)).collect();
+        let checks: Vec<_> =
+            devices.0.iter().map(|(id, device)| recipient.owns(id, device)).collect();
         let checks = try_join_all(checks).await?;
         let owned = devices.0.iter().zip(checks).filter(|(_, is_owned)| *is_owned);
         let listed = owned.map(|((id, device), _)| {

@@ -206,7 +206,7 @@ async fn attempt(
     push: &Push,
     notification: &Notification,
 ) -> Option<Push> {
-    match Box::pin(recipient.owns(device)).await {
+    match Box::pin(recipient.owns(&push.device, device)).await {
         Ok(true) => {}
         Ok(false) => return None,
         Err(_) => return push.retry(None, rand::random(), unix_ms()),

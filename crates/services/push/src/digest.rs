@@ -207,7 +207,8 @@ async fn mail(recipient: &Recipient, id: &str, unread: &[Unread]) -> Outcome {
     let settings = recipient.private().await.map_err(failure)?.settings;
     let subscriber = Subscriber::load(recipient).await.map_err(failure)?;
     let subscriber = subscriber.filter(|_| settings.email_digest).ok_or(Failure::Unconfigured)?;
-    let claim = subscriber.claim.as_ref().ok_or(Failure::Unconfigured)?;
+    let cutoffs = recipient.cutoffs().await.map_err(failure)?;
+    let address = subscriber.address(cutoffs.as_ref(), unix_ms()).ok_or(Failure::Unconfigured)?;
     let (zone, allowed) = shared.preview(tenant).ok_or(Failure::Forbidden)?;
     shared.context.egress.check_host(zone, &mailer.host).map_err(|_| Failure::Forbidden)?;
     let (preview, mut sections) = (policy::stricter(allowed, settings.push_preview), Vec::new());
@@ -221,7 +222,7 @@ async fn mail(recipient: &Recipient, id: &str, unread: &[Unread]) -> Outcome {
     }
     let url = mailer.public_url.as_ref().unwrap_or(&subscriber.public_url).trim_end_matches('/');
     let email = text::compose(&sections, url, &subscriber.ticket(&recipient.actor));
-    Box::pin(mailer.send(&claim.address, id, email)).await
+    Box::pin(mailer.send(address, id, email)).await
 }
 
 /// Counts an attempt, and returns `false` if it must be repeated.

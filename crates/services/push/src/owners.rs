@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use service::{ServiceContext, Table};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
-use wire::{Subject, TenantId};
+use wire::revocation::Cutoffs;
+use wire::{DeviceId, Subject, TenantId};
 
 use crate::recipient::Recipient;
 use crate::registration::{Address, Device, Devices};
@@ -75,10 +76,21 @@ impl Recipient {
         Ok(Claim { hash: hash_of(address), claimed_ms })
     }
 
-    pub(crate) async fn owns(&self, device: &Device) -> Result<bool, Refusal> {
+    /// Returns whether a registration is neither taken over nor revoked. A revoked one is deleted.
+    pub(crate) async fn owns(&self, id: &DeviceId, device: &Device) -> Result<bool, Refusal> {
         let Slot { table, key, hash } = self.slot(&device.registration.address);
-        let owners: Owners = table.get(&key).await?.unwrap_or_default();
+        let (owners, cutoffs) = tokio::try_join!(table.get::<Owners>(&key), self.cutoffs())?;
+        if let Some(cutoffs) = cutoffs.filter(|cutoffs| device.is_revoked(id, cutoffs)) {
+            let remove = |all: &mut Devices| all.0.retain(|id, it| !it.is_revoked(id, &cutoffs));
+            return Box::pin(self.update_devices(remove)).await.map(|()| false);
+        }
+        let owners = owners.unwrap_or_default();
         Ok(owners.get(&hash).is_some_and(|owner| owner.subject == self.subject()))
+    }
+
+    pub(crate) async fn cutoffs(&self) -> Result<Option<Cutoffs>, Refusal> {
+        let subject = self.subject();
+        service::revocations::find(&self.shared.context, &self.actor.tenant, &subject).await
     }
 
     /// Gives an address up, unless another user has claimed it since.

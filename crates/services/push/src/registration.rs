@@ -9,6 +9,7 @@ use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use wire::DeviceId;
 use wire::person::PushPreview;
+use wire::revocation::{Cutoffs, Issued};
 
 use crate::notification::Kind;
 
@@ -74,6 +75,18 @@ pub(crate) struct Device {
     pub(crate) registered_ms: u64,
     /// The region that accepted the registration.
     pub(crate) region: String,
+    /// The token that made the registration.
+    pub(crate) issued: Issued,
+    /// The device that this token names, which may be another one.
+    pub(crate) token_device: Option<DeviceId>,
+}
+
+impl Device {
+    /// A registration ends with its token, and with the device for which it was made.
+    pub(crate) fn is_revoked(&self, id: &DeviceId, cutoffs: &Cutoffs) -> bool {
+        self.registered_ms < cutoffs.removed_ms(id)
+            || cutoffs.cause(self.token_device.as_ref(), self.issued).is_some()
+    }
 }
 
 /// All registrations of a user. They are stored under one key, because every key that has ever been
@@ -219,7 +232,13 @@ mod tests {
 
     fn device(token: &str, registered_ms: u64) -> Device {
         let registration = from_value(json!({"provider": "fcm", "token": token})).unwrap();
-        Device { registration, registered_ms, region: String::new() }
+        Device {
+            registration,
+            registered_ms,
+            region: String::new(),
+            issued: Issued::default(),
+            token_device: None,
+        }
     }
 
     #[test]

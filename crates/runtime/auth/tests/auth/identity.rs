@@ -342,12 +342,12 @@ proptest! {
 }
 
 #[test]
-fn the_email_claim_is_ignored_if_the_provider_has_not_verified_it() {
+fn the_email_claim_has_no_address_if_the_provider_has_not_verified_it() {
     let mesh = mesh();
     let has_email = [json!(null), json!(true), json!(false), json!("false")].map(|verified| {
         let mut claims = claims_with("email_verified", verified);
         claims["email"] = json!("ann@example.org");
-        mesh.check(&acme(&claims)).unwrap().email.is_some()
+        mesh.check(&acme(&claims)).unwrap().email.unwrap().address.is_some()
     });
     assert_eq!(has_email, [true, true, false, false]);
 }

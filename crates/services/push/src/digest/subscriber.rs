@@ -8,17 +8,25 @@ use futures_util::future::join_all;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use service::{Call, Reply};
+use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal, UserCommand};
 use wire::person::ProfileChange;
+use wire::revocation::{Cutoffs, Issued};
 use wire::service::{CallHead, EmailClaim, locator, parse_locator};
 use wire::{ErrorCode, UserId};
 
 use crate::recipient::Recipient;
 use crate::shared::Shared;
 
+const DAY_MS: u64 = 24 * 3_600_000;
+/// Only tokens show that an address has changed, so one that no token confirms expires.
+const ADDRESS_DAYS: u64 = 30;
+
 #[derive(Serialize, Deserialize)]
 pub(super) struct Subscriber {
-    pub(super) claim: Option<EmailClaim>,
+    claim: Option<EmailClaim>,
+    /// The day, since the Unix epoch, on which an edge last reported the claim.
+    confirmed_day: u64,
     /// The edge that reported the claim.
     pub(super) public_url: String,
     /// Authorizes unsubscribing. It never changes, so the links in old emails keep working.
@@ -28,6 +36,15 @@ pub(super) struct Subscriber {
 impl Subscriber {
     pub(super) async fn load(recipient: &Recipient) -> Result<Option<Self>, Refusal> {
         recipient.table.get(EmailClaim::KEY).await
+    }
+
+    /// Returns the address, unless it was withdrawn, has expired, or came from a revoked token.
+    pub(super) fn address(&self, cutoffs: Option<&Cutoffs>, now_ms: u64) -> Option<&str> {
+        let claim = self.claim.as_ref()?;
+        let issued = Issued { user_ms: claim.issued_ms, device_ms: claim.issued_ms };
+        let is_revoked = cutoffs.is_some_and(|it| it.cause(None, issued).is_some());
+        let is_expired = now_ms / DAY_MS > self.confirmed_day + ADDRESS_DAYS;
+        claim.address.as_deref().filter(|_| !is_revoked && !is_expired)
     }
 
     /// Returns the path parameter of the unsubscribe link.
@@ -103,7 +120,12 @@ async fn store(recipient: Recipient, claim: Option<EmailClaim>, url: &str) -> Re
         if claim.as_ref().is_some_and(|claim| Some(claim.issued_ms) >= issued_ms) {
             let new_secret = || BASE64URL_NOPAD.encode(&rand::random::<[u8; 18]>());
             let secret = stored.map_or_else(new_secret, |it| it.secret);
-            stored = Some(Subscriber { claim: claim.clone(), public_url: url.to_owned(), secret });
+            stored = Some(Subscriber {
+                claim: claim.clone(),
+                confirmed_day: unix_ms() / DAY_MS,
+                public_url: url.to_owned(),
+                secret,
+            });
         } else if !is_on && let Some(stored) = &mut stored {
             stored.claim = None;
         }
@@ -146,4 +168,24 @@ fn page(content: &str) -> Reply {
         .header("content-type", "text/html; charset=utf-8")
         .header("content-security-policy", policy)
         .header("cache-control", "no-store")
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::Subject;
+    use wire::revocation::TokenRevocation;
+
+    use super::*;
+    use crate::fixtures::user;
+
+    #[test]
+    fn an_address_ends_with_a_sign_out_or_after_thirty_days_without_a_token() {
+        let claim = Some(EmailClaim { address: Some("bob@example.org".into()), issued_ms: 5 });
+        let (public_url, secret) = (String::new(), String::new());
+        let bob = Subscriber { claim, confirmed_day: 0, public_url, secret };
+        assert_eq!([30, 31].map(|days| bob.address(None, days * DAY_MS).is_some()), [true, false]);
+        let subject = Subject::of(&"demo".parse().unwrap(), &user("bob"));
+        let signed_out = |at_ms| Cutoffs::from(TokenRevocation::new(subject.clone(), None, at_ms));
+        assert_eq!([5, 6].map(|ms| bob.address(Some(&signed_out(ms)), 9).is_some()), [true, false]);
+    }
 }
