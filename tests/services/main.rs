@@ -17,5 +17,6 @@ mod isolation;
 mod media;
 mod moderation;
 mod push;
+mod rights_model;
 mod search;
 mod world_changes;

@@ -139,6 +139,12 @@ impl Receivers {
         received.iter().filter(|push| push["to"] == address).cloned().collect()
     }
 
+    /// Removes and returns the push attempts to `address`.
+    #[must_use]
+    pub fn take(&self, address: &str) -> Vec<Value> {
+        self.received.lock().unwrap().extract_if(.., |push| push["to"] == address).collect()
+    }
+
     /// Waits for the first attempt that satisfies `predicate`. The timeout allows for Firefox to
     /// start on a busy machine.
     pub async fn wait_for(&self, address: &str, predicate: impl Fn(&Value) -> bool) -> Value {

@@ -1,0 +1,155 @@
+//! The mesh and the receivers that several seeds share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::DevIssuer;
+use hearth_stories::eventually;
+use hearth_stories::mesh::Mesh;
+use hearth_stories::push::Receivers;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use net::{Net as _, OsNet};
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use super::plan;
+
+pub(super) const REGIONS: usize = 2;
+
+const WORLD: &str = "
+name = 'rights'
+region = [
+    { id = 1, name = 'eu-west', lat = 53.35, lon = -6.26, cores = 1 },
+    { id = 2, name = 'us-east', lat = 39.04, lon = -77.49, cores = 1 },
+]
+zone = [{ id = 1, name = 'global', regions = ['eu-west', 'us-east'], shards = 1 }]
+";
+
+const TENANT: &str = "
+[[tenant]]
+zone = 'global'
+durability = 'region'
+erasure_grace_s = 0
+requests_per_minute = 65535
+bot_requests_per_minute = 65535
+frames_per_second = 65535
+";
+
+const SERVICES: &str = "
+[search]
+user_cost_per_minute = 60000
+[push]
+grace_ms = 0
+budget = { burst = 200, refill_s = 1 }
+";
+
+/// The body of a successful response, or the code of a refusal.
+pub(super) type Reply = Result<Value, String>;
+
+/// The received webhooks by path.
+type Webhooks = Arc<Mutex<BTreeMap<String, Vec<Value>>>>;
+
+pub(super) struct Testbed<'a> {
+    pub(super) pushes: &'a Receivers,
+    pub(super) issuer: DevIssuer,
+    pub(super) webhook_url: String,
+    webhooks: Webhooks,
+    mesh: Mesh,
+    http: Client<HttpConnector, String>,
+}
+
+pub(super) fn tenant(seed: u64) -> String {
+    format!("seed-{seed}")
+}
+
+impl<'a> Testbed<'a> {
+    pub(super) async fn start(seeds: &[u64], pushes: &'a Receivers) -> Self {
+        let mut world = WORLD.to_owned();
+        for seed in seeds {
+            let directory = if plan::initial_state(*seed).has_directory { "on" } else { "off" };
+            world += &format!("{TENANT}name = '{}'\ndirectory = '{directory}'\n", tenant(*seed));
+        }
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("world.toml"), world).unwrap();
+        let services = pushes.file("services.toml");
+        std::fs::write(&services, format!("{SERVICES}{}", pushes.services(""))).unwrap();
+        let mesh = Mesh::up_on_with(dir, &["--services", services.to_str().unwrap()]);
+
+        let issuer = DevIssuer::load(&mesh.dir().join("keys")).unwrap();
+        let webhooks = Webhooks::default();
+        let webhook_url = listen(webhooks.clone()).await;
+        // An edge closes a connection after 10 s without its first request.
+        let idle_timeout = Duration::from_secs(5);
+        let http =
+            Client::builder(TokioExecutor::new()).pool_idle_timeout(idle_timeout).build_http();
+        Self { pushes, issuer, webhook_url, webhooks, mesh, http }
+    }
+
+    /// Returns the address of a region's `edge` or `mqtt` listener.
+    pub(super) fn address(&self, region: usize, listener: &str) -> &str {
+        self.mesh.ready["regions"][region][listener].as_str().unwrap()
+    }
+
+    /// Sends a request such as `GET /v1/inbox`, and repeats it while the mesh sheds load.
+    pub(super) async fn call(&self, region: usize, token: &str, line: &str, body: &Value) -> Reply {
+        eventually(line, || Box::pin(self.attempt(region, token, line, body))).await
+    }
+
+    async fn attempt(&self, region: usize, token: &str, line: &str, body: &Value) -> Option<Reply> {
+        let (method, path) = line.split_once(' ').unwrap();
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("{}{path}", self.address(region, "edge")))
+            .header("authorization", format!("Bearer {token}"))
+            .header("content-type", "application/json")
+            .body(if body.is_null() { String::new() } else { body.to_string() });
+        let response = self.http.request(request.unwrap()).await.expect(line);
+        let status = response.status();
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+        match status.as_u16() {
+            200..300 => Some(Ok(body)),
+            503 if method == "GET" || body["code"] == "overloaded" => None,
+            503 => {
+                println!("repeating {line}, whose outcome is unknown: {body}");
+                None
+            }
+            _ => Some(Err(body["code"].as_str().unwrap_or(status.as_str()).to_owned())),
+        }
+    }
+
+    pub(super) fn take_webhooks(&self, address: &str) -> Vec<Value> {
+        self.webhooks.lock().remove(&format!("/{address}")).unwrap_or_default()
+    }
+}
+
+async fn listen(webhooks: Webhooks) -> String {
+    let mut listener = OsNet.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let webhooks = webhooks.clone();
+            let service = service_fn(move |request| receive(webhooks.clone(), request));
+            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+        }
+    });
+    url
+}
+
+async fn receive(
+    webhooks: Webhooks,
+    request: Request<Incoming>,
+) -> hyper::Result<Response<String>> {
+    let path = request.uri().path().to_owned();
+    let event: Value = serde_json::from_slice(&request.collect().await?.to_bytes()).unwrap();
+    webhooks.lock().entry(path).or_default().push(event);
+    Ok(Response::new(String::new()))
+}
