@@ -80,6 +80,8 @@ pub(crate) struct Session {
     pub(crate) backfill: BackfillQueue,
     /// See [`Self::sync_changes_max`].
     pub(crate) has_unlimited_sync: AtomicBool,
+    /// Whether the client continues from a cursor instead of sending `sync`.
+    pub(crate) has_cursor: AtomicBool,
     pub(crate) eras: Mutex<eras::Eras>,
     /// Sends that wait for the media service, or are queued behind one that does.
     pub(crate) send_queues: SendQueues,
@@ -135,6 +137,7 @@ impl Session {
             mqtt: mqtt::MqttState::default(),
             backfill: BackfillQueue::default(),
             has_unlimited_sync: AtomicBool::new(false),
+            has_cursor: AtomicBool::new(false),
             eras: Mutex::default(),
             send_queues: SendQueues::default(),
             typing: Mutex::default(),

@@ -28,6 +28,8 @@ pub(super) struct Job {
     pub(super) probed: bool,
     /// Whether the client's position has been compared with the head at the home.
     pub(super) is_verified: bool,
+    /// Whether the job replaces live events, so that it skips the time between two memberships.
+    pub(super) is_for_cursor: bool,
     /// The client is reset if it is missing more changes than this.
     pub(super) changes_max: u64,
     /// When the job started.
@@ -142,6 +144,9 @@ impl Job {
                 if after < position.ver {
                     // The `seq` at that version is unknown until the next message arrives.
                     self.progress = Progress::from(ChangePosition { ver: after, seq: 0 });
+                    if !self.is_for_cursor {
+                        self.progress.set_history_until(position.ver);
+                    }
                 } else {
                     self.progress.set_client_ver(after);
                 }
@@ -225,6 +230,7 @@ mod tests {
             overflowed: false,
             probed: false,
             is_verified: false,
+            is_for_cursor: false,
             changes_max: SYNC_CHANGES,
             started_at: Instant::now(),
         }

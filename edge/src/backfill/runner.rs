@@ -5,6 +5,7 @@ mod checks;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
@@ -188,6 +189,7 @@ impl Runner {
             overflowed: false,
             probed: false,
             is_verified: false,
+            is_for_cursor: self.session.has_cursor.load(Ordering::Relaxed),
             changes_max: self.session.sync_changes_max(),
             started_at: Instant::now(),
         }
@@ -212,7 +214,14 @@ impl Runner {
                 job.step = Step::Await { after };
             }
             Some(Pause::Pending) => job.step = Step::Await { after },
-            None => job.step = Step::Probe { after },
+            None => {
+                if job.is_for_cursor {
+                    // The user has just been removed, and that event would move the cursor past the
+                    // missed ones.
+                    session.outbox.withdraw(&conversation, after);
+                }
+                job.step = Step::Probe { after };
+            }
         }
     }
 
@@ -385,7 +394,7 @@ impl Runner {
             let pushed = event.send(&self.session, &mut effects);
             debug_assert_eq!(pushed, Pushed::Queued);
         }
-        let is_removed = event.removes(&self.session.actor.user);
+        let is_removed = job.progress.stops_at(&event, &self.session.actor.user);
         if advances {
             let seq = event.seqs().map_or(job.position().seq, |seqs| seqs.after);
             job.progress.record_sent(ChangePosition { ver: event.ver(), seq }, event.epoch());

@@ -2,14 +2,27 @@
 //! message. See [`conversation::visibility`].
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
+use conversation::delivery::cursor::ChangeAt;
 use parking_lot::Mutex;
 use wire::ConversationId;
 use wire::change::HistoryVisibility;
 
 /// Has no entry for a conversation in which the user has been a member from the start.
 #[derive(Default)]
-pub(crate) struct HistoryAccess(Mutex<BTreeMap<ConversationId, Access>>);
+pub(crate) struct HistoryAccess {
+    known: Mutex<BTreeMap<ConversationId, Known>>,
+    /// The removals that precede the session, in the conversations that it still catches up in.
+    departures: OnceLock<BTreeMap<ConversationId, ChangeAt>>,
+}
+
+#[derive(Clone, Copy)]
+struct Known {
+    latest: Access,
+    /// The membership whose events are being delivered, if the user's stream is ahead of them.
+    earlier: Option<Access>,
+}
 
 #[derive(Clone, Copy)]
 pub(crate) struct Access {
@@ -21,16 +34,31 @@ pub(crate) struct Access {
 }
 
 impl HistoryAccess {
-    /// Records the user's membership, unless a later one is known.
-    pub(crate) fn record(&self, conversation: ConversationId, access: Access) {
-        if access.joined_seq > 1 {
-            let mut all = self.0.lock();
-            let known = all.entry(conversation).or_insert(access);
-            if (known.ver, known.visibility.is_some()) <= (access.ver, access.visibility.is_some())
-            {
-                *known = access;
-            }
+    /// Records a membership of the user.
+    pub(crate) fn record(&self, conversation: ConversationId, mut access: Access) {
+        if access.joined_seq <= 1 {
+            return;
         }
+        let mut all = self.known.lock();
+        let known = all.entry(conversation).or_insert(Known { latest: access, earlier: None });
+        let rank = |access: &Access| (access.ver, access.visibility.is_some());
+        if rank(&known.latest) <= rank(&access) {
+            std::mem::swap(&mut known.latest, &mut access);
+        }
+        if access.visibility.is_some() && access.joined_seq < known.latest.joined_seq {
+            known.earlier = Some(access);
+        }
+    }
+
+    /// Records the removals up to which the session catches up. Later calls have no effect.
+    pub(crate) fn set_departures(&self, departures: BTreeMap<ConversationId, ChangeAt>) {
+        _ = self.departures.set(departures);
+    }
+
+    /// Returns when the user left, if that was after the change `ver` and before the session began.
+    pub(crate) fn left_ms(&self, conversation: &ConversationId, ver: u64) -> Option<u64> {
+        let removal = self.departures.get()?.get(conversation)?;
+        (ver < removal.ver).then_some(removal.ts_ms)
     }
 
     /// Records that the change `ver` has set the group's visibility.
@@ -40,20 +68,26 @@ impl HistoryAccess {
         visibility: HistoryVisibility,
         ver: u64,
     ) {
-        if let Some(known) = self.0.lock().get_mut(conversation).filter(|known| known.ver < ver) {
-            (known.visibility, known.ver) = (Some(visibility), ver);
+        let mut all = self.known.lock();
+        let Some(Known { latest, earlier }) = all.get_mut(conversation) else { return };
+        for access in earlier.iter_mut().chain([latest]).filter(|access| access.ver < ver) {
+            (access.visibility, access.ver) = (Some(visibility), ver);
         }
     }
 
     /// Returns the first message since the user joined, unless that is the conversation's first.
     pub(crate) fn joined_seq(&self, conversation: &ConversationId) -> Option<u64> {
-        self.0.lock().get(conversation).map(|known| known.joined_seq)
+        self.known.lock().get(conversation).map(|known| known.latest.joined_seq)
     }
 
     /// Returns the first message that the change `ver` may reveal to the user. While the visibility
     /// is unknown, the changes since the join reveal no earlier message.
     pub(crate) fn first_seq(&self, conversation: &ConversationId, ver: u64) -> u64 {
-        let Some(known) = self.0.lock().get(conversation).copied() else { return 1 };
+        let Some(known) = self.known.lock().get(conversation).copied() else { return 1 };
+        let known = known
+            .earlier
+            .filter(|_| ver <= known.latest.ver && known.latest.visibility.is_none())
+            .unwrap_or(known.latest);
         match known.visibility {
             Some(visibility) => visibility.first_seq(known.joined_seq),
             None if ver > known.ver => known.joined_seq,
@@ -64,7 +98,7 @@ impl HistoryAccess {
     /// Returns the user's access unless the whole history is known to be visible. Earlier messages
     /// and changes must then be read on the user's behalf, not from a shared page or buffer.
     pub(crate) fn restriction(&self, conversation: &ConversationId) -> Option<Access> {
-        let known = self.0.lock().get(conversation).copied();
+        let known = self.known.lock().get(conversation).map(|known| known.latest);
         known.filter(|known| known.visibility != Some(HistoryVisibility::All))
     }
 }
@@ -102,6 +136,17 @@ mod tests {
             .record(id, Access { joined_seq: 4, visibility: Some(HistoryVisibility::All), ver: 7 });
         assert_eq!(known.first_seq(&id, 8), 1);
         assert!(known.restriction(&id).is_none());
+    }
+
+    #[test]
+    fn delayed_events_are_limited_by_the_membership_that_they_belong_to() {
+        let (known, id) = (HistoryAccess::default(), group());
+        known.record(id, Access { joined_seq: 9, visibility: None, ver: 20 });
+        known.record(
+            id,
+            Access { joined_seq: 4, visibility: Some(HistoryVisibility::Joined), ver: 6 },
+        );
+        assert_eq!((known.first_seq(&id, 7), known.first_seq(&id, 22)), (4, 9));
     }
 
     #[test]

@@ -165,6 +165,11 @@ impl EncodedEvent {
 
     fn frame_for_session(&self, session: &Session) -> Option<Encoded> {
         let change = &self.delivery.change;
+        if let Some(left_ms) = session.history_access.left_ms(&change.conversation, change.ver)
+            && let Some(limited) = visibility::former::replacement(&self.delivery, left_ms)
+        {
+            return EventEncoder(self.context.clone()).encode(limited).frame_for(&session.actor);
+        }
         // Messages from before a join only arrive through a backfill, which the owner filters.
         if change.event.message().is_some() {
             return self.frame_for(&session.actor);

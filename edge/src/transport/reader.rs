@@ -4,6 +4,7 @@
 
 mod left;
 mod missing;
+mod own_stream;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use conversation::delivery::Settling;
 use conversation::delivery::cursor::{CLOCK_SKEW_MS, ChangeAt, Cursor, Tracker};
+use conversation::delivery::{Settling, StartAt};
 use futures_util::future::select_all;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -20,8 +21,11 @@ use serde::de::IgnoredAny;
 use tasks::clock::unix_ms;
 use wire::client::close;
 use wire::client::event::SyncDonePayload;
+use wire::command::Delivery;
 use wire::{ConversationId, DeviceId, Epoch, Era, ErrorCode};
 
+use self::left::{Leave, Missed};
+use self::own_stream::Recent;
 use crate::auth::actor_of;
 use crate::backfill::search::changes;
 use crate::client::Session;
@@ -34,6 +38,9 @@ use crate::shared::Shared;
 /// A session that is missing a conversation because its home is down is closed after this time, so
 /// that the next request can try again.
 const INCOMPLETE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time for which a client can use its cursor.
+pub(super) const CURSOR_LIFETIME_MS: u64 = 24 * 3_600 * 1_000;
 
 /// Maximum number of excluded conversations whose homes are probed.
 const PROBES_MAX: usize = 16;
@@ -53,6 +60,12 @@ pub(super) struct Reader {
     pub(super) era: Era,
     /// The latest epoch of each conversation in which the client is behind.
     epochs: BTreeMap<ConversationId, Epoch>,
+    /// The `ver` of each removal that the catch-up has yet to reach.
+    leaving: BTreeMap<ConversationId, u64>,
+    /// The catch-up's `sync.done` has arrived before those removals.
+    is_synced: bool,
+    /// The recent changes of the user's own settings, for the HTTP transports to take.
+    pub(super) own_settings: Vec<Delivery>,
     /// Whether the catch-up is still in progress.
     pub(super) is_behind: bool,
     /// Whether the client has been told that its device was removed.
@@ -201,12 +214,15 @@ impl Reader {
         scope: Scope<'_>,
     ) -> Result<Self, Refused> {
         open.session.has_unlimited_sync.store(scope.is_sync_unlimited, Ordering::Relaxed);
+        open.session.has_cursor.store(true, Ordering::Relaxed);
         let (from, era) = from.unzip();
         let era = era.unwrap_or_else(|| open.era());
         let since_ms =
             from.as_ref().map_or(started_ms.saturating_sub(CLOCK_SKEW_MS), Cursor::since_ms);
-        let left = left::since(&open.shared, &open.session.actor, user_stream, since_ms).await?;
-        let leave_positions = left.iter().filter_map(|(id, leave)| Some((*id, leave.as_ref()?.0)));
+        let recent = Recent::read(&open, user_stream, since_ms).await?;
+        let left = left::find(&open, &recent, from.as_ref(), &scope).await;
+        let leave_positions =
+            left.iter().filter_map(|(id, leave)| Some((*id, leave.as_ref()?.position)));
         let heads = memberships.iter().filter_map(|(id, it)| Some((*id, it.head?)));
         let tracker =
             Tracker::begin(started_ms, heads.clone().chain(leave_positions), from.clone());
@@ -219,22 +235,22 @@ impl Reader {
             tracker,
             era,
             epochs,
+            leaving: BTreeMap::new(),
+            is_synced: false,
+            own_settings: Vec::new(),
             is_behind: false,
             is_removal_reported: false,
             excluded,
             waits_for_homes: scope.waits_for_homes,
         };
-        for (id, leave) in left {
-            match leave {
-                // The tracker drops the event if the client already has it.
-                Some((_, frame)) => reader.open.session.outbox.respond(frame),
-                None => reader.excluded.extend(Some(id).filter(scope.includes)),
-            }
-        }
         if scope.list {
             reader.list(&memberships);
         }
-        reader.catch_up(&memberships, from, &scope).await?;
+        reader.catch_up_in_left(left, &recent, &scope);
+        reader.catch_up(&memberships, &recent, from, &scope).await?;
+        if !scope.is_cursor_stored {
+            reader.own_settings = recent.settings.into_values().collect();
+        }
         if !reader.is_complete() {
             reader.close_soon();
         }
@@ -250,10 +266,44 @@ impl Reader {
         session.outbox.respond(frame::notice("sync.done", None, done));
     }
 
+    /// Attaches the session to its ended memberships as if it had seen each join. The last removal
+    /// detaches it again.
+    fn catch_up_in_left(
+        &mut self,
+        left: Vec<(ConversationId, Option<Leave>)>,
+        recent: &Recent,
+        scope: &Scope<'_>,
+    ) {
+        let OpenSession { shared, session, .. } = &self.open;
+        let (mut departures, mut starts) = (BTreeMap::new(), Vec::new());
+        for (id, leave) in left {
+            match leave {
+                // The tracker drops the event if the client already has it.
+                Some(Leave { missed: Missed::Removal(frame), .. }) => session.outbox.respond(frame),
+                Some(Leave { position, missed: Missed::Changes { after_ver, left_ms } }) => {
+                    self.leaving.insert(id, position.ver);
+                    departures.insert(id, ChangeAt { ts_ms: left_ms, ..position });
+                    starts.push((id, after_ver));
+                }
+                None => self.excluded.extend(Some(id).filter(scope.includes)),
+            }
+        }
+        session.history_access.set_departures(departures);
+        for (id, after_ver) in starts {
+            let is_missed = |ver: &u64| (after_ver + 1..self.leaving[&id]).contains(ver);
+            let joins = recent.notes[&id].iter().filter(|note| note.is_join);
+            let later = joins.map(|join| join.ver.saturating_sub(1)).filter(is_missed);
+            for ver in std::iter::once(after_ver).chain(later) {
+                shared.dispatcher.attach(session, id, StartAt::After(ver), None);
+            }
+        }
+    }
+
     /// Starts sending the client the events that it missed, followed by live events.
     async fn catch_up(
         &mut self,
         memberships: &BTreeMap<ConversationId, Membership>,
+        recent: &Recent,
         from: Option<Cursor>,
         scope: &Scope<'_>,
     ) -> Result<(), Refused> {
@@ -267,6 +317,7 @@ impl Reader {
         let mut after = missing::sync_positions(
             &self.open,
             memberships,
+            recent,
             &from,
             changed_max,
             &mut self.excluded,
@@ -347,6 +398,12 @@ impl Reader {
                 self.close_soon();
                 return None;
             }
+            if !self.follow_membership(conversation, kind, ver, code) {
+                // The next request starts from the new membership.
+                self.excluded.insert(conversation);
+                self.open.session.outbox.close(RECONNECT);
+                return None;
+            }
             if let Some(ver) = ver {
                 // A `sync.reset` has no epoch, so use that of the conversation's head.
                 let head_epoch = || self.epochs.get(&conversation).copied();
@@ -359,6 +416,10 @@ impl Reader {
             }
         }
         if kind == "sync.done" && listing.is_none() {
+            self.is_synced = true;
+            if !self.leaving.is_empty() {
+                return None;
+            }
             self.is_behind = false;
             // The client sent no `sync`, so it does not get this frame.
             if self.is_complete() {
@@ -368,6 +429,31 @@ impl Reader {
             return Some(Advance::CaughtUp);
         }
         Some(Advance::Event(position))
+    }
+
+    /// Tracks the removals that the catch-up waits for. Returns false if an event shows that the user
+    /// was added or removed before the missed events could be sent.
+    fn follow_membership(
+        &mut self,
+        conversation: ConversationId,
+        kind: &str,
+        ver: Option<u64>,
+        code: Option<ErrorCode>,
+    ) -> bool {
+        if code == Some(ErrorCode::NotAMember) {
+            return !self.is_behind;
+        }
+        let (Some(ver), Some(&left_ver)) = (ver, self.leaving.get(&conversation)) else {
+            return true;
+        };
+        if ver == left_ver && kind == "conversation.left" {
+            self.leaving.remove(&conversation);
+            if self.leaving.is_empty() && self.is_synced {
+                let done = frame::notice("sync.done", None, SyncDonePayload::default());
+                self.open.session.outbox.respond(done);
+            }
+        }
+        ver <= left_ver
     }
 }
 

@@ -7,6 +7,7 @@
 //!
 //! The rule is applied when reading, so a changed setting affects earlier changes too.
 
+pub mod former;
 pub mod held;
 pub mod page;
 pub mod reference;

@@ -11,9 +11,8 @@ use wire::codec;
 use wire::command::Actor;
 
 use crate::problem::Refused;
-use crate::transport::reader::{Position, expired};
+use crate::transport::reader::{CURSOR_LIFETIME_MS, Position, expired};
 
-const LIFETIME_MS: u64 = 24 * 3_600 * 1_000;
 const DIGEST_BYTES: usize = 8;
 
 pub(super) type Digest = [u8; DIGEST_BYTES];
@@ -59,7 +58,7 @@ pub(super) fn decode(
     let (issued_ms, cursor, poll): (u64, Cursor, PollState) =
         fields.fields().map_err(|_| invalid())?;
     let era = fields.optional().map_err(|_| invalid())?;
-    if now_ms.saturating_sub(issued_ms) >= LIFETIME_MS {
+    if now_ms.saturating_sub(issued_ms) >= CURSOR_LIFETIME_MS {
         return Err(expired("the cursor is older than a day"));
     }
     Ok(((cursor, era), poll))
@@ -96,7 +95,7 @@ mod tests {
         let cursor = (Tracker::begin(NOW_MS, std::iter::empty(), None).cursor(), Era(2));
         let poll = PollState { parked: Some(7), presence: None, device_ms: None };
         let text = encode(&ann, &cursor, poll, NOW_MS);
-        let day = LIFETIME_MS;
+        let day = CURSOR_LIFETIME_MS;
         assert_eq!(decode(&ann, &text, NOW_MS + day - 1).unwrap(), (cursor, poll));
         let code =
             |read: Result<(Position, PollState), Refused>| read.err().map(|refused| refused.code);

@@ -1,81 +1,105 @@
-//! Finds the conversations that a user has recently left. New sessions are not attached to them, so
-//! a client that was between two requests would otherwise miss the event.
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
+//! Catches a cursor up in the conversations that its user has left. The client receives what a
+//! connected session would have received: the events of each membership, and the removal.
+//!
+//! A client can forge its cursor. It therefore gets only the removal if the group hides part of its
+//! history, or if the removal is older than any valid cursor.
 
 use conversation::delivery::Deliverable as _;
-use conversation::delivery::cursor::{ChangeAt, ReceivedUpTo};
+use conversation::delivery::cursor::{CLOCK_SKEW_MS, ChangeAt, Cursor, Missing};
 use futures_util::future::join_all;
-use wire::change::{Event, UserEvent};
+use tasks::clock::unix_ms;
+use wire::change::{Event, HistoryVisibility};
 use wire::client::event::LeftPayload;
-use wire::command::{Actor, Answer, Delivery, Query, Refusal};
-use wire::limits::{HISTORY_PAGE_MAX, SYNC_CHANGES};
+use wire::command::{Delivery, Refusal};
 use wire::{ConversationId, UserId};
 
+use super::own_stream::{Note, Recent};
+use super::{CURSOR_LIFETIME_MS, OpenSession, Scope};
 use crate::backfill::search::{changes, search};
 use crate::outbox::encoded::Encoded;
 use crate::outbox::frame;
-use crate::problem::internal;
-use crate::shared::Shared;
 
-/// A `conversation.left` event and its position, or `None` if the home did not respond.
-pub(super) type Leave = Option<(ChangeAt, Encoded)>;
-
-/// Returns the leaves recorded in the user's own stream after `since_ms` and not followed by a
-/// join.
-pub(super) async fn since(
-    shared: &Arc<Shared>,
-    actor: &Actor,
-    (stream, head_ver): (ConversationId, u64),
-    since_ms: u64,
-) -> Result<Vec<(ConversationId, Leave)>, Refusal> {
-    let received = ReceivedUpTo::Until { ts_ms: since_ms };
-    let mut ver = search(&shared.route, stream, head_ver, received, SYNC_CHANGES).await?;
-    let mut leaves = BTreeMap::new();
-    // The search has given up, for example among the checkpoints of a busy MQTT session.
-    if head_ver - ver > SYNC_CHANGES
-        && let Some(first) = changes(&shared.route, stream, ver, 1).await?.pop()
-    {
-        let query = Query::Leaves { after_ms: since_ms, until_ms: first.change.ts_ms };
-        let answer = shared.route.query(stream, Some(actor.clone()), query).await?;
-        let Answer::Leaves(earlier) = answer else { return Err(internal()) };
-        leaves.extend(earlier.into_iter().map(|(id, ver, ts_ms)| (id, (ver, ts_ms))));
-    }
-    while ver < head_ver {
-        let page = changes(&shared.route, stream, ver, HISTORY_PAGE_MAX).await?;
-        ver = page.last().map_or(head_ver, |last| last.change.ver);
-        for Delivery { change, .. } in page.iter().filter(|it| it.change.ver <= head_ver) {
-            if let Event::User(UserEvent::Left(left)) = &change.event {
-                leaves.insert(left.conversation, (left.at_ver, change.ts_ms));
-            } else if let Event::User(UserEvent::Joined(joined)) = &change.event {
-                leaves.remove(&joined.conversation);
-            }
-        }
-    }
-    let user = &actor.user;
-    let read = |(id, (ver, ts_ms)): (ConversationId, (u64, u64))| async move {
-        let query = changes(&shared.route, id, ver.saturating_sub(1), 1);
-        let Ok(Ok(mut page)) = tokio::time::timeout(shared.env.limits.hello_wait, query).await
-        else {
-            return Some((id, None));
-        };
-        // After the loss of a region, this version may hold a different change.
-        let leave = page.pop().filter(|it| it.change.removes(user) || is_erased(it))?;
-        // Use the timestamp from the user's stream, so that cursors track the leave for as long as
-        // this search finds it.
-        let position = ChangeAt { ver, epoch: leave.change.epoch, ts_ms };
-        if is_erased(&leave) {
-            let payload = LeftPayload { ver, epoch: position.epoch.0, by: UserId::ERASED.into() };
-            let frame = frame::notice("conversation.left", Some(id.to_string()), payload);
-            return Some((id, Some((position, frame))));
-        }
-        Some((id, Some((position, shared.dispatcher.encoder.encode(leave).frame_for(actor)?))))
-    };
-    Ok(join_all(leaves.into_iter().map(read)).await.into_iter().flatten().collect())
+pub(super) struct Leave {
+    /// The position of the removal, with the timestamp from the user's stream, so that cursors track
+    /// it for as long as it is found there.
+    pub(super) position: ChangeAt,
+    pub(super) missed: Missed,
 }
 
-/// The erasure of a conversation also blanks the change that removed its members.
-fn is_erased(leave: &Delivery) -> bool {
-    matches!(leave.change.event, Event::Scrubbed(_))
+pub(super) enum Missed {
+    /// At most this `conversation.left` event.
+    Removal(Encoded),
+    /// The changes from a version up to the removal.
+    Changes { after_ver: u64, left_ms: u64 },
+}
+
+/// Returns the leaves that no join has followed, each as `None` if its home did not respond.
+pub(super) async fn find(
+    open: &OpenSession,
+    recent: &Recent,
+    from: Option<&Cursor>,
+    scope: &Scope<'_>,
+) -> Vec<(ConversationId, Option<Leave>)> {
+    let mut reads = Vec::new();
+    for (&id, notes) in &recent.notes {
+        let Some(note) = notes.last().copied().filter(|note| !note.is_join) else { continue };
+        let is_recent = note.ts_ms + CURSOR_LIFETIME_MS + CLOCK_SKEW_MS > unix_ms();
+        let from = from.filter(|_| (scope.includes)(&id) && (scope.is_cursor_stored || is_recent));
+        reads.push(async move {
+            let leave = read(open, recent, id, note, from);
+            match tokio::time::timeout(open.shared.env.limits.hello_wait, leave).await {
+                Ok(Ok(leave)) => leave.map(|leave| (id, Some(leave))),
+                Ok(Err(_)) | Err(_) => Some((id, None)),
+            }
+        });
+    }
+    join_all(reads).await.into_iter().flatten().collect()
+}
+
+async fn read(
+    OpenSession { shared, session, .. }: &OpenSession,
+    recent: &Recent,
+    id: ConversationId,
+    Note { ver, ts_ms, .. }: Note,
+    from: Option<&Cursor>,
+) -> Result<Option<Leave>, Refusal> {
+    let mut page = changes(&shared.route, id, ver.saturating_sub(1), 1).await?;
+    let Some(removal) = page.pop() else { return Ok(None) };
+    let position = ChangeAt { ver, epoch: removal.change.epoch, ts_ms };
+    // The erasure of a conversation also blanks the change that removed its members.
+    if matches!(removal.change.event, Event::Scrubbed(_)) {
+        let payload = LeftPayload { ver, epoch: position.epoch.0, by: UserId::ERASED.into() };
+        let frame = frame::notice("conversation.left", Some(id.to_string()), payload);
+        return Ok(Some(Leave { position, missed: Missed::Removal(frame) }));
+    }
+    // After the loss of a region, this version may hold a different change.
+    if !removal.change.removes(&session.actor.user) {
+        return Ok(None);
+    }
+    let depth = session.sync_changes_max();
+    let client_ver = match from.filter(|_| may_replay(&removal)).map(|it| it.missing(&id, position))
+    {
+        None | Some(Missing::Nothing) => ver,
+        Some(Missing::After(client_ver)) => client_ver,
+        Some(Missing::Search { up_to, received }) => {
+            search(&shared.route, id, up_to, received, depth).await?
+        }
+    };
+    let start = recent.start_after(&id, client_ver);
+    let missed = match start.filter(|start| (2..=depth).contains(&ver.saturating_sub(*start))) {
+        Some(after_ver) => Some(Missed::Changes { after_ver, left_ms: removal.change.ts_ms }),
+        None => {
+            shared.dispatcher.encoder.encode(removal).frame_for(&session.actor).map(Missed::Removal)
+        }
+    };
+    Ok(missed.map(|missed| Leave { position, missed }))
+}
+
+/// An erased conversation has no members, and may still have messages that await their removal.
+fn may_replay(removal: &Delivery) -> bool {
+    removal.view.as_ref().is_some_and(|view| {
+        view.member_count > 0
+            && HistoryVisibility::find(&view.settings).unwrap_or_default() == HistoryVisibility::All
+            && matches!(&removal.change.event, Event::MembersChanged(it) if !it.by.is_erased())
+    })
 }

@@ -10,6 +10,7 @@ use wire::client::event::SyncResetPayload;
 use wire::client::request::SyncAfter;
 use wire::{ConversationId, Era};
 
+use super::own_stream::Recent;
 use super::{Membership, OpenSession, expired};
 use crate::backfill::abandoned::{ABANDONED, Origin};
 use crate::backfill::search::{search, seq_at};
@@ -27,13 +28,13 @@ const SEARCHES_MAX: usize = 8;
 pub(super) async fn sync_positions(
     OpenSession { shared, session, .. }: &OpenSession,
     memberships: &BTreeMap<ConversationId, Membership>,
+    recent: &Recent,
     from: &Cursor,
     changed_max: usize,
     excluded: &mut BTreeSet<ConversationId>,
 ) -> Result<BTreeMap<ConversationId, SyncAfter>, Refused> {
     let missing_in = |(id, membership): (&ConversationId, &Membership)| {
         let missing = from.missing(id, membership.head?);
-        // The user may not see changes from before they joined.
         let joined_after = membership.at_ver.saturating_sub(1);
         (missing != Missing::Nothing).then_some((*id, missing, joined_after))
     };
@@ -52,7 +53,10 @@ pub(super) async fn sync_positions(
                 search(&shared.route, id, up_to, received, session.sync_changes_max()).await
             }
         };
-        (id, ver.ok().map(|ver| SyncAfter::Ver(ver.max(joined_after))))
+        // The client gets no changes from before the first membership that it has missed.
+        let start =
+            |ver: u64| recent.start_after(&id, ver).unwrap_or(u64::MAX).min(ver.max(joined_after));
+        (id, ver.ok().map(|ver| SyncAfter::Ver(start(ver))))
     });
     let searched: Vec<_> = stream::iter(searches).buffer_unordered(SEARCHES_MAX).collect().await;
     let mut after = BTreeMap::new();

@@ -21,6 +21,8 @@ pub struct Progress {
     terms: Vec<(Epoch, u64)>,
     /// If the user is not a member at `position`, a `ver` after which they are known to be one.
     absent_until: Option<u64>,
+    /// The end of the history that a member has requested. Removals within it hide nothing.
+    history_until: u64,
 }
 
 impl Progress {
@@ -66,6 +68,17 @@ impl Progress {
     #[must_use]
     pub fn has_message(&self, seqs: Option<Seqs>) -> bool {
         seqs.is_some_and(|seqs| seqs.before < seqs.after && seqs.after <= self.client_seq)
+    }
+
+    /// Records that the client gets every change up to `ver`, even from between two memberships.
+    pub fn set_history_until(&mut self, ver: u64) {
+        self.history_until = ver;
+    }
+
+    /// Returns whether delivery to `user` stops after this change, unless they are added again.
+    #[must_use]
+    pub fn stops_at(&self, change: &impl Deliverable, user: &UserId) -> bool {
+        change.ver() > self.history_until && change.removes(user)
     }
 
     /// Records that the user was removed, and is a member again after the change `readd_ver`. The

@@ -95,7 +95,7 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
             }
             let seq = event.seqs().map_or(position.seq, |seqs| seqs.after);
             position = ChangePosition { ver: event.ver(), seq };
-            if event.removes(subscriber.client.user()) {
+            if progress.stops_at(event, subscriber.client.user()) {
                 match subscriber.readds.after(event.ver()) {
                     Some(readd) => progress.record_absent(readd),
                     None => removed = true,

@@ -1,0 +1,34 @@
+//! Limits a change that reaches a user after their membership has ended. History has only the
+//! current text and settings, which may be newer than the removal.
+
+use wire::change::{Change, Event, Setting};
+use wire::command::{Delivery, View};
+
+/// Returns what a user who left at `left_ms` receives instead of an earlier change, if it differs.
+#[must_use]
+pub fn replacement(delivery: &Delivery, left_ms: u64) -> Option<Delivery> {
+    let Delivery { change, view, .. } = delivery;
+    if may_have_later_text(&change.event, left_ms) {
+        let Change { conversation, ver, epoch, ts_ms, .. } = **change;
+        let hidden = Change { conversation, ver, epoch, ts_ms, event: Event::hidden() };
+        return Some(Delivery { change: hidden.into(), view: None, trace: None });
+    }
+    let mut view = View { name: None, pins: Vec::new(), head_seq: 0, ..view.as_deref()?.clone() };
+    view.settings.retain(|setting| !setting.is_content());
+    if let Event::MembersChanged(changed) = &change.event {
+        view.head_seq = changed.head_seq;
+    }
+    Some(Delivery { change: change.clone(), view: Some(Box::new(view)), trace: None })
+}
+
+fn may_have_later_text(event: &Event, left_ms: u64) -> bool {
+    if let Event::SettingsChanged(changed) = event {
+        return changed.settings.iter().any(Setting::is_content);
+    }
+    // Every edit has the text of the last one, but its own time.
+    if let Event::Revised(revised) = event {
+        return !revised.message.is_deleted();
+    }
+    let revision = event.message().and_then(|message| message.revision.as_ref());
+    revision.is_some_and(|revision| !revision.deleted && revision.ts_ms >= left_ms)
+}
