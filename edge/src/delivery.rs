@@ -22,6 +22,7 @@ pub(crate) mod retractions;
 mod seen;
 mod settings;
 mod signals;
+mod stored_receipts;
 mod watches;
 
 use std::collections::HashMap;
@@ -85,8 +86,7 @@ pub(crate) struct Entry {
     head_seq: u64,
     /// The last change, as last reported by the owner. `None` after a fork.
     head: Option<ChangeAt>,
-    /// An upper bound on the time of the last receipt, as last reported by the owner, in Unix
-    /// milliseconds.
+    /// An upper bound on the time of the last receipt, in Unix milliseconds.
     receipt_ms: Option<u64>,
 }
 
@@ -223,7 +223,8 @@ impl Interest {
                 apply_decisions(conversation, self.streams, decisions, effects);
                 (entry.pair, entry.head_seq) = (pair, head_seq);
                 entry.head = Some(head_at);
-                entry.receipt_ms = receipt_age_ms.map(|age_ms| unix_ms().saturating_sub(age_ms));
+                let receipt_ms = receipt_age_ms.map(|age_ms| unix_ms().saturating_sub(age_ms));
+                entry.receipt_ms = entry.receipt_ms.max(receipt_ms);
                 entry.revised_ver.get_or_insert(head_ver);
                 entry.add_direct_peer(effects);
                 self.queue_relay_watch(conversation);

@@ -1,16 +1,13 @@
 //! `GET /v1/conversations/{id}/receipts`: the read and delivery positions of the members.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json as JsonResponse;
 use axum::extract::State;
-use futures_util::future::join_all;
 use limits::overload::Work;
 use serde::Deserialize;
-use tokio::time::timeout;
 use wire::client::http::{DeviceReceipt, ReceiptsEntry, ReceiptsResponse};
-use wire::command::{Actor, Answer, Query};
+use wire::command::{Answer, Query};
 use wire::receipt::MemberReceipts;
 
 use super::people;
@@ -18,9 +15,6 @@ use crate::extract::{PathParam, UserQuery};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
-
-/// Timeout for reading the settings of one member.
-const SETTINGS_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -57,35 +51,13 @@ pub(crate) async fn receipts(
     }
     // A user who hides their read receipts cannot see those of others.
     let sees_others = person.private.is_some_and(|private| private.settings.read_receipts);
-    let others = members.iter_mut().filter(|it| it.user_id != actor.user && it.read_seq.is_some());
-    let checks: Vec<_> = others.map(|it| hide_read(&shared, actor, it, sees_others)).collect();
-    let is_any_hidden = join_all(checks).await.contains(&true);
+    let is_any_hidden = shared.dispatcher.hide_reads(actor, &mut members, sees_others).await;
     if is_any_hidden || !sees_others {
         let readers = |seq| members.iter().filter(|it| it.read_seq >= Some(seq)).count();
         read_count = read_count.and(seq).map(|seq| u32::try_from(readers(seq)).unwrap_or(u32::MAX));
     }
     let members = members.into_iter().map(entry).collect();
     Ok(JsonResponse(ReceiptsResponse { members, read_count }))
-}
-
-/// Removes a member's read position unless it may be shown, and returns whether it was removed.
-/// Stored receipts may be older than the member's current setting, so that is read from their
-/// stream. If it is unavailable, the position is hidden.
-async fn hide_read(
-    shared: &Arc<Shared>,
-    caller: &Actor,
-    member: &mut MemberReceipts,
-    sees_others: bool,
-) -> bool {
-    let owner = Actor { tenant: caller.tenant.clone(), user: member.user_id.clone(), device: None };
-    let person = timeout(SETTINGS_TIMEOUT, people::person(shared, &owner, owner.user.clone()));
-    let private = match sees_others {
-        true => person.await.ok().and_then(Result::ok).and_then(|person| person.private),
-        false => None,
-    };
-    let is_hidden = !private.is_some_and(|private| private.settings.read_receipts);
-    member.read_seq = member.read_seq.filter(|_| !is_hidden);
-    is_hidden
 }
 
 fn entry(member: MemberReceipts) -> ReceiptsEntry {

@@ -1,5 +1,6 @@
 //! Delivers typing signals and receipts from an owner to sessions.
 
+use tasks::clock::unix_ms;
 use wire::client::event::{ReceiptKind, ReceiptPayload, TypingPayload, TypingState};
 use wire::limits::TYPING_MS;
 use wire::signal::{Signal, SignalDelivery};
@@ -16,8 +17,13 @@ use crate::outbox::{Bound, Queued};
 
 impl Interest {
     /// Handles a signal from the owner.
-    pub(crate) fn signal(&self, delivery: SignalDelivery, effects: &mut Effects) {
+    pub(crate) fn signal(&mut self, delivery: SignalDelivery, effects: &mut Effects) {
         let conversation = delivery.conversation;
+        if matches!(delivery.signal, Signal::Receipt { .. })
+            && let Some(entry) = self.conversations.get_mut(&conversation)
+        {
+            entry.receipt_ms = Some(unix_ms());
+        }
         if conversation.kind != ConversationKind::Channel {
             return self.signal_to(&conversation, &delivery, effects.bound);
         }
@@ -27,6 +33,11 @@ impl Interest {
         if let Some(reader) = entry.and_then(|entry| entry.watched.live().next()) {
             effects.own_signals.push((reader.session.actor.tenant.clone(), delivery));
         }
+    }
+
+    /// Returns an upper bound on the time of a conversation's last receipt, if it has any.
+    pub(crate) fn last_receipt_ms(&self, conversation: &ConversationId) -> Option<u64> {
+        self.conversations.get(conversation)?.receipt_ms
     }
 
     /// Queues a signal for the live sessions of `watched` that have space for it.

@@ -13,6 +13,8 @@ use wire::UserId;
 use wire::command::{Actor, Answer, Query, Refusal};
 
 use super::{Presences, user_key};
+use crate::client::Session;
+use crate::outbox::encoded::Encoded;
 use crate::problem::internal;
 
 /// Maximum number of rechecks that are queued, and of those that are running. Beyond that, replies
@@ -59,6 +61,19 @@ impl Drop for Subscribed<'_> {
 }
 
 impl Presences {
+    /// Returns the `user.updated` events that a session's watches would have caused since a time.
+    /// Waits until the hub has responded or timed out.
+    pub(crate) async fn profiles_since(&self, session: &Session, since_ms: u64) -> Vec<Encoded> {
+        loop {
+            let answered = self.answered.notified();
+            let frames = self.state.lock().watchers.profiles_since(session, since_ms);
+            match frames {
+                Some(frames) => return frames,
+                None => answered.await,
+            }
+        }
+    }
+
     /// Returns the presence of `users` as `viewer` may see it, in the same order. Cancel safe.
     ///
     /// # Errors

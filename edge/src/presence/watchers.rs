@@ -299,19 +299,41 @@ impl Watchers {
         if changed_ms != watched.privacy.profile.changed_ms && changed_ms >= watched.since_ms {
             let payload = UserPayload::new(&key.1, &privacy.profile);
             let frame = frame::notice("user.updated", None, payload);
-            let has_directory = self.output.world.has_directory(&key.0);
             let watchers = watched.sessions.iter().filter_map(|number| self.sessions.get(number));
-            // The user's own sessions get the event from their stream, with the settings.
-            for Watcher { session, .. } in watchers.filter(|it| it.session.actor.user != key.1) {
-                let settings = session.privacy_settings().unwrap_or_default();
-                let viewer = (&session.actor.user, &*settings.privacy);
-                if has_directory || consent::sees_profile((&key.1, &privacy), viewer) {
+            for Watcher { session, .. } in watchers {
+                if self.is_sent_profile(session, &key.1, &privacy) {
                     let queued = Queued { conversation: None, seq: 0, frame: frame.clone() };
                     session.outbox.push_to(Lane::Receipts, queued, self.output.bound);
                 }
             }
         }
         self.update(key, |watched| watched.privacy = privacy);
+    }
+
+    /// Returns the `user.updated` events of the watched profiles that have changed since a time, or
+    /// `None` while the hub has not reported one of the users.
+    pub(super) fn profiles_since(&self, session: &Session, since_ms: u64) -> Option<Vec<Encoded>> {
+        let mut frames = Vec::new();
+        for user in self.sessions.get(&session.number).into_iter().flat_map(|it| it.users.keys()) {
+            let key = (session.actor.tenant.clone(), user.clone());
+            let Watched { privacy, .. } =
+                self.users.get(&key).filter(|it| it.presence.is_some())?;
+            if privacy.profile.changed_ms > since_ms && self.is_sent_profile(session, user, privacy)
+            {
+                let payload = UserPayload::new(user, &privacy.profile);
+                frames.push(frame::notice("user.updated", None, payload));
+            }
+        }
+        Some(frames)
+    }
+
+    /// The user's own sessions get the event from their stream instead, with the settings.
+    fn is_sent_profile(&self, session: &Session, user: &UserId, privacy: &Privacy) -> bool {
+        let settings = session.privacy_settings().unwrap_or_default();
+        let viewer = (&session.actor.user, &*settings.privacy);
+        session.actor.user != *user
+            && (self.output.world.has_directory(&session.actor.tenant)
+                || consent::sees_profile((user, privacy), viewer))
     }
 
     fn update(&mut self, key: &TenantUser, change: impl FnOnce(&mut Watched)) {

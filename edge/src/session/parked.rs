@@ -1,6 +1,6 @@
 //! Keeps the session of a long poll attached after its response, so that the next poll at this edge
-//! receives the receipts, typing signals and settings events from in between. A cursor cannot
-//! recover those.
+//! receives the receipts, typing signals and settings events from in between. Other edges
+//! must query the receipts, and cannot recover typing signals.
 //!
 //! A parked session has ended in every other respect: it has no presence, counts against no session
 //! limit and discards messages.
@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use limits::TenantMap;
+use wire::command::Actor;
 use wire::limits::TYPING_MS;
 use wire::{TenantId, UserId};
 
@@ -52,6 +53,12 @@ impl Sessions {
             self.detach(&displaced);
         }
         id
+    }
+
+    /// Returns whether this edge has the user's parked session.
+    pub(crate) fn is_parked(&self, actor: &Actor, id: u64) -> bool {
+        let has_id = |entries: &mut Vec<Entry>| entries.iter().any(|entry| entry.id == id);
+        self.parked.0.with(&actor.tenant, &actor.user, has_id).unwrap_or(false)
     }
 
     /// Ends a parked session of the successor's user, and returns the events that it has collected.

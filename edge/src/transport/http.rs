@@ -7,6 +7,7 @@
 mod cursor;
 pub(crate) mod events;
 pub(crate) mod poll;
+mod signals;
 
 use std::sync::Arc;
 use std::task::{Context, Poll};

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use wire::codec;
 use wire::command::Actor;
 
+use super::signals::SignalCursor;
 use crate::problem::Refused;
 use crate::transport::reader::{CURSOR_LIFETIME_MS, Position, expired};
 
@@ -17,9 +18,10 @@ const DIGEST_BYTES: usize = 8;
 
 pub(super) type Digest = [u8; DIGEST_BYTES];
 
-/// The state that a long poll passes on to the next one besides its position.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The state that a request passes on to the next one besides its position.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PollState {
+    pub(super) signals: SignalCursor,
     /// The ID of the parked session that collects signals in between.
     pub(super) parked: Option<u64>,
     /// The digest of the watched users' states, as the client has received them.
@@ -93,8 +95,8 @@ mod tests {
     fn a_cursor_is_valid_for_one_day_and_one_user() {
         let (ann, bob) = (actor("ann"), actor("bob"));
         let cursor = (Tracker::begin(NOW_MS, std::iter::empty(), None).cursor(), Era(2));
-        let poll = PollState { parked: Some(7), presence: None, device_ms: None };
-        let text = encode(&ann, &cursor, poll, NOW_MS);
+        let poll = PollState { parked: Some(7), ..PollState::default() };
+        let text = encode(&ann, &cursor, poll.clone(), NOW_MS);
         let day = CURSOR_LIFETIME_MS;
         assert_eq!(decode(&ann, &text, NOW_MS + day - 1).unwrap(), (cursor, poll));
         let code =

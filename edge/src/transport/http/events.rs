@@ -15,6 +15,7 @@ use serde::Deserialize;
 use tasks::clock::unix_ms;
 use wire::client::request::PresenceChoice;
 
+use super::signals::Signals;
 use super::{Next, Reader, cursor, watch_list};
 use crate::extract::UserQuery;
 use crate::problem::Refused;
@@ -45,23 +46,24 @@ pub(crate) async fn events(
     let last = headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
     let from =
         last.map(|last| cursor::decode(&user.actor, last.to_str().unwrap_or("?"), unix_ms()));
-    let from = from.transpose()?.map(|(cursor, _)| cursor);
-    let reader = Reader::begin(shared, user.claims, (device_id, presence), from, list).await?;
+    let (from, signals) = from.transpose()?.map(|(from, state)| (from, state.signals)).unzip();
+    let mut reader = Reader::begin(shared, user.claims, (device_id, presence), from, list).await?;
     reader.watch(watch)?;
+    let signals = Signals::begin(&mut reader, signals, false);
     metrics::counter!("hearth_sessions_started_total").increment(1);
     metrics::counter!("hearth_reconnects_total").increment(u64::from(last.is_some()));
     let mut retry = Some(Duration::from_millis(rand::rng().random_range(RETRY_MS)));
-    let events = stream::unfold(reader, move |mut reader| {
+    let events = stream::unfold((reader, signals), move |(mut reader, mut signals)| {
         let retry = retry.take();
         async move {
             let event = loop {
-                let next = std::future::poll_fn(|cx| reader.poll_next(cx)).await?;
-                if let Some(event) = encode(next, &reader) {
+                let next = std::future::poll_fn(|cx| signals.poll_next(&mut reader, cx)).await?;
+                if let Some(event) = encode(next, &reader, &signals) {
                     break event;
                 }
             };
             let event = retry.into_iter().fold(event, Event::retry);
-            Some((Ok::<_, Infallible>(event), reader))
+            Some((Ok::<_, Infallible>(event), (reader, signals)))
         }
     });
     let mut response = Sse::new(events).into_response();
@@ -71,7 +73,7 @@ pub(crate) async fn events(
     Ok(response)
 }
 
-fn encode(next: Next, reader: &Reader) -> Option<Event> {
+fn encode(next: Next, reader: &Reader, signals: &Signals) -> Option<Event> {
     match next {
         Next::Ping => Some(Event::default().comment("still here")),
         Next::CaughtUp => None,
@@ -79,7 +81,8 @@ fn encode(next: Next, reader: &Reader) -> Option<Event> {
             // A carriage return can only be whitespace in a message's `meta`, and would end the SSE
             // line.
             let json = if json.contains('\r') { json.replace('\r', " ") } else { json };
-            let id = reader.cursor(cursor::PollState::default());
+            let signals = signals.cursor.clone();
+            let id = reader.cursor(cursor::PollState { signals, ..Default::default() });
             Some(Event::default().id(id).event(kind).data(json))
         }
     }

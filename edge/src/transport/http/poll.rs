@@ -19,6 +19,7 @@ use wire::codec;
 use wire::command::Actor;
 
 use super::cursor::{self, Digest, PollState};
+use super::signals::Signals;
 use super::{Next, Reader, watch_list};
 use crate::extract::UserQuery;
 use crate::problem::Refused;
@@ -97,7 +98,9 @@ pub(crate) async fn poll(
     let watch = watch_list(watch.as_deref())?;
     let from = cursor.map(|cursor| cursor::decode(&user.actor, &cursor, unix_ms())).transpose()?;
     let (from, previous) = from.unzip();
-    let PollState { mut parked, presence: previous, device_ms } = previous.unwrap_or_default();
+    let PollState { signals, mut parked, presence: previous, device_ms } =
+        previous.unwrap_or_default();
+    let signals = from.is_some().then_some(signals);
     let mut claims = user.claims;
     if let Some(device_ms) = device_ms {
         // A cursor can be forged, so it may only make the credential older. A token that was issued
@@ -109,20 +112,31 @@ pub(crate) async fn poll(
     let states = watch.iter().map(|user| (user.to_string(), None)).collect();
     let mut states = WatchedStates { actor: user.actor, states, previous };
     reader.watch(watch)?;
+    parked = parked.filter(|id| reader.open.shared.sessions.is_parked(&states.actor, *id));
+    let had_parked = parked.is_some();
+    let mut signals = Signals::begin(&mut reader, signals, had_parked);
     let wait = Duration::from_millis(wait_ms);
-    let events = collect_events(&mut reader, &mut states, &mut parked, wait, list).await;
+    let events =
+        collect_events(&mut reader, &mut signals, &mut states, &mut parked, wait, list).await;
     // Until a poll has caught up, the earlier parked session keeps collecting.
-    if parked.is_none() && !reader.is_behind && !reader.is_removal_reported {
+    let has_receipts = had_parked || !signals.is_recovering();
+    if parked.is_none() && has_receipts && !reader.is_behind && !reader.is_removal_reported {
         reader.open.is_parked = true;
         parked = Some(reader.open.shared.sessions.park(&reader.open.session));
     }
-    let cursor = reader.cursor(PollState { parked, presence: states.digest(), device_ms });
+    let cursor = reader.cursor(PollState {
+        signals: signals.cursor,
+        parked,
+        presence: states.digest(),
+        device_ms,
+    });
     let response = PollResponse { events, cursor };
     Ok(([(CACHE_CONTROL, HeaderValue::from_static("no-store"))], JsonResponse(response)))
 }
 
 async fn collect_events(
     reader: &mut Reader,
+    signals: &mut Signals,
     states: &mut WatchedStates,
     parked: &mut Option<u64>,
     wait: Duration,
@@ -131,10 +145,12 @@ async fn collect_events(
     let (mut events, mut missed, mut bytes) = (Vec::<String>::new(), Vec::new(), 0);
     let (mut presence_events, mut deadline) = (Vec::new(), Instant::now() + wait);
     let catch_up_deadline = Instant::now() + CATCH_UP_WAIT;
-    while events.len() < EVENTS_MAX && bytes < BYTES_MAX {
+    let needs_receipts = parked.is_none();
+    // The cursor cannot point between two recovered signals, so they are returned together.
+    while (events.len() < EVENTS_MAX && bytes < BYTES_MAX) || signals.has_recovered() {
         // A session receives no signals while it catches up, so the parked one is needed until then.
         if let Some(id) = parked.take_if(|_| !reader.is_behind) {
-            missed = missed_events(reader, id);
+            missed = missed_events(reader, signals, id);
             // While both sessions were attached, they received identical frames.
             events.retain(|json| !missed.contains(json));
             events.extend_from_slice(&missed);
@@ -142,7 +158,8 @@ async fn collect_events(
                 deadline = Instant::now() + BATCH_WINDOW;
             }
         }
-        let next = timeout_at(deadline, std::future::poll_fn(|cx| reader.poll_next(cx))).await;
+        let next =
+            timeout_at(deadline, std::future::poll_fn(|cx| signals.poll_next(reader, cx))).await;
         match next {
             // Every new session gets a presence snapshot, which ends the poll only if it differs.
             Ok(Some(Next::Event { kind, json })) if kind == "presence" => {
@@ -168,6 +185,14 @@ async fn collect_events(
             {
                 deadline = Instant::now() + BATCH_WINDOW;
             }
+            // The recovery has its own timeout. Profiles alone do not delay other events.
+            Err(_)
+                if !reader.is_behind
+                    && signals.is_recovering()
+                    && (needs_receipts || events.is_empty()) =>
+            {
+                deadline = Instant::now() + BATCH_WINDOW;
+            }
             Ok(None) | Err(_) => break,
         }
     }
@@ -178,9 +203,9 @@ async fn collect_events(
 }
 
 /// Returns the events that a parked session has collected since the previous poll.
-fn missed_events(reader: &mut Reader, parked: u64) -> Vec<String> {
+fn missed_events(reader: &mut Reader, signals: &mut Signals, parked: u64) -> Vec<String> {
     let frames = reader.open.shared.sessions.unpark(&reader.open.session, parked);
-    let json = |frame| match reader.process_frame(frame)? {
+    let json = |frame| match reader.process_frame(frame).filter(|next| signals.admit(next))? {
         Next::Event { json, .. } => Some(json),
         Next::Ping | Next::CaughtUp => None,
     };
