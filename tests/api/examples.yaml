@@ -160,7 +160,7 @@ LinkPreviewImage:
 LinkPreviewResponse:
   - {preview: null}
 Listing:
-  - {partial: false, pending: [], joined_seqs: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 17}}
+  - {partial: false, pending: [], joined_seqs: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 17}, vers: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 44}}
 LimitsResponse:
   - {sends_per_second: 20, sends_burst: 60, conversations_per_minute: 5, conversations_burst: 50, members_added_per_hour: 10000, requests_per_minute: 600, frames_per_second: 50, sessions_per_device_type: 10, sessions_per_user: 50, open_requests_per_user: 32, presence_watches_per_user: 2000, conversations_per_user: 10000, group_members: 10000, members_per_change: 1000, frame_bytes: 65536, body_bytes: 16384, http_body_bytes: 262144, e2ee: allowed}
 LinksCondition:

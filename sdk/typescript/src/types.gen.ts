@@ -5010,6 +5010,9 @@ export interface components {
             joined_seqs: {
                 [key: string]: number;
             };
+            vers?: {
+                [key: string]: number;
+            };
             /** @description Whether conversations may be missing, because the user's home has not responded yet. */
             partial: boolean;
             /** @description The conversations whose latest `seq` is not known, because their home has not responded yet. */

@@ -10,9 +10,11 @@ const TIMEOUT_MS = 30_000;
 export function driver({ Client, WebSocket, storeOf, report }) {
   let client;
   let token;
+  let events;
 
   async function readEvents() {
-    for await (const event of client.events()) {
+    events = client.events();
+    for await (const event of events) {
       const { type, entry } = event;
       if (type !== "outbox") report({ ...event, event: type });
       // Entries restored from an earlier run have no promise to await.
@@ -25,10 +27,11 @@ export function driver({ Client, WebSocket, storeOf, report }) {
     token(command) {
       token = command.token;
     },
-    connect({ user, edges, cursors, silence_ms }) {
+    connect({ user, edges, cursors, position, silence_ms }) {
       client = new Client({
         edges,
         cursors,
+        position: position ?? undefined,
         WebSocket,
         token: () => token,
         store: storeOf(user),
@@ -55,6 +58,7 @@ export function driver({ Client, WebSocket, storeOf, report }) {
     read: ({ conversation, seq }) => client.read(conversation, seq),
     presence: ({ state }) => client.setPresence(state),
     watch: ({ peer }) => client.watchPresence([peer]),
+    position: () => report({ event: "position", payload: events.position() }),
     close: () => client.close(),
   };
   return async (command) => {

@@ -14,12 +14,15 @@ use client::{Client, Event, Events, Options, SendError};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use wire::client::MessageContent;
 use wire::{ClientMsgId, ConversationId, DeviceId, UserId};
 
 /// Long enough that a loaded machine does not cause reconnects that the scenario does not expect.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Makes the task that reads the events report its position.
+static POSITION_REQUESTED: Notify = Notify::const_new();
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
@@ -59,6 +62,7 @@ fn connect(command: &Value, tokens: watch::Receiver<String>) -> Client {
     let (client, events) = Client::connect(Options {
         device: DeviceId::new("driver-1").ok(),
         cursors: cursors.map(|(id, cursor)| (id.parse().unwrap(), field(cursor, "seq"))).collect(),
+        position: field::<Option<_>>(command, "position").unwrap_or_default(),
         dial_timeout: TIMEOUT,
         stall_max: TIMEOUT,
         silence_max: command["silence_ms"].as_u64().map_or(TIMEOUT, Duration::from_millis),
@@ -102,13 +106,22 @@ async fn call(client: &Client, command: &Value) {
         "read" => client.read(conversation(), seq()),
         "presence" => client.set_presence(field(command, "state")),
         "watch" => client.watch_presence([UserId::new(text(command, "peer")).unwrap()]),
+        "position" => POSITION_REQUESTED.notify_one(),
         "close" => client.close().await,
         other => panic!("unknown command {other}"),
     }
 }
 
 async fn read_events(mut events: Events) {
-    while let Some(event) = events.next().await {
+    loop {
+        let event = tokio::select! {
+            event = events.next() => event,
+            () = POSITION_REQUESTED.notified() => {
+                report(&json!({"event": "position", "payload": events.position()}));
+                continue;
+            }
+        };
+        let Some(event) = event else { return };
         let (event, conversation, payload) = match event {
             Event::Connected(hello) => ("connected", None, json!(hello)),
             Event::Message { conversation, message } => {
@@ -130,6 +143,7 @@ async fn read_events(mut events: Events) {
             }
             Event::Joined(joined) => ("joined", Some(joined.conversation_id), json!(joined)),
             Event::Left { conversation, .. } => ("left", Some(conversation), Value::Null),
+            Event::Listed => ("listed", None, Value::Null),
             Event::Presence(presence) => ("presence", None, json!(presence)),
             Event::Error(error) => ("error", None, json!(error)),
             Event::Closed { why } => ("closed", None, json!(why)),

@@ -68,6 +68,7 @@ impl<'a> Lane<'a> {
             LaneStep::Connect { edges, silence_ms, after } => {
                 self.connect(edges, *silence_ms, *after).await;
             }
+            LaneStep::Continue(region) => self.continue_at(region).await,
             LaneStep::Create(name) => {
                 let group = self.peer.create_group(name, &self.user, json!({})).await;
                 self.groups.insert(name.clone(), group);
@@ -105,6 +106,17 @@ impl<'a> Lane<'a> {
         let connect = json!({
             "do": "connect", "user": self.user, "edges": edges, "cursors": cursors,
             "silence_ms": silence_ms,
+        });
+        self.command(json!({"do": "token", "token": self.token})).await;
+        self.command(connect).await;
+    }
+
+    async fn continue_at(&mut self, region: &str) {
+        self.wait_until_in_inbox(self.groups[MAIN]).await;
+        let reported = self.driver.trace.find(&json!({"event": "position"})).pop();
+        let connect = json!({
+            "do": "connect", "user": self.user, "edges": [self.proxy.url(region)], "cursors": {},
+            "position": reported.unwrap_or_default()["payload"],
         });
         self.command(json!({"do": "token", "token": self.token})).await;
         self.command(connect).await;

@@ -82,6 +82,8 @@ pub(crate) enum LaneStep {
     Fault(Fault),
     /// Restarts the driver's process, or reloads its page, without closing the client.
     Reload,
+    /// Connects to a region without cursors, from the last position that the client has reported.
+    Continue(String),
     /// Waits until at least this many trace records match the pattern.
     Expect(usize, Value),
     /// Asserts that exactly this many trace records match the pattern.

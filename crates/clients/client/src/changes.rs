@@ -7,6 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 /// Maximum number of buffered changes. Further changes are dropped, and the application is notified
 /// that it must reload the messages it displays.
 const BUFFERED_MAX: usize = 2_048;
@@ -24,6 +26,14 @@ struct Position {
     version: ChangeVersion,
     /// The last message at or before this position, if any has been received.
     seq: Option<u64>,
+}
+
+/// The stored form of a [`Position`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Checkpoint {
+    pub(crate) ver: u64,
+    /// The last message as of `ver`, or a later one, if known.
+    pub(crate) seq: Option<u64>,
 }
 
 /// Ordering state for the changes of one conversation. `C` is the change type.
@@ -72,6 +82,19 @@ impl Position {
 }
 
 impl<C> ChangeOrder<C> {
+    /// Continues after a checkpoint. Changes are buffered until the next sync response.
+    pub(crate) fn restored(Checkpoint { ver, seq }: Checkpoint) -> Self {
+        let position = Position { version: ChangeVersion { epoch: 0, ver }, seq };
+        let mut order = Self { position: Some(position), waiting: None };
+        order.begin_session();
+        order
+    }
+
+    /// Returns the position up to which all changes have been delivered.
+    pub(crate) fn checkpoint(&self) -> Option<Checkpoint> {
+        self.position.map(|Position { version, seq }| Checkpoint { ver: version.ver, seq })
+    }
+
     /// Records a received message.
     pub(crate) fn record_message(&mut self, version: ChangeVersion, seq: u64) {
         self.advance(version, Some(seq));

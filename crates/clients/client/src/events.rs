@@ -305,6 +305,9 @@ impl Queue {
         for (id, former) in &inner.unread_rewinds {
             position.undo_rewind(*id, *former);
         }
+        for (id, ver) in inner.events.iter().filter_map(change_position) {
+            position.exclude_change(id, ver);
+        }
         position
     }
 
@@ -353,6 +356,21 @@ impl Queue {
             }
         }
         event
+    }
+}
+
+/// Returns the conversation and the `ver` of an edit, a deletion, a reaction or an update.
+fn change_position(event: &Event) -> Option<(ConversationId, u64)> {
+    if let Event::Edited { conversation, edit } = event {
+        Some((*conversation, edit.ver))
+    } else if let Event::Deleted { conversation, deletion } = event {
+        Some((*conversation, deletion.ver))
+    } else if let Event::Reaction { conversation, reaction } = event {
+        Some((*conversation, reaction.ver))
+    } else if let Event::Updated { conversation, update } = event {
+        Some((*conversation, update.ver))
+    } else {
+        None
     }
 }
 

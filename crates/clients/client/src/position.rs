@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use wire::client::event::Listing;
 use wire::{ConversationId, Durability, Era};
 
+use crate::changes::Checkpoint;
+
 /// An application's read position in each conversation of its user. Obtain it from
 /// [`Events::position`](crate::Events::position), store it with `serde`, and pass it to the next
 /// client as [`Options::position`](crate::Options::position). It is valid at every edge and does
@@ -18,6 +20,9 @@ pub struct Position {
     since_ms: Option<u64>,
     /// `None` for a conversation whose head at that time is not known yet.
     conversations: BTreeMap<ConversationId, Option<Cursor>>,
+    /// The position among the edits, deletions, reactions and updates of each conversation.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    changes: BTreeMap<ConversationId, Checkpoint>,
     /// The era of the zone at the last connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     era: Option<Era>,
@@ -83,6 +88,7 @@ impl Position {
         if known >= era {
             return false;
         }
+        self.changes.clear();
         for (id, cursor) in &mut self.conversations {
             if let Some(cursor) = cursor {
                 cursor.epoch = None;
@@ -127,8 +133,26 @@ impl Position {
         }
     }
 
+    pub(crate) fn changes(&self, id: ConversationId) -> Option<Checkpoint> {
+        self.changes.get(&id).copied()
+    }
+
+    pub(crate) fn set_changes(&mut self, id: ConversationId, checkpoint: Checkpoint) {
+        if self.conversations.contains_key(&id) && !self.is_stale(id) {
+            self.changes.insert(id, checkpoint);
+        }
+    }
+
+    /// Records that the change `ver` has yet to be read.
+    pub(crate) fn exclude_change(&mut self, id: ConversationId, ver: u64) {
+        if let Some(checkpoint) = self.changes.get_mut(&id) {
+            checkpoint.ver = checkpoint.ver.min(ver.saturating_sub(1));
+        }
+    }
+
     pub(crate) fn remove(&mut self, id: ConversationId) {
         self.conversations.remove(&id);
+        self.changes.remove(&id);
         self.stale.remove(&id);
     }
 
@@ -173,6 +197,9 @@ impl Position {
                     Some(seq) => missed.behind.push((id, seq)),
                     None => missed.late.push((id, joined_after(id))),
                 }
+            } else if let (Some(seq), Some(&ver)) = (seq, listing.vers.get(&id)) {
+                let known = self.changes.entry(id).or_insert(Checkpoint { ver, seq: Some(seq) });
+                missed.behind.extend((known.ver != ver).then_some((id, seq)));
             }
         }
         self.listed |= !listing.partial;

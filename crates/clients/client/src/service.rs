@@ -191,6 +191,9 @@ impl Service {
             }
             position.limit(id, last);
         }
+        let restore =
+            |id: &ConversationId| Some((*id, ChangeOrder::restored(position.changes(*id)?)));
+        let changes = orders.keys().filter_map(restore).collect();
         *events.position() = position;
         Self {
             rotation: Rotation::new(options.backoff_min, options.backoff_max),
@@ -208,7 +211,7 @@ impl Service {
             pending_syncs: BTreeSet::new(),
             events_full: false,
             memberships: HashMap::new(),
-            changes: HashMap::new(),
+            changes,
             pending_changes: BTreeMap::new(),
             ticket: None,
             expired_since: None,
@@ -394,6 +397,9 @@ impl Service {
         for (conversation, after) in self.inputs.follows.take() {
             if self.events.position().is_stale(conversation) {
                 continue;
+            }
+            if let Some(stored) = self.events.position().changes(conversation) {
+                self.changes.entry(conversation).or_insert_with(|| ChangeOrder::restored(stored));
             }
             self.order_after(conversation, after).retry_repair();
             self.pending_syncs.insert(conversation);

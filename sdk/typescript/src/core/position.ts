@@ -18,6 +18,8 @@ export interface Position {
   sinceMs?: number;
   /** `null` for a conversation whose head at that time is not known yet. */
   conversations: Record<string, Cursor | "unfollowed" | null>;
+  /** The `ver` in each conversation that has had no event, and whose cursor therefore has none. */
+  vers?: Record<string, number>;
   /** The era of the zone at the last connection. Each restore from a backup raises it. */
   era?: number;
   /** The cursors from before a restore that have yet to be checked, each with its era. */
@@ -35,6 +37,8 @@ export class QuietConversations {
    * connection is unknown, and infinite after `unfollow`.
    */
   readonly seqs: Map<string, number | undefined> = new Map();
+  /** See `Position.vers`. */
+  vers: Record<string, number> = {};
   /** See `Position.listed`. */
   isListed = false;
   /** See `Position.sinceMs`. */
@@ -91,7 +95,7 @@ export class QuietConversations {
   /** Returns the conversations that the user has joined, and those that must be requested. */
   onListing(
     heads: Record<string, number>,
-    { partial, pending, joined_seqs }: Partial<Listing>,
+    { partial, pending, joined_seqs, vers }: Partial<Listing>,
     isFollowed: (conversation: string) => boolean,
     now: number,
   ): Record<"discovered" | "behind", string[]> {
@@ -116,8 +120,11 @@ export class QuietConversations {
     const behind = [];
     for (const [id, seq] of this.seqs) {
       if (seq === Infinity || isFollowed(id) || unanswered.has(id)) continue;
+      const ver = vers?.[id];
+      const hasMessages = heads[id] === seq && !(id in this.stale);
+      if (hasMessages && ver !== undefined) this.vers[id] ??= ver;
       // Requesting an unlisted conversation shows whether the user was removed.
-      if (id in heads ? heads[id] === seq && !(id in this.stale) : partial) continue;
+      if (id in heads ? hasMessages && this.vers[id] === ver : partial) continue;
       if (seq === undefined || id in this.stale) this.late.set(id, joinedAfter(id));
       else behind.push(id);
     }

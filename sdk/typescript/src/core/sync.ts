@@ -72,19 +72,21 @@ export class Syncs {
       const quiet = seq === undefined ? null : { seq };
       conversations[id] = this.cursor(id) ?? (seq === Infinity ? "unfollowed" : quiet);
     }
-    const { isListed: listed, sinceMs, stale } = this.#quiet;
+    const { isListed: listed, sinceMs, stale, vers } = this.#quiet;
     return {
       listed,
       sinceMs,
       conversations,
+      vers: Object.keys(vers).length > 0 ? { ...vers } : undefined,
       era: this.#era,
       stale: this.#era ? { ...stale } : undefined,
     };
   }
 
-  restore({ listed, sinceMs, conversations, era, stale }: Position): void {
+  restore({ listed, sinceMs, conversations, vers, era, stale }: Position): void {
     this.#era = era;
     this.#quiet.stale = { ...stale };
+    this.#quiet.vers = { ...vers };
     this.#quiet.isListed = listed;
     this.#quiet.sinceMs = sinceMs;
     for (const [id, cursor] of Object.entries(conversations)) {
@@ -104,6 +106,7 @@ export class Syncs {
     const known = this.#era ?? (this.#quiet.isListed ? 0 : era);
     this.#era = Math.max(known, era);
     if (known >= era) return false;
+    this.#quiet.vers = {};
     const { seqs, stale } = this.#quiet;
     for (const [id, { cursor }] of this.#orders) if (cursor) seqs.set(id, cursor.seq);
     for (const [id, seq = Infinity] of seqs) if (seq < Infinity) stale[id] ??= known;
@@ -166,6 +169,7 @@ export class Syncs {
       seqs.set(conversation, Math.min(cursor.seq, seqs.get(conversation) ?? 0));
       return;
     }
+    delete this.#quiet.vers[conversation];
     const current = this.cursor(conversation);
     const matches = (key: keyof Cursor) =>
       cursor[key] === undefined || cursor[key] === current?.[key];
@@ -178,6 +182,7 @@ export class Syncs {
     for (const map of [this.#orders, this.#repairing, this.#announced]) map.delete(conversation);
     this.#quiet.seqs.set(conversation, Infinity);
     delete this.#quiet.stale[conversation];
+    delete this.#quiet.vers[conversation];
   }
 
   accept(change: Change): void {
@@ -188,7 +193,7 @@ export class Syncs {
       this.#quiet.listSoon();
       return;
     }
-    const order = known ?? new ChangeOrder(conversation);
+    const order = known ?? this.#firstOrder(change);
     if (change.type === "message") {
       const { seq } = change.payload;
       order.startAfter(Math.min(this.#startOf(conversation, seq), seq - 1));
@@ -206,8 +211,8 @@ export class Syncs {
     if (!this.#recordMembership(conversation, ver)) return;
     const seq = Math.max(payload.joined_seq - 1, 0);
     if (!this.#orders.has(conversation) && !(conversation in this.#quiet.stale)) {
-      if (seq < payload.head_seq) this.follow(conversation, { seq });
-      else this.#orders.set(conversation, new ChangeOrder(conversation, { seq, ver, epoch }));
+      // The edge sends the messages since the join, even if the user has been removed again.
+      this.#orders.set(conversation, new ChangeOrder(conversation, { seq, ver, epoch }));
     }
     this.#sink.emit({ type: "joined", conversation, payload });
   }
@@ -312,11 +317,29 @@ export class Syncs {
   #onListing(heads: Record<string, number>, listing: Partial<Listing>, now: number): void {
     const isFollowed = (id: string) => this.cursor(id) !== undefined;
     const { discovered, behind } = this.#quiet.onListing(heads, listing, isFollowed, now);
-    for (const id of behind) this.follow(id, { seq: this.#startOf(id, heads[id]) });
+    for (const id of behind) this.follow(id, this.#quietCursor(id, heads[id]));
     for (const conversation of discovered) {
       this.#sink.emit({ type: "discovered", conversation, headSeq: heads[conversation] ?? 0 });
     }
     this.#sink.emit({ type: "listed" });
+  }
+
+  /** Creates the order of a quiet conversation for its first change, which may reveal a gap. */
+  #firstOrder({ conversation, type, payload }: Change): ChangeOrder {
+    const cursor = this.#quietCursor(conversation, type === "message" ? payload.seq : 0);
+    const { ver = Infinity } = cursor;
+    if (payload.ver <= ver) return new ChangeOrder(conversation);
+    const order = new ChangeOrder(conversation, cursor);
+    if (payload.ver > ver + 1) order.interrupt();
+    delete this.#quiet.vers[conversation];
+    return order;
+  }
+
+  /** Returns where a quiet conversation starts. It has no `ver` if messages are skipped. */
+  #quietCursor(conversation: string, headSeq?: number): Cursor {
+    const seq = this.#startOf(conversation, headSeq);
+    const ver = this.#quiet.vers[conversation];
+    return ver !== undefined && seq === this.#quiet.seqs.get(conversation) ? { seq, ver } : { seq };
   }
 
   /** Returns the `seq` after which a quiet conversation starts. It is infinite if unknown. */

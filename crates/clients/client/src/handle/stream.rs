@@ -59,6 +59,7 @@ impl Events {
 
     /// Returns the position after the events that have been read. To handle every message at least
     /// once across restarts, store it after handling a message and after [`Event::Listed`].
+    /// The next client also delivers the edits, deletions and reactions after it.
     #[must_use]
     pub fn position(&self) -> Position {
         let mut position = self.queue.checkpoint();

@@ -406,6 +406,7 @@ async fn joining_a_conversation_starts_its_delivery_at_the_join() {
     for _ in 0..2 {
         conn.send_frame(json!({"type": "conversation.joined", "conversation_id": conversation(), "payload": group})).await;
     }
+    conn.message(4).await;
     let (sync, after) = conn.recv_sync().await;
     assert_eq!(after, 2);
     conn.message(3).await;

@@ -158,6 +158,7 @@ impl Service {
                 // This message is requested again once the start is known.
                 return state.syncs.list_soon();
             }
+            self.follow_if_missed(conversation, message.ver);
             let known = self.events.position().seq(conversation).unwrap_or(u64::MAX);
             self.order_after(conversation, known.min(message.seq.saturating_sub(1)));
         }
@@ -166,6 +167,7 @@ impl Service {
         self.update_order(conversation, |order| {
             order.receive(message.seq, message.epoch, Box::new(message))
         });
+        self.save_changes(conversation);
     }
 
     fn receive_update(&mut self, envelope: &Envelope<()>, update: Box<event::UpdatedPayload>) {
@@ -184,9 +186,36 @@ impl Service {
         event: impl FnOnce(ConversationId) -> Event,
     ) {
         let Some(conversation) = conversation_of(envelope) else { return };
+        self.follow_if_missed(conversation, version.ver);
         let changes = self.changes.entry(conversation).or_default();
         if let Some(event) = changes.on_change(version, event(conversation)) {
             self.emit(event);
+        }
+        self.save_changes(conversation);
+    }
+
+    /// Follows a quiet conversation from the stored position if its first live event comes after
+    /// it. The event may arrive before a listing has shown that earlier ones are missing.
+    fn follow_if_missed(&mut self, conversation: ConversationId, ver: u64) {
+        if self.orders.contains_key(&conversation) {
+            return;
+        }
+        let position = self.events.position();
+        let stored = position.seq(conversation).zip(position.changes(conversation));
+        drop(position);
+        let Some((seq, changes)) = stored else { return };
+        if ver > changes.ver + 1 {
+            self.inputs.follows.add(conversation, seq);
+            self.follow();
+        } else if ver > changes.ver {
+            self.order_after(conversation, seq);
+        }
+    }
+
+    /// Advances the position past the changes that have been emitted.
+    pub(super) fn save_changes(&self, conversation: ConversationId) {
+        if let Some(checkpoint) = self.changes.get(&conversation).and_then(|it| it.checkpoint()) {
+            self.events.position().set_changes(conversation, checkpoint);
         }
     }
 
@@ -202,7 +231,8 @@ impl Service {
         let joined_after = joined.joined_seq.saturating_sub(1);
         self.follow();
         let order = self.order_after(conversation, joined_after);
-        if order.last().is_some_and(|last| last < joined.head_seq) {
+        // The edge sends the messages since the join, even if the user has been removed again.
+        if order.last().is_some_and(|last| last < joined_after) {
             order.retry_repair();
             self.pending_syncs.insert(conversation);
         }

@@ -246,6 +246,7 @@ impl Service {
                     self.emit(Event::Outdated { conversation });
                 }
                 changes.into_iter().for_each(|change| self.emit(change));
+                self.save_changes(conversation);
             }
         }
     }
