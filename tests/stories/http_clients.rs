@@ -109,6 +109,22 @@ async fn a_poll_returns_the_signals_since_the_previous_one_once() {
         received.extend(types(&page));
     }
     assert_eq!(received, ["message.new", "receipt", "typing"]);
+
+    // Each of the next polls goes to another edge, which has no parked session.
+    socket.send(json!({"type": "presence.watch", "payload": {"user_ids": ["bob"]}})).await.unwrap();
+    socket.next_of("presence").await;
+    mention_bob(&ann, &id, "b").await;
+    mark_read(&bob, &id, 2).await;
+    socket.next_of("receipt").await;
+    bob.request_ok("PATCH", "/v1/users/me", json!({"display_name": "Bob"})).await;
+    socket.next_of("user.updated").await;
+    ann.request_ok("PUT", "/v1/blocks/eve", Value::Null).await;
+    received.clear();
+    for region in [1, 2, 0, 1] {
+        page = poll_after(&sign_in(&mesh, region, "ann"), &page, "wait_ms=0&watch=bob").await;
+        received.extend(types(&page).into_iter().filter(|kind| kind != "presence"));
+    }
+    assert_eq!(received, ["message.new", "user.blocked", "user.updated", "receipt"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,6 +27,7 @@ mod groups;
 mod http_clients;
 mod identity;
 mod life;
+mod memberships;
 mod metrics;
 mod mls_delivery;
 mod moves;

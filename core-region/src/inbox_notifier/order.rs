@@ -79,3 +79,39 @@ impl QueuedNote {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use wire::change::StreamPosition;
+    use wire::command::{Actor, MeshCommand};
+    use wire::{TenantId, UserId};
+
+    use super::*;
+
+    #[test]
+    fn a_note_takes_its_predecessor_along_and_waits_for_the_response() {
+        let conversation: ConversationId =
+            "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6".parse().unwrap();
+        let note = |at_ver| {
+            let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new("ann").unwrap());
+            let left =
+                MeshCommand::NoteLeft { conversation, at_ver, since: StreamPosition::default() };
+            (conversation, Actor { tenant, user, device: None }, left)
+        };
+        let (sent, responded) = (Mutex::new(Vec::new()), CancellationToken::new());
+        let request = |note: Note| {
+            sent.lock().push(note);
+            responded.clone().cancelled_owned()
+        };
+        let mut order = NoteOrder::default();
+        let paced = order.push(conversation, note(1));
+        let mut later = Box::pin(order.push(conversation, note(2)).send(request));
+        assert!((&mut later).now_or_never().is_none());
+        assert_eq!(*sent.lock(), [note(1)]);
+        responded.cancel();
+        later.now_or_never().unwrap();
+        paced.send(request).now_or_never().unwrap();
+        assert_eq!(*sent.lock(), [note(1), note(2)]);
+    }
+}

@@ -197,3 +197,21 @@ fn the_id_that_mentions_everyone_cannot_be_a_member() {
     let create = UserCommand::create_group("tea", vec![UserId::everyone()]);
     assert_eq!(code(run(&mut group, "ann", create)), ErrorCode::BadRequest);
 }
+
+#[test]
+fn a_group_is_created_with_its_settings_or_not_at_all() {
+    let mut group = Conversation::empty(id(ConversationKind::Group, [7; 16]));
+    let create = |setting| UserCommand::CreateGroup {
+        name: "tea".into(),
+        members: Vec::new(),
+        settings: vec![setting],
+    };
+    let invalid = create(Setting::Topic("\u{0}".into()));
+    assert_eq!(code(run(&mut group, "ann", invalid)), ErrorCode::BadRequest);
+    assert_eq!(group.head_ver(), 0);
+    let joined = wire::change::HistoryVisibility::Joined;
+    for _ in 0..2 {
+        run(&mut group, "ann", create(Setting::HistoryVisibility(joined)));
+        assert_eq!((group.head_ver(), group.history_visibility()), (2, joined));
+    }
+}
