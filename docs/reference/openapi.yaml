@@ -141,6 +141,11 @@ paths:
           application/json:
             schema: { $ref: "#/components/schemas/CreateGroup" }
       responses:
+        "200":
+          description: The group that an earlier request with this `client_group_id` has created.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/GroupPayload" }
         "201":
           description: The new group.
           content:
