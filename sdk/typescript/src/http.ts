@@ -2,7 +2,7 @@
  * A client for all JSON routes of an edge, typed from docs/reference/openapi.yaml. Needs no socket.
  *
  * A request is retried across edges until one responds or `httpTimeoutMs` expires. This is safe,
- * except that a lost response may leave a second, unused group, link, hook or upload.
+ * except that a lost response may leave a second, unused link, hook or upload.
  */
 
 import { Rotation } from "./core/rotation.ts";
@@ -11,6 +11,7 @@ import type { Call, Method } from "./http/routes.ts";
 import { request } from "./http/transport.ts";
 import { EDGES_MAX } from "./nearest.ts";
 import { type HttpOptions, type Settings, withDefaults } from "./options.ts";
+import { newMessageId } from "./sends.ts";
 import { sleep, withTimeout } from "./waiting.ts";
 
 /** Timeout for one attempt. Longer than an edge waits for a shard takeover. */
@@ -55,6 +56,7 @@ export class Http {
     const deadline = now() + httpTimeoutMs + pollMs;
     const rotation = new Rotation(this.#settings);
     const target = targetOf(route, input);
+    const body = route === "/v1/groups" && method === "POST" ? withKey(input.body) : input.body;
     let lastError: HearthError | undefined;
     for (;;) {
       let delayMs = rotation.nextBackoff(random());
@@ -63,7 +65,7 @@ export class Http {
           const timeoutMs = Math.min(ATTEMPT_MS + pollMs, deadline - now());
           return await withTimeout(timeoutMs, input.signal, async (signal) => {
             const token = await this.#token(route, lastError);
-            const attempt = { url: edge + target, method, token, body: input.body, signal };
+            const attempt = { url: edge + target, method, token, body, signal };
             return request(this.#settings.fetch, attempt);
           });
         } catch (thrown) {
@@ -96,6 +98,12 @@ export class Http {
 function isFinal(error: HearthError, previous: HearthError | undefined): boolean {
   if (isTokenRejected(error)) return isTokenRejected(previous);
   return isPermanent(error);
+}
+
+/** Adds the idempotency key to a new group, so that all attempts create the same one. */
+function withKey(body: unknown): unknown {
+  const group = body as { client_group_id?: string | null };
+  return { ...group, client_group_id: group.client_group_id ?? newMessageId() };
 }
 
 function targetOf(route: string, { path = {}, query = {} }: Input): string {
