@@ -98,3 +98,17 @@ test("one edge lists the others, and a session moves only to a significantly nea
 test("with fallback discovery the configured edge stays first", async () => {
   expect((await measured("fallback")).regions).toEqual(["far", "near", "close", "silent"]);
 });
+
+test("all attempts to create a group have the same key", async () => {
+  const keys: string[] = [];
+  const http = new Http({
+    edges: ["http://a", "http://b"],
+    fetch: async (_, init) => {
+      keys.push(JSON.parse(String(init?.body)).client_group_id);
+      return keys.length === 1 ? Promise.reject(new TypeError("fetch failed")) : Response.json({});
+    },
+  });
+  await http.post("/v1/groups", { body: { name: "tea" } });
+  await http.post("/v1/groups", { body: { name: "tea" } });
+  expect(keys.map((key) => key === keys[0])).toEqual([true, true, false]);
+});

@@ -94,3 +94,14 @@ test("a stored position excludes unread messages, also after the reader has stop
   next.list({ [CHANNEL]: 3 });
   expect(next.requests()).toEqual([{ [CHANNEL]: 2 }]);
 });
+
+test("a quiet conversation is requested after a restart only if its version has changed", () => {
+  const first = setUp();
+  const heads = { [GROUP]: 7, [CHANNEL]: 1 };
+  first.list(heads, { vers: { [GROUP]: 8, [CHANNEL]: 2 } });
+  const { syncs, list } = setUp();
+  syncs.restore(first.syncs.position());
+  list(heads, { vers: { [GROUP]: 9, [CHANNEL]: 2 } });
+  const requests = [...syncs.due(0)].map((it) => it.type === "sync" && it.payload);
+  expect(requests).toEqual([{ after: {}, after_ver: { [GROUP]: 8 } }]);
+});
