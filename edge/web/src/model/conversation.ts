@@ -48,13 +48,11 @@ export class Conversation {
   readonly role = computed(
     () => this.group.value?.members.find(({ user_id }) => user_id === me)?.role ?? "member",
   );
-  readonly canModerate = computed(
-    () => this.role.value !== "member" && this.group.value?.kind !== "direct",
-  );
+  readonly canModerate = computed(() => this.role.value !== "member" && !this.muted.value);
   readonly mayPost = computed(() => this.roleMayPost.value && !this.muted.value);
 
   private readonly roleMayPost = computed(
-    () => this.group.value?.post_policy !== "admins" || this.canModerate.value,
+    () => this.group.value?.post_policy !== "admins" || this.role.value !== "member",
   );
   private openThread?: Timeline;
   /** All changes up to this cursor have been applied to the window. */

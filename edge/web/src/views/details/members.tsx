@@ -28,6 +28,7 @@ interface Props {
 
 export function Members({ conversation, group }: Props) {
   const canModerate = conversation.canModerate.value;
+  const mayInvite = canModerate || (group.join_policy === "link" && !conversation.muted.value);
   const channel = group.kind === "channel";
   return (
     <section>
@@ -44,7 +45,7 @@ export function Members({ conversation, group }: Props) {
             {channel ? t.managePeople : t.addPeople}
           </button>
         )}
-        {hasFeature("invites") && (canModerate || group.join_policy === "link") && (
+        {hasFeature("invites") && mayInvite && (
           <button
             type="button"
             class="chip"
@@ -112,7 +113,8 @@ function actionsOn(conversation: Conversation, { user_id: user, role }: MemberPa
     { icon: "info", label: t.profile, run: () => showProfile(user, conversation) },
     { icon: "thread", label: t.writeMessage, run: () => toastOnError(openDirect(user)) },
   ];
-  for (const next of ownRole.value === "owner" ? ROLES.filter((other) => other !== role) : []) {
+  const assignsRoles = ownRole.value === "owner" && conversation.canModerate.value;
+  for (const next of assignsRoles ? ROLES.filter((other) => other !== role) : []) {
     actions.push({
       icon: "group",
       label: t.makeRole[next],
