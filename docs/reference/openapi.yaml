@@ -157,6 +157,7 @@ paths:
       operationId: readGroup
       tags: [conversations]
       summary: Get a conversation and a page of its members
+      description: For members, and for tenant admins unless the conversation is direct.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - name: members_after
@@ -194,7 +195,7 @@ paths:
       operationId: leaveGroup
       tags: [conversations]
       summary: Leave a group
-      description: If the last owner leaves, ownership passes to the longest-standing admin or, if there are no admins, to the longest-standing member.
+      description: If the last owner leaves, ownership passes to the longest-standing admin or, if there are no admins, to the longest-standing member. Bots, muted and suspended users, and a channel's readers never inherit it.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       responses:
@@ -434,7 +435,7 @@ paths:
       operationId: changeMembers
       tags: [conversations]
       summary: Add members, remove members or assign roles
-      description: The change is atomic. Admins can add and remove members, and owners can also assign roles. Any member except the last owner can remove themselves.
+      description: The change is atomic. Admins can add and remove members, and owners can also assign roles. Any member except the last owner can remove themselves. A tenant admin can change the members and roles of any group or channel.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       requestBody:
