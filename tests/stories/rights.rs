@@ -1,7 +1,8 @@
-//! Tests of blocks in groups, bans and mutes, invite links and reactions.
+//! Tests of blocks in groups, bans and mutes, invite links, reactions and ownership.
 
 mod bans;
 mod invites;
+mod owners;
 mod reactions;
 
 use futures_util::FutureExt as _;
@@ -41,8 +42,22 @@ async fn blocks_bans_invites_and_reactions_are_enforced_in_every_region() {
         invites::a_link_stops_with_its_creators_account(&mesh).boxed_local(),
         invites::links_can_be_previewed_listed_and_revoked(&mesh).boxed_local(),
         reactions::a_reaction_is_one_emoji_and_a_user_has_ten(&mesh).boxed_local(),
+        owners::a_tenant_admin_has_no_rights_in_another_tenant(&mesh).boxed_local(),
         reactions::admins_remove_reactions(&mesh).boxed_local(),
         reactions::a_channel_reader_cannot_list_other_readers(&mesh).boxed_local(),
+    ])
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_never_becomes_unmanageable() {
+    let mesh = Mesh::for_load("one-region");
+    run_all(vec![
+        owners::bots_and_restricted_users_do_not_inherit(&mesh).boxed_local(),
+        owners::a_deleted_bot_leaves_its_groups(&mesh).boxed_local(),
+        owners::a_suspended_owner_gets_a_co_owner(&mesh).boxed_local(),
+        owners::an_erased_owners_channel_awaits_a_tenant_admin(&mesh).boxed_local(),
+        owners::a_tenant_admin_manages_members_but_reads_only_as_one(&mesh).boxed_local(),
     ])
     .await;
 }

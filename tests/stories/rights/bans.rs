@@ -86,6 +86,9 @@ pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
     assert_eq!(loud.get(&permissions).await["may_post"], false);
     assert_eq!(quiet.get(&permissions).await["may_post"], true);
     let edit = json!({"client_msg_id": "e", "body": "louder"});
+    let subscription =
+        json!({"url": "http://127.0.0.1:9/", "events": ["message.new"], "conversation_id": group});
+    assert_eq!(quiet.try_send(&group).await, "ok");
     let codes = [
         loud.try_send(&group).await,
         loud.code("PATCH", &format!("{base}/messages/1"), edit).await,
@@ -94,15 +97,21 @@ pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
         loud.code("DELETE", &mute, NONE).await,
         loud.code("POST", &format!("/v1/groups/{group}/invites"), NONE).await,
         loud.code("PATCH", &format!("/v1/groups/{group}"), json!({"topic": "louder"})).await,
+        loud.try_change_members(&group, json!({"add": ["accomplice"]})).await,
+        loud.try_change_members(&group, json!({"remove": ["quiet"]})).await,
+        loud.code("PUT", &format!("/v1/groups/{group}/bans/quiet"), json!({"kind": "ban"})).await,
+        loud.code("DELETE", &format!("/v1/groups/{group}/invites"), NONE).await,
+        loud.code("DELETE", &format!("{base}/messages/2"), NONE).await,
+        loud.code("POST", &format!("{base}/hooks"), json!({"name": "CI"})).await,
+        loud.code("POST", "/v1/subscriptions", subscription).await,
     ];
-    assert_eq!(codes, ["forbidden"; 7]);
+    assert_eq!(codes, ["forbidden"; 14]);
     assert_eq!(quiet.code("GET", &earlier_link, NONE).await, "not_found");
     assert_eq!(post().await, 403);
     loud.get(&format!("{base}/messages")).await;
-    loud.request_ok("DELETE", &reaction, NONE).await;
     for whose in ["", "?user_id=quiet", "?all=true"] {
-        let absent = format!("{reaction}{whose}");
-        assert_eq!(loud.code("DELETE", &absent, NONE).await, "forbidden", "{absent}");
+        let path = format!("{reaction}{whose}");
+        assert_eq!(loud.code("DELETE", &path, NONE).await, "forbidden", "{path}");
     }
     loud.request_ok("DELETE", &format!("{base}/messages/1"), NONE).await;
 

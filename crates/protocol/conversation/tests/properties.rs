@@ -387,7 +387,12 @@ proptest! {
             prop_assert_eq!((state.head_ver(), state.head_seq()), (ver, seq));
         }
         let members = run.states[0].members();
-        prop_assert!(members.is_empty() || members.values().any(|member| member.role == Role::Owner));
+        // A muted member does not inherit the group.
+        let has_mutes = run.frames.iter().flat_map(|frame| &frame.changes).any(|change| {
+            let Event::MembersChanged(changed) = &change.event else { return false };
+            changed.restriction.as_ref().is_some_and(|it| it.kind == Some(RestrictionKind::Mute))
+        });
+        prop_assert!(has_mutes || members.is_empty() || members.values().any(|member| member.role == Role::Owner));
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod receipts;
 mod recover;
 mod restrictions;
 mod settings;
+mod succession;
 mod table;
 mod user_stream;
 

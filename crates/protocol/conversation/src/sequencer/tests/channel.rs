@@ -63,10 +63,9 @@ fn read_cursors_in_a_channel_are_private() {
 #[test]
 fn channel_ownership_passes_to_an_admin_and_never_to_a_reader() {
     let mut channel = channel();
-    assert_eq!(
-        code(run(&mut channel, "ann", UserCommand::Leave { barred: Vec::new() })),
-        ErrorCode::BadRequest
-    );
+    let mut ownerless = channel.clone();
+    run(&mut ownerless, "ann", UserCommand::Leave { barred: Vec::new() });
+    assert!(ownerless.members().values().all(|member| member.role == Role::Member));
     run(&mut channel, "ann", promote("cat"));
     run(&mut channel, "ann", UserCommand::Leave { barred: Vec::new() });
     assert_eq!(channel.members()[&user("cat")].role, Role::Owner);

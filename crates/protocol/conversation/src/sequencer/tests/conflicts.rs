@@ -7,6 +7,7 @@ use wire::change::{RestrictionKind, Setting};
 use super::amend::{delete, edit, react, read};
 use super::reactions::remove;
 use super::restrictions::restrict;
+use super::succession::{as_tenant_admin, assign};
 use super::*;
 
 /// One region's copy of a group, driven as its shard owner would.
@@ -203,6 +204,29 @@ fn a_user_who_became_the_owner_by_succession_does_not_escape_a_stranded_ban_or_r
             }
         }
     }
+}
+
+#[test]
+fn a_stranded_change_by_a_tenant_admin_keeps_its_authority() {
+    let mut lost = Side::new();
+    let mut survivor = lost.successor();
+    lost.run("bob", as_tenant_admin(assign("eve", Role::Owner), &[]));
+    lost.run("bob", as_tenant_admin(assign("ann", Role::Member), &[]));
+    survivor.salvage(&lost.log[1..]);
+    assert_eq!(survivor.state.members[&user("ann")].role, Role::Member);
+    assert_eq!(survivor.visible(), lost.visible());
+}
+
+#[test]
+fn a_stranded_succession_skips_an_heir_who_has_been_muted_since() {
+    let mut lost = Side::new();
+    lost.run("ann", members(&["bot:1", "cid"], &[], &[]));
+    let mut survivor = lost.successor();
+    lost.run("ann", UserCommand::Leave { barred: Vec::new() });
+    survivor.run("ann", restrict("bob", Some(RestrictionKind::Mute)));
+    survivor.salvage(&lost.log[2..]);
+    let roles: Vec<Role> = survivor.state.members.values().map(|member| member.role).collect();
+    assert_eq!(roles, [Role::Member, Role::Member, Role::Owner]);
 }
 
 #[test]
