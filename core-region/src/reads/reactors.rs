@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use conversation::rights::Action;
 use conversation::sequencer::{Conversation, RequiredMessage, stored_reaction};
 use smol_str::SmolStr;
 use store::{ReactionKey, ReactorPage, StoreError};
 use topology::World;
-use wire::change::Role;
 use wire::command::{Actor, Answer, Refusal};
 use wire::limits::USERS_PAGE_MAX;
-use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
+use wire::{ConversationId, ErrorCode, UserId};
 
 use super::{Pages, READ_TIMEOUT};
 use crate::outbox::Outcome;
@@ -40,8 +40,8 @@ impl ReactorsPage {
         reader: Actor,
         world: &World,
     ) -> ReactorsRead {
-        let is_admin = state.members().get(&reader.user).is_some_and(|it| it.role >= Role::Admin);
-        let is_limited = self.conversation.kind == ConversationKind::Channel && !is_admin;
+        let is_limited =
+            state.authorize(&reader, Action::ListReactors, state.last_ts_ms()).is_err();
         let custom_reactions = world.custom_reactions(&reader.tenant).unwrap_or_default();
         ReactorsRead { page: self, only_user: is_limited.then_some(reader.user), custom_reactions }
     }

@@ -36,6 +36,8 @@ pub struct Policy {
     pub join: JoinPolicy,
     /// Whether this is a channel, or a group above [`wire::limits::MENTION_ALL_MEMBERS`].
     pub is_large: bool,
+    /// Whether the members cannot see each other, as in a channel.
+    pub hides_members: bool,
 }
 
 /// The state of the other user of a direct conversation.
@@ -116,6 +118,7 @@ fn rule(action: Action, policy: Policy) -> Rule {
         Action::ViewDetails => or_tenant_admin(READER),
         // A device cannot read an encrypted conversation unless it joins and repairs its MLS group.
         Action::Read | Action::ManageKeys | Action::DeleteOwn => READER,
+        Action::ListReactors => Requirement { role: admin_if(policy.hides_members), ..READER },
         Action::Leave => Requirement { needs_group: true, ..READER },
         Action::Post | Action::Edit | Action::Pin => {
             Requirement { role: admin_if(policy.post == PostPolicy::Admins), ..MEMBER }

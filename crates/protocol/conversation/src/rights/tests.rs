@@ -24,8 +24,11 @@ fn allowed(standing: Standing) -> Vec<Action> {
 
 #[test]
 fn a_muted_owner_can_only_read_delete_their_messages_and_leave() {
-    use Action::{DeleteOwn, Leave, ManageKeys, Read, ViewDetails};
-    assert_eq!(allowed(muted_owner()), [ViewDetails, Read, ManageKeys, DeleteOwn, Leave]);
+    use Action::{DeleteOwn, Leave, ListReactors, ManageKeys, Read, ViewDetails};
+    assert_eq!(
+        allowed(muted_owner()),
+        [ViewDetails, Read, ListReactors, ManageKeys, DeleteOwn, Leave]
+    );
 }
 
 #[test]
@@ -46,6 +49,7 @@ fn cell(standing: Standing, action: Action) -> &'static str {
         (Policy { post: PostPolicy::Admins, ..usual }, "If `post_policy` is `all`"),
         (Policy { join: JoinPolicy::Link, ..usual }, "If `join_policy` is `link`"),
         (Policy { is_large: true, ..usual }, "Not in channels and large groups"),
+        (Policy { hides_members: true, ..usual }, "Not in channels"),
     ];
     let condition = variants.into_iter().find(|(policy, _)| may(*policy) != may(usual));
     condition.map_or(if may(usual) { "Yes" } else { "No" }, |(_, text)| text)

@@ -73,6 +73,7 @@ impl Conversation {
             policy: Policy {
                 post: self.settings.post_policy(),
                 join: self.settings.join_policy(),
+                hides_members: kind == ConversationKind::Channel,
                 is_large: kind == ConversationKind::Channel
                     || self.members.len() > MENTION_ALL_MEMBERS,
             },
