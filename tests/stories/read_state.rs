@@ -1,6 +1,8 @@
 //! Tests of read state: receipts and typing over HTTP, hidden receipts, unread counts and centred
 //! pages. The cases share one mesh, and each has its own users.
 
+mod views;
+
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
@@ -116,7 +118,7 @@ async fn expect_read(socket: &mut Socket, user: &str, seq: u64) {
 
 /// Runs the cases concurrently, and reports all that fail.
 macro_rules! run_cases {
-    ($mesh:expr, $($case:ident),+ $(,)?) => {{
+    ($mesh:expr, $($case:path),+ $(,)?) => {{
         let cases = [$((stringify!($case), $case($mesh).boxed_local())),+];
         let run = cases.map(|(name, case)| async move {
             AssertUnwindSafe(case).catch_unwind().await.err().map(|_| name)
@@ -147,6 +149,11 @@ async fn read_state_is_correct_for_every_client() {
         totals_skip_muted_conversations,
         pages_are_centred_on_a_seq_or_a_time,
         the_sdk_reads_and_marks_over_http,
+        views::a_channel_names_a_reactor_only_to_themselves,
+        views::held_events_lose_what_was_retracted_meanwhile,
+        views::a_reply_reveals_nothing_about_a_hidden_root,
+        views::a_large_read_count_omits_members_who_now_hide_receipts,
+        views::a_preview_shows_that_its_message_is_deleted,
     );
 }
 

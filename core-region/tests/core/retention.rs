@@ -108,6 +108,8 @@ async fn expired_messages_cannot_be_read_amended_or_resent_and_stay_hidden_after
     let answer = stream.query(None, id, Query::View { members_after: None }).await.unwrap();
     let Ok(Answer::View { view, .. }) = answer else { panic!("{answer:?}") };
     assert_eq!((view.first_seq, view.pins), (3, vec![3]));
+    let answer = stream.command(&ann, id, reply("v", 1)).await;
+    assert!(matches!(answer, Some(Ok(Answer::Ack(_)))), "the thread is still open: {answer:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -116,6 +116,7 @@ async fn expire_and_purge(durability: &str) {
     }
     let line = inbox_line(&bob, id).await;
     assert!(line["unread"] == 3 && line.to_string().contains(GONE), "{line}");
+    assert_eq!(line["last"]["attachment_count"], 1);
     assert_eq!(bob.metadata(&file).await.status, 200);
     markers::assert_present(mesh.dir(), &[GONE, FORMER_NAME]);
 
