@@ -235,6 +235,11 @@ impl Outbox {
         self.update(&mut state, |state| state.events.withdraw(conversation, after));
     }
 
+    /// Removes an event, if it is still queued.
+    pub(crate) fn discard(&self, lane: Lane, frame: &Encoded) {
+        self.update(&mut self.state.lock(), |state| state.events.discard(lane, frame));
+    }
+
     /// Updates the settling state, and releases the events if nothing holds them back any more.
     pub(crate) fn settle(&self, change: impl FnOnce(&mut Settling)) {
         let mut state = self.state.lock();

@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use wire::ConversationId;
 use wire::client::request::SyncAfter;
 
+use super::encoded::Encoded;
 use super::memory::Load;
 use super::{Pushed, Queued};
 use crate::options::Limits;
@@ -178,6 +179,14 @@ impl Lanes {
         }
     }
 
+    pub(super) fn discard(&mut self, lane: Lane, frame: &Encoded) {
+        let (queue, json) = (self.queue(lane), frame.json());
+        let index = queue.iter().position(|event| event.frame.json() == json);
+        let event = index.and_then(|index| queue.remove(index));
+        self.record_removal(event);
+        self.shrink();
+    }
+
     fn record_removal(&mut self, event: Option<Queued>) -> Option<Queued> {
         if let Some(event) = &event {
             self.events -= 1;
@@ -242,7 +251,6 @@ impl Lanes {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Encoded;
     use super::*;
 
     const BOUND: Bound = Bound { events: 4, bytes: 100 };
@@ -272,6 +280,17 @@ mod tests {
         assert_eq!(lanes.push(Lane::Messages, event(2, 1), BOUND), Pushed::Queued);
         lanes.release();
         assert_eq!(drain(&mut lanes), [1, 2, 3]);
+    }
+
+    #[test]
+    fn a_discarded_event_is_not_sent() {
+        let mut lanes = Lanes::default();
+        for n in 1..=3 {
+            lanes.push(Lane::Receipts, event(n, 4), BOUND);
+        }
+        lanes.discard(Lane::Receipts, &Encoded::dummy(2, 4));
+        assert_eq!(drain(&mut lanes), [1, 3]);
+        assert_eq!((lanes.events, lanes.bytes), (0, 0));
     }
 
     #[test]

@@ -52,6 +52,8 @@ struct Watched {
     since_ms: u64,
     /// The same time on the edge's monotonic clock.
     requested_ms: u64,
+    /// The last `user.updated`, which may still wait in an outbox.
+    profile_event: Option<Box<Encoded>>,
 }
 
 impl Watched {
@@ -65,6 +67,7 @@ impl Watched {
             lookups: 0,
             since_ms: unix_ms(),
             requested_ms,
+            profile_event: None,
         }
     }
 
@@ -281,6 +284,7 @@ impl Watchers {
     pub(super) fn forget(&mut self, matches: impl Fn(&TenantUser) -> bool) {
         let keys: Vec<_> = self.users.keys().filter(|key| matches(key)).cloned().collect();
         for key in keys {
+            self.replace_profile_event(&key, None);
             self.update(&key, |watched| {
                 (watched.presence, watched.privacy) = (Some(Presence::UNKNOWN), Privacy::default());
             });
@@ -306,6 +310,7 @@ impl Watchers {
                     session.outbox.push_to(Lane::Receipts, queued, self.output.bound);
                 }
             }
+            self.replace_profile_event(key, Some(frame));
         }
         self.update(key, |watched| watched.privacy = privacy);
     }
@@ -334,6 +339,16 @@ impl Watchers {
         session.actor.user != *user
             && (self.output.world.has_directory(&session.actor.tenant)
                 || consent::sees_profile((user, privacy), viewer))
+    }
+
+    /// Withdraws the event with a user's former profile from the sessions that have not sent it.
+    fn replace_profile_event(&mut self, key: &TenantUser, event: Option<Encoded>) {
+        let Some(watched) = self.users.get_mut(key) else { return };
+        let former = std::mem::replace(&mut watched.profile_event, event.map(Box::new));
+        let Some(former) = former else { return };
+        for watcher in watched.sessions.iter().filter_map(|number| self.sessions.get(number)) {
+            watcher.session.outbox.discard(Lane::Receipts, &former);
+        }
     }
 
     fn update(&mut self, key: &TenantUser, change: impl FnOnce(&mut Watched)) {
