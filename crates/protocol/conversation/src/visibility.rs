@@ -10,7 +10,8 @@
 pub mod former;
 pub mod held;
 pub mod page;
-pub mod reference;
+#[cfg(test)]
+mod reference;
 pub(crate) mod withheld;
 
 use wire::change::{Change, Event, MembersChanged, Message, Reacted, Role, TableEvent, UserEvent};

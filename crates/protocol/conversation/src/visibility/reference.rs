@@ -13,9 +13,21 @@ use wire::{
 
 use super::{Sight, Viewer, sight, withheld};
 
-/// Returns the table in Markdown.
-#[must_use]
-pub fn table() -> String {
+const PAGE: &str = "../../../docs/reference/permissions.md";
+const MARKER: &str = "<!-- events -->";
+
+#[test]
+fn the_reference_has_the_current_table() {
+    let (page, table) = (std::fs::read_to_string(PAGE).unwrap(), format!("\n\n{}\n", table()));
+    let mut parts: Vec<&str> = page.split(MARKER).collect();
+    if std::env::var_os("HEARTH_BLESS").is_some() {
+        parts[1] = &table;
+        std::fs::write(PAGE, parts.join(MARKER)).unwrap();
+    }
+    assert_eq!(parts[1], table, "run this test with HEARTH_BLESS=1 to update the page");
+}
+
+fn table() -> String {
     let [ann, bob, newcomer] = ["ann", "bob", "newcomer"].map(user);
     let (group, channel) = (ConversationKind::Group, ConversationKind::Channel);
     let blocked = std::slice::from_ref(&ann);
@@ -59,7 +71,7 @@ fn label(sight: Sight) -> &'static str {
 }
 
 fn examples(newcomer: &UserId) -> Vec<(&'static str, Change)> {
-    let tenant = TenantId::new("demo").expect("the id is short and alphanumeric");
+    let tenant = TenantId::new("demo").unwrap();
     let as_admin = || vec![(user("ann"), Role::Admin)];
     let created =
         Created { tenant: tenant.clone(), name: None, by: user("ann"), members: as_admin() };
@@ -90,11 +102,11 @@ fn examples(newcomer: &UserId) -> Vec<(&'static str, Change)> {
 }
 
 pub(super) fn user(name: &str) -> UserId {
-    UserId::new(name).expect("the id is short and alphanumeric")
+    UserId::new(name).unwrap()
 }
 
 fn request_id() -> ClientMsgId {
-    ClientMsgId::new("c").expect("the id is short and alphanumeric")
+    ClientMsgId::new("c").unwrap()
 }
 
 pub(super) fn change(event: Event) -> Change {
