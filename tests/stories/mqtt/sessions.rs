@@ -34,9 +34,15 @@ async fn a_persistent_session_continues_at_any_edge_with_what_was_not_acknowledg
 
         let joined_later = Chat::new(&mesh).await;
         joined_later.post("while-away").await;
+        let members = format!("/v1/groups/{}/members", joined_later.id);
+        for (change, body) in [("remove", "not-a-member"), ("add", "added-again")] {
+            chat.ann.request_ok("POST", &members, json!({change: ["bob"]})).await;
+            joined_later.post(body).await;
+        }
         let (mut third, connack) = Mqtt::session(&address(&mesh, 2), &connect).await;
         assert!(connack.is_resumed);
         assert_eq!(third.receive().await.1, "while-away");
+        assert_eq!(third.receive().await.1, "added-again");
         chat.post("live").await;
         assert_eq!(third.receive().await.1, "live");
 
