@@ -1425,7 +1425,7 @@ paths:
             schema: { $ref: "#/components/schemas/HookPost" }
       responses:
         "200":
-          description: The acknowledgement, or the text `ok` for a request in Slack's or Discord's format.
+          description: The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. With `?wait=true`, those formats return a Discord message object instead.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AckPayload" }
@@ -1450,7 +1450,7 @@ paths:
             schema: { $ref: "#/components/schemas/HookPost" }
       responses:
         "200":
-          description: The acknowledgement, or the text `ok` for a request in Slack's or Discord's format.
+          description: The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. With `?wait=true`, those formats return a Discord message object instead.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AckPayload" }

@@ -52,6 +52,11 @@ pub(super) async fn a_hook_posts_until_it_is_deleted(mesh: &Mesh) {
     ]);
     assert_eq!(shown.collect::<Value>(), expected);
 
+    for wait in ["?wait=True", "/v10/webhooks/1/token?wait=true&with_components=false"] {
+        let message = post(&remote, &format!("{path}{wait}"), r#"{"content":"hi"}"#).await.body;
+        assert_eq!([&message["content"], &message["author"]["username"]], ["hi", "CI"]);
+    }
+
     let long = json!({"body": "x".repeat(16_385)}).to_string();
     for (body, status) in [("", 400), ("{", 400), ("[1]", 400), (&long, 413)] {
         assert_eq!(post(&remote, &path, body).await.status, status, "{body:.20}");

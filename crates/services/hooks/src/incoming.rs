@@ -5,6 +5,7 @@
 //! immediately on all nodes.
 
 mod body;
+mod discord;
 mod markdown;
 mod mrkdwn;
 mod repair;
@@ -200,6 +201,8 @@ impl Incoming {
         for _ in &rest {
             self.rates.lock().charge(&hook.secret_hash, Instant::now());
         }
+        let waits = is_foreign && discord::waits(&call.head.query);
+        let content = first.body.text().filter(|_| waits).map(str::to_owned);
         let message_id = MessageId::derive(&conversation, &user, &first.client_msg_id).to_string();
         let actor = Actor { tenant, user, device: username.or(hook.name) };
         let send =
@@ -210,7 +213,10 @@ impl Incoming {
             send(draft).await?;
         }
         metrics::counter!("hearth_hooks_posts_total").increment(1);
-        Ok(if is_foreign {
+        Ok(if let Some(content) = content {
+            Reply::json(200, &discord::message(&ack, &actor, &content))
+                .header(MESSAGES_HEADER, messages)
+        } else if is_foreign {
             // Slack clients expect exactly this response body.
             Reply::stream(200, service::body("ok"))
                 .header("content-type", "text/plain")

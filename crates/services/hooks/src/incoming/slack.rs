@@ -30,8 +30,7 @@ pub(super) fn text(message: &Value) -> String {
         markup(&message["text"])
     };
     // When blocks are present, `text` often duplicates them for notifications.
-    let whole_lines = |text: &str| format!("\n{}\n", text.replace("**", ""));
-    let is_duplicate = whole_lines(&blocks).contains(&whole_lines(&text));
+    let is_duplicate = !blocks.is_empty() && wording(&blocks).contains(&wording(&text));
     let all = lines([
         plain(&message["title"]),
         if is_duplicate { String::new() } else { text },
@@ -41,6 +40,23 @@ pub(super) fn text(message: &Value) -> String {
         lines(items(&message["embeds"]).map(embed)),
     ]);
     if all.is_empty() { markup(&message["fallback"]) } else { all }
+}
+
+/// Returns the letters and digits of each line, between line breaks. Markup, list markers and emoji
+/// are left out, because `text` and `blocks` spell them differently.
+fn wording(text: &str) -> String {
+    let is_name_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_+-".contains(c);
+    let (mut kept, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once(':') {
+        kept.push_str(before);
+        let (name, tail) = after.split_once(':').unwrap_or_default();
+        let is_time = name.parse::<u8>().is_ok() && before.ends_with(|c: char| c.is_ascii_digit());
+        let is_emoji = !name.is_empty() && name.chars().all(is_name_part) && !is_time;
+        rest = if is_emoji { tail } else { after };
+    }
+    kept.push_str(rest);
+    kept.retain(|c| c == '\n' || c.is_alphanumeric());
+    format!("\n{}\n", lines(kept.lines().map(str::to_owned)))
 }
 
 /// Returns whether the message uses Slack's syntax for notifying a whole channel.
@@ -167,6 +183,25 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn text_is_omitted_only_if_the_blocks_repeat_it() {
+        let shown = |fallback: &str, words: &str| {
+            let elements = json!([
+                {"type": "text", "text": words},
+                {"type": "emoji", "name": "tada", "unicode": "1f389"},
+            ]);
+            let block = json!({"type": "rich_text", "elements": [{"elements": elements}]});
+            text(&json!({"text": fallback, "blocks": [block]}))
+        };
+        for fallback in ["done :tada:", "_done_ :+1::skin-tone-2:", "done 🎉\n", "• done"] {
+            assert_eq!(shown(fallback, "done "), "done 🎉", "{fallback}");
+        }
+        assert_eq!(shown(":tada:", ""), "🎉");
+        assert_eq!(shown("done", "not done"), "done\nnot done🎉");
+        assert_eq!(shown("1:30:00", "1:45:00"), "1:30:00\n1:45:00🎉");
+        assert_eq!(text(&json!({"text": ":tada:"})), ":tada:");
+    }
 
     #[test]
     fn every_block_is_shown_or_marked_as_unsupported() {
