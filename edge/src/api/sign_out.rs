@@ -48,10 +48,17 @@ pub(crate) async fn replace_bot_token(
     PathParam(id): PathParam,
 ) -> Result<JsonResponse<Value>, Refused> {
     let key = target(&admin, id)?;
-    let path = vec![key.user.to_string()];
-    let head = CallHead { path, ..CallHead::new("hooks", "find_bot", key.tenant.clone()) };
-    Box::pin(calls::call(&shared.env.world, &shared.env.mesh, head, calls::body(""))).await?;
+    let path = vec![key.user.to_string(), admin.actor.user.to_string()];
+    let call = |operation: &'static str| {
+        let head = CallHead {
+            path: path.clone(),
+            ..CallHead::new("hooks", operation, key.tenant.clone())
+        };
+        Box::pin(calls::call(&shared.env.world, &shared.env.mesh, head, calls::body("")))
+    };
+    call("find_bot").await?;
     Box::pin(revoke(&shared.sessions, &key, None, Some(admin.actor.user))).await?;
+    call("hand_over_bot").await?;
     let token = shared.auth.verifier().issue_bot(&key.tenant, &key.user, unix_ms());
     Ok(JsonResponse(json!({"token": token})))
 }

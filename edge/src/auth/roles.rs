@@ -29,8 +29,8 @@ const REPORTED_MAX: NonZeroUsize = NonZeroUsize::new(8_192).expect("the value is
 /// Keeps a report of the longest ids and addresses within the size limit of a call.
 const EMAILS_PER_CALL: usize = 100;
 
-/// Whether each user's token has the role, and its `email` claim.
-type Batch = BTreeMap<UserId, (bool, Option<EmailClaim>)>;
+/// When each user's token was issued if it has the role, and its `email` claim.
+type Batch = BTreeMap<UserId, (Option<u64>, Option<EmailClaim>)>;
 
 pub(super) struct RoleReports(Mutex<State>);
 
@@ -65,7 +65,10 @@ impl RoleReports {
         if batch.len() >= BATCH_MAX {
             return;
         }
-        batch.insert(claims.user.clone(), (is_admin, claims.email.clone()));
+        batch.insert(
+            claims.user.clone(),
+            (is_admin.then_some(claims.issued.user_ms), claims.email.clone()),
+        );
         state.reported.put(key, token);
         drop(state);
         if !is_sending {

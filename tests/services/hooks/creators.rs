@@ -79,6 +79,28 @@ async fn a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(
     assert_eq!(paused.bodies(1).await, ["private"]);
 }
 
+async fn a_leaving_admin_keeps_no_subscription_of_their_own_or_of_a_bot(
+    mesh: &Mesh,
+    receiver: &Receiver,
+) {
+    let [liz, root] = ["liz", "root"].map(|name| sign_in(mesh, "demo", name, &["tenant_admin"]));
+    let (id, bot) = bot(&liz).await;
+    let group = root.group(&[&id]).await;
+    let (own, by_bot, control) = tokio::join!(
+        receiver.subscribe_to(&liz, None, &["message.edited"]),
+        receiver.subscribe(&bot, Some(&group)),
+        receiver.subscribe_to(&root, Some(&group), &["message.edited"])
+    );
+    root.request_ok("POST", "/v1/users/liz/sign-out", Value::Null).await;
+    root.request_ok("POST", &format!("/v1/bots/{id}/token"), Value::Null).await;
+    tokio::join!(own.until_state(&root, "demoted"), by_bot.until_state(&root, "revoked"));
+    root.edit(&group, root.send(&group, "draft").await, "private").await;
+    control.events(1).await;
+    assert!(own.attempts().await.is_empty() && by_bot.attempts().await.is_empty());
+    sign_in(mesh, "demo", "liz", &["tenant_admin"]).get("/v1/limits").await;
+    assert_eq!(own.bodies(1).await, ["private"]);
+}
+
 /// Requires a mesh in which tenant-wide subscriptions expire within seconds.
 pub(super) async fn an_absent_admins_subscription_expires(mesh: &Mesh, receiver: &Receiver) {
     let [dan, root] = ["dan", "root"].map(|name| sign_in(mesh, "demo-eu", name, &["tenant_admin"]));
@@ -105,6 +127,7 @@ async fn nothing_outlives_the_right_of_its_creator() {
     tokio::join!(
         a_hook_works_only_while_its_creator_is_an_admin(&mesh),
         a_deleted_bots_hook_is_rejected(&mesh),
+        Box::pin(a_leaving_admin_keeps_no_subscription_of_their_own_or_of_a_bot(&mesh, &receiver)),
         a_bot_stops_while_its_creator_is_suspended(&mesh),
         a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(&mesh, &receiver),
     );

@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use service::suspensions::Barred;
-use service::{Cache, ServiceContext};
+use service::{Cache, ServiceContext, revocations};
 use tokio::time::Instant;
 use wire::command::{Actor, Refusal};
-use wire::{ErrorCode, TenantId, UserId};
+use wire::revocation::{Cutoffs, Issued};
+use wire::{ErrorCode, Subject, TenantId, UserId};
 
 use crate::bot_table;
 
 /// Maximum delay before the start or end of a suspension takes effect.
 pub(crate) const LAG: Duration = Duration::from_secs(3);
 const TENANTS_CACHED: usize = 1_024;
+const ADMINS_CACHED: usize = 4_096;
 const BOTS_CACHED: usize = 16_384;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,12 +39,18 @@ pub(crate) struct Accounts {
     suspended: Cache<TenantId, Arc<Barred>>,
     /// The creator of each bot, or `None` if the bot was deleted.
     creators: Cache<(TenantId, UserId), Option<UserId>>,
+    cutoffs: Cache<Subject, Option<Arc<Cutoffs>>>,
 }
 
 impl Accounts {
     pub(crate) fn new(context: ServiceContext) -> Self {
         let creators = Cache::new(BOTS_CACHED, LAG);
-        Self { context, suspended: Cache::new(TENANTS_CACHED, LAG), creators }
+        Self {
+            context,
+            suspended: Cache::new(TENANTS_CACHED, LAG),
+            creators,
+            cutoffs: Cache::new(ADMINS_CACHED, LAG),
+        }
     }
 
     /// Returns the state of a user's account. The deletion of a bot may be missed for up to
@@ -79,6 +87,24 @@ impl Accounts {
         let Some(creator) = creator.await? else { return Ok(Account::Deleted) };
         let is_suspended = self.is_suspended(tenant, &creator).await?;
         Ok(if is_suspended { Account::Suspended } else { Account::Active })
+    }
+
+    /// Returns whether a sign-out has revoked the token that was issued at `issued_ms`. A sign-out may
+    /// be missed for up to `max_age`.
+    pub(crate) async fn is_signed_out(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        issued_ms: u64,
+        max_age: Duration,
+    ) -> Result<bool, Refusal> {
+        let subject = Subject::of(tenant, user);
+        let read =
+            async { Ok(revocations::find(&self.context, tenant, &subject).await?.map(Arc::new)) };
+        let since = Instant::now().checked_sub(max_age).unwrap_or_else(Instant::now);
+        let cutoffs = self.cutoffs.get_since(subject.clone(), since, Box::pin(read)).await?;
+        let issued = Issued { user_ms: issued_ms, device_ms: issued_ms };
+        Ok(cutoffs.is_some_and(|it| it.cause(None, issued).is_some()))
     }
 
     pub(crate) async fn is_suspended(

@@ -28,6 +28,7 @@ struct Bot {
     user_id: UserId,
     /// The display name.
     name: Option<Name>,
+    /// The admin who created the bot or last replaced its token.
     created_by: UserId,
     /// When the bot was created, in Unix milliseconds.
     created_ms: u64,
@@ -85,6 +86,25 @@ pub(crate) async fn find(context: &ServiceContext, call: Call) -> Result<Reply, 
     let tenant = call.head.tenant.clone();
     let is_listed = is_bot_listed(context, &tenant, &bot).await?;
     is_listed.then(Reply::empty).ok_or_else(|| not_found("bot"))
+}
+
+/// Makes the admin in the path responsible for a bot whose tokens an edge has just revoked. The
+/// previous admin could otherwise keep reading through the bot's subscriptions.
+pub(crate) async fn hand_over(
+    context: &ServiceContext,
+    outgoing: &Outgoing,
+    call: Call,
+) -> Result<Reply, Refusal> {
+    let (tenant, id) = (call.head.tenant.clone(), call.path(0)?.to_owned());
+    let admin = UserId::new(call.path(1)?).map_err(service::bad_request)?;
+    let table = bot_table(context, &tenant);
+    let bot: Bot = table.get(&id).await?.ok_or_else(|| not_found("bot"))?;
+    if bot.created_by != admin {
+        outgoing.end_for_bot(&tenant, &bot.user_id).await?;
+        let assign = |bot: Option<Bot>| Ok(bot.map(|it| Bot { created_by: admin.clone(), ..it }));
+        table.update(&id, assign).await?;
+    }
+    Ok(Reply::empty())
 }
 
 /// `DELETE /v1/bots/{user}`

@@ -116,6 +116,7 @@ impl Handler for Hooks {
             "bots" => bots::list(&self.context, call).await,
             "delete_bot" => bots::delete(&self.context, &self.outgoing, call).await,
             "find_bot" => bots::find(&self.context, call).await,
+            "hand_over_bot" => Box::pin(bots::hand_over(&self.context, &self.outgoing, call)).await,
             "check_bot" => bots::confirm(&self.accounts, call).await,
             "note_roles" => self.outgoing.note_roles(call).await,
             "wants_digests" => self.outgoing.wants_digests(call).await,

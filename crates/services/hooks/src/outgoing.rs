@@ -38,7 +38,7 @@ use crate::{Config, not_found};
 pub(crate) use dispatcher::Dispatcher;
 use health::Health;
 use retry::{Attempt, Policy};
-use subscriptions::{Subscription, Subscriptions};
+use subscriptions::{State, Subscription, Subscriptions};
 
 /// The changes that a node buffers in their original form. Further changes are delivered as they
 /// appear in history.
@@ -85,6 +85,22 @@ impl Outgoing {
             .tenancy(tenant)
             .map(|tenant| tenant.zone)
             .ok_or_else(|| not_found("tenant"))
+    }
+
+    /// Returns whether a tenant-wide subscription is paused, because its creator's latest token lacks
+    /// the admin role or was revoked by a sign-out.
+    async fn is_demoted(
+        &self,
+        tenant: &TenantId,
+        subscription: &Subscription,
+        max_age: Duration,
+    ) -> Result<bool, Refusal> {
+        let Subscription { owner, conversation, state, issued_ms, .. } = subscription;
+        if conversation.is_some() {
+            return Ok(false);
+        }
+        Ok(*state == State::Demoted
+            || self.accounts.is_signed_out(tenant, owner, *issued_ms, max_age).await?)
     }
 
     /// Makes one delivery attempt, and abandons it if `slot` is evicted. The response body is never

@@ -2,6 +2,7 @@
 //! them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use conversation::rights::Action;
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,7 @@ use service::{Call, Reply, UrlSource, audit};
 use tasks::clock::unix_ms;
 use wire::client::Envelope;
 use wire::command::{Permission, Query, Refusal};
+use wire::revocation::{ISSUED_HEADER, Issued};
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
 
 use super::Outgoing;
@@ -122,6 +124,8 @@ impl Outgoing {
             call.require(Action::ManageSubscriptions)?;
         }
         self.check_url(&actor.tenant, &url).await?;
+        let issued: Issued = serde_json::from_str(call.header(ISSUED_HEADER).unwrap_or_default())
+            .map_err(bad_request)?;
         let subscription = Subscription {
             id: format!("sub_{}", names::random::<12>()),
             owner: actor.user.clone(),
@@ -131,6 +135,7 @@ impl Outgoing {
             secret: Secret::random(),
             created_ms: unix_ms(),
             state: State::Active,
+            issued_ms: issued.user_ms,
             skips: 0,
             expires_at_ms: conversation.is_none().then(|| unix_ms() + self.ttl_ms),
             missed_since_ms: None,
@@ -164,8 +169,15 @@ impl Outgoing {
     /// `GET /v1/subscriptions`
     pub(crate) async fn list(&self, call: Call) -> Result<Reply, Refusal> {
         let tenant = call.head.tenant.clone();
-        let mut subscriptions: Vec<_> =
-            self.manageable(call).await?.into_iter().map(view).collect();
+        let mut subscriptions = Vec::new();
+        for mut subscription in self.manageable(call).await? {
+            if !subscription.has_ended()
+                && self.is_demoted(&tenant, &subscription, accounts::LAG).await?
+            {
+                subscription.state = State::Demoted;
+            }
+            subscriptions.push(view(subscription));
+        }
         if !subscriptions.is_empty() {
             let tenant_wide: Vec<String> = subscriptions
                 .iter()
@@ -209,30 +221,36 @@ impl Outgoing {
     }
 
     /// Pauses or renews tenant-wide subscriptions according to an edge's report of which users'
-    /// tokens have the admin role. This operation has no public route.
+    /// tokens have the admin role, and when those were issued. This operation has no public route.
     pub(crate) async fn note_roles(&self, mut call: Call) -> Result<Reply, Refusal> {
-        let reported: BTreeMap<UserId, bool> = call.json().await?;
+        let reported: BTreeMap<UserId, Option<u64>> = call.json().await?;
         let tenant = &call.head.tenant;
         let Some(active) = self.subscriptions.active(tenant, unix_ms()).await? else {
             return Ok(Reply::empty());
         };
-        for (user, &is_admin) in &reported {
+        for (user, &issued_ms) in &reported {
+            let is_admin = issued_ms.is_some();
             let own: Vec<&Subscription> =
                 active.tenant_wide_with_expired().filter(|it| it.owner == *user).collect();
             let now_ms = unix_ms();
             let apply = |list: &mut Vec<Subscription>| {
                 let renewal_ms = is_admin.then_some(now_ms + self.ttl_ms);
-                list.iter_mut().for_each(|it| it.present(renewal_ms, now_ms));
+                for subscription in list.iter_mut().filter(|it| it.conversation.is_none()) {
+                    subscription.present(renewal_ms, now_ms);
+                    subscription.issued_ms = subscription.issued_ms.max(issued_ms.unwrap_or(0));
+                }
                 Ok(())
             };
             let soon_ms = now_ms + 2_000 * COPY_TTL.as_secs();
-            let affects_copies = own.iter().any(|it| {
-                if is_admin {
-                    it.state_at(soon_ms) != State::Active
+            let mut affects_copies = false;
+            for copy in &own {
+                affects_copies |= if is_admin {
+                    copy.state_at(soon_ms) != State::Active
+                        || self.is_demoted(tenant, copy, Duration::ZERO).await?
                 } else {
-                    it.state != State::Demoted
-                }
-            });
+                    copy.state != State::Demoted
+                };
+            }
             if affects_copies {
                 self.subscriptions.update(tenant, user, apply).await?;
             } else if is_admin && !own.is_empty() {
@@ -240,6 +258,15 @@ impl Outgoing {
             }
         }
         Ok(Reply::empty())
+    }
+
+    /// Ends the subscriptions of a bot. They stay listed, so that its new admin can review them.
+    pub(crate) async fn end_for_bot(&self, tenant: &TenantId, bot: &UserId) -> Result<(), Refusal> {
+        let end = |all: &mut Vec<Subscription>| {
+            all.iter_mut().for_each(|it| it.state = State::Revoked);
+            Ok(())
+        };
+        self.subscriptions.update(tenant, bot, end).await
     }
 
     /// Deletes every subscription of a user.

@@ -369,8 +369,10 @@ impl Delivery {
     async fn check_owner(&self, subscription: &Subscription) -> Result<Option<Next>, Refusal> {
         let account =
             self.outgoing.accounts.state(&self.tenant, &subscription.owner, accounts::LAG);
+        let is_demoted =
+            self.outgoing.is_demoted(&self.tenant, subscription, accounts::LAG).await?;
         match account.await? {
-            Account::Active if subscription.state != State::Demoted => Ok(None),
+            Account::Active if !is_demoted => Ok(None),
             Account::Active | Account::Suspended => {
                 self.mailbox.set_retrying(true);
                 Ok(Some(Next::Retry(accounts::LAG)))

@@ -49,6 +49,8 @@ pub(super) struct Subscription {
     pub(super) secret: Secret,
     pub(super) created_ms: u64,
     pub(super) state: State,
+    /// When the owner's newest token with the admin role was issued. Used only if tenant-wide.
+    pub(super) issued_ms: u64,
     /// The number of `skip` requests so far.
     pub(super) skips: u64,
     /// Present if the subscription is tenant-wide.
@@ -68,8 +70,10 @@ pub(super) enum State {
     Gone,
     /// The creator can no longer read the conversation.
     Left,
+    /// The creator is a bot that another admin has taken over by replacing its token.
+    Revoked,
     /// The subscription covers the whole tenant, and its creator's latest token lacks the
-    /// `tenant_admin` role. Events are held back until a token has the role again.
+    /// `tenant_admin` role or was signed out. Events are held back until a token has the role.
     Demoted,
     /// An attempt has failed, and events are waiting for a retry.
     // Derived when subscriptions are listed, and never stored.
@@ -84,7 +88,7 @@ impl Subscription {
     /// Returns whether the subscription has ended for good.
     pub(super) fn has_ended(&self) -> bool {
         match self.state {
-            State::Gone | State::Left => true,
+            State::Gone | State::Left | State::Revoked => true,
             State::Active | State::Demoted | State::Failing | State::Expired => false,
         }
     }
