@@ -385,6 +385,8 @@ export const ar = {
   hookDigests: "ملخصات للمستخدمين غير المتصلين",
   hookLag: (time) => `التأخير: ${time}`,
   hookLastError: "آخر خطأ:",
+  hookSkip: "تخطي الأحداث المتعثرة",
+  hookResend: "إعادة الإرسال",
   hookAbandoned: "آخر حدث تم تخطيه:",
   hookUnreachable: "لا استجابة",
   hookForbidden: "العنوان غير مسموح به",

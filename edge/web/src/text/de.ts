@@ -363,6 +363,8 @@ export const de = {
   hookDigests: "Zusammenfassungen für Abwesende",
   hookLag: (time) => `Rückstand: ${time}`,
   hookLastError: "Letzter Fehler:",
+  hookSkip: "Fehlschlagende Ereignisse überspringen",
+  hookResend: "Erneut senden",
   hookAbandoned: "Zuletzt übersprungenes Ereignis:",
   hookUnreachable: "Keine Antwort",
   hookForbidden: "Adresse nicht erlaubt",

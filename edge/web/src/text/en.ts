@@ -356,6 +356,8 @@ export const en = {
   hookDigests: "Digests for offline users",
   hookLag: (time: string) => `Behind by ${time}`,
   hookLastError: "Last error:",
+  hookSkip: "Skip failing events",
+  hookResend: "Resend",
   hookAbandoned: "Last skipped event:",
   hookUnreachable: "No response",
   hookForbidden: "Address not allowed",

@@ -128,9 +128,11 @@ function Outgoing({ conversation_id }: { conversation_id: string | null }) {
 function Health({ subscription_id: id, last_error: error, lag_ms, state }: Subscription) {
   const isFailing = state === "failing";
   const cause = error?.error === "address_forbidden" ? t.hookForbidden : t.hookUnreachable;
+  const skip = () => http.post("/v1/subscriptions/{id}/skip", { path: { id } });
   return (
     <>
       {(isFailing || lag_ms > LAG_MIN_MS) && <p class="error">{t.hookLag(formatLag(lag_ms))}</p>}
+      {isFailing && <Once label={t.hookSkip} run={skip} />}
       {error && (
         <p class="hint">
           {t.hookLastError} <bdi>{error.status ? `HTTP ${error.status}` : cause}</bdi>
@@ -144,16 +146,32 @@ function Health({ subscription_id: id, last_error: error, lag_ms, state }: Subsc
 }
 
 function Abandoned({ id }: { id: string }) {
-  const { data } = useFetch(() =>
+  const { data, reload } = useFetch(() =>
     http.get("/v1/subscriptions/{id}/dead-letters", { path: { id } }),
   );
   const last = data?.dead_letters.at(-1);
+  const resend = () => http.post("/v1/subscriptions/{id}/resend", { path: { id } }).then(reload);
   return last ? (
     <>
       <br />
-      {t.hookAbandoned} {formatDate(last.failed_ms)}
+      {t.hookAbandoned} {formatDate(last.failed_ms)} <Once label={t.hookResend} run={resend} />
     </>
   ) : null;
+}
+
+/** Ignores presses while its request runs, because a second one would skip another event. */
+function Once({ label, run }: { label: string; run(): Promise<unknown> }) {
+  const [isBusy, setBusy] = useState(false);
+  const press = () => {
+    if (isBusy) return;
+    setBusy(true);
+    toastOnError(run().finally(() => setBusy(false)));
+  };
+  return (
+    <button type="button" class="chip" aria-disabled={isBusy} onClick={press}>
+      {label}
+    </button>
+  );
 }
 
 function formatLag(ms: number): string {
