@@ -43,6 +43,8 @@ test("push is offered after the first message, notifies once, and stops after si
   for (const [content, line] of [
     [{}, "Farm | New message"],
     [{ sender: "rooster", body: "Six!" }, "Farm | \u2068rooster\u2069: Six!"],
+    [{ sender: "rooster", body: "Five!", reason: "edited" }, "Farm | \u2068rooster\u2069: Five!"],
+    [{ type: "clear", reason: "edited" }, "Farm | New message"],
   ] as const) {
     const data = {
       type: "message",

@@ -10,13 +10,13 @@ import { focused } from "./focus.ts";
 import * as inbox from "./inbox.ts";
 import { excerpt, loadNames, mentionsMe } from "./mentions.ts";
 import { availability, isBlocked, nameOf } from "./people.ts";
-import { notifySystem } from "./push.ts";
+import { notifySystem, replaceNotification } from "./push.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
 export interface Toast {
   text: string;
   /** Absent for an error toast. */
-  from?: { conversation: string; title: string; path: string };
+  from?: { conversation: string; title: string; path: string; seq: number };
 }
 
 const TOASTS_MAX = 3;
@@ -40,11 +40,12 @@ const announceSoon = coalesce(1_000, () => {
 
 /** The last notified seq of each conversation. Another tab's `follow` can repeat messages. */
 const lastNotifiedSeq = new Map<string, number>();
-/** The messages whose notification waits for names, as `conversation/seq`. */
-const awaitingNames = new Set<string>();
+/** The messages whose notification waits for names, by `conversation/seq`. */
+const awaitingNames = new Map<string, EventOf<"message">["payload"]>();
 
 export function apply(event: ClientEvent): void {
   if (event.type === "message") inBackground(notify(event));
+  if (event.type === "edited") replace(event);
   if (event.type === "deleted") awaitingNames.delete(`${event.conversation}/${event.payload.seq}`);
   if (event.type === "error" && event.error.code === "mls_lost")
     toast({ text: errorText(event.error) });
@@ -63,11 +64,13 @@ async function notify({ conversation, payload }: EventOf<"message">): Promise<vo
   const inView = attended && openId() === conversation;
   if (quiet && !inView) return;
   const key = `${conversation}/${payload.seq}`;
-  awaitingNames.add(key);
+  awaitingNames.set(key, payload);
   await loadNames([payload.sender, ...(payload.mentions ?? [])]);
-  if (!awaitingNames.delete(key)) return;
+  const latest = awaitingNames.get(key);
+  if (!latest) return;
+  awaitingNames.delete(key);
   const sender = nameOf(payload.sender);
-  const preview = excerpt(summaryOf(payload), payload.mentions ?? []);
+  const preview = excerpt(summaryOf(latest), latest.mentions ?? []);
   const line = `${isolate(sender)}: ${preview}`;
   unannounced = { count: unannounced.count + 1, last: line };
   announceSoon();
@@ -77,11 +80,26 @@ async function notify({ conversation, payload }: EventOf<"message">): Promise<vo
     : paths.conversation(conversation);
   const notice = {
     text: row.name ? line : preview,
-    from: { conversation, path, title: row.name ?? sender },
+    from: { conversation, path, title: row.name ?? sender, seq: payload.seq },
   };
   if (visible.value && openId() !== conversation) toast(notice);
   if (!attended)
     notifySystem(notice.from.title, notice.text, { conversation, path, seq: payload.seq });
+}
+
+/** Applies an edit to the toast and the notification of its message. */
+function replace({ conversation, payload }: EventOf<"edited">): void {
+  const { seq, sender, body, mentions = [] } = payload;
+  const key = `${conversation}/${seq}`;
+  const waiting = awaitingNames.get(key);
+  if (waiting) awaitingNames.set(key, { ...waiting, body, mentions });
+  const text = () => {
+    const preview = excerpt(body, mentions);
+    return inbox.row(conversation)?.name ? `${isolate(nameOf(sender))}: ${preview}` : preview;
+  };
+  const shown = toasts.value.find(({ from }) => from?.conversation === conversation);
+  if (shown?.from?.seq === seq) toast({ ...shown, text: text() });
+  inBackground(replaceNotification(conversation, seq, text));
 }
 
 export function dismiss(dismissed: Toast): void {

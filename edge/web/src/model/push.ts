@@ -87,10 +87,24 @@ export async function disablePush(): Promise<void> {
 export function notifySystem(title: string, body: string, data: NotificationData): void {
   if (!systemNotifications.value) return;
   // The tag merges the notifications shown by several tabs and by a push into one.
-  const options = { body, data, tag: data.conversation };
+  const options = { body, data: { ...data, isFromPage: true }, tag: data.conversation };
   inBackground(
     navigator.serviceWorker.ready.then((worker) => worker.showNotification(title, options)),
   );
+}
+
+/** Silently replaces the text of a message's notification, if that is being shown. */
+export async function replaceNotification(
+  tag: string,
+  seq: number,
+  text: () => string,
+): Promise<void> {
+  if (!systemNotifications.value) return;
+  const worker = await navigator.serviceWorker.ready;
+  const [shown] = await worker.getNotifications({ tag });
+  // A push may have omitted the text on purpose, and is replaced by another push.
+  if (shown?.data.seq !== seq || !shown.data.isFromPage) return;
+  await worker.showNotification(shown.title, { body: text(), data: shown.data, tag, silent: true });
 }
 
 /** Runs `work` under a lock, because all tabs share one subscription. */
