@@ -748,6 +748,26 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/UserPayload" }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/users/me/sign-out:
+    post:
+      operationId: signOutMe
+      tags: [people]
+      summary: Sign out everywhere
+      description: Revokes all of the caller's tokens so far, and ends their sessions and push registrations.
+      responses:
+        "204": { description: Earlier tokens are revoked. }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/users/{user}/sign-out:
+    post:
+      operationId: signOutUser
+      tags: [people]
+      summary: Sign a user out everywhere
+      description: Requires the `tenant_admin` role. Revokes all of the user's tokens so far, and ends their sessions and push registrations.
+      parameters:
+        - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "204": { description: Earlier tokens are revoked. }
+        default: { $ref: "#/components/responses/Problem" }
   /v1/users:
     get:
       operationId: readUsers
@@ -941,7 +961,7 @@ paths:
       operationId: removeDevice
       tags: [devices]
       summary: Remove a device
-      description: Closes the device's sessions with code 4003 in every region, deletes its push registration and key packages, and proposes its removal from MLS groups. Its tokens remain valid. The request is idempotent.
+      description: Revokes the earlier tokens that name the device, closes its sessions with code 4003 in every region, deletes its push registration and key packages, and proposes its removal from MLS groups. Retrying is safe.
       parameters:
         - name: device_id
           in: path
@@ -1608,6 +1628,25 @@ paths:
       responses:
         "204":
           description: The bot was deleted, along with its token, sessions and subscriptions.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/bots/{user}/token:
+    post:
+      operationId: replaceBotToken
+      tags: [hooks]
+      summary: Replace a bot's token
+      description: Requires the `tenant_admin` role.
+      parameters:
+        - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "200":
+          description: Earlier tokens are revoked.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [token]
+                properties:
+                  token: { type: string, description: The new token. }
         default: { $ref: "#/components/responses/Problem" }
   # moderation
   /v1/reports:

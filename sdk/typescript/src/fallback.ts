@@ -86,8 +86,8 @@ export class HttpLink implements Link {
       this.#listed.resolve();
     } else if (id && "ver" in payload) delete this.#listing?.vers[id];
     this.onFrame?.(frame);
-    // HTTP has no close codes. This error means that the device was removed or its user suspended.
-    if (type === "error" && !id && payload.code === "forbidden") {
+    // HTTP has no close codes. These errors report a removed device, a sign-out or a suspension.
+    if (type === "error" && !id && ["forbidden", "unauthenticated"].includes(payload.code)) {
       this.#fail({ code: "session_ended", message: payload.message });
     }
   }

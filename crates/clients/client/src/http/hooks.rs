@@ -178,6 +178,20 @@ impl Http {
         self.post("/v1/bots", &json!({"name": name})).await
     }
 
+    /// Returns a new token for a bot, and revokes its earlier ones. Requires a tenant admin.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn replace_bot_token(&self, user: &str) -> Result<String, HttpError> {
+        #[derive(Deserialize)]
+        struct Replaced {
+            token: String,
+        }
+        let path = format!("/v1/bots/{}/token", encode(user));
+        let replaced: Replaced = self.request(Method::POST, &path, None).await?;
+        Ok(replaced.token)
+    }
+
     /// Revokes a bot's token and ends its sessions. Requires a tenant admin.
     ///
     /// # Errors

@@ -105,4 +105,28 @@ impl Http {
         let path = format!("/v1/conversations/{conversation}/settings");
         self.request(Method::PATCH, &path, Some(json_body(patch))).await
     }
+
+    /// Revokes the tokens that name one of the user's devices, and ends its sessions and pushes.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn remove_device(&self, device: &str) -> Result<(), HttpError> {
+        self.request_empty(Method::DELETE, &format!("/v1/devices/{}", encode(device))).await
+    }
+
+    /// Revokes all of the user's tokens so far, including the one in use.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn sign_out(&self) -> Result<(), HttpError> {
+        self.sign_out_user("me").await
+    }
+
+    /// Revokes all tokens of another user so far. Requires a tenant admin.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn sign_out_user(&self, user: &str) -> Result<(), HttpError> {
+        self.request_empty(Method::POST, &format!("/v1/users/{}/sign-out", encode(user))).await
+    }
 }
