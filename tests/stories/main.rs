@@ -48,6 +48,7 @@ mod relays;
 mod residency;
 mod restore;
 mod resume;
+mod revocation;
 mod rights;
 mod slow_reader;
 mod stale;

@@ -53,7 +53,7 @@ impl Chat {
     }
 }
 
-fn address(mesh: &Mesh, region: usize) -> String {
+pub(crate) fn address(mesh: &Mesh, region: usize) -> String {
     text(&mesh.ready["regions"][region]["mqtt"])
 }
 

@@ -148,7 +148,7 @@ async fn a_removed_device_loses_its_sessions_in_every_region() {
         last = event;
     }
     assert_eq!(last["payload"]["code"], "forbidden", "{last}");
-    let page = http::get(&edges[1], &format!("{poll}&cursor={cursor}"), &token).await.body;
+    let page = http::get(&edges[2], &format!("{poll}&cursor={cursor}"), &token).await.body;
     let last = page["events"].as_array().unwrap().last().unwrap();
     assert_eq!(last["payload"]["code"], "forbidden", "{page}");
     let mut pad = sessions.pop().unwrap();
@@ -176,9 +176,9 @@ async fn a_device_removal_reaches_a_cut_off_edge_later_and_spares_newer_sessions
     let mut old = connect().await;
     set_links("cut");
     ann.request_ok("DELETE", "/v1/devices/phone-1", Value::Null).await;
-    // The removal is dated by its age, which is accurate only to the time that it is in transit.
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     let mut new = connect().await;
+    // The edge that accepted the removal is gone before the other one can learn of it.
+    mesh.run_ok(&["region", "kill", &mesh.regions()[0]]);
     set_links("heal");
     assert_eq!(tokio::time::timeout(HANG_TIMEOUT, old.until_closed()).await, Ok(Some(4003)));
     new.send(json!({"type": "ping"})).await.unwrap();

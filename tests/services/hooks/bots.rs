@@ -31,7 +31,10 @@ pub(super) async fn a_bot_works_at_every_edge_until_it_is_deleted(
     let admin = User { token: text(&dev.await["token"]), ..ann.clone() };
     let (id, bot) = bot(&admin).await;
     let resource = format!("/v1/bots/{id}");
-    for (method, path) in [("POST", "/v1/bots"), ("GET", "/v1/bots"), ("DELETE", &resource)] {
+    let rotate = format!("{resource}/token");
+    for (method, path) in
+        [("POST", "/v1/bots"), ("POST", &rotate), ("GET", "/v1/bots"), ("DELETE", &resource)]
+    {
         for user in [&ann, &bot] {
             assert_eq!(user.request(method, path, Value::Null).await.code(), "forbidden");
         }
@@ -41,6 +44,13 @@ pub(super) async fn a_bot_works_at_every_edge_until_it_is_deleted(
     assert_eq!(admin.request("DELETE", "/v1/bots/ann", Value::Null).await.status, 404);
 
     let group = ann.group(&[&id]).await;
+    assert_eq!(foreign.status("POST", &rotate, Value::Null).await, 404);
+    assert_eq!(admin.status("POST", "/v1/bots/ann/token", Value::Null).await, 404);
+    let mut session = Socket::session(&mesh.edge("us-east"), &bot.token).await;
+    let token = text(&admin.request_ok("POST", &rotate, Value::Null).await["token"]);
+    assert_eq!(session.until_closed().await, Some(4001));
+    assert_eq!(bot.code("GET", "/v1/inbox", Value::Null).await, "unauthenticated");
+    let bot = User { token, ..bot };
     let at_each_edge: Vec<User> = mesh.regions().iter().map(|it| bot.in_region(mesh, it)).collect();
     for bot in &at_each_edge {
         bot.send(&group, "beep").await;

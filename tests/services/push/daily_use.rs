@@ -101,6 +101,13 @@ async fn an_address_belongs_to_the_user_who_registered_it_last_in_any_region() {
     receivers.wait_for("tablet", |_| true).await;
     sign_in_at(&mesh, "eu-west", "demo-eu", "jon").register("tablet", android("tablet")).await;
     assert_eq!(seller.devices().await, json!({"phone": "webpush"}), "another tenant has it");
+
+    // The pinned zone excludes the buyer's region, and is down during the registration.
+    mesh.run_ok(&["region", "kill", "eu-west"]);
+    buyer.register("tablet", android("tablet")).await;
+    mesh.run_ok(&["region", "restore", "eu-west"]);
+    let jon = sign_in_at(&mesh, "eu-west", "demo-eu", "jon");
+    eventually("the transfer", || async { (jon.devices().await == json!({})).then_some(()) }).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -150,4 +157,46 @@ async fn a_mention_does_not_reveal_a_hidden_name() {
     bob.until_joined(&group).await;
     ann.mention(&group, "@bob @pat", &["bob", "pat"]).await;
     assert_eq!(receivers.wait_for("bob", has_seq(1)).await["payload"]["body"], "@Robert @pat");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: push"]
+async fn an_edit_replaces_its_notification_and_its_mentions_take_effect() {
+    let Some((mut mesh, receivers)) = start("grace_ms = 500") else { return };
+    let ann = sign_in(&mesh, "ann");
+    let bob = with_device(&mesh, "bob", receivers.browser("bob")).await;
+    bob.register("tablet", android("android")).await;
+    let cid = with_device(&mesh, "cid", receivers.browser("cid")).await;
+    let group = ann.group(&["bob", "cid"]).await;
+    cid.until_joined(&group).await;
+    let settings = format!("/v1/conversations/{group}/settings");
+    cid.request_ok("PATCH", &settings, json!({"notify": "mentions"})).await;
+    let shown = receivers.wait_for("bob", has_seq(ann.send(&group, "old").await)).await;
+    let path = format!("/v1/conversations/{group}/messages/1");
+    let edit = async |body: &str, mentions: &[&str]| {
+        let edit = json!({"client_msg_id": body, "body": body, "mentions": mentions});
+        ann.request_ok("PATCH", &path, edit).await;
+    };
+
+    edit("new", &["cid"]).await;
+    let replaced = receivers.wait_for("bob", has("body", "new")).await;
+    assert_eq!(replaced["collapse_id"], shown["collapse_id"]);
+    assert_eq!(replaced["payload"]["reason"], "edited");
+    receivers.wait_for("android", |it| it["payload"]["notification"]["body"] == "ann: new").await;
+    assert_eq!(
+        receivers.wait_for("cid", has("body", "new")).await["payload"]["reason"],
+        Value::Null
+    );
+
+    edit("newer", &[]).await;
+    assert_eq!(receivers.wait_for("cid", has("type", "clear")).await["payload"]["badge"], 0);
+    receivers.wait_for("bob", has("body", "newer")).await;
+
+    // The next shard owner has never seen bob as a member.
+    ann.change_members(&group, json!({"remove": ["bob"]})).await;
+    mesh.stop();
+    mesh.start();
+    sign_in(&mesh, "ann").edit(&group, 1, "not for bob").await;
+    receivers.wait_for("bob", has("type", "clear")).await;
+    assert!(!receivers.sent_to("bob").iter().any(has("body", "not for bob")));
 }

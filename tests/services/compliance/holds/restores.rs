@@ -163,6 +163,9 @@ async fn a_restore_repeats_suspensions_bans_blocks_and_revocations() {
     ] {
         ada.delete(&path).await;
     }
+    let thief = User::new(&mesh, EU, "demo", "zq-robbed");
+    ada.request_ok("POST", "/v1/users/zq-robbed/sign-out", Value::Null).await;
+    backups.until_mirrored(r#""device":null"#).await;
     backups.until_mirrored("revoke_invite").await;
     backups.until_mirrored("block").await;
     backups.until_mirrored("device_deletion").await;
@@ -172,6 +175,7 @@ async fn a_restore_repeats_suspensions_bans_blocks_and_revocations() {
         mesh.kill_9();
         let repeated = backups.restore(&mesh, "eu");
         mesh.start();
+        assert_eq!(thief.code("GET", "/v1/inbox", Value::Null).await, "unauthenticated");
         for user in [&spammer, &new] {
             assert_eq!(user.code("GET", "/v1/inbox", Value::Null).await, "forbidden");
         }
@@ -193,7 +197,7 @@ async fn a_restore_repeats_suspensions_bans_blocks_and_revocations() {
             "erasures": 0, "holds": 0, "suspensions": 2, "reinstatements": 1, "bans": 1, "mutes": 1,
             "removals": 1, "role_changes": 1, "blocks": 1, "invite_revocations": 1,
             "hook_revocations": 1, "bot_revocations": 1, "subscription_revocations": 1,
-            "device_removals": 1, "device_deletions": 1, "token_revocations": 1,
+            "device_removals": 1, "device_deletions": 1, "token_revocations": 2,
         });
         assert_eq!(repeated, counts);
     }
