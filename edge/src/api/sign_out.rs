@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use axum::Json as JsonResponse;
 use axum::extract::State;
+use conversation::rights::{self, Action};
 use http::StatusCode;
 use region_cache::UserKey;
 use serde_json::{Value, json};
 use shard_client::calls;
 use tasks::clock::unix_ms;
+use wire::UserId;
 use wire::service::CallHead;
-use wire::{ErrorCode, UserId};
 
 use crate::extract::{PathParam, User};
 use crate::problem::Refused;
@@ -33,7 +34,7 @@ pub(crate) async fn user(
     admin: User,
     PathParam(id): PathParam,
 ) -> Result<StatusCode, Refused> {
-    let key = target(&admin, id)?;
+    let key = target(&admin, Action::SignOutUsers, id)?;
     // An erased user has no valid token, and their id must not be stored again.
     if !shared.auth.erased.contains(&key.tenant, &key.user) {
         Box::pin(revoke(&shared.sessions, &key, None, Some(admin.actor.user))).await?;
@@ -47,7 +48,7 @@ pub(crate) async fn replace_bot_token(
     admin: User,
     PathParam(id): PathParam,
 ) -> Result<JsonResponse<Value>, Refused> {
-    let key = target(&admin, id)?;
+    let key = target(&admin, Action::ManageBots, id)?;
     let path = vec![key.user.to_string(), admin.actor.user.to_string()];
     let call = |operation: &'static str| {
         let head = CallHead {
@@ -64,11 +65,8 @@ pub(crate) async fn replace_bot_token(
 }
 
 /// Returns the user whose tokens a tenant admin revokes.
-fn target(admin: &User, id: String) -> Result<UserKey, Refused> {
-    if !admin.claims.roles.iter().any(|role| role == "tenant_admin") {
-        let detail = "this request requires the role tenant_admin";
-        return Err(Refused::new(ErrorCode::Forbidden, detail));
-    }
+fn target(admin: &User, action: Action, id: String) -> Result<UserKey, Refused> {
+    rights::check_tenant(&admin.claims.roles, action)?;
     let user = UserId::new(id).map_err(|error| Refused::bad_request(error.to_string()))?;
     Ok(UserKey { tenant: admin.actor.tenant.clone(), user })
 }
