@@ -196,6 +196,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         epoch: Epoch(1),
     };
     let receipts = vec![receipt(None), receipt(Some("phone"))];
+    let consented = wire::change::Consented { conversation: id(group), since };
     vec![
         ("created", frame(group, vec![Event::Created(created)])),
         ("message", frame(group, vec![message(8, "hello".into())])),
@@ -221,6 +222,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         ),
         ("receipts", LogFrame { receipts, ..frame(group, vec![message(9, "hello".into())]) }),
         ("profile-changed", frame(stream, vec![Event::User(UserEvent::ProfileChanged(profile))])),
+        ("consented", frame(stream, vec![Event::User(UserEvent::Consented(consented))])),
         ("blocked", frame(stream, vec![Event::Blocked(blocked)])),
         ("configured", frame(stream, vec![Event::User(UserEvent::Configured(configured))])),
         ("listed", frame(ConversationKind::People, vec![Event::Table(TableEvent::Listed(listed))])),

@@ -118,11 +118,12 @@ fn a_directory_forgets_former_names_and_erased_users() {
 fn a_deleted_key_frees_its_place_without_a_walk_of_the_whole_table() {
     let mut shard = Shard::new(ConversationKind::Registry, [1; 16]);
     (1..=16_384).for_each(|n| shard.run("x", write(&format!("key-{n}"), Some("1"), n)));
-    shard.run("x", write("key-16384", None, 1));
     assert_eq!(error(&mut shard, "x", write("new", Some("1"), 1)), Some(ErrorCode::QuotaExceeded));
+    shard.run("x", write("key-16384", None, 1));
     let after_ver =
         shard.log.iter().filter_map(|it| superseded_after(&it.changes[0])).min().unwrap();
     assert_eq!(shard.scrub(&ScrubTarget::Superseded { after_ver }), 3);
+    assert_eq!(shard.rows.find("key-16384"), []);
     shard.run("x", write("new", Some("1"), 1));
 }
 
