@@ -349,7 +349,13 @@ async fn a_restore_repeats_the_deletion_of_a_device() {
     mesh.run_ok(&["backup", "create", "--to", url]);
     hal.user.delete("/v1/devices/phone").await;
     let spares = backups.path().join("eu/spares/ledger/decisions.z1");
-    eventually("the mirrored decision", || async { spares.exists().then_some(()) }).await;
+    eventually("the mirrored decision", || async {
+        spares
+            .exists()
+            .then(|| hearth_stories::markers::find(&spares, &["device_deletion"]))?
+            .pop_first()
+    })
+    .await;
 
     mesh.stop();
     std::fs::remove_dir_all(mesh.dir()).unwrap();
