@@ -272,6 +272,24 @@ async fn a_membership_change_during_a_backfill_is_not_lost() {
 }
 
 #[tokio::test]
+async fn memberships_that_end_before_their_backfill_are_delivered() {
+    let harness = Harness::start().await;
+    let group = harness.group("ann", &[]);
+    // Ann's session keeps the feed ahead of Bob's joins.
+    let (_ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
+    // The edge does not run until this loop has ended.
+    for n in 1..=15 {
+        harness.send_message("ann", group, &format!("out{n}"), "outside");
+        harness.change_members("ann", group, &["bob"], &[]);
+        harness.send_message("ann", group, &format!("in{n}"), "inside");
+        harness.change_members("ann", group, &[], &["bob"]);
+    }
+    for n in 1..=15 {
+        assert_eq!(seq(&bob.next_of("message.new").await), 2 * n);
+    }
+}
+
+#[tokio::test]
 async fn a_stalled_reader_is_disconnected() {
     let limits = Limits {
         stall_timeout: Duration::from_millis(1_500),
