@@ -1,7 +1,7 @@
 //! Tests of sign-out and of the tokens of removed devices.
 
 use hearth_stories::events::Events;
-use hearth_stories::mesh::Mesh;
+use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::mqtt::{Connect, Mqtt};
 use hearth_stories::socket::Socket;
 use hearth_stories::user::{User, text};
@@ -40,7 +40,7 @@ async fn until_rejected_everywhere(mesh: &Mesh, user: &User) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revoked_tokens_fail_on_every_transport_and_after_a_restart() {
-    let mut mesh = Mesh::up();
+    let mut mesh = Mesh::in_world(&small_world());
     let (phone, bob, ()) = tokio::join!(
         Box::pin(a_removed_device_loses_its_tokens(&mesh)),
         Box::pin(a_tenant_admin_signs_a_user_out(&mesh)),
