@@ -47,6 +47,10 @@ impl PageFilter {
             messages.retain(|change| !change.event.is_hidden());
         } else if let Answer::Changes { changes, .. } = &mut answer {
             for delivery in changes {
+                // The view has the current pins, even with the start of an earlier membership.
+                if let Some(view) = &mut delivery.view {
+                    view.pins.retain(|seq| *seq >= first_seq);
+                }
                 if let Some(replacement) = replacement(&viewer, &delivery.change) {
                     delivery.change = replacement.into();
                 }
