@@ -692,13 +692,14 @@ components:
     Listing:
       type: "object"
       description: "Describes the conversations in the `unknown` field of `sync.done`."
-      required: ["partial", "pending", "joined_seqs"]
+      required: ["partial", "pending", "joined_seqs", "vers"]
       properties:
         joined_seqs: {"type": "object", "description": "The user's `joined_seq` in each conversation in which it is greater than 1.", "additionalProperties": {"type": "integer", "minimum": 0}}
         partial: {"type": "boolean", "description": "Whether conversations may be missing, because the user's home has not responded yet."}
         pending: {"type": "array", "description": "The conversations whose latest `seq` is not known, because their home has not responded yet.", "items": {"$ref": "./openapi.yaml#/components/schemas/ConversationId"}}
+        vers: {"type": "object", "description": "The latest `ver` of each conversation that is not pending. It reveals missed edits, deletions and reactions, which do not change the latest `seq`.", "additionalProperties": {"type": "integer", "minimum": 0}}
       examples:
-        - {"joined_seqs": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 17}, "partial": false, "pending": []}
+        - {"joined_seqs": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 17}, "partial": false, "pending": [], "vers": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 44}}
     MessageContent:
       type: "object"
       description: "The sender-supplied content of a message."
@@ -806,7 +807,7 @@ components:
     ReactionPayload:
       type: "object"
       description: "Payload of `reaction`."
-      required: ["seq", "ver", "epoch", "sender", "ts_ms", "emoji", "active", "count"]
+      required: ["seq", "ver", "epoch", "ts_ms", "emoji", "active", "count"]
       properties:
         active: {"type": "boolean", "description": "`true` adds the reaction, `false` removes it."}
         all: {"type": "boolean", "description": "Whether this reaction was removed for all users. `count` is then 0."}
@@ -814,7 +815,7 @@ components:
         emoji: {"type": "string", "description": "The reaction."}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
         removed_by: {"type": "string", "description": "The admin or owner who removed the reaction. Absent if users change their own."}
-        sender: {"type": "string", "description": "The user whose reaction changed. With `all`, the user who removed the reactions."}
+        sender: {"type": "string", "description": "The user whose reaction changed. With `all`, the user who removed the reactions. In a channel it is absent, like `removed_by`, unless the recipient is one of those two users."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
         ts_ms: {"type": "integer", "description": "When the change was made, in Unix milliseconds.", "minimum": 0}
         ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}

@@ -2879,7 +2879,7 @@ components:
       description: "A bot user."
       required: ["user_id", "name", "created_by", "created_ms"]
       properties:
-        created_by: {"type": "string"}
+        created_by: {"type": "string", "description": "The admin who created the bot or last replaced its token."}
         created_ms: {"type": "integer", "description": "When the bot was created, in Unix milliseconds.", "minimum": 0}
         name: {"type": ["string", "null"], "description": "The display name."}
         token: {"type": "string", "description": "The bot's token. Returned only on creation."}
@@ -3002,7 +3002,7 @@ components:
         - "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6"
     ConversationKind:
       type: "string"
-      description: "The kind of a conversation.\n\n- `group`: A named conversation whose members have roles.\n- `direct`: The conversation between two users. Each pair has at most one.\n- `user`: A user's own stream of joins, leaves and settings. Never appears in an inbox.\n- `people`: A tenant's user directory for one initial letter. Has no members and is hidden from clients.\n- `channel`: A group for many readers who cannot see each other.\n- `registry`: A service's table. Has no members and is hidden from clients."
+      description: "The kind of a conversation.\n\n- `group`: A named conversation whose members have roles.\n- `direct`: The conversation between two users. Each pair has at most one.\n- `user`: A user's own stream of joins, leaves and settings. Never appears in an inbox.\n- `people`: One part of a tenant's user directory. Has no members and is hidden from clients.\n- `channel`: A group for many readers who cannot see each other.\n- `registry`: A service's table. Has no members and is hidden from clients."
       enum: ["group", "direct", "user", "people", "channel", "registry"]
     ConversationSettingsPayload:
       type: "object"
@@ -3031,6 +3031,7 @@ components:
       required: ["name"]
       additionalProperties: false
       properties:
+        client_group_id: {"type": ["string", "null"], "description": "The caller's idempotency key, which should be random. Repeating the request with the same key returns the existing group. The SDKs generate one if it is absent.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
         durability: {"description": "Defaults to the tenant's durability class.", "anyOf": [{"$ref": "#/components/schemas/Durability"}, {"type": "null"}]}
         encryption: {"description": "Makes the group end-to-end encrypted. Channels cannot be encrypted.", "anyOf": [{"$ref": "#/components/schemas/Encryption"}, {"type": "null"}]}
         history_visibility: {"description": "Whether members can see the messages from before they joined. Defaults to `all`.", "anyOf": [{"$ref": "#/components/schemas/HistoryVisibility"}, {"type": "null"}]}
@@ -3057,7 +3058,7 @@ components:
       properties:
         bytes: {"type": "integer", "description": "The exact size in bytes. The default limit is 1 GiB.", "maximum": 18446744073709551615, "minimum": 1}
         content_type: {"type": "string", "description": "A hint only. The server detects the type from the content.", "maxLength": 255}
-        name: {"type": "string", "description": "The file name: 1 to 255 bytes without control characters.", "maxLength": 255, "minLength": 1}
+        name: {"type": "string", "description": "The file name: 1 to 255 characters, without control characters or directional overrides.", "maxLength": 255, "minLength": 1}
         part_bytes: {"type": ["integer", "null"], "description": "Requests a multipart upload with parts of at least this size. Files over 64 MiB are always multipart.", "maximum": 18446744073709551615, "minimum": 65536}
         sha256: {"type": ["string", "null"], "description": "The expected SHA-256 in hex. Content that does not match is rejected.", "pattern": "^[0-9a-fA-F]{64}$"}
       examples:
@@ -3102,7 +3103,7 @@ components:
       properties:
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "Absent for `user.erased` and `user.offline_digest`. Both versions are then 0."}
         erasure_id: {"type": "string", "description": "The erasure, if the event was `user.erased`."}
-        error: {"type": "string", "description": "The cause of the failure: `status`, `unreachable` or `address_forbidden`."}
+        error: {"type": "string", "description": "The cause of the failure: `status`, `unreachable`, `address_forbidden` or `backlog_full`."}
         event_id: {"type": "string", "description": "The `webhook-id`, if the event belongs to no conversation."}
         failed_ms: {"type": "integer", "description": "When delivery was abandoned, in Unix milliseconds.", "minimum": 0}
         from_ver: {"type": "integer", "description": "The `ver` of the first event.", "minimum": 0}
@@ -3113,11 +3114,12 @@ components:
     DeadLetterList:
       type: "object"
       description: "Response to `GET /v1/subscriptions/{id}/dead-letters`."
-      required: ["dead_letters"]
+      required: ["dead_letters", "total"]
       properties:
         dead_letters: {"type": "array", "items": {"$ref": "#/components/schemas/DeadLetter"}}
+        total: {"type": "integer", "description": "The number of entries, including those that are not listed.", "minimum": 0}
       examples:
-        - {"dead_letters": [{"conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw", "error": "status", "failed_ms": 1767312000123, "from_ver": 7, "status": 500, "to_ver": 9}]}
+        - {"dead_letters": [{"conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw", "error": "status", "failed_ms": 1767312000123, "from_ver": 7, "status": 500, "to_ver": 9}], "total": 1}
     DeliveryError:
       type: "object"
       description: "A failed attempt to deliver an event."
@@ -3441,6 +3443,8 @@ components:
       description: "A preview of a conversation's latest message."
       required: ["seq", "sender", "preview", "ts_ms"]
       properties:
+        attachment_count: {"type": "integer", "description": "Number of attached files. Absent if there are none.", "minimum": 0}
+        deleted: {"type": "boolean", "description": "True if the message was deleted."}
         preview: {"type": "string", "description": "The first 120 characters. Empty if the message was deleted or the server cannot read it."}
         sender: {"type": "string", "description": "The user who sent the message."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
@@ -3602,6 +3606,7 @@ components:
         seq: {"type": "integer", "minimum": 0}
         thread: {"type": "integer", "minimum": 0}
         ts_ms: {"type": "integer", "minimum": 0}
+        username: {"type": "string", "description": "The name under which an incoming webhook posted the message."}
       examples:
         - {"body": "free money", "sender": "mal", "seq": 7, "ts_ms": 1767225600000}
     MessagePayload:
@@ -3718,7 +3723,7 @@ components:
       additionalProperties: false
       properties:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the avatar.", "pattern": "^[A-Za-z0-9_-]{0,64}$"}
-        display_name: {"type": ["string", "null"], "description": "The display name: at most 128 bytes, without control or bidirectional formatting characters. It must have a visible character.", "maxLength": 128, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
+        display_name: {"type": ["string", "null"], "description": "The display name: at most 128 bytes, without control or bidirectional formatting characters. It must have a visible character. Padding is removed.", "maxLength": 128, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
         settings: {"description": "The settings to change.", "anyOf": [{"$ref": "#/components/schemas/PatchUserSettings"}, {"type": "null"}]}
         status_text: {"type": ["string", "null"], "description": "The status text, at most 512 bytes.", "maxLength": 512, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
       examples:
@@ -3906,7 +3911,7 @@ components:
         - {"key_packages": ["AAEABQ=="], "last_resort": "AAEABQ=="}
     RateCondition:
       type: "object"
-      description: "The sender has sent `messages` other messages to the conversation within the window."
+      description: "The sender has sent `messages` other messages or edits to the conversation in the window."
       required: ["kind", "messages", "window_s"]
       additionalProperties: false
       properties:
@@ -3993,6 +3998,7 @@ components:
         actions: {"type": "array", "description": "The actions taken, oldest first. Each action appears at most once.", "items": {"$ref": "#/components/schemas/ReportDecision"}}
         context: {"type": "array", "description": "The preceding messages, oldest first.", "items": {"$ref": "#/components/schemas/MessageCopy"}}
         conversation_id: {"$ref": "#/components/schemas/ConversationId"}
+        field: {"type": "string", "description": "Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.", "enum": ["group_name", "topic", "display_name", "status_text", "reaction", null]}
         message: {"$ref": "#/components/schemas/MessageCopy", "description": "The reported message. Absent if the evidence was erased."}
         note: {"type": "string", "description": "The reporter's note."}
         reason: {"type": "string", "description": "The reporter's reason, or the name of the rule."}
@@ -4018,7 +4024,7 @@ components:
         - {"action": "suspend_user", "duration_s": 86400, "reason": "threats"}
     RestrictionKind:
       type: "string"
-      description: "What a restricted user may not do.\n\n- `ban`: The user is removed, and can neither join nor be added.\n- `mute`: The user can read, but cannot send, edit, react or pin."
+      description: "What a restricted user may not do.\n\n- `ban`: The user is removed, and can neither join nor be added.\n- `mute`: The user can only read, send receipts, report, delete their own messages and leave."
       enum: ["ban", "mute"]
     Retention:
       type: "object"
@@ -4098,7 +4104,7 @@ components:
         - {"complete": true, "hits": [], "next": null}
     ShowPresence:
       type: "string"
-      description: "Who can see a user's presence and last-seen time. The user appears offline to everyone else.\n\n- `everyone`: All users of the tenant.\n- `shared`: Users who share a direct conversation or a group with the user. Channels do not count.\n- `nobody`: No other user."
+      description: "Who can see a user's presence and last-seen time. The user appears offline to everyone else.\n\n- `everyone`: All users of the tenant.\n- `shared`: The members of the groups and direct conversations that the user created, wrote in or joined by themselves. Channels do not count.\n- `nobody`: No other user."
       enum: ["everyone", "shared", "nobody"]
     StreamTokenRequest:
       type: "object"
@@ -4127,10 +4133,12 @@ components:
         created_by: {"type": "string"}
         created_ms: {"type": "integer", "description": "When the subscription was created, in Unix milliseconds.", "minimum": 0}
         events: {"type": "array", "items": {"$ref": "#/components/schemas/WebhookEvent"}}
+        expires_at_ms: {"type": "integer", "description": "When a tenant-wide subscription stops, in Unix milliseconds: 30 days after its creator last presented the `tenant_admin` role.", "minimum": 0}
         lag_ms: {"type": "integer", "description": "The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.", "minimum": 0}
         last_error: {"description": "The latest failed attempt to deliver an event. It remains after later attempts succeed.", "anyOf": [{"$ref": "#/components/schemas/DeliveryError"}, {"type": "null"}]}
+        missed_since_ms: {"type": "integer", "description": "Present if events were neither delivered nor kept as dead letters, because the subscription had expired or had no room left. It is the time when that first happened, in Unix milliseconds.", "minimum": 0}
         secret: {"type": "string", "description": "The signing secret. Returned only on creation."}
-        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role again.\n- `failing`: An attempt has failed, and events are waiting for a retry.", "enum": ["active", "gone", "left", "demoted", "failing"]}
+        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `revoked`: The creator is a bot that another admin has taken over by replacing its token.\n- `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role or was signed out. Events are held back until a token has the role.\n- `failing`: An attempt has failed, and events are waiting for a retry.\n- `expired`: The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no events until its creator presents the `tenant_admin` role again.", "enum": ["active", "gone", "left", "revoked", "demoted", "failing", "expired"]}
         subscription_id: {"type": "string"}
         url: {"type": "string"}
       examples:
@@ -4248,7 +4256,7 @@ components:
         - {"media_id": "med_0001514c7be1a09d44c2f6e83b5d1907", "upload": {"expires_at_ms": 1767225900000, "headers": {}, "method": "PUT", "url": "https://edge.example.org/v1/blobs/TICKET"}}
     UserPayload:
       type: "object"
-      description: "A user's profile, visible to everyone in the tenant. Also the payload of `user.updated` for a watched user."
+      description: "A user's profile, which is empty if the caller may not see it. Also the payload of `user.updated` for a watched user."
       required: ["user_id", "display_name", "avatar_media_id", "status_text"]
       properties:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the user's avatar."}

@@ -2,7 +2,7 @@
 // also shows push notifications. It never handles /v1 requests, because messages are cached in
 // IndexedDB.
 
-const FILES = ["./assets/ar.js","./assets/avatar-editor.js","./assets/avatar.js","./assets/bans.js","./assets/data-protection.js","./assets/database.js","./assets/de.js","./assets/details.js","./assets/devices.js","./assets/dialog.js","./assets/encryption.css","./assets/fallback.js","./assets/file-lists.css","./assets/files.js","./assets/forward.js","./assets/frames.js","./assets/history.js","./assets/history2.js","./assets/hooks.js","./assets/icon.js","./assets/icon.svg","./assets/index.css","./assets/index.js","./assets/jsxRuntime.js","./assets/link-preview.css","./assets/link-preview.js","./assets/link.js","./assets/media.css","./assets/media.js","./assets/moderation.js","./assets/more.js","./assets/name.js","./assets/notices.js","./assets/oidc.js","./assets/own-data.js","./assets/player.js","./assets/plural.js","./assets/preact.js","./assets/preload-helper.js","./assets/profile.js","./assets/reactors.js","./assets/recorder.js","./assets/rolldown-runtime.js","./assets/route.js","./assets/search-hits.js","./assets/search.js","./assets/session.js","./assets/viewer.js"];
+const FILES = ["./assets/ar.js","./assets/avatar-editor.js","./assets/avatar.js","./assets/bans.js","./assets/data-protection.js","./assets/database.js","./assets/de.js","./assets/details.js","./assets/devices.js","./assets/dialog.js","./assets/encryption.css","./assets/fallback.js","./assets/file-lists.css","./assets/files.js","./assets/forward.js","./assets/history.js","./assets/history2.js","./assets/hooks.js","./assets/http.js","./assets/icon.js","./assets/icon.svg","./assets/index.css","./assets/index.js","./assets/jsxRuntime.js","./assets/link-preview.css","./assets/link-preview.js","./assets/link.js","./assets/media.css","./assets/media.js","./assets/moderation.js","./assets/more.js","./assets/name.js","./assets/notices.js","./assets/oidc.js","./assets/own-data.js","./assets/player.js","./assets/plural.js","./assets/preact.js","./assets/preload-helper.js","./assets/profile.js","./assets/reactors.js","./assets/recorder.js","./assets/rolldown-runtime.js","./assets/route.js","./assets/search-hits.js","./assets/search.js","./assets/session.js","./assets/viewer.js"];
 // The edge includes the digest of the build in each path.
 const CACHE = `hearth ${FILES[0]}`;
 const NETWORK_TIMEOUT_MS = 2_000;
@@ -62,15 +62,16 @@ function receive(push) {
   return navigator.locks.request("hearth/notifications", () => handle(push));
 }
 
-// Replaces the text of a deleted message. If that is not shown, renews another notification.
-async function recall({ conversation_id: conversation, seq, badge }) {
+// Removes the text of a deleted or edited message. If that is not shown, renews another one.
+async function recall({ conversation_id: conversation, seq, badge, reason }) {
   const { words } = await readCache(conversation).catch(() => ({}));
   const all = await self.registration.getNotifications();
   const deleted = all.find(({ tag, data }) => tag === conversation && data.seq <= seq);
-  const body = words?.clear;
+  const isDeleted = reason !== "edited";
+  const body = isDeleted ? words?.clear : words?.message;
   if (badge === 0) for (const other of all) if (other !== deleted) other.close();
   if (deleted) {
-    const data = { ...deleted.data, seq, isDeleted: true };
+    const data = { ...deleted.data, seq, isDeleted, isEdited: false };
     await showSilently({ title: deleted.title, tag: conversation, body, data });
   } else if (badge > 0 && all.length > 0) {
     await showSilently(all.at(-1));
@@ -87,6 +88,7 @@ function showSilently({ title, tag, body, data }) {
 
 async function notify({
   type,
+  reason,
   conversation_id: conversation,
   seq,
   tag,
@@ -103,15 +105,24 @@ async function notify({
   // The page also tags its own notifications with the conversation.
   const filter = { tag: conversation ?? tag };
   const [existing] = await self.registration.getNotifications(filter);
-  if (existing?.data.isDeleted && existing.data.seq === seq) return showSilently(existing);
+  const isEdited = reason === "edited";
+  if (existing && isNewer(existing.data, seq, isEdited)) return showSilently(existing);
   await self.registration.showNotification(heading, {
     ...filter,
     body: from + (body || words?.[type] || ""),
-    data: { conversation, seq, path: conversation ? `#/c/${conversation}` : "#/" },
+    data: { conversation, seq, isEdited, path: conversation ? `#/c/${conversation}` : "#/" },
     // A push may arrive twice. Alert the user again only for a newer message.
-    renotify: seq > existing?.data.seq,
+    renotify: !isEdited && seq > existing?.data.seq,
+    // An edit is shown even without its original, which it may have replaced at the push service.
+    silent: isEdited || null,
   });
   await navigator.setAppBadge?.(badge);
+}
+
+// Pushes arrive in any order. Returns whether the notification on the screen supersedes one.
+function isNewer(shown, seq, isEdited) {
+  if (shown.seq !== seq) return isEdited && shown.seq > seq;
+  return shown.isDeleted || (shown.isEdited && !isEdited);
 }
 
 // Reads names and texts from the page's cache, using the account that contains the conversation.

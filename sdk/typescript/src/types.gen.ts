@@ -108,7 +108,10 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Get a conversation and a page of its members */
+        /**
+         * Get a conversation and a page of its members
+         * @description For members, and for tenant admins unless the conversation is direct.
+         */
         get: operations["readGroup"];
         put?: never;
         post?: never;
@@ -133,7 +136,7 @@ export interface paths {
         put?: never;
         /**
          * Leave a group
-         * @description If the last owner leaves, ownership passes to the longest-standing admin or, if there are no admins, to the longest-standing member.
+         * @description If the last owner leaves, ownership passes to the longest-standing admin or, if there are no admins, to the longest-standing member. Bots, muted and suspended users, and a channel's readers never inherit it.
          */
         post: operations["leaveGroup"];
         delete?: never;
@@ -348,7 +351,7 @@ export interface paths {
         put?: never;
         /**
          * Add members, remove members or assign roles
-         * @description The change is atomic. Admins can add and remove members, and owners can also assign roles. Any member except the last owner can remove themselves.
+         * @description The change is atomic. Admins can add and remove members, and owners can also assign roles. Any member except the last owner can remove themselves. A tenant admin can change the members and roles of any group or channel.
          */
         post: operations["changeMembers"];
         delete?: never;
@@ -578,11 +581,51 @@ export interface paths {
         };
         /**
          * Get a user's profile
-         * @description A user without a profile is indistinguishable from an unknown user.
+         * @description With the tenant's directory off, this needs a shared conversation or the role `tenant_admin` or `moderator`. A hidden or unknown user has an empty profile.
          */
         get: operations["readUser"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/users/me/sign-out": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sign out everywhere
+         * @description Revokes all of the caller's tokens so far, and ends their sessions and push registrations.
+         */
+        post: operations["signOutMe"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/users/{user}/sign-out": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sign a user out everywhere
+         * @description Requires the `tenant_admin` role. Revokes all of the user's tokens so far, and ends their sessions and push registrations.
+         */
+        post: operations["signOutUser"];
         delete?: never;
         options?: never;
         head?: never;
@@ -790,7 +833,7 @@ export interface paths {
         post?: never;
         /**
          * Remove a device
-         * @description Closes the device's sessions with code 4003 in every region, deletes its push registration and key packages, and proposes its removal from MLS groups. Its tokens remain valid. The request is idempotent.
+         * @description Revokes the earlier tokens that name the device, closes its sessions with code 4003 in every region, deletes its push registration and key packages, and proposes its removal from MLS groups. Retrying is safe.
          */
         delete: operations["removeDevice"];
         options?: never;
@@ -1273,6 +1316,40 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/subscriptions/{id}/skip": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Make dead letters of the events that are failing */
+        post: operations["skipFailingEvents"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/subscriptions/{id}/resend": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Queue the dead letters again */
+        post: operations["resendDeadLetters"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/subscriptions/{id}/dead-letters": {
         parameters: {
             query?: never;
@@ -1349,6 +1426,26 @@ export interface paths {
          * @description Requires the `tenant_admin` role.
          */
         delete: operations["deleteBot"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/bots/{user}/token": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Replace a bot's token
+         * @description Requires the `tenant_admin` role.
+         */
+        post: operations["replaceBotToken"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -1803,7 +1900,7 @@ export interface components {
          *     - `group`: A named conversation whose members have roles.
          *     - `direct`: The conversation between two users. Each pair has at most one.
          *     - `user`: A user's own stream of joins, leaves and settings. Never appears in an inbox.
-         *     - `people`: A tenant's user directory for one initial letter. Has no members and is hidden from clients.
+         *     - `people`: One part of a tenant's user directory. Has no members and is hidden from clients.
          *     - `channel`: A group for many readers who cannot see each other.
          *     - `registry`: A service's table. Has no members and is hidden from clients.
          * @enum {string}
@@ -1963,6 +2060,8 @@ export interface components {
          *     }
          */
         CreateGroup: {
+            /** @description The caller's idempotency key, which should be random. Repeating the request with the same key returns the existing group. The SDKs generate one if it is absent. */
+            client_group_id?: string | null;
             /** @description Defaults to the tenant's durability class. */
             durability?: components["schemas"]["Durability"] | null;
             /** @description Makes the group end-to-end encrypted. Channels cannot be encrypted. */
@@ -2055,7 +2154,7 @@ export interface components {
          * @description What a restricted user may not do.
          *
          *     - `ban`: The user is removed, and can neither join nor be added.
-         *     - `mute`: The user can read, but cannot send, edit, react or pin.
+         *     - `mute`: The user can only read, send receipts, report, delete their own messages and leave.
          * @enum {string}
          */
         RestrictionKind: "ban" | "mute";
@@ -2599,6 +2698,10 @@ export interface components {
          *     }
          */
         LastEntry: {
+            /** @description Number of attached files. Absent if there are none. */
+            attachment_count?: number;
+            /** @description True if the message was deleted. */
+            deleted?: boolean;
             /** @description The first 120 characters. Empty if the message was deleted or the server cannot read it. */
             preview: string;
             /** @description The user who sent the message. */
@@ -2815,7 +2918,7 @@ export interface components {
          * @description Who can see a user's presence and last-seen time. The user appears offline to everyone else.
          *
          *     - `everyone`: All users of the tenant.
-         *     - `shared`: Users who share a direct conversation or a group with the user. Channels do not count.
+         *     - `shared`: The members of the groups and direct conversations that the user created, wrote in or joined by themselves. Channels do not count.
          *     - `nobody`: No other user.
          * @enum {string}
          */
@@ -2830,7 +2933,7 @@ export interface components {
         PatchMe: {
             /** @description The media id of the avatar. */
             avatar_media_id?: string | null;
-            /** @description The display name: at most 128 bytes, without control or bidirectional formatting characters. It must have a visible character. */
+            /** @description The display name: at most 128 bytes, without control or bidirectional formatting characters. It must have a visible character. Padding is removed. */
             display_name?: string | null;
             /** @description The settings to change. */
             settings?: components["schemas"]["PatchUserSettings"] | null;
@@ -2856,7 +2959,7 @@ export interface components {
             show_presence?: components["schemas"]["ShowPresence"] | null;
         };
         /**
-         * @description A user's profile, visible to everyone in the tenant. Also the payload of `user.updated` for a watched user.
+         * @description A user's profile, which is empty if the caller may not see it. Also the payload of `user.updated` for a watched user.
          * @example {
          *       "avatar_media_id": null,
          *       "display_name": "Alice Moreau",
@@ -3496,7 +3599,7 @@ export interface components {
             bytes: number;
             /** @description A hint only. The server detects the type from the content. */
             content_type: string;
-            /** @description The file name: 1 to 255 bytes without control characters. */
+            /** @description The file name: 1 to 255 characters, without control characters or directional overrides. */
             name: string;
             /** @description Requests a multipart upload with parts of at least this size. Files over 64 MiB are always multipart. */
             part_bytes?: number | null;
@@ -3718,10 +3821,14 @@ export interface components {
             /** @description When the subscription was created, in Unix milliseconds. */
             created_ms: number;
             events: components["schemas"]["WebhookEvent"][];
+            /** @description When a tenant-wide subscription stops, in Unix milliseconds: 30 days after its creator last presented the `tenant_admin` role. */
+            expires_at_ms?: number;
             /** @description The age of the oldest undelivered event in milliseconds, or 0 if none is waiting. */
             lag_ms: number;
             /** @description The latest failed attempt to deliver an event. It remains after later attempts succeed. */
             last_error: components["schemas"]["DeliveryError"] | null;
+            /** @description Present if events were neither delivered nor kept as dead letters, because the subscription had expired or had no room left. It is the time when that first happened, in Unix milliseconds. */
+            missed_since_ms?: number;
             /** @description The signing secret. Returned only on creation. */
             secret?: string;
             /**
@@ -3730,11 +3837,13 @@ export interface components {
              *     - `active`: Events are delivered.
              *     - `gone`: The receiver responded with status 410.
              *     - `left`: The creator can no longer read the conversation.
-             *     - `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role again.
+             *     - `revoked`: The creator is a bot that another admin has taken over by replacing its token.
+             *     - `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role or was signed out. Events are held back until a token has the role.
              *     - `failing`: An attempt has failed, and events are waiting for a retry.
+             *     - `expired`: The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no events until its creator presents the `tenant_admin` role again.
              * @enum {string}
              */
-            state: "active" | "gone" | "left" | "demoted" | "failing";
+            state: "active" | "gone" | "left" | "revoked" | "demoted" | "failing" | "expired";
             subscription_id: string;
             url: string;
         };
@@ -3804,11 +3913,14 @@ export interface components {
          *           "status": 500,
          *           "to_ver": 9
          *         }
-         *       ]
+         *       ],
+         *       "total": 1
          *     }
          */
         DeadLetterList: {
             dead_letters: components["schemas"]["DeadLetter"][];
+            /** @description The number of entries, including those that are not listed. */
+            total: number;
         };
         /**
          * @description A range of undeliverable events in one conversation, with the result of the last attempt.
@@ -3826,7 +3938,7 @@ export interface components {
             conversation_id?: components["schemas"]["ConversationId"];
             /** @description The erasure, if the event was `user.erased`. */
             erasure_id?: string;
-            /** @description The cause of the failure: `status`, `unreachable` or `address_forbidden`. */
+            /** @description The cause of the failure: `status`, `unreachable`, `address_forbidden` or `backlog_full`. */
             error: string;
             /** @description The `webhook-id`, if the event belongs to no conversation. */
             event_id?: string;
@@ -3888,6 +4000,7 @@ export interface components {
          *     }
          */
         Bot: {
+            /** @description The admin who created the bot or last replaced its token. */
             created_by: string;
             /** @description When the bot was created, in Unix milliseconds. */
             created_ms: number;
@@ -3986,6 +4099,11 @@ export interface components {
             /** @description The preceding messages, oldest first. */
             context?: components["schemas"]["MessageCopy"][];
             conversation_id: components["schemas"]["ConversationId"];
+            /**
+             * @description Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.
+             * @enum {string}
+             */
+            field?: "group_name" | "topic" | "display_name" | "status_text" | "reaction" | null;
             /** @description The reported message. Absent if the evidence was erased. */
             message?: components["schemas"]["MessageCopy"];
             /** @description The reporter's note. */
@@ -4049,6 +4167,8 @@ export interface components {
             seq: number;
             thread?: number;
             ts_ms: number;
+            /** @description The name under which an incoming webhook posted the message. */
+            username?: string;
         };
         /**
          * @description Request body of `POST /v1/moderation/reports/{id}`.
@@ -4175,7 +4295,7 @@ export interface components {
             kind: "links";
         };
         /**
-         * @description The sender has sent `messages` other messages to the conversation within the window.
+         * @description The sender has sent `messages` other messages or edits to the conversation in the window.
          * @example {
          *       "kind": "rate",
          *       "messages": 20,
@@ -4630,8 +4750,8 @@ export interface components {
             epoch: number;
             /** @description The admin or owner who removed the reaction. Absent if users change their own. */
             removed_by?: string;
-            /** @description The user whose reaction changed. With `all`, the user who removed the reactions. */
-            sender: string;
+            /** @description The user whose reaction changed. With `all`, the user who removed the reactions. In a channel it is absent, like `removed_by`, unless the recipient is one of those two users. */
+            sender?: string;
             /** @description The `seq` of the message. */
             seq: number;
             /** @description When the change was made, in Unix milliseconds. */
@@ -5002,7 +5122,10 @@ export interface components {
          *         "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 17
          *       },
          *       "partial": false,
-         *       "pending": []
+         *       "pending": [],
+         *       "vers": {
+         *         "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 44
+         *       }
          *     }
          */
         Listing: {
@@ -5010,13 +5133,14 @@ export interface components {
             joined_seqs: {
                 [key: string]: number;
             };
-            vers?: {
-                [key: string]: number;
-            };
             /** @description Whether conversations may be missing, because the user's home has not responded yet. */
             partial: boolean;
             /** @description The conversations whose latest `seq` is not known, because their home has not responded yet. */
             pending: components["schemas"]["ConversationId"][];
+            /** @description The latest `ver` of each conversation that is not pending. It reveals missed edits, deletions and reactions, which do not change the latest `seq`. */
+            vers: {
+                [key: string]: number;
+            };
         };
         /**
          * @description Payload of `sync.reset`. The edge cannot continue from the client's position: reload the visible pages and continue from this one.
@@ -5694,6 +5818,15 @@ export interface operations {
             };
         };
         responses: {
+            /** @description The group that an earlier request with this `client_group_id` has created. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["GroupPayload"];
+                };
+            };
             /** @description The new group. */
             201: {
                 headers: {
@@ -6586,6 +6719,44 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["UserPayload"];
                 };
+            };
+        };
+    };
+    signOutMe: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Earlier tokens are revoked. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    signOutUser: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Earlier tokens are revoked. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
         };
     };
@@ -7562,7 +7733,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. */
+            /** @description The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. With `?wait=true`, those formats return a Discord message object instead. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -7593,7 +7764,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. */
+            /** @description The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. With `?wait=true`, those formats return a Discord message object instead. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -7688,6 +7859,55 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["SubscriptionTest"];
                 };
+            };
+        };
+    };
+    skipFailingEvents: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The request is stored, but some events are not dead letters yet. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": Record<string, never>;
+                };
+            };
+            /** @description The events are dead letters, and later events are being delivered. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    resendDeadLetters: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The events are queued, and are retried for another 24 hours. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
         };
     };
@@ -7798,6 +8018,31 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+        };
+    };
+    replaceBotToken: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Earlier tokens are revoked. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        /** @description The new token. */
+                        token: string;
+                    };
+                };
             };
         };
     };

@@ -10,7 +10,7 @@ function setUp(catchUpMessages?: number) {
   const emitter = new Emitter(100, () => {});
   const syncs = new Syncs(emitter, catchUpMessages);
   const list = (unknown: Record<string, number>, rest: Partial<Listing> = {}) => {
-    const listing = { partial: false, pending: [], joined_seqs: {}, ...rest };
+    const listing = { partial: false, pending: [], joined_seqs: {}, vers: {}, ...rest };
     syncs.done("#0", { heads: {}, vers: {}, unknown, listing }, 0);
   };
   const requests = (now = 0) =>

@@ -42,7 +42,7 @@ test("after a restore nothing is delivered until the fork is known, also across 
       heads: {},
       vers: {},
       unknown: { [GROUP]: 12 },
-      listing: { joined_seqs: {}, partial: false, pending: [] },
+      listing: { joined_seqs: {}, vers: {}, partial: false, pending: [] },
     },
     0,
   );
@@ -63,7 +63,7 @@ test("after a restore nothing is delivered until the fork is known, also across 
 test("a restore is detected although the first hello had no era", () => {
   const syncs = new Syncs({ emit() {}, hasCapacity: true });
   syncs.open();
-  const listing = { joined_seqs: {}, partial: false, pending: [] };
+  const listing = { joined_seqs: {}, vers: {}, partial: false, pending: [] };
   syncs.done("#1", { heads: {}, vers: {}, unknown: { [GROUP]: 12 }, listing }, 0);
   expect(syncs.enter(1)).toBe(true);
 });

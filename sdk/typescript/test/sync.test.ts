@@ -88,7 +88,7 @@ test("after a reconnect, conversations that began or were active meanwhile are f
       heads: {},
       vers: {},
       unknown: { [GROUP]: 7 },
-      listing: { joined_seqs: {}, partial: false, pending: [] },
+      listing: { joined_seqs: {}, vers: {}, partial: false, pending: [] },
     },
     0,
   );
@@ -103,7 +103,7 @@ test("after a reconnect, conversations that began or were active meanwhile are f
       heads: {},
       vers: {},
       unknown: { [GROUP]: 9, [CHANNEL]: 150 },
-      listing: { joined_seqs: {}, partial: false, pending: [] },
+      listing: { joined_seqs: {}, vers: {}, partial: false, pending: [] },
     },
     0,
   );
