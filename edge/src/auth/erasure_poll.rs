@@ -206,7 +206,11 @@ async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantErasures>) {
                 // Only the service can detect a restore.
                 list.status.send_replace(Status::Loading);
             }
-            let is_restoring = auth.refresh_erasures(&tenant).await;
+            let mut is_restoring = auth.refresh_erasures(&tenant).await;
+            if status == Status::Restoring && matches!(is_restoring, Ok(false)) {
+                // The waiting requests must meet the revocations that the restore has repeated.
+                is_restoring = Ok(!Box::pin(auth.refresh_revocations(&tenant)).await);
+            }
             is_restoring.map(|it| if it { Status::Restoring } else { Status::Current })
         } else if status == Status::Stored && stored_at.elapsed() < STORED_INTERVAL {
             Ok(Status::Stored)

@@ -27,7 +27,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 const REQUEST_WAIT: Duration = Duration::from_secs(10);
 /// A tenant without requests or sessions during this many polls is evicted.
 const POLLS_PER_ROUND: usize = 150;
-const CONCURRENT_READS: usize = 16;
+/// Covers all partitions, because each read waits for two timeouts in a region that is cut off.
+const CONCURRENT_READS: usize = 64;
 /// The size of a full table plus the JSON separators.
 const REPLY_BYTES_MAX: usize = 17 * 1024 * 1024;
 
@@ -70,6 +71,12 @@ impl Auth {
         })
     }
 
+    /// Reads all revocations of a tenant now. Returns whether that succeeded.
+    pub(super) async fn refresh_revocations(self: &Arc<Self>, tenant: &TenantId) -> bool {
+        let list = self.follow_revocations(tenant);
+        self.env.lacks_stored_lists(tenant) || poll(self, tenant, &list, &mut Versions::new()).await
+    }
+
     fn follow_revocations(self: &Arc<Self>, tenant: &TenantId) -> Arc<TenantRevocations> {
         if let Some(list) = self.revocations.tenants.read().get(tenant) {
             // Under the lock, so that the list cannot be evicted before the request has used it.
@@ -95,8 +102,9 @@ impl Auth {
 }
 
 async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantRevocations>) {
-    let mut known = Versions::new();
     loop {
+        // Each round reads everything, because a core can crash before it updates a version.
+        let mut known = Versions::new();
         for _ in 0..POLLS_PER_ROUND {
             let next_at = Instant::now() + POLL_INTERVAL;
             if auth.env.lacks_stored_lists(&tenant) || poll(&auth, &tenant, &list, &mut known).await
