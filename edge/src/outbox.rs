@@ -139,6 +139,14 @@ impl Outbox {
         self.enqueue(lane, event, Some(id), bound)
     }
 
+    /// Calls `mark` for each queued change of a conversation. It must not change the frame's size.
+    pub(crate) fn mark_changes(&self, conversation: ConversationId, mark: impl Fn(&mut Encoded)) {
+        let mut state = self.state.lock();
+        for event in state.events.changes_mut().filter(|it| it.conversation == Some(conversation)) {
+            mark(&mut event.frame);
+        }
+    }
+
     fn enqueue(&self, lane: Lane, event: Queued, id: Option<ChangeId>, bound: Bound) -> Pushed {
         let mut state = self.state.lock();
         if state.closed {

@@ -61,6 +61,11 @@ impl HistoryAccess {
         (ver < removal.ver).then_some(removal.ts_ms)
     }
 
+    /// Returns the change that removed the user, if the session may still be catching up to it.
+    pub(crate) fn left_ver(&self, conversation: &ConversationId) -> Option<u64> {
+        Some(self.departures.get()?.get(conversation)?.ver)
+    }
+
     /// Records that the change `ver` has set the group's visibility.
     pub(crate) fn set_visibility(
         &self,

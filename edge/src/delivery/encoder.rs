@@ -125,7 +125,10 @@ impl EncodedEvent {
             session.on_stored(stored);
         }
         self.track_history_access(session);
-        let Some(frame) = self.frame_for_session(session) else { return Pushed::Queued };
+        let Some(mut frame) = self.frame_for_session(session) else { return Pushed::Queued };
+        if let Some(ver) = session.history_access.left_ver(conversation) {
+            frame.mark_left(ver);
+        }
         let seq = event.message().map_or(0, |message| message.seq);
         let queued = Queued { conversation: Some(*conversation), seq, frame };
         // Events of the user's own stream may be dropped for a slow client, which reloads that
@@ -156,6 +159,14 @@ impl EncodedEvent {
             let visibility = Some(HistoryVisibility::find(&view.settings).unwrap_or_default());
             let access = Access { joined_seq: changed.head_seq + 1, visibility, ver: change.ver };
             known.record(change.conversation, access);
+            if visibility == Some(HistoryVisibility::All) {
+                session.outbox.mark_changes(change.conversation, |it| it.mark_rejoined(change.ver));
+            }
+        } else if let Event::User(UserEvent::Left(left)) = &change.event {
+            // A session that lags in the conversation learns of its removal here first.
+            session.outbox.mark_changes(left.conversation, |it| it.mark_left(left.at_ver));
+        } else if change.removes(&session.actor.user) {
+            session.outbox.mark_changes(change.conversation, |it| it.mark_left(change.ver));
         } else if let Event::SettingsChanged(changed) = &change.event
             && let Some(visibility) = HistoryVisibility::find(&changed.settings)
         {

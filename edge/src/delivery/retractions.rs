@@ -6,12 +6,13 @@
 //! leaves its outbox. The index is therefore bounded by the outboxes.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use conversation::visibility::Sight;
 use conversation::visibility::held::{Outline, retracted_by};
+use conversation::visibility::{Sight, former};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use wire::change::Change;
@@ -106,6 +107,7 @@ fn upgraded<'a, T: 'a>(entries: impl Iterator<Item = (&'a Key, &'a Weak<T>)>) ->
 pub(super) struct Held {
     context: Arc<Context>,
     key: Key,
+    ver: u64,
     /// Known once the change has a recipient.
     tenant: OnceLock<TenantId>,
     /// The generation of the erased users that the original frames reflect.
@@ -116,6 +118,8 @@ pub(super) struct Held {
 
 struct Current {
     outline: Outline,
+    /// The last change that has altered the outline, or 0.
+    altered_ver: u64,
     /// The latest frame, with the sight and the generation of erased users that it is for.
     frame: Option<((Sight, u64), Encoded)>,
 }
@@ -128,10 +132,11 @@ impl Held {
         let held = Arc::new(Self {
             context: context.clone(),
             key,
+            ver: delivery.change.ver,
             tenant: OnceLock::new(),
             erasures: context.erased.generation(),
             retracted_at: OnceLock::new(),
-            current: Mutex::new(Current { outline, frame: None }),
+            current: Mutex::new(Current { outline, altered_ver: 0, frame: None }),
         });
         context.index(&key.conversation).lock().held.insert(key, Arc::downgrade(&held));
         Some(held)
@@ -164,20 +169,27 @@ impl Held {
         let mut current = self.current.lock();
         if current.outline.apply(later) {
             current.frame = None;
+            current.altered_ver = later.ver;
             self.retracted_at.get_or_init(|| at);
         }
     }
 }
 
 impl Source for Held {
-    fn replacement(&self, sight: Sight) -> Option<Encoded> {
+    fn ver(&self) -> u64 {
+        self.ver
+    }
+
+    fn replacement(&self, sight: Sight, left_ver: Option<NonZeroU64>) -> Option<Encoded> {
         let erasures = self.context.erased.generation();
         let is_retracted = self.retracted_at.get().is_some_and(|at| at.elapsed() >= GRACE);
         if !is_retracted && erasures == self.erasures {
             return None;
         }
         let mut current = self.current.lock();
-        if let Some((known, frame)) = &current.frame
+        let is_limited = left_ver.is_some_and(|ver| ver.get() < current.altered_ver);
+        if !is_limited
+            && let Some((known, frame)) = &current.frame
             && *known == (sight, erasures)
         {
             return Some(frame.clone());
@@ -185,6 +197,14 @@ impl Source for Held {
         let Outline { change, view, .. } = &current.outline;
         let without_erased = self.context.erased.replacement(self.tenant.get()?, change);
         let shown = without_erased.as_ref().or(is_retracted.then_some(change))?;
+        if is_limited {
+            let latest = Delivery { change: shown.clone().into(), view: view.clone(), trace: None };
+            let limited = former::replacement(&latest, 0).unwrap_or(latest);
+            return self
+                .context
+                .payloads(&limited.change, limited.view.as_deref())
+                .encode(sight, None);
+        }
         let frame = self.context.payloads(shown, view.as_deref()).encode(sight, None)?;
         current.frame = Some(((sight, erasures), frame.clone()));
         Some(frame)

@@ -1,5 +1,6 @@
 //! A client frame that is encoded once for all recipients and transports.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,34 +22,50 @@ pub(crate) struct Encoded {
     bytes: Bytes,
     /// Set if the content can be retracted while the frame waits.
     source: Option<(Arc<dyn Source>, Sight)>,
+    /// The change that has since removed the recipient from the conversation.
+    left_ver: Option<NonZeroU64>,
 }
 
 /// The change from which a frame was encoded.
 pub(crate) trait Source: Send + Sync {
     /// Returns the frame to send instead, if the content has been retracted.
-    fn replacement(&self, sight: Sight) -> Option<Encoded>;
+    fn replacement(&self, sight: Sight, left_ver: Option<NonZeroU64>) -> Option<Encoded>;
+
+    fn ver(&self) -> u64;
 }
 
 impl Encoded {
     pub(crate) fn new<P: Serialize>(envelope: &Envelope<P>) -> Self {
         let (frame, start) = frame(envelope);
-        Self { bytes: Bytes::from(frame).slice(start..), source: None }
+        Self { bytes: Bytes::from(frame).slice(start..), source: None, left_ver: None }
     }
 
     /// Encodes an event that may be queued in many outboxes, and charges it to `memory`.
     pub(crate) fn event<P: Serialize>(envelope: &Envelope<P>, memory: &Arc<Memory>) -> Self {
         let (frame, start) = frame(envelope);
-        Self { bytes: memory.track(frame).slice(start..), source: None }
+        Self { bytes: memory.track(frame).slice(start..), source: None, left_ver: None }
     }
 
     pub(crate) fn with_source(self, source: Arc<dyn Source>, sight: Sight) -> Self {
-        Self { bytes: self.bytes, source: Some((source, sight)) }
+        Self { source: Some((source, sight)), ..self }
+    }
+
+    /// Keeps text that is written after the recipient's removal at `ver` out of an earlier frame.
+    pub(crate) fn mark_left(&mut self, ver: u64) {
+        if self.source.as_ref().is_some_and(|(source, _)| source.ver() < ver) {
+            self.left_ver = self.left_ver.or(NonZeroU64::new(ver));
+        }
+    }
+
+    /// Reverses [`Self::mark_left`] for a removal before `ver`.
+    pub(crate) fn mark_rejoined(&mut self, ver: u64) {
+        self.left_ver.take_if(|left| left.get() < ver);
     }
 
     /// Returns the frame without any content that has been retracted since it was encoded.
     pub(crate) fn current(mut self) -> Self {
         if let Some((source, sight)) = &self.source
-            && let Some(replacement) = source.replacement(*sight)
+            && let Some(replacement) = source.replacement(*sight, self.left_ver)
         {
             self.bytes = replacement.bytes;
         }
@@ -121,13 +138,35 @@ fn header_len(frame: &[u8]) -> usize {
 impl Encoded {
     /// Creates a dummy frame of `len` bytes.
     pub(super) fn dummy(byte: u8, len: usize) -> Self {
-        Self { bytes: Bytes::from(vec![byte; len]), source: None }
+        Self { bytes: Bytes::from(vec![byte; len]), source: None, left_ver: None }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    struct Fifth;
+
+    impl Source for Fifth {
+        fn replacement(&self, _: Sight, left_ver: Option<NonZeroU64>) -> Option<Encoded> {
+            left_ver.map(|_| Encoded::dummy(0, 2))
+        }
+
+        fn ver(&self) -> u64 {
+            5
+        }
+    }
+
+    #[test]
+    fn a_frame_is_limited_by_a_later_removal_until_the_next_join() {
+        for (left, joined, len) in [(4, 1, 1), (6, 1, 2), (6, 7, 1)] {
+            let mut frame = Encoded::dummy(0, 1).with_source(Arc::new(Fifth), Sight::Whole);
+            frame.mark_left(left);
+            frame.mark_rejoined(joined);
+            assert_eq!(frame.current().len(), len);
+        }
+    }
 
     #[test]
     fn the_header_follows_the_rfc_for_every_length() {

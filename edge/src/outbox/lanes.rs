@@ -131,6 +131,11 @@ impl Lanes {
         self.messages.iter().chain(held).filter_map(|event| event.conversation)
     }
 
+    pub(super) fn changes_mut(&mut self) -> impl Iterator<Item = &mut Queued> {
+        let held = self.held.iter_mut().flat_map(|held| &mut held.events);
+        self.messages.iter_mut().chain(held)
+    }
+
     /// Records that an event was not queued.
     pub(super) fn reject(&mut self, lane: Lane) -> Pushed {
         self.lost_presence |= lane == Lane::Presence;
