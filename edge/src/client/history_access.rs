@@ -15,6 +15,8 @@ pub(crate) struct HistoryAccess {
     known: Mutex<BTreeMap<ConversationId, Known>>,
     /// The removals that precede the session, in the conversations that it still catches up in.
     departures: OnceLock<BTreeMap<ConversationId, ChangeAt>>,
+    /// The removals that the user's stream has reported since, and that no join has followed.
+    removals: Mutex<BTreeMap<ConversationId, u64>>,
 }
 
 #[derive(Clone, Copy)]
@@ -36,6 +38,7 @@ pub(crate) struct Access {
 impl HistoryAccess {
     /// Records a membership of the user.
     pub(crate) fn record(&self, conversation: ConversationId, mut access: Access) {
+        self.removals.lock().retain(|id, ver| *id != conversation || access.ver < *ver);
         if access.joined_seq <= 1 {
             return;
         }
@@ -64,6 +67,16 @@ impl HistoryAccess {
     /// Returns the change that removed the user, if the session may still be catching up to it.
     pub(crate) fn left_ver(&self, conversation: &ConversationId) -> Option<u64> {
         Some(self.departures.get()?.get(conversation)?.ver)
+    }
+
+    /// Records a removal during the session.
+    pub(crate) fn record_removal(&self, conversation: ConversationId, ver: u64) {
+        self.removals.lock().insert(conversation, ver);
+    }
+
+    /// Returns the removal during the session that follows the change `ver`.
+    pub(crate) fn removal_after(&self, conversation: &ConversationId, ver: u64) -> Option<u64> {
+        self.removals.lock().get(conversation).copied().filter(|removal| ver < *removal)
     }
 
     /// Records that the change `ver` has set the group's visibility.
@@ -118,6 +131,16 @@ mod tests {
         let shard =
             ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
         ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] }
+    }
+
+    #[test]
+    fn a_removal_limits_earlier_changes_until_the_next_join() {
+        let (known, id) = (HistoryAccess::default(), group());
+        known.record_removal(id, 9);
+        known.record(id, Access { joined_seq: 1, visibility: None, ver: 3 });
+        assert_eq!((known.removal_after(&id, 8), known.removal_after(&id, 9)), (Some(9), None));
+        known.record(id, Access { joined_seq: 1, visibility: None, ver: 9 });
+        assert_eq!(known.removal_after(&id, 8), None);
     }
 
     #[test]

@@ -44,6 +44,7 @@ impl EventEncoder {
         EncodedEvent {
             held: Held::new(&self.0, &delivery),
             delivery,
+            is_from_history: false,
             context: self.0.clone(),
             erased: OnceCell::new(),
             whole: OnceCell::new(),
@@ -70,7 +71,10 @@ impl EventEncoder {
         // Later retractions wait for this lock, so the events receive all of them in order.
         let missed = recording.changes.lock();
         let missed = missed.as_ref()?;
-        let events: Vec<_> = page.into_iter().map(|delivery| self.encode(delivery)).collect();
+        let events: Vec<_> = page
+            .into_iter()
+            .map(|delivery| EncodedEvent { is_from_history: true, ..self.encode(delivery) })
+            .collect();
         for held in events.iter().filter_map(|event| event.held.as_ref()) {
             missed.iter().for_each(|(change, at)| held.apply(change, *at));
         }
@@ -86,6 +90,8 @@ impl EventEncoder {
 /// A change with its lazily encoded events.
 pub(crate) struct EncodedEvent {
     delivery: Delivery,
+    /// Whether the text may be newer than the change.
+    is_from_history: bool,
     context: Arc<Context>,
     /// `None` if the change has no content that could be retracted.
     held: Option<Arc<Held>>,
@@ -126,7 +132,9 @@ impl EncodedEvent {
         }
         self.track_history_access(session);
         let Some(mut frame) = self.frame_for_session(session) else { return Pushed::Queued };
-        if let Some(ver) = session.history_access.left_ver(conversation) {
+        if let Some(ver) =
+            session.history_access.left_ver(conversation).or_else(|| self.later_removal(session))
+        {
             frame.mark_left(ver);
         }
         let seq = event.message().map_or(0, |message| message.seq);
@@ -164,6 +172,7 @@ impl EncodedEvent {
             }
         } else if let Event::User(UserEvent::Left(left)) = &change.event {
             // A session that lags in the conversation learns of its removal here first.
+            known.record_removal(left.conversation, left.at_ver);
             session.outbox.mark_changes(left.conversation, |it| it.mark_left(left.at_ver));
         } else if change.removes(&session.actor.user) {
             session.outbox.mark_changes(change.conversation, |it| it.mark_left(change.ver));
@@ -174,9 +183,19 @@ impl EncodedEvent {
         }
     }
 
+    /// Returns the removal that has overtaken this event, if it comes from a backfill.
+    fn later_removal(&self, session: &Session) -> Option<u64> {
+        if !self.is_from_history {
+            return None;
+        }
+        session.history_access.removal_after(&self.delivery.change.conversation, self.ver())
+    }
+
     fn frame_for_session(&self, session: &Session) -> Option<Encoded> {
         let change = &self.delivery.change;
-        if let Some(left_ms) = session.history_access.left_ms(&change.conversation, change.ver)
+        let left_ms = session.history_access.left_ms(&change.conversation, change.ver);
+        // The user's stream does not have the time of a removal, so any edit may be later.
+        if let Some(left_ms) = left_ms.or_else(|| self.later_removal(session).map(|_| 0))
             && let Some(limited) = visibility::former::replacement(&self.delivery, left_ms)
         {
             return EventEncoder(self.context.clone()).encode(limited).frame_for(&session.actor);
