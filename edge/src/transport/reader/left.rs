@@ -11,6 +11,7 @@ use tasks::clock::unix_ms;
 use wire::change::{Event, HistoryVisibility};
 use wire::client::event::LeftPayload;
 use wire::command::{Delivery, Refusal};
+use wire::limits::HISTORY_PAGE_MAX;
 use wire::{ConversationId, UserId};
 
 use super::own_stream::{Note, Recent};
@@ -57,12 +58,13 @@ pub(super) async fn find(
 }
 
 async fn read(
-    OpenSession { shared, session, .. }: &OpenSession,
+    open: &OpenSession,
     recent: &Recent,
     id: ConversationId,
     Note { ver, ts_ms, .. }: Note,
     from: Option<&Cursor>,
 ) -> Result<Option<Leave>, Refusal> {
+    let OpenSession { shared, session, .. } = open;
     let mut page = changes(&shared.route, id, ver.saturating_sub(1), 1).await?;
     let Some(removal) = page.pop() else { return Ok(None) };
     let position = ChangeAt { ver, epoch: removal.change.epoch, ts_ms };
@@ -86,13 +88,41 @@ async fn read(
         }
     };
     let start = recent.start_after(&id, client_ver);
-    let missed = match start.filter(|start| (2..=depth).contains(&ver.saturating_sub(*start))) {
+    let start = match start.filter(|start| (2..=depth).contains(&ver.saturating_sub(*start))) {
+        Some(start) => skip_to_membership(open, id, start, ver).await?,
+        None => None,
+    };
+    let missed = match start {
         Some(after_ver) => Some(Missed::Changes { after_ver, left_ms: removal.change.ts_ms }),
         None => {
             shared.dispatcher.encoder.encode(removal).frame_for(&session.actor).map(Missed::Removal)
         }
     };
     Ok(missed.map(|missed| Leave { position, missed }))
+}
+
+/// Returns `start` if the user was a member then, or else the version before their next join. The
+/// notes cannot tell, because the cursor also determines how far back they were read.
+async fn skip_to_membership(
+    OpenSession { shared, session, .. }: &OpenSession,
+    id: ConversationId,
+    start: u64,
+    left_ver: u64,
+) -> Result<Option<u64>, Refusal> {
+    let mut ver = start;
+    while ver < left_ver {
+        let page = changes(&shared.route, id, ver, HISTORY_PAGE_MAX).await?;
+        for Delivery { change, .. } in &page {
+            if change.adds(&session.actor.user) {
+                return Ok(Some(change.ver.saturating_sub(1)));
+            }
+            if change.removes(&session.actor.user) {
+                return Ok(Some(start));
+            }
+        }
+        ver = page.last().map_or(left_ver, |last| last.change.ver);
+    }
+    Ok(None)
 }
 
 /// An erased conversation has no members, and may still have messages that await their removal.
