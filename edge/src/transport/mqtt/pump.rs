@@ -38,6 +38,8 @@ use subscribing::Change;
 pub(super) const AUTH_METHOD: &str = "hearth-jwt";
 /// The timeout for the last checkpoint, and for the last writes to the client.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long after the end of the input a session waits for the responses to its messages.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The request ID of a re-authentication.
 const AUTH_REQUEST: &str = "auth";
 /// Maximum number of steps before yielding to other tasks.
@@ -73,6 +75,8 @@ struct Pump {
     deliver_pause: Timer,
     /// Set when the input has ended. The session then only finishes the messages that it has read.
     input_end: Option<Box<End>>,
+    /// Runs for [`RESPONSE_TIMEOUT`] from the end of the input.
+    response_wait: Timer,
     is_write_closed: bool,
     /// Set by a wasted packet, after which other tasks run first.
     must_yield: bool,
@@ -122,6 +126,7 @@ pub(super) fn run(
         submit_pause: Timer::default(),
         deliver_pause: Timer::default(),
         input_end: None,
+        response_wait: Timer::default(),
         is_write_closed: false,
         must_yield: false,
     };
@@ -166,7 +171,10 @@ impl Pump {
             return Err(End::Closed(close));
         }
         let publishes = &self.state.publishes;
+        let may_wait = self.response_wait.is_running(cx);
         let is_finished = |end: &mut Box<End>| match **end {
+            // A response may call for a retry, which the client will not make at QoS 0.
+            End::Input(_) if may_wait => publishes.len() == 0,
             End::Input(_) => !publishes.has_unsubmitted(),
             // Without their PUBACKs, the client would send the earlier messages again.
             End::Rejected(..) | End::Closed(_) | End::Unsaved(_) => publishes.len() == 0,
@@ -176,6 +184,7 @@ impl Pump {
         }
         let has_read = self.read(cx).unwrap_or_else(|end| {
             self.input_end = Some(Box::new(end));
+            self.response_wait.set(Some(RESPONSE_TIMEOUT));
             true
         });
         let has_worked = has_read | self.submit(cx) | self.deliver(cx);
