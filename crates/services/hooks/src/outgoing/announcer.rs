@@ -250,6 +250,15 @@ impl Outgoing {
         let active = self.subscriptions.active(tenant, unix_ms()).await?.unwrap_or_default();
         let found = active.tenant_wide().find(|it| it.id == notice.subscription);
         let Some(subscription) = found.filter(|_| notice.stage != Stage::Dead) else {
+            let expired = active.tenant_wide_with_expired().find(|it| it.id == notice.subscription);
+            // A failure to record this must not block a purge, which has no `pause`.
+            if let Some(expired) = expired.filter(|_| notice.stage != Stage::Dead)
+                && let Err(refusal) =
+                    Box::pin(self.subscriptions.note_missed(tenant, expired, notice.ts_ms)).await
+                && pause.is_some()
+            {
+                return Err(refusal);
+            }
             return notice.dequeue(&self.context, tenant).await.map(|()| None);
         };
         let attempt = Box::pin(self.attempt_notice(tenant, subscription, notice)).await?;

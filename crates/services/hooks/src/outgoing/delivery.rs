@@ -311,7 +311,7 @@ impl Delivery {
     /// Posts the events in one page of changes, stopping at the first that must be retried.
     async fn deliver_page(&mut self) -> Result<Next, Refusal> {
         self.mailbox.state.lock().is_unread = false;
-        let Some(receiver) = self.receiver().await? else { return Ok(Next::End) };
+        let Some(receiver) = self.receiver().await? else { return Box::pin(self.abandon()).await };
         self.skips = receiver.subscription.skips;
         Box::pin(self.apply_skip()).await;
         let Some(next_ver) = self.cursor.next_from(self.cursor.ver + 1) else {
@@ -350,7 +350,7 @@ impl Delivery {
             let original = self.mailbox.original(&recorded.change).filter(|_| is_recent);
             let change = original.as_deref().unwrap_or(&recorded.change);
             if subscription.wants(change) && self.cursor.next_from(change.ver) == Some(change.ver) {
-                let Some(current) = self.receiver().await? else { return Ok(Next::End) };
+                let Some(current) = self.receiver().await? else { return Ok(Next::Read) };
                 if let Some(next) = self.check_owner(&current.subscription).await? {
                     return Ok(next);
                 }
@@ -363,6 +363,35 @@ impl Delivery {
             self.cursor.pass(change.ver);
         }
         Ok(if self.cursor.ver < head_ver { Next::Read } else { Next::Idle })
+    }
+
+    /// Ends a delivery that has no receiver. An expired subscription can be renewed, so it records
+    /// the time at which the abandoned backlog starts.
+    async fn abandon(&mut self) -> Result<Next, Refusal> {
+        let subscriptions = &self.outgoing.subscriptions;
+        let active = subscriptions.active(&self.tenant, unix_ms()).await?.unwrap_or_default();
+        let found = active.tenant_wide_with_expired().find(|it| it.id == self.cursor.subscription);
+        let (Some(subscription), Some(next_ver)) =
+            (found, self.cursor.next_from(self.cursor.ver + 1))
+        else {
+            return Ok(Next::End);
+        };
+        if subscription.state_at(unix_ms()) != State::Expired {
+            return Ok(Next::Read);
+        }
+        self.cursor.pass(next_ver - 1);
+        let since_ms = match self.read(subscription).await {
+            Ok(Answer::Changes { changes, .. }) => {
+                changes.first().map(|it| it.change.ts_ms).or(self.cursor.pending_ms)
+            }
+            Ok(_) => return Err(unexpected_answer()),
+            Err(refusal) if refusal.code == ErrorCode::NotFound => None,
+            Err(refusal) => return Err(refusal),
+        };
+        if let Some(since_ms) = since_ms {
+            subscriptions.note_missed(&self.tenant, subscription, since_ms).await?;
+        }
+        Ok(Next::End)
     }
 
     /// Returns the next step if the subscription's owner may not receive events now.

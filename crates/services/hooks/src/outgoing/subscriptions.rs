@@ -107,12 +107,16 @@ impl Subscription {
             return;
         };
         if expires_at_ms <= now_ms {
-            self.missed_since_ms.get_or_insert(expires_at_ms);
+            self.note_missed(expires_at_ms);
         }
         self.state = State::Active;
         if renewal_ms.abs_diff(expires_at_ms) >= RENEWAL_STEP_MS {
             self.expires_at_ms = Some(renewal_ms);
         }
+    }
+
+    fn note_missed(&mut self, since_ms: u64) {
+        self.missed_since_ms = Some(self.missed_since_ms.map_or(since_ms, |ms| ms.min(since_ms)));
     }
 
     /// A subscription to one conversation sees no more than its creator does.
@@ -250,7 +254,7 @@ impl Subscriptions {
     ) -> Result<(), Refusal> {
         let note = |all: &mut Vec<Subscription>| {
             if let Some(own) = all.iter_mut().find(|it| it.id == subscription.id) {
-                own.missed_since_ms.get_or_insert(since_ms);
+                own.note_missed(since_ms);
             }
             Ok(())
         };
