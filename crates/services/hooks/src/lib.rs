@@ -45,7 +45,7 @@ config::section! {
         posts_per_minute: NonZeroU32 = default("100"),
         /// Maximum backoff between attempts to deliver an event.
         retry_backoff_max_ms: NonZeroU64 = default("300000"),
-        /// An event older than this many seconds becomes a dead letter when an attempt fails.
+        /// An event becomes a dead letter when it has been failing for this many seconds.
         retry_window_s: u64 = default("86400"),
         /// A tenant-wide subscription expires this many seconds after its creator last presented
         /// the `tenant_admin` role.

@@ -44,6 +44,8 @@ pub(super) struct Failure {
     pub(super) ver: u64,
     /// The subscription's `skips` before the first attempt. A higher count abandons the event.
     pub(super) skips: u64,
+    /// The time of the first failure, which starts the retry window.
+    pub(super) since_ms: u64,
     /// The first of the latest attempts that failed in the same way.
     pub(super) error: DeliveryError,
 }
@@ -57,7 +59,7 @@ pub(super) enum Kind {
     Tenant,
     /// Former dead letters.
     Resend {
-        /// The start of their new retry window.
+        /// The time of the `resend` request.
         since_ms: u64,
         /// Their versions, in ascending order.
         ranges: Vec<RangeInclusive<u64>>,
@@ -100,6 +102,11 @@ impl Cursor {
                 ranges.iter().find(|it| ver <= *it.end()).map(|it| ver.max(*it.start()))
             }
         }
+    }
+
+    /// Returns the start of the retry window of an event whose attempt fails at `now_ms`.
+    pub(super) fn failing_since_ms(&self, ver: u64, now_ms: u64) -> u64 {
+        self.failure.as_ref().filter(|it| it.ver == ver).map_or(now_ms, |it| it.since_ms)
     }
 
     /// Marks the changes up to `ver` as processed.
@@ -192,10 +199,11 @@ mod tests {
     #[test]
     fn a_failure_survives_a_takeover_until_its_event_is_passed() {
         let error = DeliveryError { failed_ms: 1, status: None, error: "unreachable".into() };
-        let failure = Some(Failure { ver: 6, skips: 0, error });
+        let failure = Some(Failure { ver: 6, skips: 0, since_ms: 1, error });
         let mut stored = vec![Cursor { failure: failure.clone(), ..cursor(0, 1, 5) }];
         cursor(0, 2, 5).claim(&mut stored);
         assert_eq!(stored[0].failure, failure);
+        assert_eq!([6, 7].map(|ver| stored[0].failing_since_ms(ver, 99)), [1, 99]);
         stored[0].pass(6);
         assert_eq!(stored, [cursor(0, 2, 6)]);
     }

@@ -442,7 +442,8 @@ impl Delivery {
         if slot.is_evicted() && attempt.status().is_none() {
             return Verdict::Retry(SLOT_PAUSE);
         }
-        let age = Duration::from_millis(unix_ms().saturating_sub(queued_ms));
+        let since_ms = self.cursor.failing_since_ms(change.ver, unix_ms());
+        let age = Duration::from_millis(unix_ms().saturating_sub(since_ms));
         let (ver, pause) = (change.ver, self.backoff.next_pause());
         let mut verdict = self.outgoing.policy.decide(attempt, age, pause);
         self.outgoing.health.record(&self.tenant, subscription, attempt).await;
@@ -456,7 +457,8 @@ impl Delivery {
                 Some(failure) if failure.error.status == error.status => {}
                 Some(failure) => failure.error = error,
                 None => {
-                    self.cursor.failure = Some(Failure { ver, skips: subscription.skips, error })
+                    self.cursor.failure =
+                        Some(Failure { ver, skips: subscription.skips, since_ms, error });
                 }
             }
         } else {

@@ -1,4 +1,4 @@
-//! The retry policy for deliveries. It is based on the event's age, so deadlines survive a restart.
+//! The retry policy for deliveries. It is based on stored times, so deadlines survive a restart.
 
 use std::time::Duration;
 
