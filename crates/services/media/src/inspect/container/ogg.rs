@@ -1,5 +1,5 @@
 //! Ogg (RFC 3533) with Opus, Vorbis, Theora, FLAC or Speex. The second packet of each stream holds its
-//! tags, and can span several pages.
+//! tags, and can span several pages. FLAC can have further packets of metadata, such as pictures.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,11 @@ const PAGE_BYTES_MAX: u64 = 65_307;
 const HEADER_BYTES: usize = 27;
 const CHECKSUM: std::ops::Range<usize> = 22..26;
 const FIRST_PAGE_FLAG: u64 = 2;
+const FLAC_LAST_FLAG: u8 = 0x80;
+const FLAC_PADDING: u8 = 1;
+const FLAC_COMMENT: u8 = 4;
+/// The first byte of an audio frame.
+const FLAC_FRAME: u8 = 0xff;
 const STREAMS_MAX: usize = 1_024;
 /// The start of each codec's first packet, and the size of the signature that precedes its tags.
 const CODECS: [(&[u8], usize); 5] =
@@ -18,6 +23,9 @@ const CODECS: [(&[u8], usize); 5] =
 struct Tags {
     signature_bytes: usize,
     offset: usize,
+    is_flac: bool,
+    /// Whether the packet is a FLAC block that is being turned into padding.
+    is_padding: bool,
 }
 
 pub(super) fn parse(parser: &mut Parser<'_>) -> Option<()> {
@@ -37,18 +45,19 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Option<()> {
             if let Some((_, signature_bytes)) =
                 CODECS.into_iter().find(|it| packet.starts_with(it.0))
             {
-                streams.insert(stream, Tags { signature_bytes, offset: 0 });
+                let is_flac = packet.starts_with(b"\x7fFLAC");
+                streams.insert(
+                    stream,
+                    Tags { signature_bytes, offset: 0, is_flac, is_padding: false },
+                );
                 parser.require(streams.len() <= STREAMS_MAX)?;
             }
         } else if let Some(tags) = streams.get_mut(&stream) {
-            // A segment of fewer than 255 bytes ends the packet.
-            let last = lengths.iter().position(|length| *length < u8::MAX);
-            let packet_bytes = last.map_or(usize::MAX, |n| n * 255 + usize::from(lengths[n]));
             let mut page = parser.read(at, bytes)?.0.to_vec();
-            page.iter_mut().skip(body).take(packet_bytes).for_each(|byte| tags.blank(byte));
+            let has_ended = tags.blank_page(page.get_mut(body..)?, &lengths);
             update_checksum(&mut page);
             parser.overwrite(at, bytes, &page, 0)?;
-            if last.is_some() {
+            if has_ended {
                 streams.remove(&stream);
             }
         }
@@ -57,10 +66,37 @@ pub(super) fn parse(parser: &mut Parser<'_>) -> Option<()> {
 }
 
 impl Tags {
+    /// Blanks the metadata in the body of a page. Returns whether the stream has no more of it.
+    fn blank_page(&mut self, body: &mut [u8], lengths: &[u8]) -> bool {
+        let mut bytes = body.iter_mut();
+        for &length in lengths {
+            for byte in bytes.by_ref().take(usize::from(length)) {
+                if self.is_flac && self.offset == 0 {
+                    if *byte == FLAC_FRAME {
+                        return true;
+                    }
+                    self.is_padding = (*byte & !FLAC_LAST_FLAG) != FLAC_COMMENT;
+                    if self.is_padding {
+                        *byte = (*byte & FLAC_LAST_FLAG) | FLAC_PADDING;
+                    }
+                }
+                self.blank(byte);
+            }
+            // A segment of fewer than 255 bytes ends the packet.
+            if length < u8::MAX {
+                if !self.is_flac {
+                    return true;
+                }
+                self.offset = 0;
+            }
+        }
+        false
+    }
+
     /// Writes the next byte of an empty vendor name, an empty list, Vorbis's framing bit and padding.
     fn blank(&mut self, byte: &mut u8) {
         if let Some(offset) = self.offset.checked_sub(self.signature_bytes) {
-            *byte = u8::from(offset == 8);
+            *byte = u8::from(offset == 8 && !self.is_padding);
         }
         self.offset += 1;
     }
@@ -96,6 +132,18 @@ fn describe(parser: &mut Parser<'_>) -> Option<()> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_flac_picture_that_spans_pages_becomes_padding_and_the_audio_is_kept() {
+        let mut tags =
+            super::Tags { signature_bytes: 4, offset: 0, is_flac: true, is_padding: false };
+        let mut first = [vec![4, 0, 0, 1, 7, 0x86, 0, 0, 253], vec![7; 251]].concat();
+        assert!(!tags.blank_page(&mut first, &[5, 255]));
+        assert_eq!(first, [vec![4, 0, 0, 1, 0, 0x81, 0, 0, 253], vec![0; 251]].concat());
+        let mut second = [7, 7, 0xff, 0xf8, 7, 7, 7];
+        assert!(tags.blank_page(&mut second, &[2, 5]));
+        assert_eq!(second, [0, 0, 0xff, 0xf8, 7, 7, 7]);
+    }
+
     #[test]
     fn the_checksum_matches_that_of_an_encoder() {
         let original = &include_bytes!("../../../fixtures/voice.opus")[..47];
