@@ -104,21 +104,28 @@ async fn an_own_create_join_or_leave_shows_at_once_and_a_retry_creates_nothing()
     let mesh = Mesh::up_with(&["--wan", "--no-services"]);
     let ann = [0, 1, 2].map(|region| sign_in(&mesh, region, "ann"));
     let bob = [0, 1, 2].map(|region| sign_in(&mesh, region, "bob"));
-    let expect = async |user: &[User; 3], id: &str, is_listed: bool| {
-        let reads = user.iter().map(|at_edge| is_in_inbox(at_edge, id));
-        assert_eq!(futures_util::future::join_all(reads).await, [is_listed; 3]);
+    // Only the edge that served a write knows that its region's replica may be behind.
+    let expect = async |user: &[User; 3], edge: usize, id: &str, is_listed: bool| {
+        assert_eq!(is_in_inbox(&user[edge], id).await, is_listed, "at edge {edge}");
+        for other in user {
+            let agrees = || async { (is_in_inbox(other, id).await == is_listed).then_some(()) };
+            eventually("the inbox at another edge", agrees).await;
+        }
     };
     let mut request =
         json!({"name": "tea", "durability": "region", "history_visibility": "joined"});
     let id = make_group(&ann[0].edge, &ann[0].token, request.clone()).await;
-    expect(&ann, &id, true).await;
+    expect(&ann, 0, &id, true).await;
     let path = format!("/v1/groups/{id}");
     ann[0].request_ok("PATCH", &path, json!({"join_policy": "link"})).await;
     let invite = ann[0].request_ok("POST", &format!("{path}/invites"), json!({})).await;
-    bob[0].request_ok("POST", &format!("/v1/invites/{}", text(&invite["code"])), Value::Null).await;
-    expect(&bob, &id, true).await;
-    bob[0].request_ok("POST", &format!("{path}/leave"), Value::Null).await;
-    expect(&bob, &id, false).await;
+    for (edge, user) in bob.iter().enumerate() {
+        user.request_ok("POST", &format!("/v1/invites/{}", text(&invite["code"])), Value::Null)
+            .await;
+        expect(&bob, edge, &id, true).await;
+        user.request_ok("POST", &format!("{path}/leave"), Value::Null).await;
+        expect(&bob, edge, &id, false).await;
+    }
 
     request["client_group_id"] = json!("first");
     let created = ann[0].request("POST", "/v1/groups", request.clone()).await;
