@@ -103,6 +103,7 @@ fn stream_and_identity_tokens_are_not_interchangeable() {
         claims["tenant"] = json!("demo");
         claims["signed_by"] = json!(signed_by);
         claims["jti"] = json!("0f");
+        claims["issued"] = payload["issued"].clone();
         let mut header = header(Algorithm::EdDSA, kid);
         header.typ = Some(typ.into());
         mesh.verifier.verify_any(&sign(&header, &claims, &ed25519(key_seed)), NOW_MS)
