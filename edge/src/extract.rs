@@ -318,7 +318,10 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
         return Err(Refused::bad_request("the body must be a JSON object"));
     }
     let invalid = |error: String| {
-        Refused::bad_request(format!("invalid request body: {}", truncate_middle(&error)))
+        // The position must not displace the list of expected fields that precedes it.
+        let (reason, position) = error.split_at(error.rfind(" at line ").unwrap_or(error.len()));
+        let [reason, position] = [reason, position].map(truncate_middle);
+        Refused::bad_request(format!("invalid request body: {reason}{position}"))
     };
     check_unique_fields(body).map_err(|error| invalid(error.to_string()))?;
     serde_json::from_str(text).map_err(|error| invalid(error.to_string()))
