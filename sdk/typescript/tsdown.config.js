@@ -25,7 +25,14 @@ const plainClient = {
 };
 
 export default [
-  { ...shared, entry: { index: "src/index.ts", indexeddb: "src/store/indexeddb.ts" } },
+  {
+    ...shared,
+    entry: { index: "src/index.ts", indexeddb: "src/store/indexeddb.ts" },
+    // One chunk compresses better than a second one for the code that the fallback shares.
+    outputOptions: {
+      codeSplitting: { groups: [{ name: "client", test: /src[\\/](client|upload)\.ts$/ }] },
+    },
+  },
   {
     ...shared,
     entry: { index: "src/mls/index.ts", link: "src/mls/link.ts" },

@@ -31,7 +31,7 @@ test("the MLS code is a separate entry point within its own size budget", () => 
   const bytes = gzipSync(minifySync("mls.js", read("mls/index.js")).code).length;
   console.info(`MLS: ${bytes} bytes`);
   expect(bytes).toBeLessThanOrEqual(50_000);
-  expect(read("index.js")).not.toContain("mls/");
+  expect(read("index.js") + read("client.js")).not.toContain("mls/");
   expect(read("mls/link.js").match(/from "[^"]+"/g)).toEqual(['from "@hearth/client"']);
   const { EncryptedClient } = require("@hearth/client/mls");
   expect(EncryptedClient.prototype).toBeInstanceOf(require("@hearth/client").Client);
