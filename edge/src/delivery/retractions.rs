@@ -32,7 +32,7 @@ const RECORDED_MAX: usize = 256;
 /// Number of separately locked parts of the index.
 const STRIPES: usize = 16;
 
-/// What all events of an edge need in order to be encoded, and encoded again.
+/// The state that all events of an edge need in order to be encoded, and encoded again.
 pub(super) struct Context {
     pub(super) names: Names,
     memory: Arc<Memory>,

@@ -27,7 +27,7 @@ use crate::region::Region;
 const SIGNED_OUT: Close = Close { code: close::SESSION_MOVED, reason: "the user was signed out" };
 const BOT_TOKEN_REVOKED: Close =
     Close { code: close::TOKEN_EXPIRED, reason: "the bot's token was revoked" };
-/// How long the response waits for another edge.
+/// The time that the response waits for another edge.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A sweep visits every session, so a series of revocations shares one.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);

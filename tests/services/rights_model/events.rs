@@ -1,4 +1,4 @@
-//! What a viewer sees of one event.
+//! The visible part of one event.
 
 use super::facts::{Expected, NONE};
 use super::state::{ERASED, Event, Kind, Message, Role, Room, Setting, State, User};

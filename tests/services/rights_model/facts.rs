@@ -55,7 +55,7 @@ impl Output {
     }
 }
 
-/// What an output must and may contain.
+/// The facts that an output must and may contain.
 #[derive(Clone, Default)]
 pub(super) struct Expected {
     /// A fact must appear as often as it is listed.

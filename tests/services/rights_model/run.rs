@@ -39,7 +39,7 @@ struct Run {
     failed: BTreeSet<Output>,
 }
 
-/// What a step may have changed.
+/// The outputs that a step may have changed.
 #[derive(Default)]
 struct Scope {
     rooms: BTreeSet<usize>,

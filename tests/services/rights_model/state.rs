@@ -30,7 +30,7 @@ pub(super) struct Account {
     pub(super) show_presence: &'static str,
     /// A user creates at most one.
     pub(super) subscription: Option<Subscription>,
-    /// How often the user's token has been revoked.
+    /// The number of times that the user's token has been revoked.
     pub(super) revocations: usize,
 }
 

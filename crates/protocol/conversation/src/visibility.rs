@@ -32,7 +32,7 @@ pub struct Viewer<'a> {
     pub erased: &'a [UserId],
 }
 
-/// What a viewer sees of a change. Viewers with equal sights receive the same event, so it is
+/// The visible part of a change. Viewers with equal sights receive the same event, so it is
 /// encoded once for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sight {

@@ -12,7 +12,7 @@ use crate::suspensions::Barred;
 
 const GROUPS_AT_ONCE: usize = 64;
 
-/// How a user gives up a group.
+/// The way in which a user gives up a group.
 #[derive(Clone, Copy)]
 pub enum Departure {
     Leave,

@@ -30,7 +30,7 @@ pub(crate) enum Field {
     Reaction,
 }
 
-/// What one report is about.
+/// The subject of one report.
 pub(crate) enum Shown<M> {
     /// A new or edited message. It is borrowed until the tenant is known to have rules.
     Message(M),

@@ -16,7 +16,7 @@ use wire::{ErrorCode, TenantId, UserId};
 
 use crate::text::check_reason;
 
-/// How long a suspension's response waits for the user's groups to get another owner.
+/// The time that a suspension's response waits for the user's groups to get another owner.
 const SUCCESSION_WAIT: Duration = Duration::from_secs(3);
 const SUCCESSION_RETRY: Duration = Duration::from_secs(20);
 const SUCCESSION_TRIES: usize = 30;

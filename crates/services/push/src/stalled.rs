@@ -9,7 +9,7 @@ use wire::command::{Actor, Refusal};
 
 /// Longer than a provider may take to respond.
 const STALLED_AFTER: Duration = Duration::from_secs(20);
-/// How long work keeps its permits if the pool is full. Longer than a region failover.
+/// The time that work keeps its permits if the pool is full. Longer than a region failover.
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// Runs `work`. If it stalls, its `permits` are exchanged for a place in `pool`.

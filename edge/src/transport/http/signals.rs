@@ -22,7 +22,7 @@ use crate::shared::Shared;
 use crate::transport::reader::{Next, OpenSession, Reader};
 
 const KINDS: [&str; 4] = ["receipt", "user.updated", "user.blocked", "conversation.settings"];
-/// How far the time in a cursor stays behind, for events in transit and for clock skew.
+/// The lag of the time in a cursor, which allows for events in transit and for clock skew.
 const MARGIN_MS: u64 = 5_000;
 /// Maximum number of digests in a cursor. The event of a displaced one may be repeated.
 const SEEN_MAX: usize = 96;

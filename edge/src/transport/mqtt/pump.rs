@@ -38,7 +38,7 @@ use subscribing::Change;
 pub(super) const AUTH_METHOD: &str = "hearth-jwt";
 /// The timeout for the last checkpoint, and for the last writes to the client.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long after the end of the input a session waits for the responses to its messages.
+/// The timeout for the responses to a session's messages, from the end of its input.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The request ID of a re-authentication.
 const AUTH_REQUEST: &str = "auth";

@@ -22,7 +22,7 @@ use super::notices::{Notice, Queue, Stage};
 use super::subscriptions::Subscription;
 use crate::not_found;
 
-/// How long a `skip` request waits for the deliveries.
+/// The time that a `skip` request waits for the deliveries.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(5);
 const SKIP_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CONCURRENT_WRITES_MAX: usize = 32;
