@@ -96,7 +96,7 @@ pub(super) async fn read(
     is_abandoned: impl Fn(Position) -> bool,
 ) -> Result<LoadedMessage, StoreError> {
     let loaded = retry_forever(|| store.message(id, needed)).await?;
-    // Of an expired message only the thread remains, whose count is not shown.
+    // An expired message keeps only its thread, and its reply count is not shown.
     if loaded.change.is_none() || !loaded.stamps.iter().copied().any(&is_abandoned) {
         return Ok(loaded);
     }

@@ -1,4 +1,4 @@
-//! What each output must show to a user.
+//! The expected content of each output for a user.
 
 use super::deliveries::Deliveries;
 use super::events::{Medium, Viewer, message_fact, setting_fact};
