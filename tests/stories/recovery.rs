@@ -384,6 +384,43 @@ async fn the_backups_reveal_the_rollback_of_a_whole_machine() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_owner_without_an_intact_backup_is_compared_from_its_takeover() {
+    let mut first = Mesh::up_with(&["--world", "one-region"]);
+    let admin = User::with_roles(&first, "demo", "keeper", &["tenant_admin"]);
+    let group = admin.group(&[]).await;
+    let secret = admin.send(&group, "secret").await;
+    let [restored, data, witness, backups] = [(); 4].map(|()| tempfile::tempdir().unwrap());
+    let url = backups.path().to_str().unwrap();
+    let zone = backups.path().join(first.ready["tenants"][0]["zone"].as_str().unwrap());
+    first.run_ok(&["backup", "create", "--to", url]);
+    let mut restore = first.command(&["backup", "restore", "--from", url, "--data"]);
+    assert!(restore.arg(restored.path()).status().unwrap().success());
+    admin.edit(&group, secret, "changed only in the first mesh").await;
+    until_recorded(&zone.join("ledger"), "\"edit\"").await;
+    first.kill_9();
+
+    let mut mesh = Mesh::up_on(restored);
+    mesh.run_ok(&["backup", "create", "--to", url]);
+    let latest = fs::read_to_string(zone.join("latest")).unwrap();
+    fs::write(zone.join("backups").join(latest).join("manifest"), "damaged").unwrap();
+    mesh.kill_9();
+    copy(mesh.dir(), data.path());
+    copy(&external_witness(&mesh), witness.path());
+    // The edit of the earlier owner is no sign of a rollback.
+    mesh.start();
+    User::new(&mesh, EU, "demo", "keeper").unsend(&group, secret).await;
+    until_recorded(&zone.join("ledger"), "\"delete\"").await;
+
+    mesh.kill_9();
+    copy(data.path(), mesh.dir());
+    copy(witness.path(), &external_witness(&mesh));
+    assert_fails(mesh.command(&["up"]), "it lacks erasures, deletions or other decisions").await;
+    mesh.start_adding(&["--accept-loss", EU]);
+    let keeper = User::new(&mesh, EU, "demo", "keeper");
+    assert_eq!(history(&keeper, &group).await[0]["deleted"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn neither_a_move_nor_a_restore_makes_the_witness_forget_a_hold() {
     let mut first = Mesh::up_with(&["--world", "one-region"]);
     let [moved, older, backups] = [(); 3].map(|()| tempfile::tempdir().unwrap());

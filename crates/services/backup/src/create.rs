@@ -50,12 +50,7 @@ pub struct CreateOptions {
 /// Returns a unique id that starts with the current time in UTC.
 #[must_use]
 pub fn new_id() -> String {
-    format!("{}-{:08x}", id_prefix(clock::unix_ms()), rand::random::<u32>())
-}
-
-pub(crate) fn id_prefix(unix_ms: u64) -> String {
-    let time = jiff::Timestamp::from_millisecond(unix_ms.cast_signed()).unwrap_or_default();
-    time.strftime("%Y%m%dT%H%M%SZ").to_string()
+    format!("{}-{:08x}", manifest::id_prefix(clock::unix_ms()), rand::random::<u32>())
 }
 
 /// Backs up a zone while it is in use. The backup is incremental if the newest one is intact and
@@ -107,11 +102,10 @@ async fn ensure_not_behind(
     options: &CreateOptions,
 ) -> anyhow::Result<()> {
     // A damaged backup must not prevent its replacement.
-    let Ok(Some(newest)) = Backup::newest_unverified(repository).await else { return Ok(()) };
-    let (manifest, destination) = (newest.manifest(), repository.describe(""));
-    if manifest.writer != identity {
+    let Ok(Some(newest)) = Backup::newest_unverified(repository, identity).await else {
         return Ok(());
-    }
+    };
+    let (manifest, destination) = (newest.manifest(), repository.describe(""));
     let (id, era) = (&manifest.id, zone.era().await?);
     if era > manifest.era {
         ensure!(

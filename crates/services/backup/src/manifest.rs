@@ -19,6 +19,7 @@ use crate::segment::{Check, Reader, Segment, checksum};
 const PREFIX: &str = "hearth-backup-";
 pub(crate) const CHAIN_LENGTH_MAX: usize = 1_000;
 const CONCURRENT_CHECKS_MAX: usize = 4;
+const CONCURRENT_READS_MAX: usize = 32;
 
 /// The configuration files of a local mesh, by their path in its data directory.
 pub type Settings = BTreeMap<String, Bytes>;
@@ -160,6 +161,11 @@ impl Manifest {
     }
 }
 
+pub(crate) fn id_prefix(unix_ms: u64) -> String {
+    let time = jiff::Timestamp::from_millisecond(unix_ms.cast_signed()).unwrap_or_default();
+    time.strftime("%Y%m%dT%H%M%SZ").to_string()
+}
+
 pub(crate) fn key(id: &str) -> String {
     format!("{BACKUPS}/{id}/manifest")
 }
@@ -182,11 +188,28 @@ fn check_format(manifest: &[u8], repository: &Repository, id: &str) -> anyhow::R
 
 /// Returns the ID and the undecoded manifest of each finished backup.
 async fn read_all(repository: &Repository) -> anyhow::Result<Vec<(String, Bytes)>> {
-    let mut manifests = Vec::new();
-    for id in repository.ids().await? {
-        manifests.extend(repository.get(&key(&id)).await?.map(|bytes| (id, bytes)));
-    }
-    Ok(manifests)
+    read_many(repository, repository.ids().await?).await
+}
+
+/// Skips the IDs that have no manifest.
+async fn read_many(
+    repository: &Repository,
+    ids: Vec<String>,
+) -> anyhow::Result<Vec<(String, Bytes)>> {
+    let read = |id: String| async move {
+        anyhow::Ok(repository.get(&key(&id)).await?.map(|bytes| (id, bytes)))
+    };
+    let reads = stream::iter(ids).map(read).buffered(CONCURRENT_READS_MAX);
+    Ok(reads.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
+}
+
+/// Reads the probable ancestors of a backup at once, because following a long chain would take one
+/// round trip for each. The caller reads those that are missing, and reports errors.
+async fn read_ahead(repository: &Repository, newest: &Manifest) -> BTreeMap<String, Bytes> {
+    let (first, last) = (id_prefix(newest.base_ms), &newest.id);
+    let mut ids = repository.ids().await.unwrap_or_default();
+    ids.retain(|id| *id >= first && id < last);
+    BTreeMap::from_iter(read_many(repository, ids).await.unwrap_or_default())
 }
 
 /// Returns the intact manifests, oldest first. Fails if one has another format.
@@ -243,13 +266,18 @@ impl Backup {
         Ok(backup)
     }
 
-    /// Returns the newest backup that has an intact manifest, for a comparison with a store. It may
-    /// lack segments and parents, so it must not be restored or extended.
-    pub(crate) async fn newest_unverified(repository: &Repository) -> anyhow::Result<Option<Self>> {
-        if let Ok(backup) = Self::read_chain(repository, None).await {
+    /// Returns a mesh's newest backup that has an intact manifest, for a comparison with a store. It
+    /// may lack segments and parents, so it must not be restored or extended.
+    pub(crate) async fn newest_unverified(
+        repository: &Repository,
+        writer: Identity,
+    ) -> anyhow::Result<Option<Self>> {
+        if let Ok(backup) = Self::read_chain(repository, None).await
+            && backup.manifest().writer == writer
+        {
             return Ok(Some(backup));
         }
-        let newest = all(repository).await?.pop();
+        let newest = all(repository).await?.into_iter().rfind(|it| it.writer == writer);
         Ok(newest.map(|manifest| Self { repository: repository.clone(), chain: vec![manifest] }))
     }
 
@@ -262,10 +290,17 @@ impl Backup {
             let latest = repository.get(LATEST).await?.with_context(|| missing(LATEST))?;
             next = Some(latest.escape_ascii().to_string());
         }
-        let mut chain = Vec::new();
+        let mut chain = Vec::<Manifest>::new();
+        let mut ancestors = BTreeMap::<String, Bytes>::new();
         while let Some(id) = next {
             ensure!(chain.len() < CHAIN_LENGTH_MAX, "the chain of backup {id} is too long");
-            let bytes = repository.get(&key(&id)).await?.with_context(|| missing(&key(&id)))?;
+            if let [newest] = chain.as_slice() {
+                ancestors = Box::pin(read_ahead(repository, newest)).await;
+            }
+            let bytes = match ancestors.remove(&id) {
+                Some(bytes) => bytes,
+                None => repository.get(&key(&id)).await?.with_context(|| missing(&key(&id)))?,
+            };
             let manifest = Manifest::decode(&bytes, repository, &id)?;
             next = manifest.parent.clone();
             chain.push(manifest);

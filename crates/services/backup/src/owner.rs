@@ -9,9 +9,9 @@ use compliance::backup_owner::{Identity, OWNERS};
 use store::StoreError;
 use wire::Era;
 
-use crate::manifest;
 use crate::repository::Repository;
 use crate::zone::{ZoneAccess, retry};
+use crate::{manifest, status};
 
 /// The reason why a destination rejects a mesh. Nothing was written to it.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +39,9 @@ pub(crate) async fn claim(zone: &ZoneAccess, repository: &Repository) -> anyhow:
         check_other_zones(zone, repository).await?;
     }
     if claim.as_ref().is_none_or(|claim| claim.owner != identity) {
+        if identity.era > Era(0) {
+            status::record_takeover(zone, repository).await?;
+        }
         let number = claim.map_or(1, |claim| claim.number + 1);
         repository.put_new(&format!("{OWNERS}/{number}"), identity.encode()).await?;
         confirm(repository, identity).await?;

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use crate::create::id_prefix;
-use crate::manifest::{self, Backup};
+use crate::manifest::{self, Backup, id_prefix};
 use crate::progress::UNFINISHED_AGE_MAX;
 use crate::repository::Repository;
 use crate::segment::Check;

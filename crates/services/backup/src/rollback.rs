@@ -11,7 +11,7 @@ use wire::{Era, Restore};
 
 use crate::decisions::{self, Decisions};
 use crate::fork::{self, LEDGER};
-use crate::manifest::{Backup, Manifest};
+use crate::manifest::Backup;
 use crate::repository::{Location, Repository};
 use crate::zone::{ZoneAccess, retry};
 use crate::{cut, status};
@@ -40,7 +40,7 @@ pub struct Rollback {
     pub lacks_backup: bool,
     repository: Repository,
     owner: Identity,
-    /// The era and time of the newest backup that has an intact manifest.
+    /// The era and time of the owner's newest intact manifest, or else of its takeover.
     era: Era,
     backup_ms: u64,
 }
@@ -109,14 +109,12 @@ pub async fn compare(
     {
         return Ok(Comparison::Foreign);
     }
-    let newest = Backup::newest_unverified(&repository).await?;
-    let manifest = newest.as_ref().map(Backup::manifest);
-    if manifest.is_some_and(|it| it.writer != owner) {
-        // The backup that took the destination over has not finished.
-        return Ok(Comparison::Current);
-    }
-    let era = manifest.map_or(owner.era, |it| it.era);
-    let backup_ms = manifest.map_or(0, Manifest::as_of_ms);
+    let newest = Backup::newest_unverified(&repository, owner).await?;
+    let (era, backup_ms) = match newest.as_ref().map(Backup::manifest) {
+        Some(manifest) => (manifest.era, manifest.as_of_ms()),
+        // An earlier owner may have mirrored its own decisions until the takeover.
+        None => (owner.era, status::takeover_ms(zone, &repository).await?),
+    };
     let (missing, lacks_backup) = if let Some(newest) = &newest
         && (identity.is_none() || Box::pin(lacks_backup(zone, newest)).await?)
     {
