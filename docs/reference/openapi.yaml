@@ -3569,7 +3569,7 @@ components:
         height: {"type": "integer", "description": "The displayed height of an image or video in pixels.", "minimum": 0}
         media_id: {"type": "string", "description": "The file's id."}
         name: {"type": "string", "description": "The file name given by the uploader."}
-        reason: {"type": "string", "description": "The reason for a rejection: `size_mismatch`, `sha256_mismatch`, `type_denied`, `image_too_large` or `scanner`."}
+        reason: {"type": "string", "description": "The reason for a rejection: `size_mismatch`, `sha256_mismatch`, `type_denied`, `image_too_large`, `location_not_removable` or `scanner`."}
         sha256: {"type": "string", "description": "The SHA-256 of the download, in hex."}
         state: {"$ref": "#/components/schemas/MediaState", "description": "The processing state. Only a ready file has URLs."}
         thumbnail_url: {"type": "string", "description": "For a decoded image, the URL of a thumbnail of at most 480 pixels per side."}

@@ -3691,7 +3691,7 @@ export interface components {
             media_id: string;
             /** @description The file name given by the uploader. */
             name: string;
-            /** @description The reason for a rejection: `size_mismatch`, `sha256_mismatch`, `type_denied`, `image_too_large` or `scanner`. */
+            /** @description The reason for a rejection: `size_mismatch`, `sha256_mismatch`, `type_denied`, `image_too_large`, `location_not_removable` or `scanner`. */
             reason?: string;
             /** @description The SHA-256 of the download, in hex. */
             sha256?: string;

@@ -221,6 +221,8 @@ async fn invalid_input_is_rejected(user: &User) {
     let frame = bomb.windows(2).position(|marker| marker == [0xff, 0xc0]).unwrap();
     bomb[frame + 5..frame + 9].copy_from_slice(&[0x75, 0x30, 0x75, 0x30]);
     assert_rejected(user, &user.put(&bomb).await, "image_too_large").await;
+    let dashcam = b"\0\0\0\x0cftypisom\0\0\0\0mdat$GPRMC,120000,A,5231.2,N,01324.3,E";
+    assert_rejected(user, &user.put(dashcam).await, "location_not_removable").await;
 }
 
 async fn a_pinned_file_stays_in_its_zone(mesh: &Mesh, pinned: &User) {

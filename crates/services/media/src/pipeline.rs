@@ -205,10 +205,13 @@ impl Attempt<'_> {
     ) -> Result<Content, CheckError> {
         let key = self.file.keys.object(&self.name, Variant::Full);
         let plan = ranges::plan(self.storage, &key, copy.bytes, container).await?;
-        let Plan { content_type, size, duration_ms, edits } =
+        let Plan { content_type, size, duration_ms, edits, keeps_location } =
             plan.ok_or(CheckError::Rejected(Reason::ImageTooLarge))?;
         let content_type = content_type.map_or_else(|| copy.content_type.clone(), str::to_owned);
         self.check_type(&content_type)?;
+        if keeps_location {
+            return Err(CheckError::Rejected(Reason::LocationNotRemovable));
+        }
         // A bucket stores the type with the object.
         if !edits.is_empty() || content_type != copy.content_type {
             copy = self.write(ranges::edited(self.read_copy(), edits), &content_type).await?;

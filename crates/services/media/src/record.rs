@@ -116,6 +116,7 @@ pub(crate) enum Reason {
     TypeDenied,
     ImageTooLarge,
     Scanner,
+    LocationNotRemovable,
 }
 
 impl Reason {
@@ -126,6 +127,7 @@ impl Reason {
             Self::TypeDenied => "type_denied",
             Self::ImageTooLarge => "image_too_large",
             Self::Scanner => "scanner",
+            Self::LocationNotRemovable => "location_not_removable",
         }
     }
 }

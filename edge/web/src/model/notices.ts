@@ -112,6 +112,7 @@ export function errorText(error: unknown, texts: Record<string, string> = {}): s
   // Bans and mutes have no error code of their own.
   if (code === "forbidden" && message.includes("you are muted")) return t.youAreMuted;
   if (code === "forbidden" && message.includes("banned from")) return t.bannedHere;
+  if (code === "rejected" && message === "location_not_removable") return t.locationNotRemovable;
   return texts[code] ?? (t.errors as Record<string, string>)[code] ?? message;
 }
 

@@ -327,6 +327,8 @@ export const ar = {
     other: "# ملف",
   }),
   tooManyFiles: "تتسع الرسالة لعشرة ملفات كحد أقصى.",
+  locationNotRemovable:
+    "قد يحتوي هذا الملف على موقع جغرافي تتعذّر إزالته. لإرساله رغم ذلك، ضعه في أرشيف ZIP.",
   uploadErrors: {
     quota_exceeded: "مساحة التخزين ممتلئة.",
     rejected: "هذا الملف غير مقبول.",

@@ -305,6 +305,8 @@ export const de = {
   noMicrophone: "Das Mikrofon ist nicht verfügbar. Prüfe die Berechtigungen im Browser.",
   files: plural("de", { one: "# Datei", other: "# Dateien" }),
   tooManyFiles: "Eine Nachricht fasst bis zu zehn Dateien.",
+  locationNotRemovable:
+    "Diese Datei enthält womöglich einen Standort, der sich nicht entfernen lässt. In einem ZIP-Archiv lässt sie sich trotzdem senden.",
   uploadErrors: {
     quota_exceeded: "Der Speicher ist voll.",
     rejected: "Diese Datei wird nicht angenommen.",

@@ -298,6 +298,8 @@ export const en = {
   noMicrophone: "The microphone is not available. Check the browser's permissions.",
   files: plural("en", { one: "# file", other: "# files" }),
   tooManyFiles: "A message can have up to ten files.",
+  locationNotRemovable:
+    "This file may contain a location that cannot be removed. To send it anyway, put it in a ZIP archive.",
   uploadErrors: {
     quota_exceeded: "The storage is full.",
     rejected: "This file is not accepted.",

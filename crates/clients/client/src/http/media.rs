@@ -38,7 +38,7 @@ pub enum TransferError {
     #[error("the transfer failed: {0}")]
     Broken(String),
     /// The mesh does not serve the file. Contains the reason code.
-    #[error("the file was rejected: {0}")]
+    #[error("the file was rejected: {0}{hint}", hint = rejection_hint(.0))]
     Rejected(String),
 }
 
@@ -162,6 +162,13 @@ fn part_request(upload: &Upload, index: usize) -> request::Builder {
     let url = upload.parts.get(index).map_or(&upload.url, |UploadPart { url, .. }| url);
     let request = Request::builder().method(upload.method.as_str()).uri(url);
     upload.headers.iter().fold(request, |request, (name, value)| request.header(name, value))
+}
+
+fn rejection_hint(reason: &str) -> &'static str {
+    match reason {
+        "location_not_removable" => "; to send it with its location, put it in a ZIP archive",
+        _ => "",
+    }
 }
 
 fn rejected(media: &MediaPayload) -> TransferError {

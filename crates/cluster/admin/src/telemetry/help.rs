@@ -120,7 +120,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_legal_hold_records_total", Counter, Core, &[("source", Fixed(&["log", "snapshot", "rebuilt", "replaced"]))], "Changes copied into legal holds, by source: log, snapshot, rebuilt after the log had expired, or replaced before they could be copied"),
     ("hearth_log_frames", Gauge, Core, &[("shard", Shards)], "Frames in a shard's log"),
     ("hearth_log_pages_read_total", Counter, Core, &[], "Shard log pages read by consumers"),
-    ("hearth_media_checks_total", Counter, Core, &[("outcome", Fixed(&["ready", "failed", "size_mismatch", "sha256_mismatch", "type_denied", "image_too_large", "scanner"]))], "Checks of uploaded files, by outcome: ready, failed, or the reason for rejection"),
+    ("hearth_media_checks_total", Counter, Core, &[("outcome", Fixed(&["ready", "failed", "size_mismatch", "sha256_mismatch", "type_denied", "image_too_large", "location_not_removable", "scanner"]))], "Checks of uploaded files, by outcome: ready, failed, or the reason for rejection"),
     ("hearth_media_damaged_total", Counter, Core, &[("outcome", Fixed(&["repaired", "failed"]))], "Attempts to replace a damaged or missing copy of a file, by outcome: repaired or failed"),
     ("hearth_media_disk_full_total", Counter, Core, &[], "Uploads and writes rejected to keep the reserve free on the disk of the media directory"),
     ("hearth_media_removed_total", Counter, Core, &[], "Unreferenced files removed"),

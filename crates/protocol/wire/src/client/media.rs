@@ -124,7 +124,7 @@ pub struct MediaPayload {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<u64>,
     /// The reason for a rejection: `size_mismatch`, `sha256_mismatch`, `type_denied`,
-    /// `image_too_large` or `scanner`.
+    /// `image_too_large`, `location_not_removable` or `scanner`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

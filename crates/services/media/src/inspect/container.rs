@@ -8,6 +8,7 @@ mod audio;
 mod boxes;
 mod chunks;
 mod edits;
+mod embedded;
 mod heif;
 mod matroska;
 mod mp4;
@@ -17,6 +18,7 @@ mod raw;
 #[cfg(test)]
 mod tests;
 mod tiff;
+mod transport;
 
 pub(crate) use edits::Edits;
 pub(crate) use parser::Plan;
@@ -32,14 +34,20 @@ pub(crate) enum Container {
     CanonRaw,
     FujiRaw,
     Ogg,
-    /// WAV and AVI.
-    Riff,
+    Wav,
+    Avi,
     Aiff,
     Caf,
     Flac,
     /// MP3 and AAC.
     MpegAudio,
     Amr,
+    /// MPEG-TS, with this many bytes before each packet.
+    Transport(u64),
+    /// Any other picture, such as PSD, JPEG 2000, CRW, MRW or X3F.
+    OtherPicture,
+    /// Any other video, such as WMV, FLV or an MPEG program stream.
+    OtherVideo,
 }
 
 impl Container {
@@ -55,12 +63,22 @@ impl Container {
             _ if tiff::SIGNATURES.into_iter().any(|signature| has(0, signature)) => Self::Tiff,
             "video/quicktime" => Self::Boxes,
             "audio/ogg" | "audio/opus" => Self::Ogg,
-            "audio/x-wav" | "video/x-msvideo" => Self::Riff,
+            "audio/x-wav" => Self::Wav,
+            "video/x-msvideo" => Self::Avi,
             "audio/x-flac" => Self::Flac,
             "audio/mpeg" | "audio/aac" => Self::MpegAudio,
             "audio/amr" => Self::Amr,
             _ if audio::starts_with_mpeg_frames(head) => Self::MpegAudio,
-            _ => return None,
+            // Text can start like one of the signatures below.
+            _ if !head.contains(&0) => return None,
+            // This is a ZIP archive, whose checksums an edit would invalidate.
+            "image/openraster" => return None,
+            _ if super::image::format(content_type).is_some() => return None,
+            _ if has(6, b"HEAPCCDR") || has(0, b"\0MRM") || has(0, b"FOVb") => Self::OtherPicture,
+            _ if has(0, b"\0\0\0\x0cjP  ") || has(0, b"\xff\x4f\xff\x51") => Self::OtherPicture,
+            _ if content_type.starts_with("image/") => Self::OtherPicture,
+            _ if content_type.starts_with("video/") => Self::OtherVideo,
+            _ => Self::Transport(transport::detect(head)?),
         })
     }
 
@@ -75,12 +93,31 @@ impl Container {
             Self::CanonRaw => raw::canon(&mut parser),
             Self::FujiRaw => raw::fuji(&mut parser),
             Self::Ogg => ogg::parse(&mut parser),
-            Self::Riff => chunks::riff(&mut parser),
+            Self::Wav | Self::Avi => chunks::riff(&mut parser),
             Self::Aiff => chunks::aiff(&mut parser),
             Self::Caf => chunks::caf(&mut parser),
             Self::Flac => audio::flac(&mut parser, 0),
             Self::MpegAudio => audio::mpeg(&mut parser),
             Self::Amr => audio::amr(&mut parser),
+            Self::Transport(prefix) => transport::parse(&mut parser, prefix),
+            Self::OtherPicture | Self::OtherVideo => None,
+        };
+        match self {
+            Self::Boxes
+            | Self::Matroska
+            | Self::Tiff
+            | Self::CanonRaw
+            | Self::FujiRaw
+            | Self::Avi
+            | Self::OtherPicture => embedded::search(&mut parser, false),
+            Self::Transport(_) | Self::OtherVideo => embedded::search(&mut parser, true),
+            Self::Ogg
+            | Self::Wav
+            | Self::Aiff
+            | Self::Caf
+            | Self::Flac
+            | Self::MpegAudio
+            | Self::Amr => None,
         };
         parser.finish()
     }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 /// Overwrites `range` with `prefix`, followed by as many `fill` bytes as fit.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Edit {
     pub(super) range: Range<u64>,
     pub(super) prefix: Vec<u8>,
@@ -32,6 +32,11 @@ impl Edits {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(super) fn contains(&self, offset: u64) -> bool {
+        let index = self.0.partition_point(|edit| edit.range.end <= offset);
+        self.0.get(index).is_some_and(|edit| edit.range.contains(&offset))
     }
 
     /// Edits the chunk that starts at `offset` in the file.

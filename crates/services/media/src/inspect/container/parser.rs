@@ -8,7 +8,7 @@ use super::edits::{Edit, Edits};
 
 const BLOCK_BYTES: u64 = 256 << 10;
 /// The largest structure that is read at once. A sample table of this size describes hours of video.
-const READ_BYTES_MAX: u64 = 8 << 20;
+pub(super) const READ_BYTES_MAX: u64 = 8 << 20;
 const EDIT_BYTES_MAX: usize = 32 << 20;
 /// The cost of a read in addition to its length.
 const READ_COST: u64 = 16;
@@ -24,6 +24,8 @@ pub(crate) struct Plan {
     pub(crate) size: Option<(u32, u32)>,
     pub(crate) duration_ms: Option<u64>,
     pub(crate) edits: Edits,
+    /// Whether a location may remain after the edits. If so, the file must not be served.
+    pub(crate) keeps_location: bool,
 }
 
 pub(super) struct Parser<'a> {
@@ -41,7 +43,7 @@ pub(super) struct Parser<'a> {
 impl<'a> Parser<'a> {
     pub(super) fn new(end: u64, fetch: Fetch<'a>) -> Self {
         let (block, budget) =
-            ((0, Bytes::new()), Some(end.saturating_mul(4).saturating_add(64 << 20)));
+            ((0, Bytes::new()), Some(end.saturating_mul(8).saturating_add(64 << 20)));
         Self { end, plan: Plan::default(), fetch, block, budget, edits: Vec::new(), edit_bytes: 0 }
     }
 
@@ -96,6 +98,21 @@ impl<'a> Parser<'a> {
 
     pub(super) fn zero(&mut self, at: u64, bytes: u64) -> Option<()> {
         self.overwrite(at, bytes, &[], 0)
+    }
+
+    /// Returns the edits so far.
+    pub(super) fn edits(&self) -> Edits {
+        Edits::new(self.edits.clone())
+    }
+
+    pub(super) fn edit_count(&self) -> usize {
+        self.edits.len()
+    }
+
+    /// Rejects the file because a location cannot be removed. Always returns `None`.
+    pub(super) fn reject_location<T>(&mut self) -> Option<T> {
+        self.plan.keeps_location = true;
+        None
     }
 
     /// Records the dimensions, unless a larger picture has been found.

@@ -38,8 +38,6 @@ pub(super) fn fuji(parser: &mut Parser<'_>) -> Option<()> {
     if &segment.code()? != b"Exif" {
         return tiff::strip_jpeg(parser, jpeg);
     }
-    tiff::parse(parser, jpeg + 12);
-    // That was the size of a preview.
-    parser.plan.size = None;
+    // The search for embedded blocks edits that segment.
     tiff::strip_segments(parser, jpeg + 4 + length)
 }

@@ -32,7 +32,7 @@ const AUDIO: [(&str, Description); 5] = [
     ("voice.mp3", ("audio/mpeg", None, Some(1_656))),
     ("voice.aac", ("audio/aac", None, Some(1_664))),
 ];
-const TAGGED: [&str; 14] = [
+const TAGGED: [&str; 20] = [
     "tagged.mp3",
     "tagged.flac",
     "tagged.opus",
@@ -47,6 +47,12 @@ const TAGGED: [&str; 14] = [
     "skeleton.raf",
     "skeleton.rw2",
     "skeleton.cr3",
+    "skeleton.x3f",
+    "skeleton.nef",
+    "layers.psd",
+    "photo.jp2",
+    "big.tiff",
+    "frames.mov",
 ];
 
 fn fixture(name: &str) -> Vec<u8> {
@@ -66,6 +72,7 @@ fn plan(container: Container, file: &[u8]) -> Option<Plan> {
 /// Uses tiny chunks, so that edits span several of them.
 fn strip(file: &[u8]) -> (Vec<u8>, Description) {
     let (plan, mut out) = (plan(container(file), file).unwrap(), file.to_vec());
+    assert!(!plan.keeps_location);
     out.chunks_mut(7).zip(0..).for_each(|(chunk, n)| plan.edits.apply(n * 7, chunk));
     (out, (plan.content_type.unwrap_or(content_type(file, "")), plan.size, plan.duration_ms))
 }
@@ -118,6 +125,98 @@ fn only_metadata_samples_are_erased_from_the_media_data() {
     assert_eq!(erased, b"\x0bSecretville\x0eIn Secretville");
 }
 
+fn is_rejected(file: &[u8]) -> bool {
+    plan(container(file), file).unwrap().keeps_location
+}
+
+#[test]
+fn a_block_is_found_across_two_windows() {
+    let mut file = fixture("layers.psd");
+    file.resize(embedded::WINDOW_BYTES as usize - 3, 0);
+    file.extend(b"<rdf:RDF>Secretville</rdf:RDF>pixels");
+    let (stripped, _) = strip(&file);
+    assert!(!has_location(&stripped) && stripped.ends_with(b" pixels"));
+}
+
+#[test]
+fn an_embedded_png_keeps_valid_checksums() {
+    let (stripped, _) = strip(&[fixture("layers.psd"), fixture("palette.png")].concat());
+    let at = find(&stripped, b"paDd").unwrap();
+    let length = u32::from_be_bytes(*stripped[..at].last_chunk().unwrap()) as usize;
+    let (chunk, rest) = stripped[at..].split_at(4 + length);
+    assert!(!has_location(&stripped) && rest.starts_with(&crc32fast::hash(chunk).to_be_bytes()));
+}
+
+#[test]
+fn a_video_is_rejected_only_if_a_position_would_remain() {
+    assert!(is_rejected(&fixture("located.flv")) && is_rejected(&fixture("located.wmv")));
+    for (data, expected) in [
+        (&b"$GPRMC,120000,A,5231.2,N"[..], true),
+        (b"<rdf:RDF>Secret\0\x01ville</rdf:RDF>", true),
+        (b"\x20\x0c\x9a\x66MDPM\x02\x18\0\0\x03\x01\x01\xb2\0\x34\0\x01", true),
+        (b"\x20\x0c\x9a\x66MDPM\x01\x18\xb2\xb2\xb2\xb2\xb2", false),
+        (b"II*\0\x08\0\0\0\x01\0\xbc\x02 only pixels", false),
+    ] {
+        for name in ["keys.mov", "clip.m2t"] {
+            let (mut file, _) = strip(&fixture(name));
+            let at = find(&file, b"x264").unwrap();
+            file[at..at + data.len()].copy_from_slice(data);
+            assert_eq!(is_rejected(&file), expected, "{name}: {data:?}");
+            assert!(expected || strip(&file).0 == file);
+        }
+    }
+}
+
+#[test]
+fn a_transport_stream_is_rejected_for_private_data_or_a_position_across_packets() {
+    let mut file = fixture("clip.m2t");
+    assert!(is_rejected(&[&file[..], b"\x47\x43\0\x10", &[7; 184]].concat()));
+    let packet = find(&file, b"x264").unwrap().next_multiple_of(188);
+    file[packet - 4..packet].copy_from_slice(b"\x20\x0c\x9a\x66");
+    file[packet + 4..packet + 10].copy_from_slice(b"MDPM\x01\xb2");
+    assert!(is_rejected(&file));
+}
+
+#[test]
+fn a_transport_stream_may_have_private_sound_and_subtitles() {
+    for (payload, expected) in [
+        (b"\x7f\xf0\xff\x2d", false),
+        (b"\0\xab\x11\x40", false),
+        (b"\x20\0\x0f\x10", false),
+        (b"\x10\x02\x2c\xe7", false),
+        (b"\x16\0\xac\x07", false),
+        (b"\x16\0\0\0", true),
+        (b"5231", true),
+    ] {
+        let header = b"\x47\x43\0\x10\0\0\x01\xbd\0\xb2\x80\0\0";
+        let file = [&fixture("clip.m2t")[..], header, payload, &[7; 171]].concat();
+        assert_eq!(is_rejected(&file), expected, "{payload:?}");
+    }
+}
+
+#[test]
+fn only_a_whole_tag_name_counts_as_a_location() {
+    for (text, expected) in [
+        ("lastkeyframelocation", false),
+        ("Vocational training", false),
+        ("Gratitude", false),
+        ("GPS on location", false),
+        ("location-eng", true),
+        ("com.apple.quicktime.location.ISO6709", true),
+        ("WM/GPSLatitude", true),
+    ] {
+        let wide = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for encoded in [text.as_bytes().to_vec(), wide] {
+            let file = [vec![0; 3], encoded, vec![0; 2]].concat();
+            assert_eq!(
+                plan(Container::OtherVideo, &file).unwrap().keeps_location,
+                expected,
+                "{text}"
+            );
+        }
+    }
+}
+
 #[test]
 fn a_heic_is_measured_after_its_rotation() {
     let mut file = fixture("motion.heic");
@@ -144,6 +243,15 @@ fn a_file_that_only_resembles_a_video_is_unchanged() {
 }
 
 #[test]
+fn text_and_other_data_are_not_searched() {
+    let lines = format!("{:187}\n", "Geolocation.parse('$GPRMC,');").repeat(9);
+    for file in [lines, "FOVb $GPRMC,".to_owned(), "G".repeat(999) + "\0\0\x01"] {
+        let file = file.as_bytes();
+        assert_eq!(Container::detect(file, content_type(file, "video/mp2t")), None);
+    }
+}
+
+#[test]
 fn a_file_is_not_served_if_it_cannot_be_read_or_exceeds_a_limit() {
     assert!(Container::Boxes.plan(100, &mut |_| None).is_none());
     let file = [b"\0\0\0\0moov".to_vec(), b"\0\0\0\x08trak".repeat(70_000)].concat();
@@ -152,7 +260,8 @@ fn a_file_is_not_served_if_it_cannot_be_read_or_exceeds_a_limit() {
 
 #[test]
 fn corruption_and_truncation_do_not_make_a_parser_panic() {
-    for name in WITH_LOCATION.into_iter().chain(AUDIO).map(|(name, _)| name).chain(TAGGED) {
+    let described = WITH_LOCATION.into_iter().chain(AUDIO).map(|(name, _)| name);
+    for name in described.chain(TAGGED).chain(["clip.m2t"]) {
         let mut file = fixture(name);
         let container = container(&file);
         for at in (0..file.len()).step_by(7) {
