@@ -1,7 +1,7 @@
 //! Tests with busy groups, forgotten tabs, phones that change hands, and deleted messages.
 
 use hearth_stories::eventually;
-use hearth_stories::mesh::Mesh;
+use hearth_stories::mesh::{Mesh, load_world};
 use hearth_stories::push::Receivers;
 use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
@@ -78,7 +78,15 @@ async fn an_unattended_session_cancels_neither_a_push_nor_its_retry() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "ci: push"]
 async fn an_address_belongs_to_the_user_who_registered_it_last_in_any_region() {
-    let Some((mesh, receivers)) = start("grace_ms = 0") else { return };
+    let Some(receivers) = Receivers::start(&[]) else { return };
+    let zone = "[[zone]]\nid = 3\nname = 'us'\nregions = ['us-east']\nshards = 1\n";
+    let tenant = |n| format!("[[tenant]]\nname = 'us-{n}'\nzone = 'us'\ndurability = 'region'\n");
+    let tenants: Vec<_> = (10..80).map(tenant).collect();
+    let (world, services) = (receivers.file("world.toml"), receivers.file("services.toml"));
+    std::fs::write(&world, load_world("three-regions") + zone + &tenants.concat()).unwrap();
+    std::fs::write(&services, format!("[push]\ngrace_ms = 0\n{}", receivers.services(""))).unwrap();
+    let [world, services] = [&world, &services].map(|path| path.to_str().unwrap());
+    let mesh = Mesh::up_with(&["--world", world, "--services", services]);
     let ann = sign_in(&mesh, "ann");
     let seller = with_device(&mesh, "seller", receivers.browser("kept")).await;
     let buyer = sign_in_at(&mesh, "us-east", "demo", "buyer");
@@ -108,6 +116,18 @@ async fn an_address_belongs_to_the_user_who_registered_it_last_in_any_region() {
     mesh.run_ok(&["region", "restore", "eu-west"]);
     let jon = sign_in_at(&mesh, "eu-west", "demo-eu", "jon");
     eventually("the transfer", || async { (jon.devices().await == json!({})).then_some(()) }).await;
+
+    // The zones `eu` and `us` share no region, and `us` has more tenants than are queried at once.
+    let [first, last] = ["us-10", "us-79"].map(|it| sign_in_at(&mesh, "us-east", it, "sam"));
+    for (from, to) in [(&jon, &last), (&last, &first)] {
+        from.register("watch", android("watch")).await;
+        to.register("watch", android("watch")).await;
+        let is_taken = || async { (from.devices().await == json!({})).then_some(()) };
+        eventually("the transfer between pinned tenants", is_taken).await;
+        assert_eq!(to.devices().await, json!({"watch": "fcm"}));
+    }
+    jon.register("watch", android("watch")).await;
+    assert_eq!(first.devices().await, json!({"watch": "fcm"}), "`eu` denies transit");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,6 +25,10 @@ use crate::known_urls::KnownUrls;
 use crate::pools::{self, Capacity, Pool, PoolPermit};
 use crate::{forget, nodes};
 
+/// The one operation that a core or worker outside the tenant's zone may call. It carries a blinded
+/// push address into the zone, and its reply is empty.
+pub const PUSH_TRANSFER: &str = "transfer.admin";
+
 /// The concurrent calls of one operation on a node. Calls cannot be evicted, because a handler runs
 /// to completion.
 const CALLS: Capacity = Capacity::new(512).per_tenant(256).per_user(32);
@@ -202,6 +206,7 @@ fn check_zone(
                 || reports_own_refusals(peer, head)
         } else {
             zone.regions.contains(&peer.region)
+                || (head.service == "push" && head.operation == PUSH_TRANSFER)
         };
         peer_allowed && zone.regions.contains(&local_region)
     });
@@ -284,6 +289,17 @@ mod tests {
         };
         assert!(accepts("residency.refuse", "r2/edge/1"));
         assert!(!accepts("residency.refuse", "r3/edge/1") && !accepts("erasure.poll", "r2/edge/1"));
+    }
+
+    #[test]
+    fn a_core_outside_the_zone_may_only_transfer_a_push_address() {
+        let world = World::default_world();
+        let accepts = |operation, peer: &str| {
+            let head = CallHead::new("push", operation, TenantId::new("demo-eu").unwrap());
+            check_zone(&world, RegionId(1), &peer.parse().unwrap(), &head).is_ok()
+        };
+        assert!(accepts(PUSH_TRANSFER, "r2/core/1"));
+        assert!(!accepts(PUSH_TRANSFER, "r2/edge/1") && !accepts("devices", "r2/core/1"));
     }
 
     fn head(service: &str, operation: &str, tenant: usize, user: usize) -> CallHead {

@@ -6,6 +6,7 @@ use boxed_async::boxed_async;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use service::decisions::{self, Decision, Entry, Person};
+use service::server::PUSH_TRANSFER;
 use service::{Call, Forget, Forgotten, Handler, Reply, Target, UrlSource, bad_request};
 use tasks::clock::unix_ms;
 use wire::client::request::truncate_middle;
@@ -30,7 +31,7 @@ impl Handler for Api {
             "note_emails" => return Box::pin(subscriber::note_claims(&self.0, call)).await,
             "unsubscribe_form" => return Box::pin(subscriber::form(&self.0, call)).await,
             "unsubscribe" => return Box::pin(subscriber::unsubscribe(&self.0, call)).await,
-            transfers::OPERATION => return Box::pin(transfers::serve(&self.0.context, call)).await,
+            PUSH_TRANSFER => return Box::pin(transfers::serve(&self.0.context, call)).await,
             _ => {}
         }
         let actor = call.actor()?;

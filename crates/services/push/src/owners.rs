@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
+use ring::hmac;
 use serde::{Deserialize, Serialize};
 use service::{ServiceContext, Table};
 use tasks::clock::unix_ms;
@@ -22,37 +23,80 @@ use crate::registration::{Address, Device, Devices};
 type Owners = BTreeMap<String, Owner>;
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Owner {
+struct Owner {
     subject: Subject,
-    pub(crate) claimed_ms: u64,
+    claimed_ms: u64,
 }
 
 /// The registration of an address.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Claim {
-    pub(crate) hash: AddressHash,
+    hash: AddressHash,
     pub(crate) claimed_ms: u64,
 }
 
 type AddressHash = [u8; 32];
 
+/// A claim in a form that may leave its zone. It names no tenant or user, and only a node that
+/// already stores the address can recognise it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct BlindedClaim {
+    /// The first 12 bits of the hash. They narrow the search, but are too few to identify a device.
+    table: u8,
+    key_prefix: u8,
+    nonce: [u8; 16],
+    /// The HMAC of the nonce, keyed with the stored part of the hash.
+    tag: Vec<u8>,
+    claimed_ms: u64,
+}
+
+impl BlindedClaim {
+    pub(crate) fn new(Claim { hash, claimed_ms }: Claim) -> Self {
+        let nonce: [u8; 16] = rand::random();
+        let key = hmac::Key::new(hmac::HMAC_SHA256, stored_part(&hash).as_bytes());
+        let tag = hmac::sign(&key, &nonce).as_ref().to_vec();
+        Self { table: hash[0], key_prefix: hash[1] >> 4, nonce, tag, claimed_ms }
+    }
+
+    /// Takes the address from its owner in a tenant, if it has one.
+    pub(crate) async fn apply(
+        &self,
+        context: &ServiceContext,
+        tenant: &TenantId,
+    ) -> Result<(), Refusal> {
+        let table = owners_table(context, tenant, self.table);
+        let prefix = format!("{:x}", self.key_prefix);
+        for (key, owners) in table.list::<Owners>(&prefix).await? {
+            let Some(hash) = owners.into_keys().find(|hash| self.matches(hash)) else { continue };
+            // A late retry must not take the address from a user who has registered it since.
+            let is_earlier = |owner: &Owner| owner.claimed_ms <= self.claimed_ms;
+            Slot { table: table.clone(), key, hash }.remove_if(is_earlier).await?;
+        }
+        Ok(())
+    }
+
+    fn matches(&self, stored: &str) -> bool {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, stored.as_bytes());
+        hmac::verify(&key, &self.nonce, &self.tag).is_ok()
+    }
+}
+
 /// The place of an address: one of 4,096 keys in one of 256 tables.
-pub(crate) struct Slot {
+struct Slot {
     table: Table,
     key: String,
     hash: String,
 }
 
 impl Slot {
-    /// This function is part of the storage format and must never change.
-    pub(crate) fn new(context: &ServiceContext, tenant: &TenantId, hash: &AddressHash) -> Self {
-        let hex = HEXLOWER.encode(hash);
-        let table = context.table(tenant, &format!("push/owners/{}", &hex[..2]));
-        Self { table, key: hex[2..5].to_owned(), hash: hex[5..37].to_owned() }
+    /// This function and those that it calls are part of the storage format and must never change.
+    fn new(context: &ServiceContext, tenant: &TenantId, hash: &AddressHash) -> Self {
+        let key = HEXLOWER.encode(hash)[2..5].to_owned();
+        Self { table: owners_table(context, tenant, hash[0]), key, hash: stored_part(hash) }
     }
 
     /// Removes the record if it matches.
-    pub(crate) async fn remove_if(self, matches: impl Fn(&Owner) -> bool) -> Result<(), Refusal> {
+    async fn remove_if(self, matches: impl Fn(&Owner) -> bool) -> Result<(), Refusal> {
         let remove = |owners: Option<Owners>| {
             let mut owners = owners.unwrap_or_default();
             owners.retain(|hash, owner| *hash != self.hash || !matches(owner));
@@ -129,7 +173,31 @@ impl Recipient {
     }
 }
 
+fn owners_table(context: &ServiceContext, tenant: &TenantId, number: u8) -> Table {
+    context.table(tenant, &format!("push/owners/{number:02x}"))
+}
+
+fn stored_part(hash: &AddressHash) -> String {
+    HEXLOWER.encode(hash)[5..37].to_owned()
+}
+
 fn hash_of(address: &Address) -> AddressHash {
     let hash = digest(&SHA256, address.identity().as_bytes());
     hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_blinded_claim_matches_only_its_address_and_never_repeats_a_tag() {
+        let claim = Claim { hash: [7; 32], claimed_ms: 1 };
+        let mut neighbour = claim.hash;
+        neighbour[9] = 8;
+        let blinded = BlindedClaim::new(claim);
+        assert!(blinded.matches(&stored_part(&claim.hash)));
+        assert!(!blinded.matches(&stored_part(&neighbour)));
+        assert_ne!(blinded.tag, BlindedClaim::new(claim).tag);
+    }
 }

@@ -1,28 +1,33 @@
-//! Takes a newly registered address away from the users of other tenants. Each removal runs in a
-//! region that both zones include, so the hash of the address leaves neither. Failures are retried
-//! from the user's table, so that another tenant's outage cannot prevent a registration.
+//! Takes a newly registered address away from the users of all other tenants. Other zones receive
+//! only a [`BlindedClaim`], and do not report whether it matched. Failures are retried from the
+//! user's table, so that another tenant's outage cannot prevent a registration.
+//!
+//! An unchanged registration is a claim too: another tenant may have registered the address in the
+//! meantime, without its claim having arrived here.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use service::server::PUSH_TRANSFER;
 use service::{Call, Reply, ServiceContext};
 use tasks::clock::unix_ms;
 use tokio::time::timeout;
+use topology::world::Transit;
 use wire::command::Refusal;
 use wire::service::CallHead;
-use wire::{ErrorCode, TenantId, UserId};
+use wire::{ErrorCode, RegionId, TenantId, UserId, ZoneId};
 
-use crate::owners::{Claim, Owner, Slot};
+use crate::owners::{BlindedClaim, Claim};
 use crate::recipient::Recipient;
 use crate::shared::retrying;
 
-/// The operation that runs one removal in another region.
-pub(crate) const OPERATION: &str = "transfer.admin";
 /// Each tenant has its own records, so a claim costs a query for every other tenant.
-const OTHER_TENANTS_MAX: usize = 64;
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+const CONCURRENT_TENANTS_MAX: usize = 64;
+/// Maximum time by which other tenants can delay a registration.
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of unfinished claims per user. A further one replaces the oldest.
 const CLAIMS_MAX: usize = 16;
 const RETRY_PERIOD_MS: u64 = 7 * 24 * 3_600_000;
@@ -32,57 +37,82 @@ const RETRY_PERIOD_MS: u64 = 7 * 24 * 3_600_000;
 pub(crate) struct Transfers {
     pub(crate) user: UserId,
     pub(crate) due_ms: u64,
-    claims: Vec<Claim>,
+    claims: Vec<Transfer>,
 }
 
 impl Transfers {
     pub(crate) const KEY: &str = "push/transfers";
 }
 
-#[derive(Serialize, Deserialize)]
-struct Removal {
-    tenant: TenantId,
+#[derive(Clone, Serialize, Deserialize)]
+struct Transfer {
+    #[serde(flatten)]
     claim: Claim,
+    /// The zones that a retry skips.
+    #[serde(default)]
+    finished: BTreeSet<ZoneId>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Request {
+    /// Applies to the whole zone of the call's tenant.
+    Zone(BlindedClaim),
+    /// Sent by earlier builds during a rolling upgrade.
+    Tenant { tenant: TenantId, claim: Claim },
 }
 
 /// Makes the first attempt, and stores the claim if another is needed.
 pub(crate) async fn begin(recipient: &Recipient, claim: Claim) -> Result<(), Refusal> {
-    if attempt(recipient, claim).await {
+    let mut transfer = Transfer { claim, finished: BTreeSet::new() };
+    if timeout(FIRST_ATTEMPT_TIMEOUT, attempt(recipient, &mut transfer)).await.unwrap_or(false) {
         return Ok(());
     }
-    store(recipient, Some(claim), &[]).await
+    store(recipient, &[], &[transfer]).await
 }
 
 pub(crate) async fn retry(recipient: &Recipient, now_ms: u64) -> Result<(), Refusal> {
     let stored = retrying(|| recipient.table.get::<Transfers>(Transfers::KEY)).await?;
     let Some(stored) = stored.filter(|it| it.due_ms <= now_ms) else { return Ok(()) };
-    let mut finished = Vec::new();
-    for claim in stored.claims {
-        if attempt(recipient, claim).await || claim.claimed_ms + RETRY_PERIOD_MS < now_ms {
-            finished.push(claim);
+    let (mut attempted, mut unfinished) = (Vec::new(), Vec::new());
+    for mut transfer in stored.claims {
+        attempted.push(transfer.claim);
+        let is_expired = transfer.claim.claimed_ms + RETRY_PERIOD_MS < now_ms;
+        if !attempt(recipient, &mut transfer).await && !is_expired {
+            unfinished.push(transfer);
         }
     }
-    retrying(|| store(recipient, None, &finished)).await
+    retrying(|| store(recipient, &attempted, &unfinished)).await
 }
 
-/// Handles [`OPERATION`].
+/// Handles [`PUSH_TRANSFER`].
 pub(crate) async fn serve(context: &ServiceContext, mut call: Call) -> Result<Reply, Refusal> {
-    let removal: Removal = call.json().await?;
-    remove_here(context, removal).await.map(|()| Reply::empty())
+    let request: Request = call.json().await?;
+    match request {
+        Request::Zone(claim) => {
+            let tenants = tenants_in_zone_of(context, &call.head.tenant);
+            apply(context, &tenants, &claim).await?;
+        }
+        Request::Tenant { tenant, claim } => {
+            apply(context, &[tenant], &BlindedClaim::new(claim)).await?;
+        }
+    }
+    Ok(Reply::empty())
 }
 
 /// The write sets the next timer, whose delay grows with the age of the newest claim.
 async fn store(
     recipient: &Recipient,
-    new: Option<Claim>,
-    finished: &[Claim],
+    removed: &[Claim],
+    added: &[Transfer],
 ) -> Result<(), Refusal> {
     let update = |stored: Option<Transfers>| {
-        let mut claims = Vec::from_iter(new);
-        claims.extend(stored.map(|it| it.claims).unwrap_or_default());
-        claims.retain(|claim| !finished.contains(claim));
+        let mut claims = stored.map(|it| it.claims).unwrap_or_default();
+        claims.retain(|it| !removed.contains(&it.claim));
+        claims.extend_from_slice(added);
+        claims.sort_by_key(|it| std::cmp::Reverse(it.claim.claimed_ms));
         claims.truncate(CLAIMS_MAX);
-        let Some(newest) = claims.first() else { return Ok(None) };
+        let Some(newest) = claims.first().map(|it| it.claim) else { return Ok(None) };
         let now_ms = unix_ms();
         let due_ms = now_ms + (now_ms.saturating_sub(newest.claimed_ms) / 8).clamp(1_000, 300_000);
         Ok(Some(Transfers { user: recipient.actor.user.clone(), due_ms, claims }))
@@ -90,43 +120,92 @@ async fn store(
     recipient.table.update(Transfers::KEY, update).await.map(drop)
 }
 
-/// Returns `false` if a removal must be repeated.
-async fn attempt(recipient: &Recipient, claim: Claim) -> bool {
+/// Returns `false` if a zone is still unfinished. Cancel safe: progress is recorded in `transfer`.
+async fn attempt(recipient: &Recipient, transfer: &mut Transfer) -> bool {
     let (context, own) = (&recipient.shared.context, &recipient.actor.tenant);
-    let mut removals = Vec::new();
-    for other in context.world.current_tenants() {
-        if other.id != *own && removals.len() < OTHER_TENANTS_MAX {
-            removals.push(remove(context, own, Removal { tenant: other.id.clone(), claim }));
+    let claim = &BlindedClaim::new(transfer.claim);
+    let mut covered = transfer.finished.clone();
+    let mut running = FuturesUnordered::new();
+    // A call is routed by tenant, so one tenant represents each zone.
+    for tenant in context.world.current_tenants() {
+        if covered.insert(tenant.zone) {
+            let (zone, other) = (tenant.zone, tenant.id.clone());
+            running.push(async move { send(context, own, &other, claim).await.then_some(zone) });
         }
     }
-    let Ok(results) = timeout(ATTEMPT_TIMEOUT, join_all(removals)).await else { return false };
-    !results.into_iter().filter_map(Result::err).any(|refusal| refusal.code.is_retryable())
+    while let Some(finished) = running.next().await {
+        transfer.finished.extend(finished);
+    }
+    transfer.finished == covered
 }
 
-async fn remove(context: &ServiceContext, own: &TenantId, removal: Removal) -> Result<(), Refusal> {
-    let regions_of = |tenant: &TenantId| {
-        context.world.zone_of(tenant).map(|zone| zone.regions.clone()).unwrap_or_default()
-    };
-    let (own_regions, mut common) = (regions_of(own), regions_of(&removal.tenant));
-    common.retain(|region| own_regions.contains(region));
-    if common.is_empty() {
-        return Ok(());
+/// Applies a claim of `own` in the zone of `other`, and returns `false` if that must be repeated.
+async fn send(
+    context: &ServiceContext,
+    own: &TenantId,
+    other: &TenantId,
+    claim: &BlindedClaim,
+) -> bool {
+    let world = &context.world;
+    let (Some(from), Some(to)) = (world.zone_of(own), world.zone_of(other)) else { return true };
+    if from.id == to.id {
+        let mut neighbours = tenants_in_zone_of(context, own);
+        neighbours.retain(|tenant| tenant != own);
+        return apply(context, &neighbours, claim).await.is_ok();
     }
-    if common.contains(&context.node.region) {
-        return remove_here(context, removal).await;
+    let mut regions = world.nearest_first(context.node.region, &to.regions);
+    regions.retain(|region| from.transit == Transit::Allow || from.regions.contains(region));
+    if let Some(&reachable) = regions.iter().find(|region| context.can_call("push", **region)) {
+        return call(context, other, reachable, claim).await.is_ok();
     }
-    let region = common.into_iter().find(|region| context.can_call("push", *region));
-    if region.is_none() {
-        return Err(Refusal::new(ErrorCode::HomeUnavailable, "no common region is reachable"));
+    for region in regions {
+        let Err(refusal) = call(context, other, region, claim).await else { return true };
+        // A region that does not run the service returns the same error as one with no known node.
+        if refusal.code != ErrorCode::NotFound || context.regions_away(to.id).contains(&region) {
+            return false;
+        }
     }
-    let head = CallHead { region, ..CallHead::new("push", OPERATION, own.clone()) };
-    let body = json!(removal).to_string();
-    context.call(head, service::body(body)).await.map(drop)
+    true
 }
 
-async fn remove_here(context: &ServiceContext, removal: Removal) -> Result<(), Refusal> {
-    let Removal { tenant, claim } = removal;
-    // A late retry must not take the address from a user who has registered it since.
-    let is_earlier = |owner: &Owner| owner.claimed_ms <= claim.claimed_ms;
-    Slot::new(context, &tenant, &claim.hash).remove_if(is_earlier).await
+async fn call(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    region: RegionId,
+    claim: &BlindedClaim,
+) -> Result<(), Refusal> {
+    let head =
+        CallHead { region: Some(region), ..CallHead::new("push", PUSH_TRANSFER, tenant.clone()) };
+    context.call(head, service::body(json!(claim).to_string())).await.map(drop)
+}
+
+/// Applies a claim to every tenant, even if some are unavailable.
+async fn apply(
+    context: &ServiceContext,
+    tenants: &[TenantId],
+    claim: &BlindedClaim,
+) -> Result<(), Refusal> {
+    let (mut waiting, mut running) = (tenants.iter(), FuturesUnordered::new());
+    let mut result = Ok(());
+    loop {
+        for tenant in waiting.by_ref().take(CONCURRENT_TENANTS_MAX - running.len()) {
+            running.push(claim.apply(context, tenant));
+        }
+        match running.next().await {
+            Some(Err(refusal)) if refusal.code.is_retryable() => result = Err(refusal),
+            Some(_) => {}
+            None => return result,
+        }
+    }
+}
+
+fn tenants_in_zone_of(context: &ServiceContext, tenant: &TenantId) -> Vec<TenantId> {
+    let zone = context.world.zone_of(tenant).map(|zone| zone.id);
+    let mut tenants = Vec::new();
+    for other in context.world.current_tenants() {
+        if Some(other.zone) == zone {
+            tenants.push(other.id.clone());
+        }
+    }
+    tenants
 }
