@@ -8,7 +8,7 @@ mod erasure_poll;
 pub(crate) mod issuers;
 mod revocation_poll;
 mod revocations;
-mod roles;
+pub(crate) mod roles;
 mod spent_tokens;
 mod suspension_poll;
 mod suspensions;

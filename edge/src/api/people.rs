@@ -23,6 +23,7 @@ use wire::presence::Privacy;
 use wire::{ConversationId, ErrorCode, UserId};
 
 use super::devices::call_push;
+use crate::auth::roles::EmailReport;
 use crate::extract::{Json, PathParam, PathParams, User, UserQuery, user_id, user_list};
 use crate::problem::Refused;
 use crate::problem::internal;
@@ -89,7 +90,8 @@ pub(crate) async fn change_me(
         Answer::Person(person) => {
             update_presence_privacy(&shared, &actor, &person);
             if sets_digest {
-                let body = serde_json::json!({"claim": claims.email}).to_string().into();
+                let claim = claims.email.is_some().then(|| EmailReport::new(&claims));
+                let body = serde_json::json!({"claim": claim}).to_string().into();
                 Box::pin(call_push(&shared, &actor, "update_email", Vec::new(), body)).await?;
             }
             me_response(&user, &person)

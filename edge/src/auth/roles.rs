@@ -1,5 +1,5 @@
 //! Reports to the `hooks` service whether users' tokens have the `tenant_admin` role, and to the
-//! `push` service their `email` claim.
+//! `push` service their `email` claim or its absence.
 //!
 //! Roles exist only in tokens, so a new token without the role is the only evidence of a demotion.
 //! The service then pauses that user's tenant-wide subscriptions. A token with the role renews them,
@@ -15,9 +15,10 @@ use auth::{Claims, TokenKind};
 use conversation::rights::{self, Action};
 use lru::LruCache;
 use parking_lot::Mutex;
+use serde::Serialize;
 use serde_json::{Value, json};
 use shard_client::calls;
-use wire::service::{CallHead, EmailClaim};
+use wire::service::CallHead;
 use wire::{ErrorCode, Subject, TenantId, UserId};
 
 use crate::env::Env;
@@ -28,15 +29,53 @@ const BATCH_MAX: usize = 512;
 const REPORTED_MAX: NonZeroUsize = NonZeroUsize::new(8_192).expect("the value is non-zero");
 /// Keeps a report of the longest ids and addresses within the size limit of a call.
 const EMAILS_PER_CALL: usize = 100;
+/// Maximum number of one user's tokens in a batch. Others are reported with a later request.
+const EMAILS_PER_USER: usize = 4;
 
-/// When each user's token was issued if it has the role, and its `email` claim.
-type Batch = BTreeMap<UserId, (Option<u64>, Option<EmailClaim>)>;
+type Batch = BTreeMap<UserId, UserReport>;
+
+#[derive(Default)]
+struct UserReport {
+    /// When the user's last token was issued, if it has the role.
+    admin_issued_ms: Option<u64>,
+    emails: Vec<EmailReport>,
+}
+
+/// A token's `email` claim, or its absence, as the push service receives it.
+#[derive(PartialEq, Serialize)]
+pub(crate) struct EmailReport {
+    address: Option<String>,
+    issued_ms: u64,
+    source: u32,
+    #[serde(skip)]
+    has_claim: bool,
+}
+
+impl EmailReport {
+    pub(crate) fn new(claims: &Claims) -> Self {
+        Self {
+            address: claims.email.as_ref().and_then(|claim| claim.address.clone()),
+            issued_ms: claims.issued.user_ms,
+            source: claims.email_source,
+            has_claim: claims.email.is_some(),
+        }
+    }
+}
+
+/// Distinguishes a user's tokens.
+#[derive(PartialEq)]
+struct Reported {
+    /// The minute of the report, if the token has the role.
+    minute: Option<u64>,
+    exp_ms: u64,
+    email_source: u32,
+}
 
 pub(super) struct RoleReports(Mutex<State>);
 
 struct State {
-    /// For each user's last report, its minute if the token had the role, and the token's expiry.
-    reported: LruCache<Subject, (Option<u64>, u64)>,
+    /// Each user's last report.
+    reported: LruCache<Subject, Reported>,
     /// Has an entry for each tenant whose sender task is running.
     batches: HashMap<TenantId, Batch>,
 }
@@ -55,7 +94,8 @@ impl RoleReports {
         }
         let is_admin = rights::check_tenant(&claims.roles, Action::ManageSubscriptions).is_ok();
         let minute = is_admin.then(|| tasks::clock::unix_ms() / 60_000);
-        let (key, token) = (Subject::of(&claims.tenant, &claims.user), (minute, claims.exp_ms));
+        let key = Subject::of(&claims.tenant, &claims.user);
+        let token = Reported { minute, exp_ms: claims.exp_ms, email_source: claims.email_source };
         let mut state = self.0.lock();
         if state.reported.get(&key) == Some(&token) {
             return;
@@ -65,11 +105,16 @@ impl RoleReports {
         if batch.len() >= BATCH_MAX {
             return;
         }
-        batch.insert(
-            claims.user.clone(),
-            (is_admin.then_some(claims.issued.user_ms), claims.email.clone()),
-        );
-        state.reported.put(key, token);
+        let queued = batch.entry(claims.user.clone()).or_default();
+        queued.admin_issued_ms = is_admin.then_some(claims.issued.user_ms);
+        let email = EmailReport::new(claims);
+        queued.emails.retain(|other| *other != email);
+        if queued.emails.len() < EMAILS_PER_USER {
+            queued.emails.push(email);
+            state.reported.put(key, token);
+        } else {
+            state.reported.pop(&key);
+        }
         drop(state);
         if !is_sending {
             let send = self.clone().send(env.clone(), claims.tenant.clone());
@@ -82,13 +127,11 @@ impl RoleReports {
         loop {
             tokio::time::sleep(BATCH_DELAY).await;
             let Some(batch) = self.take_batch(&tenant) else { return };
-            let roles: BTreeMap<_, _> = batch.iter().map(|(user, it)| (user, it.0)).collect();
+            let roles: BTreeMap<_, _> =
+                batch.iter().map(|(user, it)| (user, it.admin_issued_ms)).collect();
             let roles = json!(roles);
             let mut is_sent = report(&env, &tenant, ("hooks", "note_roles"), &roles).await;
-            let emails: Vec<_> =
-                batch.iter().filter_map(|(user, it)| Some((user, it.1.as_ref()?))).collect();
-            for claims in emails.chunks(EMAILS_PER_CALL) {
-                let body = json!({"claims": claims});
+            for body in email_bodies(&batch) {
                 is_sent = is_sent && report(&env, &tenant, ("push", "note_emails"), &body).await;
             }
             if !is_sent {
@@ -110,6 +153,19 @@ impl RoleReports {
         }
         Some(batch)
     }
+}
+
+fn email_bodies(batch: &Batch) -> Vec<Value> {
+    let mut emails = Vec::new();
+    for (user, queued) in batch {
+        emails.extend(queued.emails.iter().map(|email| (user, email)));
+    }
+    let bodies = emails.chunks(EMAILS_PER_CALL).map(|chunk| {
+        let (claims, absent): (Vec<_>, Vec<_>) =
+            chunk.iter().copied().partition(|(_, email)| email.has_claim);
+        json!({"claims": claims, "absent": absent})
+    });
+    bodies.collect()
 }
 
 /// Returns `false` if the report must be repeated.

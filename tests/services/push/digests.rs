@@ -21,13 +21,17 @@ async fn subscribers_who_stay_offline_get_one_email_until_they_unsubscribe() {
         receivers.smtp("implicit"),
         receivers.services("")
     ));
+    subscriber(&mesh, "demo", "former").await;
     Box::pin(only_unread_personal_messages_are_mailed(&mesh, &receivers)).await;
+    // This token has no address. It is newer, because a digest takes several seconds.
+    assert!(is_subscribed(&sign_in(&mesh, "former")).await);
+    let ann = sign_in(&mesh, "ann");
+    ann.send(&ann.direct("former").await, "private").await;
     Box::pin(a_pinned_tenant_mails_no_content(&mesh, &receivers)).await;
     Box::pin(one_click_unsubscribes(&mesh, &receivers)).await;
 
     // After the server's temporary rejection, the digest exists only in the user's table.
     subscriber(&mesh, "demo", "grey").await;
-    let ann = sign_in(&mesh, "ann");
     for name in ["bob", "grey"] {
         ann.send(&ann.direct(name).await, "later").await;
     }
@@ -41,6 +45,7 @@ async fn subscribers_who_stay_offline_get_one_email_until_they_unsubscribe() {
     email_to(&receivers, "grey").await;
     let count = |name: &str| receivers.sent_to(&format!("{name}@example.org")).len();
     assert_eq!(["bob", "online", "reader", "blocker", "default"].map(count), [1, 1, 0, 0, 0]);
+    assert_eq!(count("former"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,7 +138,7 @@ async fn a_pinned_tenant_mails_no_content(mesh: &Mesh, receivers: &Receivers) {
 }
 
 async fn one_click_unsubscribes(mesh: &Mesh, receivers: &Receivers) {
-    let (bob, email) = (sign_in(mesh, "bob"), email_to(receivers, "bob").await);
+    let (bob, email) = (with_address(mesh, "demo", "bob", "bob"), email_to(receivers, "bob").await);
     let click = "List-Unsubscribe=One-Click";
     assert_eq!(email["headers"]["list-unsubscribe-post"], click);
     let url = email["headers"]["list-unsubscribe"].as_str().unwrap().trim_matches(['<', '>']);

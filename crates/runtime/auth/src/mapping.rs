@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 use wire::UserId;
 use wire::service::{EmailClaim, TENANT_ROLES};
 
@@ -16,6 +17,8 @@ use crate::error::AuthError;
 const ID_TOKEN_CLAIMS: [&str; 4] = ["nonce", "at_hash", "c_hash", "events"];
 /// Claims whose value is a space-separated list (RFC 8693, section 4.2).
 const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
+/// Claims with which providers name the client that a token was issued to.
+const CLIENT_CLAIMS: [&str; 4] = ["client_id", "azp", "appid", "cid"];
 /// Maximum length of an email address (RFC 5321, section 4.5.3.1.3).
 const EMAIL_BYTES_MAX: usize = 254;
 
@@ -116,6 +119,15 @@ pub(crate) fn email_claim(claims: &Value, issued_ms: u64) -> Option<EmailClaim> 
     let is_unverified = has_one_of(claims, "email_verified", &["false".to_owned()]);
     let is_usable = !is_unverified && (1..=EMAIL_BYTES_MAX).contains(&address.len());
     Some(EmailClaim { address: is_usable.then(|| address.to_owned()), issued_ms })
+}
+
+/// Hashes the claims that determine whether a provider includes `email`. The result is stored, so
+/// this function must not change.
+pub(crate) fn email_source(claims: &Value) -> u32 {
+    let client = CLIENT_CLAIMS.iter().find_map(|name| claims[name].as_str());
+    let has_scope = SCOPE_CLAIMS.iter().any(|name| has_one_of(claims, name, &["email".to_owned()]));
+    let hash = Sha256::digest(serde_json::json!([claims["iss"], client, has_scope]).to_string());
+    u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]])
 }
 
 fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {

@@ -22,7 +22,7 @@ use crate::discovery::Metadata;
 use crate::error::{AuthError, KeyError};
 use crate::jwks::{Fingerprint, Jwks};
 use crate::keys::{PublicKey, StreamKey};
-use crate::mapping::{ClaimMapping, email_claim};
+use crate::mapping::{ClaimMapping, email_claim, email_source};
 use crate::signatures::SignatureCache;
 use crate::{BOT_ISSUER, DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES};
 
@@ -75,6 +75,8 @@ pub struct Claims {
     pub roles: Vec<String>,
     /// The `email` claim, if the token has one.
     pub email: Option<EmailClaim>,
+    /// Equal for tokens of one issuer and client that all have, or all lack, the `email` scope.
+    pub email_source: u32,
     /// The times that decide whether a revocation covers the token.
     pub issued: Issued,
     /// Expiry of the token, in milliseconds since the Unix epoch.
@@ -455,6 +457,7 @@ impl Verifier {
             device,
             roles,
             email: email_claim(claims, issued_ms),
+            email_source: email_source(claims),
             issued,
             exp_ms,
             session_exp_ms,

@@ -351,3 +351,15 @@ fn the_email_claim_has_no_address_if_the_provider_has_not_verified_it() {
     });
     assert_eq!(has_email, [true, true, false, false]);
 }
+
+#[test]
+fn the_email_source_depends_on_the_client_and_the_email_scope() {
+    let mesh = mesh();
+    let source = |name: &str, value: &str| {
+        mesh.check(&acme(&claims_with(name, json!(value)))).unwrap().email_source
+    };
+    let plain = source("scope", "openid");
+    assert_eq!(plain, source("email", "ann@example.org"));
+    assert_ne!(plain, source("scope", "openid email"));
+    assert_ne!(plain, source("client_id", "another-app"));
+}

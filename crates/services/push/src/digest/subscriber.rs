@@ -21,10 +21,24 @@ use crate::shared::Shared;
 const DAY_MS: u64 = 24 * 3_600_000;
 /// Only tokens show that an address has changed, so one that no token confirms expires.
 const ADDRESS_DAYS: u64 = 30;
+/// Maximum number of sources per user. A further one replaces the oldest.
+const SOURCES_MAX: usize = 16;
 
-#[derive(Serialize, Deserialize)]
+/// An edge's report of one token.
+#[derive(Deserialize)]
+struct Report {
+    #[serde(flatten)]
+    claim: EmailClaim,
+    /// A hash of the token's issuer, client and `email` scope. Earlier builds omit it.
+    source: Option<u32>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
 pub(super) struct Subscriber {
     claim: Option<EmailClaim>,
+    /// The sources whose tokens have had the claim, newest first. Empty if they are unknown.
+    #[serde(default)]
+    sources: Vec<u32>,
     /// The day, since the Unix epoch, on which an edge last reported the claim.
     confirmed_day: u64,
     /// The edge that reported the claim.
@@ -47,6 +61,32 @@ impl Subscriber {
         claim.address.as_deref().filter(|_| !is_revoked && !is_expired)
     }
 
+    /// Applies a token that has the claim.
+    fn confirm(&mut self, Report { claim, source }: &Report, url: &str, now_ms: u64) {
+        if let Some(source) = source.filter(|it| !self.sources.contains(it)) {
+            self.sources.insert(0, source);
+            self.sources.truncate(SOURCES_MAX);
+        }
+        if self.claim.as_ref().is_none_or(|stored| stored.issued_ms <= claim.issued_ms) {
+            self.claim = Some(claim.clone());
+            self.confirmed_day = now_ms / DAY_MS;
+            url.clone_into(&mut self.public_url);
+        }
+    }
+
+    /// Applies a token that lacks the claim. That is evidence of a removed address only if its
+    /// source used to supply one, because the user's other applications may never request it.
+    fn withdraw(&mut self, Report { claim, source }: &Report) {
+        let Some(stored) = self.claim.as_mut().filter(|it| it.address.is_some()) else { return };
+        let is_expected =
+            self.sources.is_empty() || source.is_some_and(|it| self.sources.contains(&it));
+        if is_expected && stored.issued_ms < claim.issued_ms {
+            *stored = EmailClaim { address: None, issued_ms: claim.issued_ms };
+            // A client that has lost the claim for good must not keep overruling the others.
+            self.sources.retain(|it| Some(*it) != *source);
+        }
+    }
+
     /// Returns the path parameter of the unsubscribe link.
     pub(super) fn ticket(&self, Actor { tenant, user, .. }: &Actor) -> String {
         let user = BASE64URL_NOPAD.encode(user.as_str().as_bytes());
@@ -58,7 +98,7 @@ impl Subscriber {
 pub(crate) async fn update(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
     #[derive(Deserialize)]
     struct Body {
-        claim: Option<EmailClaim>,
+        claim: Option<Report>,
     }
     let Body { claim } = call.json().await?;
     let recipient = Recipient::new(shared.clone(), call.actor()?);
@@ -70,18 +110,26 @@ pub(crate) async fn update(shared: &Arc<Shared>, mut call: Call) -> Result<Reply
 pub(crate) async fn note_claims(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
     #[derive(Deserialize)]
     struct Body {
-        claims: Vec<(UserId, EmailClaim)>,
+        claims: Vec<(UserId, Report)>,
+        /// The tokens without the claim.
+        #[serde(default)]
+        absent: Vec<(UserId, Report)>,
     }
-    let Body { claims } = call.json().await?;
-    let (head, mut stores) = (&call.head, Vec::new());
-    if shared.mailer(&head.tenant).is_some() {
-        for (user, claim) in claims {
-            let actor = Actor { tenant: head.tenant.clone(), user, device: None };
-            let recipient = Recipient::new(shared.clone(), actor);
-            stores.push(store(recipient, Some(claim), &head.public_url));
-        }
+    let Body { claims, absent } = call.json().await?;
+    let head = &call.head;
+    if shared.mailer(&head.tenant).is_none() {
+        return Ok(Reply::empty());
     }
-    join_all(stores).await.into_iter().collect::<Result<(), _>>()?;
+    let recipient = |user: UserId| {
+        Recipient::new(shared.clone(), Actor { tenant: head.tenant.clone(), user, device: None })
+    };
+    // Claims go first, because they determine which absences count.
+    let stores =
+        claims.into_iter().map(|(user, it)| store(recipient(user), Some(it), &head.public_url));
+    let stored = join_all(stores).await;
+    let withdrawals = absent.into_iter().map(|(user, it)| note_absence(recipient(user), it));
+    let withdrawn = join_all(withdrawals).await;
+    stored.into_iter().chain(withdrawn).collect::<Result<(), _>>()?;
     Ok(Reply::empty())
 }
 
@@ -109,25 +157,31 @@ pub(crate) async fn unsubscribe(shared: &Arc<Shared>, call: Call) -> Result<Repl
 }
 
 /// Stores the address if the setting is on, and removes it otherwise.
-async fn store(recipient: Recipient, claim: Option<EmailClaim>, url: &str) -> Result<(), Refusal> {
+async fn store(recipient: Recipient, claim: Option<Report>, url: &str) -> Result<(), Refusal> {
     let is_on = recipient.private().await?.settings.email_digest;
     let claim = claim.filter(|_| is_on);
     if claim.is_some() && Subscriber::load(&recipient).await?.is_none() {
         recipient.shared.rosters.add(&recipient.actor.tenant, &recipient.actor.user).await?;
     }
     let update = |mut stored: Option<Subscriber>| {
-        let issued_ms = stored.as_ref().and_then(|it| Some(it.claim.as_ref()?.issued_ms));
-        if claim.as_ref().is_some_and(|claim| Some(claim.issued_ms) >= issued_ms) {
-            let new_secret = || BASE64URL_NOPAD.encode(&rand::random::<[u8; 18]>());
-            let secret = stored.map_or_else(new_secret, |it| it.secret);
-            stored = Some(Subscriber {
-                claim: claim.clone(),
-                confirmed_day: unix_ms() / DAY_MS,
-                public_url: url.to_owned(),
-                secret,
-            });
+        if let Some(claim) = &claim {
+            let new = || Subscriber {
+                secret: BASE64URL_NOPAD.encode(&rand::random::<[u8; 18]>()),
+                ..Subscriber::default()
+            };
+            stored.get_or_insert_with(new).confirm(claim, url, unix_ms());
         } else if !is_on && let Some(stored) = &mut stored {
             stored.claim = None;
+        }
+        Ok(stored)
+    };
+    recipient.table.update(EmailClaim::KEY, update).await.map(drop)
+}
+
+async fn note_absence(recipient: Recipient, report: Report) -> Result<(), Refusal> {
+    let update = |mut stored: Option<Subscriber>| {
+        if let Some(stored) = &mut stored {
+            stored.withdraw(&report);
         }
         Ok(stored)
     };
@@ -179,10 +233,34 @@ mod tests {
     use crate::fixtures::user;
 
     #[test]
+    fn only_a_newer_token_of_a_client_that_supplied_the_address_withdraws_it() {
+        let (web, phone, script) = (1, 2, 3);
+        let mut bob = Subscriber::default();
+        for (source, issued_ms, has_claim, is_mailed) in [
+            (web, 20, true, true),
+            (phone, 10, true, true),
+            (script, 30, false, true),
+            (web, 19, false, true),
+            (phone, 40, false, false),
+            (web, 20, true, false),
+            (web, 50, true, true),
+            (phone, 60, false, true),
+        ] {
+            let address = has_claim.then(|| "bob@example.org".to_owned());
+            let report = Report { claim: EmailClaim { address, issued_ms }, source: Some(source) };
+            if has_claim {
+                bob.confirm(&report, "", 0);
+            } else {
+                bob.withdraw(&report);
+            }
+            assert_eq!(bob.address(None, 0).is_some(), is_mailed, "{source} at {issued_ms}");
+        }
+    }
+
+    #[test]
     fn an_address_ends_with_a_sign_out_or_after_thirty_days_without_a_token() {
         let claim = Some(EmailClaim { address: Some("bob@example.org".into()), issued_ms: 5 });
-        let (public_url, secret) = (String::new(), String::new());
-        let bob = Subscriber { claim, confirmed_day: 0, public_url, secret };
+        let bob = Subscriber { claim, ..Subscriber::default() };
         assert_eq!([30, 31].map(|days| bob.address(None, days * DAY_MS).is_some()), [true, false]);
         let subject = Subject::of(&"demo".parse().unwrap(), &user("bob"));
         let signed_out = |at_ms| Cutoffs::from(TokenRevocation::new(subject.clone(), None, at_ms));
