@@ -14,7 +14,11 @@ async fn offline_devices_are_notified_once_and_a_read_on_another_device_clears_t
     let Some(mut receivers) = Receivers::start(&["firefox-esr", "java", "mvn", "python3"]) else {
         return;
     };
-    let mesh = Mesh::with_services(&(receivers.start_apns() + &receivers.services("")));
+    let apns = receivers.start_apns();
+    // At this path, the server rejects every device before it reads the credentials.
+    let pinned = apns.trim_end_matches(['\'', '\n']).replace("[push.", "[push.tenants.demo-eu.");
+    let mesh =
+        Mesh::with_services(&format!("{apns}{pinned}/device-first'\n{}", receivers.services("")));
     let (first, (), (), ()) = tokio::join!(
         notify_and_clear(&mesh, &receivers),
         an_iphone_replaces_a_deleted_message(&mesh, &receivers),
@@ -28,6 +32,10 @@ async fn offline_devices_are_notified_once_and_a_read_on_another_device_clears_t
     assert_eq!(receivers.wait_for("from-firebase", |_| true).await["payload"], first);
     assert_eq!(receivers.sent_to("android").len(), 2, "one notification, and one clear");
     assert_eq!(receivers.sent_to("browser").len(), 1, "a browser gets no silent push");
+
+    let report = String::from_utf8(mesh.run(&["doctor", "--json"]).stdout).unwrap();
+    assert!(report.contains("demo-eu.apns]: the credentials could not be verified"), "{report}");
+    assert!(!report.contains("[push.apns]"), "only failures are listed: {report}");
 }
 
 /// Returns the notification that FCM received.

@@ -14,6 +14,9 @@ use crate::provider::outcome::Failure;
 use crate::provider::smtp::Mailer;
 use crate::provider::webpush::WebPush;
 
+const UNVERIFIED: &str = "the credentials could not be verified, because the server rejects the \
+                          made-up device first, so confirm them with a real push";
+
 /// The credentials for one provider.
 #[derive(Clone, Copy)]
 pub enum Provider<'a> {
@@ -55,14 +58,19 @@ impl Provider<'_> {
     /// Authenticates with the provider, under the first of `zones` whose egress rules allow it.
     ///
     /// # Errors
-    /// Returns the reason why pushes would fail.
+    /// Returns the reason why pushes would fail, or why the credentials could not be verified.
     pub async fn probe(self, egress: &Egress, dir: &Path, zones: &[ZoneId]) -> Result<(), String> {
         let warm = Cache::new(2, Duration::from_secs(60));
         for &zone in zones {
             let client = Client { egress, zone, warm: &warm };
             let outcome = match self {
                 Self::Fcm(config) => Box::pin(Fcm::load(config, dir)?.probe(client)).await,
-                Self::Apns(config) => Box::pin(Apns::load(config, dir)?.probe(client)).await,
+                Self::Apns(config) => {
+                    match Box::pin(Apns::load(config, dir)?.probe(client)).await {
+                        Ok(false) => return Err(UNVERIFIED.to_owned()),
+                        outcome => outcome.map(drop),
+                    }
+                }
                 Self::Smtp(config) if egress.check_host(zone, &config.host).is_err() => continue,
                 Self::Smtp(config) => {
                     return Box::pin(Mailer::load(config, dir, egress)?.probe()).await;

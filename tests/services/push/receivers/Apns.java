@@ -31,8 +31,14 @@ public class Apns implements MockApnsServerListener {
             .setHandlerFactory(session -> {
                 var validator = validators.buildHandler(session);
                 return (headers, payload) -> {
+                    if (headers.path().toString().startsWith("/device-first/")) {
+                        throw new RejectedNotificationException(RejectionReason.BAD_DEVICE_TOKEN);
+                    }
                     headers.set("authorization", withDer(headers.get("authorization").toString()));
                     validator.handlePushNotification(headers, payload);
+                    if (PROBE.contentEquals(headers.get("apns-topic"))) {
+                        throw new RejectedNotificationException(RejectionReason.BAD_DEVICE_TOKEN);
+                    }
                 };
             })
             .build();

@@ -100,16 +100,33 @@ impl Apns {
         outcome(&client.send(UrlSource::Operator, head, payload.to_string()).await?)
     }
 
-    /// Pushes to a device that does not exist. Apple rejects bad credentials with 403, and the
-    /// device with 400 or 410.
-    pub(crate) async fn probe(&self, client: Client<'_>) -> Outcome {
+    /// Pushes to a device that does not exist, and returns whether the credentials were verified.
+    pub(crate) async fn probe(&self, client: Client<'_>) -> Result<bool, Failure> {
+        let genuine = self.authorization(unix_time().as_secs());
+        let response = self.send_probe(client, &genuine).await?;
+        if !matches!(response.status().as_u16(), 400 | 410) {
+            return by_status(&response).map(|()| true);
+        }
+        // The rejection of the device proves something only if the server authenticates first. In
+        // that case, it rejects the same token with the signature of another one.
+        let other = self.key.sign(None, &json!({}));
+        let (content, _) = genuine.rsplit_once('.').expect("a JWT has three parts");
+        let (_, signature) = other.rsplit_once('.').expect("a JWT has three parts");
+        let control = self.send_probe(client, &format!("{content}.{signature}")).await?;
+        Ok(by_status(&control) == Err(Failure::Unauthorized))
+    }
+
+    async fn send_probe(
+        &self,
+        client: Client<'_>,
+        authorization: &str,
+    ) -> Result<Response<Bytes>, Failure> {
         let url = format!("{}/3/device/{:064}", self.url(Environment::Production), 0);
         let head = Request::post(url)
-            .header("authorization", self.authorization(unix_time().as_secs()))
+            .header("authorization", authorization)
             .header("apns-topic", "hearth.probe")
             .header("apns-push-type", "alert");
-        let response = client.send(UrlSource::Operator, head, r#"{"aps":{}}"#).await?;
-        if matches!(response.status().as_u16(), 400 | 410) { Ok(()) } else { by_status(&response) }
+        client.send(UrlSource::Operator, head, r#"{"aps":{}}"#).await
     }
 
     fn authorization(&self, now_s: u64) -> String {
