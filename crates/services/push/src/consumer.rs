@@ -20,15 +20,13 @@ use wire::limits::CHANNEL_MEMBERS;
 
 use crate::hold::{Hold, Holds};
 use crate::member_list::MemberList;
+use crate::notification::TTL_S;
 use crate::round::RoundRunner;
 use crate::schedule::Schedule;
 use crate::shared::Shared;
 
 const TICK_MS: u64 = 500;
 const TICK: Duration = Duration::from_millis(TICK_MS);
-/// Frames older than this cause no notifications, because a new consumer starts at the beginning of
-/// the log.
-const AGE_MS_MAX: u64 = 60 * 60 * 1000;
 /// Maximum number of conversations in the schedule. When it is full, the consumer waits and falls
 /// behind.
 const PENDING_MAX: usize = 65_536;
@@ -74,7 +72,7 @@ impl Consumer for Notifier {
         context: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
         let has_work = !frame.receipts.is_empty() || frame.changes.iter().any(|it| is_relevant(it));
-        if !has_work || unix_ms().saturating_sub(frame.ts_ms) > AGE_MS_MAX {
+        if !has_work || is_expired(frame.ts_ms, unix_ms()) {
             return Ok(Done::Now);
         }
         let (state, tasks) = (&self.state, &self.state.shared.context.tasks);
@@ -107,6 +105,12 @@ impl Consumer for Notifier {
         });
         Ok(done)
     }
+}
+
+/// Old frames cause no notifications, because a new consumer starts at the beginning of the log.
+/// The limit equals the time for which a push may wait, so that a takeover repeats every waiting one.
+fn is_expired(frame_ms: u64, now_ms: u64) -> bool {
+    now_ms.saturating_sub(frame_ms) > TTL_S * 1000
 }
 
 fn is_relevant(change: &Change) -> bool {
@@ -156,5 +160,15 @@ impl State {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_takeover_repeats_the_frames_of_a_whole_day() {
+        assert_eq!([2, 24, 25].map(|hours| is_expired(0, hours * 3_600_000)), [false, false, true]);
     }
 }
