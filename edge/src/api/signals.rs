@@ -37,13 +37,13 @@ pub(crate) async fn receipt(
         Ok::<_, Refused>(Some(person.private.ok_or_else(internal)?))
     };
     let head = async { Ok(read_head(&shared.route, actor, id).await?) };
-    let (head_seq, private) = tokio::try_join!(head, settings)?;
+    let away = async { Ok(kind != ReceiptKind::Read && shared.presences.is_away(actor).await) };
+    let (head_seq, private, is_away) = tokio::try_join!(head, settings, away)?;
     let is_shared = private.as_ref().is_some_and(|private| private.settings.read_receipts);
     let seq = seq.min(head_seq);
     if kind == ReceiptKind::Read {
         shared.dispatcher.own_writes.record(actor, id, Write::Read { seq });
     }
-    let is_away = shared.presences.is_away(actor);
     for signal in receipts::signals(kind, seq, is_shared, is_away) {
         shared.route.receipt(None, actor, id, signal);
     }

@@ -26,9 +26,15 @@ impl Presences {
         }
     }
 
-    /// Returns whether the user has sessions at this edge, all of which are unattended.
-    pub(crate) fn is_away(&self, actor: &Actor) -> bool {
-        self.state.lock().devices.is_attended(&user_key(actor)) == Some(false)
+    /// Returns whether all of the user's sessions at this edge are unattended or, if there are none,
+    /// whether the hub reports the user as away.
+    pub(crate) async fn is_away(&self, actor: &Actor) -> bool {
+        let user = user_key(actor);
+        let is_attended = self.state.lock().devices.is_attended(&user);
+        match is_attended {
+            Some(is_attended) => !is_attended,
+            None => self.lookup_own(&user).await == Presence::Away,
+        }
     }
 
     /// Returns the time since the user's last attended session at this edge. Only the cores and

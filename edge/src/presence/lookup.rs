@@ -98,6 +98,20 @@ impl Presences {
         }
     }
 
+    /// Returns a user's presence regardless of their privacy settings. Waits until the hub has
+    /// responded or timed out.
+    pub(super) async fn lookup_own(&self, user: &TenantUser) -> Presence {
+        let _subscribed = Subscribed::new(self, vec![user.clone()]);
+        loop {
+            let answered = self.answered.notified();
+            let presence = self.state.lock().watchers.presence(user);
+            match presence {
+                Some(presence) => return presence,
+                None => answered.await,
+            }
+        }
+    }
+
     /// Reads the settings of the users whose last-seen time is about to be sent to a watcher.
     pub(super) async fn run_rechecks(self: Arc<Self>, mut requested: mpsc::Receiver<TenantUser>) {
         let requested = stream::poll_fn(move |cx| requested.poll_recv(cx));

@@ -247,6 +247,11 @@ impl Watchers {
         watched.is_unused() && self.users.remove(key).is_some()
     }
 
+    /// Returns a user's actual presence, or `None` if the hub has not responded yet.
+    pub(super) fn presence(&self, key: &TenantUser) -> Option<Presence> {
+        self.users.get(key)?.presence
+    }
+
     /// Returns what `viewer` sees of a user, or `None` if the hub has not responded yet.
     pub(super) fn visible_to(
         &self,

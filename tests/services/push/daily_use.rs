@@ -50,29 +50,45 @@ async fn a_busy_group_is_deferred_across_a_crash_and_silences_nothing_else() {
 async fn an_unattended_session_cancels_neither_a_push_nor_its_retry() {
     let Some((mesh, receivers)) = start("grace_ms = 3000") else { return };
     let ann = sign_in(&mesh, "ann");
-    let forget_tab = async |state: &str| {
-        let user = with_device(&mesh, state, receivers.browser(state)).await;
-        let direct = ann.direct(state).await;
+    let forget_tab = async |name: &str, state: &str, http_region: Option<&str>| {
+        let user = with_device(&mesh, name, receivers.browser(name)).await;
+        let direct = ann.direct(name).await;
         user.until_joined(&direct).await;
-        receivers.set_response(state, 503, 1).await;
+        receivers.set_response(name, 503, 1).await;
         let mut tab = Socket::session(&user.edge, &user.token).await;
         tab.send(json!({"type": "presence.set", "payload": {"state": state}})).await.unwrap();
+        let elsewhere = http_region.map(|region| sign_in_at(&mesh, region, "demo", name));
+        if let Some(elsewhere) = &elsewhere {
+            eventually("the presence to be published", || async {
+                let own = elsewhere.get(&format!("/v1/presence?ids={name}")).await;
+                (own["presence"][0]["state"] == state).then_some(())
+            })
+            .await;
+        }
         ann.send(&direct, "hello?").await;
         tab.next_of("message.new").await;
         let receipt = json!({"type": "receipt.send", "conversation_id": direct,
                              "payload": {"kind": "delivered", "seq": 1}});
-        tab.send(receipt).await.unwrap();
         let path = format!("/v1/conversations/{direct}/receipts");
+        if let Some(elsewhere) = &elsewhere {
+            elsewhere.request_ok("POST", &path, receipt["payload"].clone()).await;
+        } else {
+            tab.send(receipt).await.unwrap();
+        }
         eventually("the sender to see the delivery", || async {
             let receipts = ann.request_ok("GET", &path, Value::Null).await;
             (receipts["members"][1]["delivered_seq"] == 1).then_some(())
         })
         .await;
-        receivers.wait_for(state, has_seq(1)).await;
-        receivers.set_response(state, 201, 0).await;
-        receivers.wait_for(state, |push| push["status"] == 201).await;
+        receivers.wait_for(name, has_seq(1)).await;
+        receivers.set_response(name, 201, 0).await;
+        receivers.wait_for(name, |push| push["status"] == 201).await;
     };
-    tokio::join!(forget_tab("away"), forget_tab("invisible"));
+    tokio::join!(
+        forget_tab("away", "away", None),
+        forget_tab("invisible", "invisible", None),
+        forget_tab("roaming", "away", Some("us-east"))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
