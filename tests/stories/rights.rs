@@ -75,6 +75,9 @@ async fn restrictions_survive_a_move_a_takeover_and_a_restart() {
     let [ann, ..] = connect(&mesh);
     let group = ann.create("group", &["bob", "cid", "dan"]).await;
     let link = ann.invite(&group).await;
+    // A tenant admin needs no optional service for this.
+    let root = owners::tenant_admin(&mesh, "root");
+    assert_eq!(root.try_change_members(&group, json!({"add": ["eve"]})).await, "ok");
     assert_eq!(ann.try_change_members(&group, json!({"remove": ["dan"]})).await, "ok");
     for (user, kind) in [("bob", "mute"), ("cid", "ban")] {
         ann.request_ok("PUT", &format!("/v1/groups/{group}/bans/{user}"), json!({"kind": kind}))

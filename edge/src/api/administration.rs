@@ -3,7 +3,7 @@
 use conversation::rights::{self, Action};
 use shard_client::calls;
 use wire::command::{Administration, Answer, Query, Refusal};
-use wire::service::{CallHead, Caller};
+use wire::service::{CallHead, Caller, STORED_LISTS};
 use wire::{ConversationId, ErrorCode, UserId};
 
 use crate::extract::User;
@@ -25,7 +25,7 @@ pub(super) fn overrides(user: &User, id: ConversationId, refusal: &Refusal) -> b
     lacks_right && id.kind.has_roles() && administers(user)
 }
 
-/// Has the moderation service audit and apply a change, and returns the new view.
+/// Has the built-in service audit and apply a change, and returns the new view.
 pub(super) async fn apply(
     shared: &Shared,
     user: &User,
@@ -36,7 +36,7 @@ pub(super) async fn apply(
     let head = CallHead {
         caller: Some(Caller { actor: user.actor.clone(), roles }),
         path: vec![id.to_string()],
-        ..CallHead::new("moderation", "administer", user.actor.tenant.clone())
+        ..CallHead::new(STORED_LISTS, "administer", user.actor.tenant.clone())
     };
     let body = serde_json::to_vec(&change).map_err(|_| internal())?;
     calls::call(&shared.env.world, &shared.env.mesh, head, calls::body(body)).await?;

@@ -10,7 +10,7 @@ use crate::text;
 
 const NONE: Value = Value::Null;
 
-fn tenant_admin(mesh: &Mesh, name: &str) -> User {
+pub(super) fn tenant_admin(mesh: &Mesh, name: &str) -> User {
     User::with_roles(mesh, "demo", name, &["tenant_admin"]).retrying(Retry::RateLimited)
 }
 

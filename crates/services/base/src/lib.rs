@@ -11,6 +11,7 @@
 //! | [`decisions`] | the decisions that a restore must not undo |
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
 //! | [`succession`] | passes on the groups of an owner who can no longer use their account |
+//! | [`administration`] | applies and audits a tenant admin's changes to the members of any group |
 //! | [`revocations`] | the revoked tokens, which edges reject |
 //! | [`erasure_grace`] | the users and conversations whose erasure can still be cancelled |
 //! | [`legal_holds`] | delays the removal of files until legal holds have copied them |
@@ -26,6 +27,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod administration;
 pub mod audit;
 pub mod cache;
 pub mod call;

@@ -15,7 +15,7 @@ use wire::{UserId, ZoneId};
 
 use crate::reports::{Reports, State, actions, erasure, intake};
 use crate::rules::Rule;
-use crate::{Config, consumer, groups, suspensions, tenants};
+use crate::{Config, consumer, suspensions, tenants};
 
 /// Maximum page size. This many reports with evidence of the maximum size fit in one reply.
 const PAGE_MAX: u16 = 50;
@@ -86,8 +86,6 @@ impl Handler for Api {
             "rules" => self.rules(call).await,
             "set_rules" => self.set_rules(call).await,
             "audit" => self.audit(call).await,
-            // An edge calls this for a tenant admin whose role in the group is insufficient.
-            "administer" => Box::pin(groups::administer(&self.context, call)).await,
             // Used by edges themselves. This operation has no public route.
             "poll_suspensions" => suspensions::poll(&self.context, call).await,
             _ => Err(call.unsupported()),
@@ -100,13 +98,7 @@ impl Handler for Api {
         if let Target::User(user) = &request.target {
             Suspensions::new(&self.context, &request.tenant).forget(user).await?;
         }
-        let mut forgotten = Box::pin(erasure::forget(&self.context, request)).await?;
-        if let Target::User(user) = &request.target {
-            forgotten
-                .conversations
-                .extend(groups::administered_by(&self.context, &request.tenant, user).await?);
-        }
-        Ok(forgotten)
+        Box::pin(erasure::forget(&self.context, request)).await
     }
 
     /// All state is in tables, which are purged with the store.

@@ -10,14 +10,12 @@
 //! | [`consumer`] | checks those texts in the log |
 //! | [`reports`] | reports, their evidence, and moderator actions |
 //! | [`suspensions`] | suspends users and responds to the edges' polls |
-//! | [`groups`] | applies and audits a tenant admin's changes to the members of any group |
 //! | [`api`] | the operations and the roles that they require |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod api;
 mod consumer;
-mod groups;
 mod reports;
 mod rules;
 mod shown;

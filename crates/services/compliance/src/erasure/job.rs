@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
-use service::Target;
+use service::{Target, administration};
 use tasks::clock::unix_ms;
 use tokio::time::{Instant, sleep, timeout};
 use wire::command::{Refusal, ScrubTarget};
@@ -208,6 +208,7 @@ impl Run<'_> {
         let Some(user) = user else { return Ok(()) };
         places.extend(self.walk.side_effects(stream, &user).await?);
         places.extend(forgotten.conversations);
+        places.extend(administration::administered_by(&shared.context, tenant, &user).await?);
         let age_ms = unix_ms().saturating_sub(self.job.request.effective_ms());
         sleep(Duration::from_millis(EDGE_POLL_MS.saturating_sub(age_ms))).await;
         let (walk, progress) = (self.walk, self.job.progress);

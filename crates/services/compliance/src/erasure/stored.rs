@@ -1,6 +1,7 @@
 //! The [built-in service](wire::service::STORED_LISTS) from which a new edge loads a tenant's erased
 //! and suspended users while the compliance or moderation service is unreachable. It runs on every
-//! core and worker, and needs only its own region's store.
+//! core and worker, and needs only its own region's store for that. It also serves the calls that
+//! must work without any optional service: token revocations and a tenant admin's membership changes.
 
 mod revocations;
 
@@ -14,7 +15,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use service::suspensions::{self, Suspension};
-use service::{Call, Forget, Forgotten, Handler, Reply, ServiceContext, erasure_grace};
+use service::{
+    Call, Forget, Forgotten, Handler, Reply, ServiceContext, administration, erasure_grace,
+};
 use tokio::time::timeout;
 use wire::command::Refusal;
 use wire::{Era, TenantId, ZoneId};
@@ -69,6 +72,7 @@ impl Handler for StoredLists {
         let reply = match call.operation() {
             "erasure.poll" => self.erasures(&tenant, cursor).boxed(),
             "poll_suspensions" => self.suspensions(&tenant).boxed(),
+            "administer" => return administration::administer(&self.0, call).await,
             _ => return self.serve_revocations(call).await,
         };
         let (checked, reply) = tokio::join!(self.require_checked(&tenant), reply);
@@ -85,7 +89,7 @@ impl Handler for StoredLists {
     }
 
     fn channels_max(&self) -> usize {
-        0
+        24
     }
 }
 

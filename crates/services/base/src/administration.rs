@@ -6,18 +6,23 @@ use std::collections::BTreeSet;
 use boxed_async::boxed_async;
 use conversation::rights::Action;
 use serde_json::{Value, json};
-use service::suspensions::Barred;
-use service::{Call, Reply, ServiceContext, audit};
 use wire::change::Authority;
 use wire::command::{Administration, Answer, MeshCommand, Query, Refusal};
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
+
+use crate::audit;
+use crate::call::{Call, Reply};
+use crate::context::ServiceContext;
+use crate::suspensions::Barred;
 
 const AUDIT_ACTION: &str = "group.administer";
 /// An audit entry names at most this many users of each list.
 const SUBJECTS_MAX: usize = 100;
 const PAGE_ENTRIES: u16 = 256;
 
-pub(crate) async fn administer(context: &ServiceContext, mut call: Call) -> Result<Reply, Refusal> {
+/// Handles an edge's call for a tenant admin whose role in the group is insufficient.
+#[boxed_async]
+pub async fn administer(context: &ServiceContext, mut call: Call) -> Result<Reply, Refusal> {
     call.require(Action::AdministerGroups)?;
     let change: Administration = call.json().await?;
     let admin = call.actor()?;
@@ -60,7 +65,7 @@ fn describe(tenant: &TenantId, id: ConversationId, change: &Administration) -> O
 
 /// Returns the groups whose changes may name a tenant admin who never was a member.
 #[boxed_async]
-pub(crate) async fn administered_by(
+pub async fn administered_by(
     context: &ServiceContext,
     tenant: &TenantId,
     user: &UserId,
