@@ -28,6 +28,7 @@ mod receipts;
 mod services;
 mod sign_out;
 mod signals;
+mod successors;
 mod token;
 mod unread;
 mod web;

@@ -47,8 +47,7 @@ async fn a_message_is_committed_acknowledged_delivered_and_readable() {
         (vec![deliveries[0].change.clone()], 1, 2, false)
     );
 
-    let command =
-        UserCommand::ChangeMembers { add: vec![user("cem")], remove: vec![], roles: vec![] };
+    let command = UserCommand::change_members(vec![user("cem")], vec![], vec![]);
     let answer = stream.command(&ann, id, command).await.unwrap().unwrap();
     let deliveries = stream.deliveries(1).await;
     let outline = deliveries[0].view.clone().expect("a membership change includes the view");

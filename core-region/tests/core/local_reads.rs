@@ -190,7 +190,7 @@ async fn a_region_that_missed_rows_serves_neither_old_pages_nor_removed_members(
     edge.send(&ann, id, "m-2", "hello").await;
     assert_eq!(head_in(&edge, 2, &ann, id).await, None, "the acknowledged message is missing");
     let remove = vec![user("bob")];
-    let remove = UserCommand::ChangeMembers { add: Vec::new(), remove, roles: Vec::new() };
+    let remove = UserCommand::change_members(Vec::new(), remove, Vec::new());
     edge.request(&ann, id, remove).await.unwrap();
     for region in 1..=3 {
         assert_eq!(head_in(&edge, region, &bob, id).await, None);

@@ -209,7 +209,7 @@ async fn the_log_of_a_newer_core_is_taken_over_served_and_handed_back() {
     assert_eq!(harness.owner(&id.shard).await, newer);
     edge.send(&ann, id, "m-1", "x").await;
     let roles = vec![(user("bob"), Role::Admin)];
-    let promoted = UserCommand::ChangeMembers { add: vec![], remove: vec![], roles };
+    let promoted = UserCommand::change_members(vec![], vec![], roles);
     edge.request(&ann, id, promoted).await.unwrap();
     edge.send(&ann, id, "m-2", "x").await;
     harness.kill(&newer);

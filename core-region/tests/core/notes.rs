@@ -65,11 +65,7 @@ async fn members_find_their_conversations_in_their_inbox() {
     let read = inbox(&edge, "demo", "ann", 50).await[0].read_seq;
     assert_eq!((read, line.read_seq), (1, 0), "a user's own messages count as read");
 
-    let command = UserCommand::ChangeMembers {
-        add: vec![user("dan")],
-        remove: vec![user("bob")],
-        roles: vec![],
-    };
+    let command = UserCommand::change_members(vec![user("dan")], vec![user("bob")], vec![]);
     edge.request(&ann, id, command).await.unwrap();
     wait_for_inbox(&edge, "demo", "bob", id, false).await;
     wait_for_inbox(&edge, "demo", "dan", id, true).await;

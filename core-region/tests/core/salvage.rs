@@ -210,7 +210,7 @@ async fn a_stranded_deletion_is_recovered_although_its_row_arrived_first() {
 fn members(add: &[&str], remove: &[&str], roles: &[(&str, Role)]) -> UserCommand {
     let users = |names: &[&str]| -> Vec<_> { names.iter().map(|name| user(name)).collect() };
     let roles = roles.iter().map(|(name, role)| (user(name), *role)).collect();
-    UserCommand::ChangeMembers { add: users(add), remove: users(remove), roles }
+    UserCommand::change_members(users(add), users(remove), roles)
 }
 
 /// Strands a ban, a removal, an addition and a topic by the admin `bob`, who then leaves or is the

@@ -328,11 +328,7 @@ async fn a_successor_region_serves_a_lost_home_region_and_hands_back() {
         "each owner has a higher epoch: {all:?}"
     );
     assert_eq!(edge.history(&ann, id).await, all_ids(30));
-    let kick = UserCommand::ChangeMembers {
-        add: vec![],
-        remove: vec![super::edge::user("bob")],
-        roles: vec![],
-    };
+    let kick = UserCommand::change_members(vec![], vec![super::edge::user("bob")], vec![]);
     edge.request(&ann, id, kick).await.unwrap();
 }
 

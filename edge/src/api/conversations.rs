@@ -14,9 +14,9 @@ use wire::client::mls::{E2ee, Encryption};
 use wire::command::{Actor, Administration, Answer, Query, Refusal, UserCommand};
 use wire::{ClientMsgId, ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
-use super::administration;
 use super::group_ids::NewGroup;
 use super::own_membership::{self, Membership};
+use super::{administration, successors};
 use crate::admission::pacing::{MEMBER_CHANGE_WEIGHT, Paced};
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, User, UserQuery, user_id, user_ids};
@@ -288,10 +288,18 @@ pub(crate) async fn change_members(
     shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
     let joined = add.contains(&user.actor.user).then_some(Membership::Joined);
     let left = remove.contains(&user.actor.user).then_some(Membership::Left);
+    let affected: Vec<UserId> =
+        roles.iter().map(|(user, _)| user).chain(&remove).cloned().collect();
+    let barred = if affected.contains(&user.actor.user) && id.kind.has_roles() {
+        Box::pin(successors::barred(&shared, &user.actor, id, &affected)).await?
+    } else {
+        Vec::new()
+    };
     let command = UserCommand::ChangeMembers {
         add: add.clone(),
         remove: remove.clone(),
         roles: roles.clone(),
+        barred,
     };
     let mut answer = shared.route.command(id, user.actor.clone(), command).await;
     if answer.as_ref().is_err_and(|refusal| administration::overrides(&user, id, refusal)) {

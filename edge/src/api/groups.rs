@@ -7,19 +7,15 @@ use axum::extract::State;
 use http::StatusCode;
 use wire::client::event::GroupPayload;
 use wire::client::http::ChangeSettings;
-use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
-use wire::{ConversationId, UserId};
+use wire::command::UserCommand;
 
 use super::conversations::group_payload;
 use super::own_membership::{self, Membership};
+use super::successors;
 use crate::admission::rates::RequestKind;
 use crate::extract::{self, Json, PathParam, PathParams, User, conversation};
-use crate::problem::{Refused, internal};
+use crate::problem::Refused;
 use crate::shared::Shared;
-
-/// Successors are checked until this many are active: the owner who leaves, the heir, and a reserve
-/// in case the heir leaves at the same time.
-const ACTIVE_SUCCESSORS: usize = 3;
 
 /// `PATCH /v1/groups/{id}`
 pub(crate) async fn change_settings(
@@ -43,36 +39,10 @@ pub(crate) async fn leave(
 ) -> Result<StatusCode, Refused> {
     let id = path.conversation(&shared, &user)?;
     shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
-    let barred = Box::pin(barred_successors(&shared, &user.actor, id)).await?;
+    let barred = Box::pin(successors::barred(&shared, &user.actor, id, &[])).await?;
     let leave = UserCommand::Leave { barred };
     own_membership::change(&shared, id, &user.actor, leave, Membership::Left).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Returns the suspended and erased users who would otherwise succeed the actor as an owner.
-async fn barred_successors(
-    shared: &Shared,
-    actor: &Actor,
-    id: ConversationId,
-) -> Result<Vec<UserId>, Refusal> {
-    let query = Query::Successors { if_owner: true };
-    let Answer::Successors(users) = shared.route.query(id, Some(actor.clone()), query).await?
-    else {
-        return Err(internal());
-    };
-    let (mut barred, mut active) = (Vec::new(), 0);
-    for user in users {
-        let candidate = Actor { tenant: actor.tenant.clone(), user, device: None };
-        if shared.auth.is_account_active(&candidate).await? {
-            active += 1;
-        } else {
-            barred.push(candidate.user);
-        }
-        if active == ACTIVE_SUCCESSORS {
-            break;
-        }
-    }
-    Ok(barred)
 }
 
 /// `PUT /v1/conversations/{id}/pins/{seq}`

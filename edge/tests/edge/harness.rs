@@ -330,10 +330,6 @@ impl Harness {
     ) {
         let users = |names: &[&str]| names.iter().map(|name| user(name)).collect::<Vec<_>>();
         let roles: Vec<(UserId, Role)> = Vec::new();
-        self.execute(
-            user_name,
-            id,
-            UserCommand::ChangeMembers { add: users(add), remove: users(remove), roles },
-        );
+        self.execute(user_name, id, UserCommand::change_members(users(add), users(remove), roles));
     }
 }

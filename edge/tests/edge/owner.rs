@@ -462,6 +462,7 @@ impl Homes {
                     receipts::member_receipts(home.state.members().keys(), stored, &actor.user);
                 Answer::Receipts { members, read_count: None }
             }
+            Query::Successors { .. } => Answer::Successors(Vec::new()),
             Query::Recent { .. }
             | Query::Thread { .. }
             | Query::Person { .. }
@@ -474,7 +475,6 @@ impl Homes {
             | Query::Invites
             | Query::InvitePreview { .. }
             | Query::May(_)
-            | Query::Successors { .. }
             | Query::Details { .. }
             | Query::Membership
             | Query::Reactors { .. }

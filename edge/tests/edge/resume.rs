@@ -172,11 +172,7 @@ async fn a_resume_delivers_a_removal_and_readd_that_happened_while_offline() {
     let (_, ticket) = open(&harness, &harness.edge, "bob").await;
     let bob = || vec![wire::UserId::new("bob").unwrap()];
     for (add, remove) in [(vec![], bob()), (bob(), vec![])] {
-        harness.execute(
-            "ann",
-            conversation,
-            UserCommand::ChangeMembers { add, remove, roles: vec![] },
-        );
+        harness.execute("ann", conversation, UserCommand::change_members(add, remove, vec![]));
     }
     harness.send_message("ann", conversation, "m1", "welcome back");
     let (mut resumed, _) = open(&harness, &harness.edge, "bob").await;

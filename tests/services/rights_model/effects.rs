@@ -178,7 +178,9 @@ impl Room {
     fn heir(&self, user: User, active: &[User]) -> Option<User> {
         let owners = self.owners();
         let others: Vec<User> = active.iter().copied().filter(|it| *it != user).collect();
-        if !owners.contains(&user) || others.iter().any(|it| owners.contains(it)) {
+        if !owners.contains(&user)
+            || others.iter().any(|&it| owners.contains(&it) && !self.is_muted(it))
+        {
             return None;
         }
         let role_min = if self.kind == Kind::Channel { Role::Admin } else { Role::Member };

@@ -50,12 +50,14 @@ pub(super) async fn a_deleted_bot_leaves_its_groups(mesh: &Mesh) {
 
 pub(super) async fn a_suspended_owner_gets_a_co_owner(mesh: &Mesh) {
     let [cat, dan] = users(mesh, ["cat", "dan"]);
-    let group = cat.group(&["dan"]).await;
+    let group = cat.group(&["dan", "ida"]).await;
     suspend(&tenant_admin(mesh, "root"), "cat").await;
     eventually("a second owner", || async {
         (owners(&dan, &group).await == ["cat", "dan"]).then_some(())
     })
     .await;
+    dan.change_members(&group, json!({"roles": {"dan": "member"}})).await;
+    assert_eq!(owners(&dan, &group).await, ["cat", "ida"]);
 }
 
 pub(super) async fn an_erased_owners_channel_awaits_a_tenant_admin(mesh: &Mesh) {

@@ -112,7 +112,7 @@ fn command() -> impl Strategy<Value = (u8, Command)> {
         |n: u8| ConversationId { unique: [n; 16], ..conversation(ConversationKind::Group) };
     let command = prop_oneof![
         6 => draft().prop_map(|draft| UserCommand::Send(draft).into()),
-        2 => change.prop_map(|(add, remove, roles)| UserCommand::ChangeMembers { add, remove, roles }.into()),
+        2 => change.prop_map(|(add, remove, roles)| UserCommand::change_members(add, remove, roles).into()),
         3 => settings_or_invite().prop_map(Command::from),
         1 => users().prop_map(|members| UserCommand::create_group("tea", members).into()),
         1 => (0..3u8, 1..9u64).prop_map(move |(n, at_ver)| MeshCommand::NoteJoined {

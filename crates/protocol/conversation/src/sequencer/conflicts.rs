@@ -212,7 +212,7 @@ pub(super) fn origin(change: &Change) -> StreamPosition {
 /// decision to keep this member, so it does not supersede their stranded removal.
 fn successor(event: &Event) -> Option<&UserId> {
     let Event::MembersChanged(changed) = event else { return None };
-    let [(user, Role::Owner)] = &changed.roles[..] else { return None };
+    let (user, _) = changed.roles.iter().find(|(_, role)| *role == Role::Owner)?;
     (changed.authority == Authority::Succession && changed.recovered_from.is_none()).then_some(user)
 }
 

@@ -116,11 +116,11 @@ impl Conversation {
                 self.decide_group(context, actor, name, members, settings)
             }
             UserCommand::OpenDirect { with } => self.decide_direct(context, actor, with),
-            UserCommand::ChangeMembers { add, remove, roles } => self.decide_members(
+            UserCommand::ChangeMembers { add, remove, roles, barred } => self.decide_members(
                 context,
                 caller,
                 MembershipRequest { add: &add, remove: &remove, roles: &roles },
-                &[],
+                &barred,
             ),
             UserCommand::Amend { client_msg_id, seq, amendment } => {
                 self.decide_amend(context, caller, client_msg_id, seq, amendment, stored)

@@ -2,7 +2,8 @@
 //!
 //! Ownership passes to the longest-standing admin or, except in a channel, member. It never passes
 //! to a bot or to a user who is muted or `barred`: suspended, or about to be erased. Without such a
-//! person the group has no owner until a tenant admin appoints one.
+//! person the group has no owner until a tenant admin appoints one. An owner who is muted or barred
+//! keeps the role, but does not count as a remaining owner.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -52,8 +53,8 @@ impl Conversation {
         let role_of = |member: &Member| member.role;
         let mut changed =
             roles::change_members(&self.members, role_of, by, &standing, request, self.head_seq)?;
-        // An owner must name a successor, and a restore repeats the original choice.
-        if standing.authority == Authority::TenantAdmin {
+        // A restore repeats the original choice.
+        if standing.authority != Authority::Restore {
             changed = changed.map(|changed| self.with_successor(changed, barred, now_ms));
         }
         if context.has_forks {
@@ -156,10 +157,10 @@ impl Conversation {
         first.filter(|user| !self.is_owner(user))
     }
 
-    /// Returns the owners, and then the possible heirs by seniority, up to one page in total.
+    /// Returns the unmuted owners, and then the possible heirs by seniority, up to one page.
     fn successors(&self, now_ms: u64) -> Vec<UserId> {
         let qualified = self.members.iter().filter(|(user, member)| match member.role {
-            Role::Owner => true,
+            Role::Owner => self.restrictions.in_force(user, now_ms).is_none(),
             Role::Member if self.id.kind == ConversationKind::Channel => false,
             Role::Admin | Role::Member => self.may_inherit(user, now_ms),
         });

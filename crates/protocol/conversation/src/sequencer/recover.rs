@@ -265,10 +265,12 @@ impl Conversation {
         let promoted = stranded.added.iter().filter(|(_, role)| *role != Role::Member);
         let mut roles: Vec<(UserId, Role)> =
             promoted.chain(&stranded.roles).filter(|(user, _)| applies(user)).cloned().collect();
-        roles.retain(|(user, _)| match stranded.authority {
+        roles.retain(|(user, role)| match stranded.authority {
             Authority::Member => true,
-            Authority::Succession => self.may_inherit(user, now_ms),
-            Authority::TenantAdmin | Authority::Restore => {
+            Authority::Succession if *role == Role::Owner => {
+                self.members.contains_key(user) && self.may_inherit(user, now_ms)
+            }
+            Authority::Succession | Authority::TenantAdmin | Authority::Restore => {
                 self.members.contains_key(user) || add.contains(user)
             }
         });

@@ -182,8 +182,7 @@ fn both_sides_of_a_direct_conversation_open_the_same_one() {
         run(&mut direct, "ann", open("bob")),
         Decision::AlreadyApplied(Outcome::View { created: false })
     );
-    let leave =
-        UserCommand::ChangeMembers { add: vec![], remove: vec![user("ann")], roles: vec![] };
+    let leave = UserCommand::change_members(vec![], vec![user("ann")], vec![]);
     assert_eq!(
         code(run(&mut direct, "ann", leave)),
         ErrorCode::BadRequest,
@@ -204,7 +203,7 @@ fn seq_and_ver_are_dense() {
         );
         assert_eq!(group.head_ver(), n + 1);
     }
-    let add = UserCommand::ChangeMembers { add: vec![user("cat")], remove: vec![], roles: vec![] };
+    let add = UserCommand::change_members(vec![user("cat")], vec![], vec![]);
     run(&mut group, "ann", add);
     assert_eq!((group.head_seq(), group.head_ver()), (3, 5));
     assert_eq!(group.members()[&user("cat")].joined_seq, 4);
@@ -347,11 +346,7 @@ fn a_client_msg_id_can_be_reused_after_thirty_days() {
 fn a_removed_sender_still_gets_the_result_of_an_earlier_send() {
     let mut group = group();
     run(&mut group, "bob", send("m1", "hi"));
-    run(
-        &mut group,
-        "ann",
-        UserCommand::ChangeMembers { add: vec![], remove: vec![user("bob")], roles: vec![] },
-    );
+    run(&mut group, "ann", UserCommand::change_members(vec![], vec![user("bob")], vec![]));
     assert!(ack(&run(&mut group, "bob", send("m1", "hi"))).duplicate);
     assert_eq!(code(run(&mut group, "bob", send("m2", "hi"))), ErrorCode::NotAMember);
 }
@@ -364,7 +359,7 @@ fn non_members_and_other_tenants_learn_nothing() {
     let commands = [
         send("m1", "hi"),
         UserCommand::create_group("tea", vec![]).into(),
-        UserCommand::ChangeMembers { add: vec![user("eve")], remove: vec![], roles: vec![] }.into(),
+        UserCommand::change_members(vec![user("eve")], vec![], vec![]).into(),
     ];
     for command in commands {
         assert!(!group.needs_dedupe_lookup(&other_tenant, &command));

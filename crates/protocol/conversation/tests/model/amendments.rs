@@ -99,7 +99,7 @@ impl Request {
             AnnDeletes => ("ann", amend(Amendment::Delete)),
             AnnRemovesBob => {
                 let remove = vec![user("bob")];
-                ("ann", UserCommand::ChangeMembers { add: vec![], remove, roles: vec![] })
+                ("ann", UserCommand::change_members(vec![], remove, vec![]))
             }
             AnnReacts => ("ann", amend(react(true))),
             CatReacts => ("cat", amend(react(true))),

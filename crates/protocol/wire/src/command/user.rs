@@ -35,6 +35,8 @@ pub enum UserCommand {
         remove: Vec<UserId>,
         /// Roles to assign, by user id.
         roles: Vec<(UserId, Role)>,
+        /// See [`Self::Leave`]. Needed only if the actor removes or demotes themselves.
+        barred: Vec<UserId>,
     },
     /// Changes an existing message.
     Amend {
@@ -160,6 +162,16 @@ impl From<Draft> for Edit {
 }
 
 impl UserCommand {
+    /// Returns a membership change that bars no successor.
+    #[must_use]
+    pub fn change_members(
+        add: Vec<UserId>,
+        remove: Vec<UserId>,
+        roles: Vec<(UserId, Role)>,
+    ) -> Self {
+        Self::ChangeMembers { add, remove, roles, barred: Vec::new() }
+    }
+
     /// Returns the command that creates a group with default settings.
     #[must_use]
     pub fn create_group(name: &str, members: Vec<UserId>) -> Self {
@@ -173,7 +185,9 @@ impl UserCommand {
             }
             Self::OpenDirect { with } => pack(2, with, out),
             Self::Send(draft) => pack_record(3, draft, out),
-            Self::ChangeMembers { add, remove, roles } => pack(4, &(add, remove, roles), out),
+            Self::ChangeMembers { add, remove, roles, barred } => {
+                pack(4, &(add, remove, roles, barred), out)
+            }
             Self::Amend { client_msg_id, seq, amendment } => match amendment {
                 Amendment::Edit(Edit { draft, keeps_mentions, keeps_meta }) => {
                     pack(5, &(client_msg_id, seq, draft, keeps_mentions, keeps_meta), out)
@@ -211,7 +225,7 @@ impl UserCommand {
             3 => Self::Send(fields.record()?),
             4 => {
                 let (add, remove, roles) = fields.fields()?;
-                Self::ChangeMembers { add, remove, roles }
+                Self::ChangeMembers { add, remove, roles, barred: fields.optional()? }
             }
             5 => {
                 let (client_msg_id, seq, draft) = fields.fields()?;

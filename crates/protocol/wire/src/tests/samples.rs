@@ -368,7 +368,7 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("create-group", group.into()),
         ("open-direct", UserCommand::OpenDirect { with: user("bob") }.into()),
         ("send", UserCommand::Send(draft()).into()),
-        ("change-members", UserCommand::ChangeMembers { add, remove, roles }.into()),
+        ("change-members", UserCommand::change_members(add, remove, roles).into()),
         ("edit", amend(Amendment::Edit(draft().into()))),
         ("delete", amend(Amendment::Delete)),
         ("react", amend(react)),

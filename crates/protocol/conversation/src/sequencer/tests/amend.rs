@@ -180,8 +180,7 @@ fn a_deleted_message_keeps_its_seq_and_loses_its_content() {
 #[test]
 fn a_removed_author_can_no_longer_edit() {
     let (mut group, mut log) = group_with_two_messages();
-    let remove =
-        UserCommand::ChangeMembers { add: vec![], remove: vec![user("bob")], roles: vec![] };
+    let remove = UserCommand::change_members(vec![], vec![user("bob")], vec![]);
     run(&mut group, "ann", remove);
     assert_eq!(
         code(run_logged(&mut group, &mut log, "bob", edit("e-1", 2, "hello"))),

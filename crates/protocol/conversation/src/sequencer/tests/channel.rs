@@ -14,11 +14,7 @@ fn channel() -> Conversation {
 }
 
 fn promote(name: &str) -> UserCommand {
-    UserCommand::ChangeMembers {
-        add: vec![],
-        remove: vec![],
-        roles: vec![(user(name), Role::Admin)],
-    }
+    UserCommand::change_members(vec![], vec![], vec![(user(name), Role::Admin)])
 }
 
 #[test]
@@ -81,8 +77,7 @@ fn a_channel_is_limited_to_a_million_members() {
     };
     let members = (channel.members().len() + 1..CHANNEL_MEMBERS).map(row).collect();
     channel.load_segment(LoadedSegment { members, roles: Vec::new() });
-    let add =
-        |name| UserCommand::ChangeMembers { add: vec![user(name)], remove: vec![], roles: vec![] };
+    let add = |name| UserCommand::change_members(vec![user(name)], vec![], vec![]);
     assert!(matches!(run(&mut channel, "ann", add("last")), Decision::Commit(_)));
     assert_eq!(code(run(&mut channel, "ann", add("late"))), ErrorCode::TooLarge);
 }

@@ -99,7 +99,7 @@ type Request = fn(&str, bool) -> Command;
 fn members(add: &[&str], remove: &[&str], roles: &[(&str, Role)]) -> Command {
     let users = |names: &[&str]| names.iter().map(|name| user(name)).collect();
     let roles = roles.iter().map(|(name, role)| (user(name), *role)).collect();
-    UserCommand::ChangeMembers { add: users(add), remove: users(remove), roles }.into()
+    UserCommand::change_members(users(add), users(remove), roles).into()
 }
 
 const REQUESTS: [Request; 10] = [
@@ -227,6 +227,25 @@ fn a_stranded_succession_skips_an_heir_who_has_been_muted_since() {
     survivor.salvage(&lost.log[2..]);
     let roles: Vec<Role> = survivor.state.members.values().map(|member| member.role).collect();
     assert_eq!(roles, [Role::Member, Role::Member, Role::Owner]);
+}
+
+#[test]
+fn a_demotion_beside_a_muted_owner_and_the_departure_of_its_heir_merge_in_either_order() {
+    let mut base = Side::new();
+    base.run("ann", members(&["cid", "dan"], &[], &[("bob", Role::Owner)]));
+    base.run("ann", restrict("bob", Some(RestrictionKind::Mute)));
+    let demotion = ("ann", members(&[], &[], &[("ann", Role::Member)]));
+    let departure = ("cid", Command::from(UserCommand::Leave { barred: Vec::new() }));
+    // Once `ann` is an ordinary member, she is the senior one.
+    for (stranded, later, heir) in [(&demotion, &departure, "dan"), (&departure, &demotion, "ann")]
+    {
+        let (mut lost, mut survivor) = (base.clone(), base.successor());
+        lost.run(stranded.0, stranded.1.clone());
+        survivor.run(later.0, later.1.clone());
+        survivor.salvage(&lost.log[base.log.len()..]);
+        assert!(!survivor.state.members.contains_key(&user("cid")));
+        assert_eq!(survivor.state.members[&user(heir)].role, Role::Owner);
+    }
 }
 
 #[test]

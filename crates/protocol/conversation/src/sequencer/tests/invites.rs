@@ -76,8 +76,7 @@ fn an_invalid_code_reveals_nothing() {
     run(&mut group, "ann", invite(3, None));
     run(&mut group, "ann", UserCommand::Leave { barred: Vec::new() });
     assert_eq!(refusal(&group, &actor("eve"), 3), wrong, "the invite's creator has left");
-    let rejoin =
-        UserCommand::ChangeMembers { add: vec![user("ann")], remove: vec![], roles: vec![] };
+    let rejoin = UserCommand::change_members(vec![user("ann")], vec![], vec![]);
     assert!(matches!(run(&mut group, "bob", rejoin), Decision::Commit(_)));
     assert_eq!(
         refusal(&group, &actor("eve"), 3),

@@ -53,7 +53,7 @@ fn a_reaction_is_one_fully_qualified_emoji_or_a_custom_name() {
 fn reaction_limits_are_enforced() {
     let (mut group, mut log) = group_with_message();
     let add = (0..5).map(|n| user(&format!("u{n}"))).collect();
-    run(&mut group, "ann", UserCommand::ChangeMembers { add, remove: vec![], roles: vec![] });
+    run(&mut group, "ann", UserCommand::change_members(add, vec![], vec![]));
     let kinds: Vec<&str> = emojis::iter().map(|it| it.as_str()).take(REACTION_KINDS + 1).collect();
     let mut run = |by: &str, name: &str, emoji: &str| {
         run_logged(&mut group, &mut log, by, react(name, 1, emoji, true))

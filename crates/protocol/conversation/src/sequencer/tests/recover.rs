@@ -98,22 +98,14 @@ fn a_reference_that_cannot_be_translated_is_dropped() {
 fn a_stranded_message_is_recovered_even_if_its_sender_has_left() {
     let (mut home, mut away) = forked();
     let lost = run(&mut home, "bob", send("m1", "lost"));
-    run(
-        &mut away,
-        "ann",
-        UserCommand::ChangeMembers { add: vec![], remove: vec![user("bob")], roles: vec![] },
-    );
+    run(&mut away, "ann", UserCommand::change_members(vec![], vec![user("bob")], vec![]));
     assert_eq!(recover(&mut away, lost, 2).len(), 1);
 }
 
 #[test]
 fn a_stranded_membership_change_is_reapplied() {
     let (mut home, mut away) = forked();
-    let remove = || UserCommand::ChangeMembers {
-        add: vec![user("dan")],
-        remove: vec![user("bob")],
-        roles: vec![],
-    };
+    let remove = || UserCommand::change_members(vec![user("dan")], vec![user("bob")], vec![]);
     let lost = run(&mut home, "ann", remove());
     let recovered = recover(&mut away, lost.clone(), 2);
     assert_eq!(recovered.len(), 1);

@@ -12,7 +12,7 @@ pub(super) fn restrict(name: &str, kind: Option<RestrictionKind>) -> Command {
 
 fn set_role(name: &str, role: Role) -> Command {
     let roles = vec![(user(name), role)];
-    UserCommand::ChangeMembers { add: vec![user(name)], remove: vec![], roles }.into()
+    UserCommand::change_members(vec![user(name)], vec![], roles).into()
 }
 
 fn invite(n: u8) -> Command {

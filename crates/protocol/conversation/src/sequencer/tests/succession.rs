@@ -99,3 +99,25 @@ fn only_a_restore_adds_an_owner_to_a_full_group_and_it_chooses_no_successor() {
         assert_eq!(owners(&group).len(), expected);
     }
 }
+
+#[test]
+fn a_muted_or_barred_owner_does_not_prevent_a_succession() {
+    for (other, barred) in [("bob", vec![]), ("cat", users(&["cat"]))] {
+        let members = |remove, roles| UserCommand::ChangeMembers {
+            add: vec![],
+            remove,
+            roles,
+            barred: barred.clone(),
+        };
+        for command in [
+            UserCommand::Leave { barred: barred.clone() },
+            members(users(&["ann"]), vec![]),
+            members(vec![], vec![(user("ann"), Role::Admin)]),
+        ] {
+            let mut group = crowded();
+            run(&mut group, "root", as_tenant_admin(assign(other, Role::Owner), &[]));
+            run(&mut group, "ann", command);
+            assert_eq!(owners(&group), [other, "eve"]);
+        }
+    }
+}

@@ -31,7 +31,7 @@ fn start(is_channel: bool) -> Shard {
         UserCommand::ChangeSettings(vec![Setting::PostPolicy(PostPolicy::All)]),
     );
     let roles = vec![(user("ann"), Role::Owner)];
-    shard.run("mallory", UserCommand::ChangeMembers { add: vec![], remove: vec![], roles });
+    shard.run("mallory", UserCommand::change_members(vec![], vec![], roles));
     shard
 }
 
@@ -39,7 +39,7 @@ fn submit(shard: &mut Shard, (kind, by, other, n): Request) {
     let (by, other, head_seq) = (USERS[by], USERS[other], shard.owner.head_seq());
     let (id, seq) = (format!("{by}-{}", shard.log.len()), 1 + n % head_seq.max(1));
     let content = draft(&id, &format!("<{id}>"), &[other]);
-    let members = |add, remove| UserCommand::ChangeMembers { add, remove, roles: vec![] };
+    let members = |add, remove| UserCommand::change_members(add, remove, vec![]);
     let (key, emoji) = (InviteKey::default(), ["👍", "🎉"][n as usize % 2].into());
     let command = match kind {
         0..=3 => UserCommand::Send(content),

@@ -197,11 +197,7 @@ fn a_last_owner_is_erased_in_bounded_steps_across_buckets() {
         [(ConversationKind::Group, Role::Owner), (ConversationKind::Channel, Role::Member)]
     {
         let mut shard = Shard::group(kind, &["mallory", "ann"]);
-        let add = UserCommand::ChangeMembers {
-            add: vec![UserId::erased()],
-            remove: vec![],
-            roles: vec![],
-        };
+        let add = UserCommand::change_members(vec![UserId::erased()], vec![], vec![]);
         assert_eq!(error(&mut shard, "mallory", add), Some(ErrorCode::BadRequest));
         for n in 0..2_100 {
             shard.run("mallory", UserCommand::Send(draft(&format!("m-{n}"), "x", &["mallory"])));
