@@ -31,7 +31,7 @@ async fn run_all(cases: Vec<LocalBoxFuture<'_, ()>>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_bans_invites_and_reactions_are_enforced_in_every_region() {
-    let mesh = Mesh::up();
+    let mut mesh = Mesh::up();
     run_all(vec![
         bans::a_blocked_user_cannot_add_the_blocker(&mesh).boxed_local(),
         bans::a_ban_removes_and_keeps_out(&mesh, "group").boxed_local(),
@@ -47,6 +47,7 @@ async fn blocks_bans_invites_and_reactions_are_enforced_in_every_region() {
         reactions::a_channel_reader_cannot_list_other_readers(&mesh).boxed_local(),
     ])
     .await;
+    owners::a_succession_survives_an_outage_and_a_restart(&mut mesh).boxed_local().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -112,9 +112,16 @@ async fn a_replaced_owner_gives_no_final_answer_from_its_stale_state() {
 
 /// Starts a mesh in which acknowledged changes to a group exist only in `ap-south`, because the other
 /// regions are down. Returns `None` if its lease expired before all of them were acknowledged. Also
-/// returns a resume ticket from before them.
-async fn strand_changes() -> Option<(Mesh, String, Value)> {
-    let mesh = Mesh::up_with(&["--no-services"]);
+/// returns a resume ticket from before them, and a second group in which `pam` has removed the other
+/// owner.
+async fn strand_changes() -> Option<(Mesh, String, Value, String)> {
+    let mesh = Mesh::with_services("[moderation]\n");
+    let request = json!({"name": "h", "home_region": "ap-south", "durability": "region", "members": ["oli", "rex"]});
+    let pam = Caller::new(&mesh, "ap-south", "pam", "");
+    let created = pam.ok(("POST", "/v1/groups".into(), request)).await;
+    let pam = Caller { group: text(&created["conversation_id"]), ..pam };
+    pam.ok(pam.members(json!({"roles": {"oli": "owner"}}))).await;
+
     let members = ["bob", "cid", "dan"];
     let request = json!({"name": "g", "home_region": "ap-south", "durability": "region", "members": members, "history_visibility": "joined"});
     let ann = Caller::new(&mesh, "ap-south", "ann", "");
@@ -139,7 +146,8 @@ async fn strand_changes() -> Option<(Mesh, String, Value)> {
         let response = ann.attempt(&request).await?;
         assert!(response.status < 300, "{request:?}: {}", response.body);
     }
-    Some((mesh, ann.group, ticket))
+    assert_eq!(pam.attempt(&pam.members(json!({"remove": ["oli"]}))).await?.status, 200);
+    Some((mesh, ann.group, ticket, pam.group))
 }
 
 /// Opens a session, and returns it with its resume ticket.
@@ -199,7 +207,7 @@ async fn assert_recovered_messages_are_withheld(eve: &Caller, mut socket: Socket
 
 #[tokio::test(flavor = "multi_thread")]
 async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
-    let (mesh, group, ticket) =
+    let (mesh, group, ticket, pams_group) =
         eventually_within(3 * HANG_TIMEOUT, "stranded changes", strand_changes).await;
     mesh.run_ok(&["region", "kill", "ap-south"]);
     mesh.run_ok(&["region", "restore", "eu-west"]);
@@ -222,6 +230,9 @@ async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
     assert_no_message_is_skipped(&ann, &ticket).await;
     let eve = Caller::new(&mesh, "eu-west", "eve", &group);
     let (socket, _) = connect(&eve.user).await;
+    let user = User::with_roles(&mesh, "demo", "root", &["tenant_admin"]);
+    let root = Caller { user, group: pams_group };
+    root.ok(("PUT", "/v1/moderation/suspensions/pam".into(), json!({"reason": "spam"}))).await;
 
     mesh.run_ok(&["region", "restore", "ap-south"]);
     let messages = eventually("the salvage", || async {
@@ -255,6 +266,13 @@ async fn salvage_keeps_newer_changes_and_the_threads_of_stranded_replies() {
     assert_recovered_messages_are_withheld(&eve, socket).await;
     let cid = Caller::new(&mesh, "us-east", "cid", &group);
     assert_eq!(cid.ok(cid.at("GET", "messages")).await["messages"][2]["body"], "root");
+
+    eventually("a successor for the suspended owner", || async {
+        let view = root.ok(root.group("GET", Value::Null)).await;
+        let rex = &view["members"][1];
+        (rex["user_id"] == "rex" && rex["role"] == "owner").then_some(())
+    })
+    .await;
 
     // The home region still has its rows about the first message with seq 2.
     eventually("the failback", || async {

@@ -1,12 +1,17 @@
 //! Tests for consumers that were stopped or blocked for longer than the log's retention.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use boxed_async::boxed_async;
+use consumer::{Consumer, ConsumerContext, ConsumerError, Consumers, Done};
+use conversation::log::LogFrame;
 use hearth_core_region::Limits;
 use store::Mark;
 use store::simulated::Crash;
+use tokio::sync::mpsc;
 use wire::command::Query;
-use wire::{Durability, Position, RegionId, ShardId};
+use wire::{ConversationId, Durability, Position, RegionId, ShardId};
 
 use super::edge::{Edge, ack, actor, send, user};
 use super::harness::{DEADLINE, Harness, THREE, eventually, node};
@@ -225,4 +230,55 @@ async fn a_shard_whose_log_lacks_committed_frames_is_reported_and_stops_no_other
     harness.owner(&ShardId { durability: Durability::MultiRegion, ..shard }).await;
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert!(store.lease(shard).await.unwrap().epoch.0 < 20, "the claims use up the epochs");
+}
+
+/// Reports the conversation and version of every change.
+struct WithoutHistory(mpsc::Sender<(ConversationId, u64)>);
+
+#[boxed_async]
+impl Consumer for WithoutHistory {
+    fn name(&self) -> &'static str {
+        "new"
+    }
+
+    fn needs_history(&self) -> bool {
+        false
+    }
+
+    async fn on_frame(
+        &mut self,
+        frame: Arc<LogFrame>,
+        _: &ConsumerContext,
+    ) -> Result<Done, ConsumerError> {
+        for change in &frame.changes {
+            let _ = self.0.send((change.conversation, change.ver)).await;
+        }
+        Ok(Done::Now)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_consumer_that_needs_no_history_starts_at_the_oldest_row() {
+    let mut harness = Harness::empty(THREE);
+    let (core, shard) = (node("r1/core/1"), single_region_shard(&harness));
+    let store = harness.store(HOME);
+    harness.add_with(&core, store, limits());
+    let edge = harness.edge(&node("r1/edge/1"));
+    let (ann, id) = (actor("local", "ann"), edge.group_in(shard));
+    edge.create(&ann, id, &[]).await;
+    force_trim(&harness, shard).await;
+    edge.send(&ann, id, "m-1", "x").await;
+
+    harness.kill(&core);
+    let (sender, mut seen) = mpsc::channel(16);
+    harness.consumers = Consumers::new().with(move || WithoutHistory(sender.clone()));
+    harness.add(&core);
+    loop {
+        let (conversation, ver) =
+            tokio::time::timeout(DEADLINE, seen.recv()).await.unwrap().unwrap();
+        if conversation == id {
+            assert_eq!(ver, 2);
+            break;
+        }
+    }
 }

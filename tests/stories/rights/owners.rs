@@ -60,6 +60,22 @@ pub(super) async fn a_suspended_owner_gets_a_co_owner(mesh: &Mesh) {
     assert_eq!(owners(&dan, &group).await, ["cat", "ida"]);
 }
 
+pub(super) async fn a_succession_survives_an_outage_and_a_restart(mesh: &mut Mesh) {
+    let [founder] = users(mesh, ["founder"]);
+    let request = json!({"name": "g", "members": ["heir"], "home_region": "ap-south", "durability": "region"});
+    let group = founder.create_group(request).await;
+    founder.until_joined(&group).await;
+    mesh.run_ok(&["region", "kill", "ap-south"]);
+    suspend(&tenant_admin(mesh, "root"), "founder").await;
+    mesh.kill_9();
+    mesh.start();
+    let root = tenant_admin(mesh, "root");
+    eventually("a second owner", || async {
+        (owners(&root, &group).await == ["founder", "heir"]).then_some(())
+    })
+    .await;
+}
+
 pub(super) async fn an_erased_owners_channel_awaits_a_tenant_admin(mesh: &Mesh) {
     let ([eve, fay], root) = (users(mesh, ["eve", "fay"]), tenant_admin(mesh, "root"));
     let channel = eve.create("channel", &["deputy", "fay"]).await;

@@ -70,12 +70,17 @@ impl Succession<'_> {
         unless_gone(self.context.command(id, self.actor.clone(), command).await).map(drop)
     }
 
-    /// Gives up all of the user's groups. If one fails, the others are still processed.
+    /// Gives up all of the user's groups. If one fails, the others are still processed. A
+    /// retryable error takes precedence.
     pub async fn depart_all(&self, departure: Departure) -> Result<(), Refusal> {
         let (groups, mut outcome) = (self.groups().await?, Ok(()));
         for batch in groups.chunks(GROUPS_AT_ONCE) {
             let departures: Vec<_> = batch.iter().map(|id| self.depart(*id, departure)).collect();
-            outcome = join_all(departures).await.into_iter().fold(outcome, Result::and);
+            for refusal in join_all(departures).await.into_iter().filter_map(Result::err) {
+                if outcome.is_ok() || refusal.code.is_retryable() {
+                    outcome = Err(refusal);
+                }
+            }
         }
         outcome
     }

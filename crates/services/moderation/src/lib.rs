@@ -10,6 +10,7 @@
 //! | [`consumer`] | checks those texts in the log |
 //! | [`reports`] | reports, their evidence, and moderator actions |
 //! | [`suspensions`] | suspends users and responds to the edges' polls |
+//! | [`successions`] | appoints successors for suspended owners |
 //! | [`api`] | the operations and the roles that they require |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -19,6 +20,7 @@ mod consumer;
 mod reports;
 mod rules;
 mod shown;
+mod successions;
 mod suspensions;
 mod tenants;
 mod text;
@@ -29,6 +31,7 @@ use service::{Service, ServiceContext, StartError};
 
 use crate::api::Api;
 use crate::consumer::RuleConsumer;
+use crate::successions::Successions;
 use crate::tenants::Tenants;
 
 config::section! {
@@ -60,6 +63,9 @@ pub fn add_schemas(
 /// Never fails, because every configuration that parses is valid.
 pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
     let api = Api { context: context.clone(), config };
-    let tenants = Arc::new(Tenants::new(context));
-    Ok(Service::new().consumer(move || RuleConsumer::new(tenants.clone())).handler(api))
+    let tenants = Arc::new(Tenants::new(context.clone()));
+    Ok(Service::new()
+        .consumer(move || RuleConsumer::new(tenants.clone()))
+        .consumer(move || Successions::new(context.clone()))
+        .handler(api))
 }

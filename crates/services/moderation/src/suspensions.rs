@@ -12,14 +12,12 @@ use service::suspensions::{Suspension, Suspensions};
 use service::{Call, Reply, ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal};
-use wire::{ErrorCode, TenantId, UserId};
+use wire::{ErrorCode, UserId};
 
 use crate::text::check_reason;
 
 /// The time that a suspension's response waits for the user's groups to get another owner.
 const SUCCESSION_WAIT: Duration = Duration::from_secs(3);
-const SUCCESSION_RETRY: Duration = Duration::from_secs(20);
-const SUCCESSION_TRIES: usize = 30;
 
 /// Request body of `PUT /v1/moderation/suspensions/{user}`.
 #[derive(Deserialize)]
@@ -51,23 +49,11 @@ pub(crate) async fn suspend(
     let user = person(context, moderator, &suspension.user_id)?;
     let decision = Decision::Suspension { user, until_ms };
     decisions::record(context, &moderator.tenant, ts_ms, decision).await?;
-    let task =
-        appoint_successors(context.clone(), moderator.tenant.clone(), suspension.user_id.clone());
-    let task = context.tasks.spawn_until_stop("succession", task);
     // The suspension is in force, and must not appear to fail because one group is unavailable.
-    _ = tokio::time::timeout(SUCCESSION_WAIT, task).await;
+    // The consumer in `successions` completes what this attempt leaves undone.
+    let succession = Succession::new(context, &moderator.tenant, &suspension.user_id);
+    _ = tokio::time::timeout(SUCCESSION_WAIT, succession.depart_all(Departure::Suspension)).await;
     Ok(suspension)
-}
-
-async fn appoint_successors(context: ServiceContext, tenant: TenantId, user: UserId) {
-    for _ in 0..SUCCESSION_TRIES {
-        let succession = Succession::new(&context, &tenant, &user);
-        if succession.depart_all(Departure::Suspension).await.is_ok() {
-            return;
-        }
-        tokio::time::sleep(SUCCESSION_RETRY).await;
-    }
-    tracing::warn!(%tenant, "a suspended user's group is unavailable; a tenant admin may have to appoint its owner");
 }
 
 pub(crate) async fn lift(

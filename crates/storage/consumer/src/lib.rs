@@ -45,6 +45,12 @@ pub trait Consumer: Send {
     /// cursor is stored under it.
     fn name(&self) -> &'static str;
 
+    /// Returns whether the consumer needs the frames that were trimmed before its first run. If so,
+    /// that run [rebuilds](rebuild) the shard's whole history.
+    fn needs_history(&self) -> bool {
+        true
+    }
+
     /// Called once before the first frame, even if no frame follows. Resumes any work that the
     /// consumer tracks outside the log.
     fn begin(&mut self, _context: &ConsumerContext) {}

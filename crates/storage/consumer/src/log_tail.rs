@@ -181,6 +181,19 @@ impl LogTail {
         tail
     }
 
+    /// Moves to the oldest row of the log, unless a cursor is stored.
+    pub(super) async fn skip_history(&mut self) {
+        if self.written.is_some() {
+            return;
+        }
+        let CommittedLog { store, shard, starts, .. } = &self.log;
+        let until = retry_read(|| store.trimmed(*shard)).await;
+        if until > Slot(0) {
+            let history = Gap { shard: *shard, starts: starts.clone(), from: Slot(0), until };
+            self.seek(Some(history.end()));
+        }
+    }
+
     /// Moves to `cursor`, or to the fork point if the log forked before it.
     pub fn seek(&mut self, cursor: Option<Position>) {
         self.consumer = Consumer::new(cursor);

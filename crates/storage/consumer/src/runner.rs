@@ -157,14 +157,22 @@ impl Runner {
         done: &mut Position,
         failed_at: Option<Position>,
     ) -> Result<(), Failure> {
-        let open = LogTail::open(self.name, self.log.clone());
+        let consumer = (self.factory)();
+        let needs_history = consumer.needs_history();
+        let open = async {
+            let mut tail = LogTail::open(self.name, self.log.clone()).await;
+            if !needs_history {
+                tail.skip_history().await;
+            }
+            tail
+        };
         let Some(mut tail) = self.log.term_ended.run_until_cancelled(open).await else {
             return Ok(());
         };
         *done = tail.cursor();
         let mut work = ActiveConsumer {
             runner: self,
-            consumer: (self.factory)(),
+            consumer,
             window: Window::default(),
             cursor: done,
             failed_at,

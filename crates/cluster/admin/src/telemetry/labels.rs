@@ -17,6 +17,7 @@ pub(super) const CONSUMERS: &[&str] = &[
     "hooks",
     "media",
     "moderation",
+    "moderation-successions",
     "notes",
     "push",
     "push-retries",
