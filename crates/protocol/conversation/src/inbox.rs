@@ -179,7 +179,11 @@ impl Inbox {
     /// Returns whether the user has consented to a conversation during their current membership.
     pub(crate) fn has_consent(&self, id: &ConversationId) -> bool {
         let join = self.joins.get(id).filter(|join| join.joined);
-        join.zip(self.consents.get(id)).is_some_and(|(join, since)| join.since <= *since)
+        join.zip(self.consents.get(id)).is_some_and(|(join, since)| {
+            // A note that restates a membership after a fork keeps the `ver` at which it began.
+            let is_restated = join.at_ver < join.since.ver;
+            join.since <= *since || (is_restated && join.at_ver <= since.ver)
+        })
     }
 
     /// Returns whether a note of consent adds information.

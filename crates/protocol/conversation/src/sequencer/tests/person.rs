@@ -241,3 +241,22 @@ fn consent_may_overtake_its_join_survives_a_takeover_and_ends_with_the_membershi
         assert_eq!(next.inbox().has_consent(&conversation), has_consent);
     }
 }
+
+#[test]
+fn consent_survives_a_restated_membership_but_not_a_new_one_after_a_fork() {
+    let conversation = id(ConversationKind::Group, [1; 16]);
+    for (joined_seq, has_consent) in [(1, true), (4, false)] {
+        let mut stream = stream();
+        run(&mut stream, "ann", joined(1));
+        run(
+            &mut stream,
+            "ann",
+            MeshCommand::NoteConsented { conversation, since: note_position(7) },
+        );
+        let since = StreamPosition { epoch: Epoch(2), ver: 6 };
+        let note =
+            MeshCommand::NoteJoined { conversation, name: None, joined_seq, at_ver: 6, since };
+        run(&mut stream, "ann", note);
+        assert_eq!(stream.inbox().has_consent(&conversation), has_consent);
+    }
+}
