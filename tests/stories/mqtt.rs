@@ -117,6 +117,27 @@ async fn both_versions_chat_with_a_websocket_user_in_another_region() {
         chat.ann.request_ok("DELETE", &format!("{path}?client_msg_id=delete"), Value::Null).await;
         assert_eq!(bob.next_event("message.deleted").await.event().1, 2);
     }
+    pipelined_messages_before_a_disconnect_are_stored(&mesh).await;
+}
+
+async fn pipelined_messages_before_a_disconnect_are_stored(mesh: &Mesh) {
+    const COUNT: usize = 12;
+    let bodies: Vec<_> = (0..COUNT).map(|n| n.to_string()).collect();
+    for flags in [0x02, 0] {
+        let chat = Chat::with(mesh, "cy").await;
+        let connect = Connect::new(5, "sensor", &chat.bob);
+        let (mut client, _) = Mqtt::session(&address(mesh, 1), &connect).await;
+        let publish = |(id, body): (u16, &String)| {
+            mqtt::publish((5, flags, id), &chat.topic, &[], body.as_bytes())
+        };
+        let mut packets: Vec<u8> = (1..).zip(&bodies).flat_map(publish).collect();
+        packets.extend(mqtt::packet(mqtt::DISCONNECT << 4, &[]));
+        client.write(&packets).await;
+        // The PUBACKs show that the edge has awaited the responses, and could have retried.
+        let acks = client.until_closed().await.iter().filter(|it| it.kind == PUBACK).count();
+        assert_eq!(acks, if flags == 0 { 0 } else { COUNT });
+        assert_eq!(chat.bodies(COUNT).await, bodies);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

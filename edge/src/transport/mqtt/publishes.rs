@@ -37,6 +37,9 @@ pub(crate) struct Publishes {
     pending: VecDeque<Pending>,
     /// The request ID of the first pending message.
     first: u64,
+    /// The messages below this request ID were pending when an attempt failed. More failures are
+    /// likely, so each of them holds back the others of its conversation.
+    serial_until: u64,
 }
 
 struct Pending {
@@ -96,15 +99,16 @@ impl Publishes {
         Ok(is_valid)
     }
 
-    pub(super) fn has_unsubmitted(&self) -> bool {
-        self.pending.iter().any(Pending::is_unsubmitted)
-    }
-
     /// Returns the next request to submit.
     pub(super) fn next_request(&mut self, now_ms: u64) -> Option<TracedRequest> {
-        let is_stalled = |it: &&Pending| it.submitted_ms.is_some_and(|ms| now_ms >= ms + STALL_MS);
-        let stalled: Vec<_> =
-            self.pending.iter().filter(is_stalled).map(|it| it.origin.conversation).collect();
+        let mut stalled = Vec::new();
+        for (number, pending) in (self.first..).zip(&self.pending) {
+            if let Some(submitted_ms) = pending.submitted_ms
+                && (number < self.serial_until || now_ms >= submitted_ms + STALL_MS)
+            {
+                stalled.push(pending.origin.conversation);
+            }
+        }
         let (number, pending) = (self.first..)
             .zip(&mut self.pending)
             .find(|(_, it)| it.is_unsubmitted() && !stalled.contains(&it.origin.conversation))?;
@@ -127,6 +131,10 @@ impl Publishes {
         if let Err(Refusal { code, retry_after_ms, .. }) = result
             && (code.is_retryable() || code == ErrorCode::Internal)
         {
+            // A rate limit responds before the next message is submitted.
+            if code != ErrorCode::RateLimited {
+                self.serial_until = self.first + self.pending.len() as u64;
+            }
             return Some(retry_after_ms.map_or(RETRY_MIN, Duration::from_millis));
         }
         pending.result = Some(result);
@@ -266,7 +274,17 @@ mod tests {
             assert_eq!(publishes.complete("0", Err(Refusal::new(code, ""))), Some(RETRY_MIN));
             assert!(publishes.pop_finished().is_none());
             assert_eq!(publishes.next_request(STALL_MS).unwrap().request, first);
+            if code != RateLimited {
+                assert!(publishes.next_request(STALL_MS).is_none(), "the retry may fail too");
+            }
+            let rejected = || Err(Refusal::new(ErrorCode::Blocked, ""));
+            assert_eq!(publishes.complete("0", rejected()), None);
             assert_ne!(publishes.next_request(STALL_MS).unwrap().request.body, first.body);
+            assert_eq!(publishes.complete("1", rejected()), None);
+            for _ in 0..2 {
+                push(&mut publishes);
+                assert!(publishes.next_request(STALL_MS).is_some(), "pipelining resumes");
+            }
         }
     }
 }

@@ -38,7 +38,7 @@ use subscribing::Change;
 pub(super) const AUTH_METHOD: &str = "hearth-jwt";
 /// The timeout for the last checkpoint, and for the last writes to the client.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout for the responses to a session's messages, from the end of its input.
+/// After the end of its input, a session gives up if no message finishes for this long.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The request ID of a re-authentication.
 const AUTH_REQUEST: &str = "auth";
@@ -75,7 +75,7 @@ struct Pump {
     deliver_pause: Timer,
     /// Set when the input has ended. The session then only finishes the messages that it has read.
     input_end: Option<Box<End>>,
-    /// Runs for [`RESPONSE_TIMEOUT`] from the end of the input.
+    /// Runs for [`RESPONSE_TIMEOUT`] from the end of the input, and from each later result.
     response_wait: Timer,
     is_write_closed: bool,
     /// Set by a wasted packet, after which other tasks run first.
@@ -174,8 +174,7 @@ impl Pump {
         let may_wait = self.response_wait.is_running(cx);
         let is_finished = |end: &mut Box<End>| match **end {
             // A response may call for a retry, which the client will not make at QoS 0.
-            End::Input(_) if may_wait => publishes.len() == 0,
-            End::Input(_) => !publishes.has_unsubmitted(),
+            End::Input(_) => publishes.len() == 0 || !may_wait,
             // Without their PUBACKs, the client would send the earlier messages again.
             End::Rejected(..) | End::Closed(_) | End::Unsaved(_) => publishes.len() == 0,
         };
@@ -208,6 +207,7 @@ impl Pump {
             if self.state.is_terse { 0 } else { self.state.deliveries.packet_bytes_max };
         let version = self.decoder.version();
         while let Some(finished) = self.state.publishes.pop_finished() {
+            self.response_wait.set(self.input_end.is_some().then_some(RESPONSE_TIMEOUT));
             if let Some(error) = finished.unreported_error(version) {
                 metrics::counter!("hearth_mqtt_discarded_total").increment(1);
                 self.out.extend(self.state.deliveries.report(version, &error).unwrap_or_default());
