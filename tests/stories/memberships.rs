@@ -1,5 +1,6 @@
 //! Tests that short memberships reach every kind of client, and that a user's own show in the inbox.
 
+use futures_util::future::join_all;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::user::User;
 use hearth_stories::{HANG_TIMEOUT, eventually};
@@ -104,27 +105,23 @@ async fn an_own_create_join_or_leave_shows_at_once_and_a_retry_creates_nothing()
     let mesh = Mesh::up_with(&["--wan", "--no-services"]);
     let ann = [0, 1, 2].map(|region| sign_in(&mesh, region, "ann"));
     let bob = [0, 1, 2].map(|region| sign_in(&mesh, region, "bob"));
-    // Only the edge that served a write knows that its region's replica may be behind.
-    let expect = async |user: &[User; 3], edge: usize, id: &str, is_listed: bool| {
-        assert_eq!(is_in_inbox(&user[edge], id).await, is_listed, "at edge {edge}");
-        for other in user {
-            let agrees = || async { (is_in_inbox(other, id).await == is_listed).then_some(()) };
-            eventually("the inbox at another edge", agrees).await;
-        }
+    let expect = async |user: &[User; 3], id: &str, is_listed: bool| {
+        let reads = user.iter().map(|at_edge| is_in_inbox(at_edge, id));
+        assert_eq!(join_all(reads).await, [is_listed; 3]);
     };
     let mut request =
         json!({"name": "tea", "durability": "region", "history_visibility": "joined"});
     let id = make_group(&ann[0].edge, &ann[0].token, request.clone()).await;
-    expect(&ann, 0, &id, true).await;
+    expect(&ann, &id, true).await;
     let path = format!("/v1/groups/{id}");
     ann[0].request_ok("PATCH", &path, json!({"join_policy": "link"})).await;
     let invite = ann[0].request_ok("POST", &format!("{path}/invites"), json!({})).await;
-    for (edge, user) in bob.iter().enumerate() {
+    for user in &bob {
         user.request_ok("POST", &format!("/v1/invites/{}", text(&invite["code"])), Value::Null)
             .await;
-        expect(&bob, edge, &id, true).await;
+        expect(&bob, &id, true).await;
         user.request_ok("POST", &format!("{path}/leave"), Value::Null).await;
-        expect(&bob, edge, &id, false).await;
+        expect(&bob, &id, false).await;
     }
 
     request["client_group_id"] = json!("first");

@@ -112,6 +112,16 @@ impl Replica {
         query: Query,
         at_least_ver: u64,
     ) -> Outcome {
+        // Without candidates, the response depends only on the head, so it does not wait for rows.
+        if matches!(&query, Query::InboxEntry { candidates } if candidates.is_empty()) {
+            let head_ver = self.announced_ver(&reader, conversation, shard).ok_or_else(behind)?;
+            return Ok(Answer::InboxEntry {
+                conversation: None,
+                is_member: false,
+                at_ver: 0,
+                head_ver,
+            });
+        }
         let Some((as_of, first_seq)) =
             self.latest(&reader, (conversation, shard), at_least_ver).await
         else {
@@ -384,9 +394,11 @@ impl Replica {
 fn finish(answer: Option<Answer>) -> Outcome {
     let outcome = if answer.is_some() { "served" } else { "behind" };
     metrics::counter!("hearth_replica_reads_total", "outcome" => outcome).increment(1);
-    answer.ok_or_else(|| {
-        Refusal::new(ErrorCode::HomeUnavailable, "this region's replica has not caught up yet")
-    })
+    answer.ok_or_else(behind)
+}
+
+fn behind() -> Refusal {
+    Refusal::new(ErrorCode::HomeUnavailable, "this region's replica has not caught up yet")
 }
 
 /// The expected content of a response. It is verified after the read, because a change row may

@@ -1,10 +1,13 @@
-//! Delays the response to a user's own create, join or leave until their stream has recorded it, so
-//! that their next inbox read shows it at any edge.
+//! Delays the response to a user's own create, join or leave until their stream has recorded it and
+//! (for a group or channel) every region knows the stream's new head, so that their next inbox read
+//! shows it at any edge.
 
 use std::time::Duration;
 
-use wire::ConversationId;
+use futures_util::future::join_all;
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
+use wire::stream::ToReplica;
+use wire::{ConversationId, NodeId};
 
 use crate::shared::Shared;
 
@@ -48,9 +51,19 @@ pub(super) async fn wait_for_inbox(
         loop {
             let query = Query::InboxEntry { candidates: vec![view.conversation] };
             match shared.route.query(stream, Some(actor.clone()), query).await {
-                Ok(Answer::InboxEntry { conversation: Some(_), is_member, at_ver, .. })
+                Ok(Answer::InboxEntry { conversation: Some(_), is_member, at_ver, head_ver })
                     if at_ver >= view.head_ver || is_member == (expected == Membership::Joined) =>
                 {
+                    // Opening a direct conversation often precedes a send, which must not be delayed.
+                    if !view.conversation.kind.has_roles() {
+                        return;
+                    }
+                    let replicas = shared.route.all_replicas(&shared.route.homes.shard_of(&stream));
+                    let mut waits = Vec::new();
+                    for replica in replicas {
+                        waits.push(wait_for_replica(shared, replica, actor, stream, head_ver));
+                    }
+                    join_all(waits).await;
                     return;
                 }
                 Err(refusal) if !refusal.code.is_retryable() => return,
@@ -62,5 +75,39 @@ pub(super) async fn wait_for_inbox(
     };
     if tokio::time::timeout(WAIT_MAX, Box::pin(recorded)).await.is_err() {
         tracing::info!(conversation = %view.conversation, "responding before the inbox is updated");
+    }
+}
+
+/// Waits until a replica knows that the actor's stream has reached `ver`, after which it serves no
+/// older inbox. Returns early if the replica is down, or cut off from the stream's owner.
+async fn wait_for_replica(
+    shared: &Shared,
+    replica: NodeId,
+    actor: &Actor,
+    stream: ConversationId,
+    ver: u64,
+) {
+    let mut pause = PAUSE_MIN;
+    loop {
+        let read = ToReplica::ReadLatest {
+            rid: 1,
+            reader: actor.clone(),
+            conversation: stream,
+            shard: shared.route.homes.shard_of(&stream),
+            query: Query::InboxEntry { candidates: Vec::new() },
+            at_least_ver: 0,
+        };
+        let mut members = shared.env.mesh.membership();
+        let down = async { members.wait_for(|it| !it.is_alive(&replica)).await.is_ok() };
+        let answer = tokio::select! {
+            biased;
+            answer = shared.route.query_replica(&replica, read) => answer,
+            _ = down => None,
+        };
+        if !matches!(answer, Some(Answer::InboxEntry { head_ver, .. }) if head_ver < ver) {
+            return;
+        }
+        tokio::time::sleep(pause).await;
+        pause = PAUSE_MAX.min(pause * 2);
     }
 }

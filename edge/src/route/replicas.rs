@@ -6,7 +6,7 @@ use telemetry::trace::{Kind, Span};
 use topology::placement::{self, LiveNodes};
 use wire::command::Answer;
 use wire::stream::{FromOwner, Purpose, ToReplica};
-use wire::{ConversationId, Durability, NodeId, RegionId};
+use wire::{ConversationId, Durability, NodeId, RegionId, ShardId};
 
 use super::Route;
 use super::feed::Feed;
@@ -31,6 +31,21 @@ impl<F: Feed> Route<F> {
         let is_owner_local = (shard.durability == Durability::Region || regions.len() == 1)
             && self.is_served_in(conversation, replica.region);
         (!is_owner_local).then_some(replica)
+    }
+
+    /// Returns the live cores that [`Self::replica_of`] can select at any edge, except those whose
+    /// link to this edge has gone silent.
+    pub(crate) fn all_replicas(&self, shard: &ShardId) -> Vec<NodeId> {
+        let zone = self.env.world.zone(shard.zone).filter(|zone| zone.regions.len() > 1);
+        let members = self.env.mesh.membership().borrow().clone();
+        let live = LiveNodes::new(members.nodes.keys().cloned());
+        let regions = zone.iter().flat_map(|zone| zone.regions.iter());
+        let mut silent = self.env.mesh.links();
+        silent.retain(|link| link.rtt.is_some() && !link.up);
+        regions
+            .filter_map(|region| placement::follower(shard, *region, &live))
+            .filter(|core| silent.iter().all(|link| link.peer != *core))
+            .collect()
     }
 
     /// Returns whether the conversation's owner is known to be in this region.

@@ -97,6 +97,25 @@ impl Replica {
         reader.is_member.then_some((as_of, reader.visibility.first_seq(reader.joined_seq)))
     }
 
+    /// Returns the announced head of the actor's own stream, or 0 while it is unknown. Returns `None`
+    /// if the announcements of `shard` are not arriving.
+    pub(super) fn announced_ver(
+        &self,
+        actor: &Actor,
+        stream: ConversationId,
+        shard: ShardId,
+    ) -> Option<u64> {
+        let is_own = stream.unique == ConversationId::user_key(&actor.tenant, &actor.user);
+        if !is_own || !self.heads.covers(&shard) {
+            return None;
+        }
+        let Some(head) = self.heads.get(&stream) else {
+            self.ask_owner(actor, (stream, actor.tenant.clone(), actor.user.clone()), shard);
+            return Some(0);
+        };
+        Some(head.ver)
+    }
+
     /// Advances a reader to `head`, waiting briefly for the changes to arrive.
     async fn advance(
         &self,
