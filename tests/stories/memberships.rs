@@ -132,6 +132,12 @@ async fn an_own_create_join_or_leave_shows_at_once_and_a_retry_creates_nothing()
         assert_eq!(again.status, if is_retry { 200 } else { 201 });
         assert_eq!(again.body["conversation_id"] == created.body["conversation_id"], is_retry);
     }
+    request["client_group_id"] = json!("overlapping");
+    let attempts = ann.iter().map(|it| it.request_ok("POST", "/v1/groups", request.clone()));
+    let groups = join_all(attempts).await;
+    for group in &groups {
+        assert_eq!(group["conversation_id"], groups[0]["conversation_id"]);
+    }
     request["client_group_id"] = json!("not a key");
     assert_eq!(ann[0].code("POST", "/v1/groups", request).await, "bad_request");
 }

@@ -108,7 +108,7 @@ pub(crate) fn check(
                     check_user_command(world, conversation, actor, command)
                 }
                 Command::Mesh(command) => {
-                    if !matches!(command, MeshCommand::Write(write) if is_mqtt_entry(conversation, &write.key))
+                    if !matches!(command, MeshCommand::Write(write) if is_edge_entry(conversation, &write.key))
                     {
                         reject_edges(peer.role)?;
                     }
@@ -127,7 +127,7 @@ pub(crate) fn check(
         }
         ToOwner::Query { actor, conversation, query, .. } => {
             check_shard(world, shard, conversation)?;
-            if matches!(query, Query::Entries { prefix, .. } if !is_mqtt_entry(conversation, prefix))
+            if matches!(query, Query::Entries { prefix, .. } if !is_edge_entry(conversation, prefix))
             {
                 reject_edges(peer.role)?;
             }
@@ -274,9 +274,11 @@ fn edges_only(role: NodeRole, message: &str) -> Result<(), Refusal> {
     }
 }
 
-/// Edges keep MQTT sessions in the user's own stream, and may access no other table entries.
-fn is_mqtt_entry(conversation: &ConversationId, key: &str) -> bool {
-    conversation.kind == ConversationKind::User && wire::mqtt::owns_key(key)
+/// Edges keep MQTT sessions and the homes of new groups in the user's own stream, and may access no
+/// other table entries.
+fn is_edge_entry(conversation: &ConversationId, key: &str) -> bool {
+    conversation.kind == ConversationKind::User
+        && (wire::mqtt::owns_key(key) || key.starts_with(conversation::inbox::NEW_GROUP_PREFIX))
 }
 
 fn reject_edges(role: NodeRole) -> Result<(), Refusal> {
@@ -690,13 +692,14 @@ mod tests {
     }
 
     #[test]
-    fn edges_can_access_only_the_mqtt_entries_of_a_users_own_stream() {
+    fn edges_can_access_only_their_entries_of_a_users_own_stream() {
         let (world, actor) = (world(), actor("closed"));
         let own = world.user_stream_id(&actor.tenant, &actor.user).unwrap();
         let other = world.user_stream_id(&actor.tenant, &UserId::new("eve").unwrap()).unwrap();
         let registry = world.table_id(&actor.tenant, "hooks").unwrap();
         let cases = [
             (own, "mqtt/claim", true),
+            (own, "new-group/1", true),
             (own, "mqtt", false),
             (own, "", false),
             (other, "mqtt/claim", false),

@@ -176,6 +176,9 @@ pub(crate) async fn create_group(
     charge_added_members(&shared, &user, &members)?;
     check_conversation_quota(&shared, &user.actor).await?;
     known_users::check(&shared.admission, &shared.route, &user.actor, &members).await?;
+    let is_home_fixed =
+        earlier.is_some() || home_region.is_some() || tenant.is_some_and(|it| it.home.is_some());
+    let id = if is_home_fixed { id } else { group.reserve(&shared, id).await? };
     let command = UserCommand::CreateGroup { name: name.into(), members, settings };
     let answer =
         own_membership::change(&shared, id, &user.actor, command, Membership::Joined).await;

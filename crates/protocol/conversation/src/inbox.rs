@@ -21,6 +21,10 @@ use wire::person::ConversationSettings;
 use crate::activity;
 use crate::projection::{ActivityRow, ConfiguredRow, ConsentRow, InboxRow};
 
+/// The prefix of the table entries in a user's stream with which edges agree on the home of a group
+/// that is not in the inbox yet.
+pub const NEW_GROUP_PREFIX: &str = "new-group/";
+
 /// The state of one conversation in a user stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join {
