@@ -125,6 +125,19 @@ test("a takeover that lost nothing needs one request and rewinds nothing", () =>
   expect(reader.requests).toEqual([{ by: "seq", after: 4 }]);
 });
 
+test.each<Kind[]>([["edited"], ["edited", "message"]])(
+  "a replaced edit is detected (%#)",
+  (...added) => {
+    const shared = historyOf(SINGLE_REGION_GROUP, messages(1));
+    const forked = historyOf(SINGLE_REGION_GROUP, added, 2, shared);
+    const reader = new Reader(SINGLE_REGION_GROUP);
+    reader.accept(historyOf(SINGLE_REGION_GROUP, ["edited"], 1, shared));
+    reader.reconnect(forked);
+    const outdated = { type: "outdated", conversation: SINGLE_REGION_GROUP };
+    expect(reader.delivered.slice(2)).toEqual([outdated, ...forked.slice(1)]);
+  },
+);
+
 test("an edit in a new epoch does not hide the loss of the last message", () => {
   const shared = historyOf(SINGLE_REGION_GROUP, messages(1));
   const reader = new Reader(SINGLE_REGION_GROUP);

@@ -47,6 +47,8 @@ interface Probe {
   forked: boolean;
   /** The last delivered message that the edge has confirmed. */
   shared?: Cursor;
+  /** Set while the last change is requested again, because it followed the last message. */
+  byVer?: boolean;
 }
 
 /** The generators advance the cursor with each event that the caller consumes. */
@@ -86,6 +88,11 @@ export class ChangeOrder {
 
   get wantsSync(): boolean {
     return this.#repair === "needed";
+  }
+
+  /** Returns whether a probe has requested this change although it was delivered. */
+  isProbing(ver: number): boolean {
+    return !!this.#probe?.byVer && ver === this.#position.ver;
   }
 
   /** Sets where the delivery of messages starts, unless it has already started. */
@@ -136,6 +143,7 @@ export class ChangeOrder {
     this.#repair = "requested";
     this.#bySeq ||= this.#position.ver === undefined;
     if (this.#buffer.overflowed) this.#buffer.clear();
+    if (this.#probe?.byVer) return { by: "ver", after: ver - 1 };
     if (this.#probe) return { by: "seq", after: this.#probe.afterSeq };
     return this.#bySeq ? { by: "seq", after: seq } : { by: "ver", after: ver };
   }
@@ -147,6 +155,7 @@ export class ChangeOrder {
   *reset(head: Head, firstSeq = 1): Generator<ClientEvent> {
     this.#position.seq = Math.max(this.#position.seq ?? head.seq, firstSeq - 1);
     this.#expiredSeq = firstSeq - 1;
+    if (this.#probe?.byVer) this.#probe = undefined;
     if (this.#probe) this.#probe.afterSeq = Math.max(this.#probe.afterSeq, this.#expiredSeq);
     this.#buffer.dropBefore(firstSeq);
     this.#bySeq = true;
@@ -181,14 +190,18 @@ export class ChangeOrder {
   }
 
   *#finishProbe(probe: Probe, head: Head): Generator<ClientEvent> {
-    const { seq = 0 } = this.#position;
+    const { seq = 0, ver = 0 } = this.#position;
     if (!probe.shared && probe.afterSeq > this.#expiredSeq) {
       const twiceAsFar = seq - 2 * (seq - probe.afterSeq);
       probe.afterSeq = Math.max(Math.min(twiceAsFar, head.seq - 1), this.#expiredSeq);
       return;
     }
-    this.#probe = undefined;
     const shared = probe.shared ?? { seq: this.#expiredSeq };
+    if (!probe.forked && !probe.byVer && shared.seq === seq && (shared.ver ?? ver) < ver) {
+      probe.byVer = true;
+      return;
+    }
+    this.#probe = undefined;
     this.#isUnconfirmed = !probe.forked && shared.seq < seq;
     if (probe.forked) return yield* this.#rewind(shared);
     // Drop the buffered changes. They are sent again and evaluated then.

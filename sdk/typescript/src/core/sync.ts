@@ -209,6 +209,7 @@ export class Syncs {
   joined(payload: JoinedPayload): void {
     const { conversation_id: conversation, ver, epoch } = payload;
     if (!this.#recordMembership(conversation, ver)) return;
+    if (this.#orders.get(conversation)?.isProbing(ver)) return;
     const seq = Math.max(payload.joined_seq - 1, 0);
     if (!this.#orders.has(conversation) && !(conversation in this.#quiet.stale)) {
       // The edge sends the messages since the join, even if the user has been removed again.
