@@ -61,7 +61,7 @@ impl Job {
     pub(super) fn next_query(&self, limit: u16) -> Option<(Query, bool)> {
         let heads = Query::confirmed_heads();
         match self.step {
-            Step::Probe { .. } => Some((Query::latest_message(), true)),
+            Step::Probe { .. } => Some((Query::Membership, true)),
             Step::Await { .. } => None,
             Step::Messages { after } => Some((
                 Query::History { before: None, after: Some(after), limit, notes: false },

@@ -32,6 +32,10 @@ pub(super) async fn request(
     gap: Option<Gap>,
     limit: u16,
 ) -> (Result<Answer, Refusal>, Option<Reservation>) {
+    // The owner checks a membership in memory, and returns no page.
+    if matches!(query, Query::Membership) {
+        return (backfills.route.query(conversation, Some(actor), query).await, None);
+    }
     let bytes = CHANGE_BYTES_MAX * usize::from(limit);
     let bytes = bytes.min(wire::limits::MESH_FRAME_BYTES);
     let mut reservation = backfills.admission.reserve_page(&actor, bytes).await;

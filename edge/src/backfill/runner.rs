@@ -299,7 +299,7 @@ impl Runner {
         };
         let deliveries = match (job.step, result) {
             (_, Err(refusal)) => return self.on_refusal(conversation, &refusal),
-            (Step::Probe { after }, Ok(Answer::History { .. })) => {
+            (Step::Probe { after }, Ok(Answer::Membership { .. })) => {
                 return self.on_admitted(conversation, after);
             }
             (

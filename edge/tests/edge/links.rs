@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hearth_edge::Limits;
 use serde_json::json;
-use wire::command::{Command, UserCommand};
+use wire::command::{Command, Query, UserCommand};
 
 use crate::harness::{Harness, wait_until};
 use crate::socket::http;
@@ -210,6 +210,24 @@ async fn hello_is_sent_after_a_timeout_and_slow_conversations_attach_later() {
     let is_send =
         |(_, command): &(u64, Command)| matches!(command, Command::User(UserCommand::Send(_)));
     assert!(!harness.owner.homes().commands.iter().any(is_send));
+}
+
+#[tokio::test]
+async fn sessions_that_sync_before_their_inbox_is_listed_share_one_page() {
+    let hello_wait = Duration::from_millis(300);
+    let harness = Harness::with_limits(Limits { hello_wait, ..Limits::default() }).await;
+    let group = harness.group("ann", &[]);
+    harness.send_message("ann", group, "m1", "hi");
+    harness.owner.homes().refuse_inbox = true;
+    let mut sessions = Vec::new();
+    for _ in 0..3 {
+        let mut ann = harness.session("ann").await;
+        ann.sync(group, 0).await;
+        assert_eq!(ann.synced().await.0, [1]);
+        sessions.push(ann);
+    }
+    let is_page = |query: &&Query| matches!(query, Query::History { .. });
+    assert_eq!(harness.owner.homes().queries.iter().filter(is_page).count(), 1);
 }
 
 #[tokio::test]

@@ -43,6 +43,8 @@ pub(crate) struct Homes {
     pub(crate) drop_feed: bool,
     /// If set, queries for profiles and settings fail with a retryable error.
     pub(crate) refuse_settings: bool,
+    /// If set, so do queries for the list of a user's conversations.
+    pub(crate) refuse_inbox: bool,
     /// If set, frames are encoded as in the next minor version.
     pub(crate) newer: bool,
     /// If set, edges are redirected to this node as the owner.
@@ -381,7 +383,9 @@ impl Homes {
         id: ConversationId,
         query: Query,
     ) -> Result<Answer, Refusal> {
-        if self.refuse_settings && matches!(query, Query::Person { .. }) {
+        if (self.refuse_settings && matches!(query, Query::Person { .. }))
+            || (self.refuse_inbox && matches!(query, Query::Inbox { .. }))
+        {
             return Err(Refusal::new(wire::ErrorCode::Overloaded, "try again"));
         }
         if let Query::Recent { after, limit, .. } = query {
@@ -448,6 +452,12 @@ impl Homes {
                 let (lines, _) = home.state.inbox_items(after.as_ref(), usize::from(limit));
                 Answer::Inbox { lines, next: None, head_ver }
             }
+            Query::Membership => {
+                let member = actor.and_then(|actor| home.state.members().get(&actor.user));
+                let joined_seq = member.map_or(1, |member| member.joined_seq);
+                let visibility = home.state.history_visibility();
+                Answer::Membership { head_seq, head_ver, joined_seq, visibility }
+            }
             Query::InboxEntry { candidates } => home.state.inbox().find(&candidates, head_ver),
             Query::Leaves { after_ms, until_ms } => home.state.inbox().leaves(after_ms, until_ms),
             Query::ConversationCount => {
@@ -476,7 +486,6 @@ impl Homes {
             | Query::InvitePreview { .. }
             | Query::May(_)
             | Query::Details { .. }
-            | Query::Membership
             | Query::Reactors { .. }
             | Query::MayAdd { .. }
             | Query::Unknown(_) => {

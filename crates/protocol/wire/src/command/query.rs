@@ -204,12 +204,6 @@ impl Query {
         Self::heads()
     }
 
-    /// Reads the newest message.
-    #[must_use]
-    pub fn latest_message() -> Self {
-        Self::History { before: None, after: None, limit: 1, notes: false }
-    }
-
     /// Reads the last message whose `seq` is at most this one.
     #[must_use]
     pub fn message_at_or_before(seq: u64) -> Self {
