@@ -1558,6 +1558,17 @@ paths:
         "204":
           description: The events are queued, and are retried for another 24 hours.
         default: { $ref: "#/components/responses/Problem" }
+  /v1/subscriptions/{id}/resume:
+    post:
+      operationId: resumeSubscription
+      tags: [hooks]
+      summary: Resume an outgoing webhook after the token that created it was revoked
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "204":
+          description: The events that were held back are delivered.
+        default: { $ref: "#/components/responses/Problem" }
   /v1/subscriptions/{id}/dead-letters:
     get:
       operationId: listDeadLetters

@@ -69,6 +69,7 @@ fn hooks() -> Routes {
         .route("/v1/subscriptions/{id}/test", post(to("test").with_egress()))
         .route("/v1/subscriptions/{id}/skip", post(to("skip").with_egress()))
         .route("/v1/subscriptions/{id}/resend", post(to("resend").with_egress()))
+        .route("/v1/subscriptions/{id}/resume", post(to("resume")))
         .route("/v1/subscriptions/{id}/dead-letters", get(to("dead_letters")))
         .route("/v1/conversations/{id}/messages/{seq}/preview", get(to("preview").with_egress()))
         .route("/v1/bots", post(to("create_bot").rewritten(bots::with_token)).get(to("bots")))

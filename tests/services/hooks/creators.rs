@@ -93,12 +93,78 @@ async fn a_leaving_admin_keeps_no_subscription_of_their_own_or_of_a_bot(
     );
     root.request_ok("POST", "/v1/users/liz/sign-out", Value::Null).await;
     root.request_ok("POST", &format!("/v1/bots/{id}/token"), Value::Null).await;
-    tokio::join!(own.until_state(&root, "demoted"), by_bot.until_state(&root, "revoked"));
+    tokio::join!(own.until_state(&root, "revoked"), by_bot.until_state(&root, "revoked"));
     root.edit(&group, root.send(&group, "draft").await, "private").await;
     control.events(1).await;
     assert!(own.attempts().await.is_empty() && by_bot.attempts().await.is_empty());
-    sign_in(mesh, "demo", "liz", &["tenant_admin"]).get("/v1/limits").await;
+    let liz = sign_in(mesh, "demo", "liz", &["tenant_admin"]);
+    // This takes a second, in which the edge reports the new token.
+    receiver.subscribe_to(&liz, None, &["reaction"]).await;
+    assert_eq!(own.state(&liz).await.unwrap(), "revoked", "a sign-in must resume nothing");
+    own.post(&liz, "resume").await;
     assert_eq!(own.bodies(1).await, ["private"]);
+    let resume = format!("{}/resume", by_bot.resource);
+    assert_eq!(root.code("POST", &resume, Value::Null).await, "conflict");
+}
+
+/// `revoke` revokes the token of `thief`, and returns a new one of the same user.
+async fn a_subscription_pauses_until_resumed(
+    mesh: &Mesh,
+    receiver: &Receiver,
+    thief: &User,
+    revoke: impl Future<Output = User>,
+) {
+    let member = sign_in(mesh, "demo", "max", &[]);
+    let group = thief.group(&["max"]).await;
+    let url = hook(thief, &group, "CI").await;
+    let (paused, control) = tokio::join!(
+        receiver.subscribe(thief, Some(&group)),
+        receiver.subscribe(&member, Some(&group))
+    );
+    let owner = revoke.await;
+    assert_eq!(post(&owner.edge, &url, BODY).await.status, 200);
+    owner.send(&group, "private").await;
+    control.events(1).await;
+    assert_eq!(paused.state(&owner).await.unwrap(), "revoked");
+    assert!(paused.attempts().await.is_empty());
+
+    let resume = format!("{}/resume", paused.resource);
+    for (user, status) in [(thief, 401), (&member, 404), (&owner, 204)] {
+        assert_eq!(user.status("POST", &resume, Value::Null).await, status);
+    }
+    assert_eq!(paused.bodies(2).await, ["x", "private"]);
+}
+
+async fn a_revocation_pauses_only_the_subscriptions_of_people(mesh: &Mesh, receiver: &Receiver) {
+    let root = sign_in(mesh, "demo", "root", &["tenant_admin"]);
+    let [sue, pat] = ["sue", "pat"].map(|name| sign_in(mesh, "demo", name, &[]));
+    let token = mesh.run_ok(&["token", "--user", "pat", "--device", "phone"]);
+    let phone = User { token: token.trim().to_owned(), ..pat.clone() };
+    let (id, bot) = bot(&root).await;
+    let sign_out = async {
+        sue.request_ok("POST", "/v1/users/me/sign-out", Value::Null).await;
+        sign_in(mesh, "demo", "sue", &[])
+    };
+    let remove = async {
+        let kept = receiver.subscribe(&pat, Some(&pat.group(&[]).await)).await;
+        pat.delete("/v1/devices/phone").await;
+        assert_eq!(kept.state(&pat).await.unwrap(), "active");
+        pat.clone()
+    };
+    let replace = async {
+        let group = bot.group(&[]).await;
+        let url = hook(&bot, &group, "CI").await;
+        let kept = receiver.subscribe(&bot, Some(&group)).await;
+        let replaced = root.request_ok("POST", &format!("/v1/bots/{id}/token"), Value::Null).await;
+        assert_eq!(replaced, json!({"token": replaced["token"]}));
+        assert_eq!(post(&root.edge, &url, BODY).await.status, 200);
+        assert_eq!(kept.bodies(1).await, ["x"]);
+    };
+    tokio::join!(
+        Box::pin(a_subscription_pauses_until_resumed(mesh, receiver, &sue, sign_out)),
+        Box::pin(a_subscription_pauses_until_resumed(mesh, receiver, &phone, remove)),
+        Box::pin(replace),
+    );
 }
 
 /// Requires a mesh in which tenant-wide subscriptions expire within seconds.
@@ -128,6 +194,7 @@ async fn nothing_outlives_the_right_of_its_creator() {
         a_hook_works_only_while_its_creator_is_an_admin(&mesh),
         a_deleted_bots_hook_is_rejected(&mesh),
         Box::pin(a_leaving_admin_keeps_no_subscription_of_their_own_or_of_a_bot(&mesh, &receiver)),
+        Box::pin(a_revocation_pauses_only_the_subscriptions_of_people(&mesh, &receiver)),
         a_bot_stops_while_its_creator_is_suspended(&mesh),
         a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(&mesh, &receiver),
     );

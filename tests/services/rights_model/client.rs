@@ -161,6 +161,21 @@ impl<'a> Client<'a> {
         self.sign_in(ids).await;
     }
 
+    /// Resumes the user's subscription, which a revocation must have paused.
+    pub(super) async fn resume_subscription(&self) {
+        let page = self.get("/v1/subscriptions").await.unwrap();
+        for listed in page["subscriptions"].as_array().unwrap() {
+            let is_own = listed["url"].as_str().unwrap().ends_with(&self.address());
+            if is_own && listed["state"] != "left" {
+                assert_eq!(listed["state"], "revoked");
+                let id = listed["subscription_id"].as_str().unwrap();
+                self.call(&format!("POST /v1/subscriptions/{id}/resume"), Value::Null)
+                    .await
+                    .unwrap();
+            }
+        }
+    }
+
     /// A last-seen time is checked in the step in which it arrives. No event takes it back.
     pub(super) fn forget_offline_users(&mut self) {
         self.presence.retain(|_, presence| presence["state"] != "offline");

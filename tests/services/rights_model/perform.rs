@@ -135,9 +135,11 @@ impl<'a> Tenant<'a> {
             Action::SignOut(user) => {
                 self.client(user).until_refused("unauthenticated").await;
                 self.sign_in(user).await;
+                self.clients[user].resume_subscription().await;
             }
             Action::RemoveDevice => {
                 self.clients.get_mut(operation.actor).unwrap().replace_phone(&self.ids).await;
+                self.clients[operation.actor].resume_subscription().await;
             }
             Action::In(..)
             | Action::Block(_)

@@ -4,19 +4,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use service::suspensions::Barred;
-use service::{Cache, ServiceContext, revocations};
+use service::{Cache, Call, ServiceContext, bad_request, revocations};
+use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::command::{Actor, Refusal};
-use wire::revocation::{Cutoffs, Issued};
-use wire::{ErrorCode, Subject, TenantId, UserId};
+use wire::revocation::{Cutoffs, ISSUED_HEADER, Issued};
+use wire::{DeviceId, ErrorCode, Subject, TenantId, UserId};
 
 use crate::bot_table;
 
 /// Maximum delay before the start or end of a suspension takes effect.
 pub(crate) const LAG: Duration = Duration::from_secs(3);
 const TENANTS_CACHED: usize = 1_024;
-const ADMINS_CACHED: usize = 4_096;
+const CUTOFFS_CACHED: usize = 4_096;
 const BOTS_CACHED: usize = 16_384;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,8 +30,26 @@ pub(crate) enum Account {
     Deleted,
 }
 
+/// The token with which a subscription was created or last resumed. Its revocation pauses the
+/// webhook. A later sign-in does not resume it, because a thief may have created it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Grant {
+    #[serde(default)]
+    issued_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    device: Option<DeviceId>,
+}
+
+impl Grant {
+    pub(crate) fn of(call: &Call) -> Result<Self, Refusal> {
+        let header = call.header(ISSUED_HEADER).unwrap_or_default();
+        let issued: Issued = serde_json::from_str(header).map_err(bad_request)?;
+        Ok(Self { issued_ms: issued.user_ms, device: call.actor()?.device })
+    }
+}
+
 /// The part of a stored bot that these checks need.
-#[derive(serde::Deserialize)]
+#[derive(Deserialize)]
 struct StoredBot {
     created_by: UserId,
 }
@@ -49,7 +69,7 @@ impl Accounts {
             context,
             suspended: Cache::new(TENANTS_CACHED, LAG),
             creators,
-            cutoffs: Cache::new(ADMINS_CACHED, LAG),
+            cutoffs: Cache::new(CUTOFFS_CACHED, LAG),
         }
     }
 
@@ -89,22 +109,47 @@ impl Accounts {
         Ok(if is_suspended { Account::Suspended } else { Account::Active })
     }
 
-    /// Returns whether a sign-out has revoked the token that was issued at `issued_ms`. A sign-out may
-    /// be missed for up to `max_age`.
-    pub(crate) async fn is_signed_out(
+    /// Returns the new grant of a webhook that `actor` resumes with the token `presented`.
+    pub(crate) async fn renew(
+        &self,
+        actor: &Actor,
+        presented: Grant,
+        creator: &UserId,
+    ) -> Result<Grant, Refusal> {
+        // A creator's own token keeps its date, because edges accept it briefly after its revocation.
+        let grant = if actor.user == *creator {
+            presented
+        } else {
+            Grant { issued_ms: unix_ms(), device: None }
+        };
+        if self.is_revoked(&actor.tenant, creator, &grant, Duration::ZERO).await? {
+            return Err(Refusal::new(
+                ErrorCode::Conflict,
+                "the creator's tokens are being revoked",
+            ));
+        }
+        Ok(grant)
+    }
+
+    /// Returns whether a person's token is revoked. A revocation may be missed for up to `max_age`.
+    pub(crate) async fn is_revoked(
         &self,
         tenant: &TenantId,
         user: &UserId,
-        issued_ms: u64,
+        grant: &Grant,
         max_age: Duration,
     ) -> Result<bool, Refusal> {
+        // A routine replacement of a bot's token must not interrupt its subscriptions.
+        if user.is_bot() {
+            return Ok(false);
+        }
         let subject = Subject::of(tenant, user);
         let read =
             async { Ok(revocations::find(&self.context, tenant, &subject).await?.map(Arc::new)) };
         let since = Instant::now().checked_sub(max_age).unwrap_or_else(Instant::now);
         let cutoffs = self.cutoffs.get_since(subject.clone(), since, Box::pin(read)).await?;
-        let issued = Issued { user_ms: issued_ms, device_ms: issued_ms };
-        Ok(cutoffs.is_some_and(|it| it.cause(None, issued).is_some()))
+        let issued = Issued { user_ms: grant.issued_ms, device_ms: grant.issued_ms };
+        Ok(cutoffs.is_some_and(|it| it.cause(grant.device.as_ref(), issued).is_some()))
     }
 
     pub(crate) async fn is_suspended(

@@ -6,7 +6,7 @@
 //! | `incoming` | turns a POST to a secret URL into a message |
 //! | `outgoing` | turns a committed change into a signed POST to a subscriber |
 //! | `bots` | users whose tokens are signed by the mesh itself |
-//! | `accounts` | stops all three when their creator is suspended or deleted |
+//! | `accounts` | stops all three when their creator is suspended or deleted, and a person's subscriptions when their token is revoked |
 //! | `previews` | fetches the title, description and image of a page that a message links to |
 //!
 //! A webhook receiver never blocks a shard's cursor. URLs, secrets and bodies are never logged.
@@ -112,6 +112,7 @@ impl Handler for Hooks {
             "dead_letters" => self.outgoing.dead_letters(call).await,
             "skip" => Box::pin(self.outgoing.skip(call)).await,
             "resend" => Box::pin(self.outgoing.resend(call)).await,
+            "resume" => Box::pin(self.outgoing.resume(call)).await,
             "create_bot" => bots::create(&self.context, call).await,
             "bots" => bots::list(&self.context, call).await,
             "delete_bot" => bots::delete(&self.context, &self.outgoing, call).await,

@@ -33,7 +33,7 @@ use tasks::clock::unix_time;
 use wire::command::Refusal;
 use wire::{TenantId, ZoneId};
 
-use crate::accounts::Accounts;
+use crate::accounts::{self, Accounts};
 use crate::{Config, not_found};
 pub(crate) use dispatcher::Dispatcher;
 use health::Health;
@@ -87,20 +87,15 @@ impl Outgoing {
             .ok_or_else(|| not_found("tenant"))
     }
 
-    /// Returns whether a tenant-wide subscription is paused, because its creator's latest token lacks
-    /// the admin role or was revoked by a sign-out.
-    async fn is_demoted(
+    /// Returns whether a subscription's events are held back by a demotion or a revocation.
+    async fn is_paused(
         &self,
         tenant: &TenantId,
         subscription: &Subscription,
-        max_age: Duration,
     ) -> Result<bool, Refusal> {
-        let Subscription { owner, conversation, state, issued_ms, .. } = subscription;
-        if conversation.is_some() {
-            return Ok(false);
-        }
+        let Subscription { owner, state, grant, .. } = subscription;
         Ok(*state == State::Demoted
-            || self.accounts.is_signed_out(tenant, owner, *issued_ms, max_age).await?)
+            || self.accounts.is_revoked(tenant, owner, grant, accounts::LAG).await?)
     }
 
     /// Makes one delivery attempt, and abandons it if `slot` is evicted. The response body is never

@@ -31,6 +31,9 @@ pub struct Subscription {
     pub conversation_id: Option<ConversationId>,
     /// The key that signs deliveries. Returned only at creation.
     pub secret: Option<String>,
+    /// For example `active`, or `revoked` until [`Http::resume_subscription`].
+    #[serde(default)]
+    pub state: String,
     /// The latest failed attempt. It remains after later attempts succeed.
     pub last_error: Option<DeliveryError>,
     /// The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.
@@ -160,6 +163,14 @@ impl Http {
     /// See [`HttpError`].
     pub async fn resend_dead_letters(&self, id: &str) -> Result<(), HttpError> {
         self.request_empty(Method::POST, &format!("/v1/subscriptions/{}/resend", encode(id))).await
+    }
+
+    /// Resumes an outgoing webhook after the token that created it was revoked.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn resume_subscription(&self, id: &str) -> Result<(), HttpError> {
+        self.request_empty(Method::POST, &format!("/v1/subscriptions/{}/resume", encode(id))).await
     }
 
     /// Deletes an outgoing webhook. No new deliveries start afterwards.

@@ -311,9 +311,7 @@ impl Outgoing {
         notice: &Notice,
     ) -> Result<Attempt, Refusal> {
         let account = self.accounts.state(tenant, &subscription.owner, accounts::LAG).await?;
-        if account != Account::Active
-            || self.is_demoted(tenant, subscription, accounts::LAG).await?
-        {
+        if account != Account::Active || self.is_paused(tenant, subscription).await? {
             return Ok(Attempt::Unreachable);
         }
         let slot = self.deliveries.try_acquire(tenant.clone(), subscription.owner.clone(), 1);

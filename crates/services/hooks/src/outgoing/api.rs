@@ -2,18 +2,18 @@
 //! them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use conversation::rights::Action;
+use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use service::decisions::Revocation;
 use service::pools::{self, Exhausted};
 use service::{Call, Reply, UrlSource, audit};
 use tasks::clock::unix_ms;
+use tokio::time::Instant;
 use wire::client::Envelope;
 use wire::command::{Permission, Query, Refusal};
-use wire::revocation::{ISSUED_HEADER, Issued};
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
 
 use super::Outgoing;
@@ -22,10 +22,12 @@ use super::event::EventType;
 use super::health::DeliveryError;
 use super::signature::Secret;
 use super::subscriptions::{COPY_TTL, SUBSCRIPTIONS_PER_USER, State, Subscription};
-use crate::{accounts, bad_request, names, not_found, over_quota, record};
+use crate::accounts::{self, Grant};
+use crate::{bad_request, names, not_found, over_quota, record};
 
 const URL_BYTES: usize = 2_048;
 const DEAD_LETTERS_LISTED: usize = 200;
+const CONCURRENT_READS_MAX: usize = 64;
 
 /// Request body of `POST /v1/subscriptions`.
 #[derive(Deserialize)]
@@ -124,8 +126,6 @@ impl Outgoing {
             call.require(Action::ManageSubscriptions)?;
         }
         self.check_url(&actor.tenant, &url).await?;
-        let issued: Issued = serde_json::from_str(call.header(ISSUED_HEADER).unwrap_or_default())
-            .map_err(bad_request)?;
         let subscription = Subscription {
             id: format!("sub_{}", names::random::<12>()),
             owner: actor.user.clone(),
@@ -135,7 +135,7 @@ impl Outgoing {
             secret: Secret::random(),
             created_ms: unix_ms(),
             state: State::Active,
-            issued_ms: issued.user_ms,
+            grant: Grant::of(&call)?,
             skips: 0,
             expires_at_ms: conversation.is_none().then(|| unix_ms() + self.ttl_ms),
             missed_since_ms: None,
@@ -170,13 +170,11 @@ impl Outgoing {
     pub(crate) async fn list(&self, call: Call) -> Result<Reply, Refusal> {
         let tenant = call.head.tenant.clone();
         let mut subscriptions = Vec::new();
-        for mut subscription in self.manageable(call).await? {
-            if !subscription.has_ended()
-                && self.is_demoted(&tenant, &subscription, accounts::LAG).await?
-            {
-                subscription.state = State::Demoted;
-            }
-            subscriptions.push(view(subscription));
+        let requested = Instant::now();
+        let manageable = self.manageable(call).await?;
+        for batch in manageable.chunks(CONCURRENT_READS_MAX) {
+            let views = batch.iter().map(|it| self.view_since(&tenant, it, requested));
+            subscriptions.extend(try_join_all(views).await?);
         }
         if !subscriptions.is_empty() {
             let tenant_wide: Vec<String> = subscriptions
@@ -197,6 +195,37 @@ impl Outgoing {
             }
         }
         Ok(Reply::json(200, &SubscriptionList { subscriptions }))
+    }
+
+    /// Returns a view whose state reflects all revocations before `requested`.
+    async fn view_since(
+        &self,
+        tenant: &TenantId,
+        subscription: &Subscription,
+        requested: Instant,
+    ) -> Result<SubscriptionView, Refusal> {
+        let Subscription { owner, grant, .. } = subscription;
+        let is_revoked = !subscription.has_ended()
+            && self.accounts.is_revoked(tenant, owner, grant, requested.elapsed()).await?;
+        let state = if is_revoked { State::Revoked } else { subscription.state };
+        Ok(view(Subscription { state, ..subscription.clone() }))
+    }
+
+    /// `POST /v1/subscriptions/{id}/resume`
+    pub(crate) async fn resume(&self, call: Call) -> Result<Reply, Refusal> {
+        let (actor, presented) = (call.actor()?, Grant::of(&call)?);
+        let (tenant, subscription) = self.lookup_running(call).await?;
+        let grant = self.accounts.renew(&actor, presented, &subscription.owner).await?;
+        let renew = |all: &mut Vec<Subscription>| {
+            if let Some(own) = all.iter_mut().find(|it| it.id == subscription.id) {
+                own.grant = grant.clone();
+            }
+            Ok(())
+        };
+        let update = self.subscriptions.update(&tenant, &subscription.owner, renew);
+        let detail = json!({"subscription_id": subscription.id});
+        audit::perform(&self.context, &actor, "subscription.resume", detail, update).await?;
+        Ok(Reply::empty())
     }
 
     /// `DELETE /v1/subscriptions/{id}`
@@ -221,7 +250,7 @@ impl Outgoing {
     }
 
     /// Pauses or renews tenant-wide subscriptions according to an edge's report of which users'
-    /// tokens have the admin role, and when those were issued. This operation has no public route.
+    /// tokens have the admin role. This operation has no public route.
     pub(crate) async fn note_roles(&self, mut call: Call) -> Result<Reply, Refusal> {
         let reported: BTreeMap<UserId, Option<u64>> = call.json().await?;
         let tenant = &call.head.tenant;
@@ -237,7 +266,6 @@ impl Outgoing {
                 let renewal_ms = is_admin.then_some(now_ms + self.ttl_ms);
                 for subscription in list.iter_mut().filter(|it| it.conversation.is_none()) {
                     subscription.present(renewal_ms, now_ms);
-                    subscription.issued_ms = subscription.issued_ms.max(issued_ms.unwrap_or(0));
                 }
                 Ok(())
             };
@@ -246,7 +274,6 @@ impl Outgoing {
             for copy in &own {
                 affects_copies |= if is_admin {
                     copy.state_at(soon_ms) != State::Active
-                        || self.is_demoted(tenant, copy, Duration::ZERO).await?
                 } else {
                     copy.state != State::Demoted
                 };

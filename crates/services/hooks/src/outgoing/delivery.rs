@@ -398,10 +398,9 @@ impl Delivery {
     async fn check_owner(&self, subscription: &Subscription) -> Result<Option<Next>, Refusal> {
         let account =
             self.outgoing.accounts.state(&self.tenant, &subscription.owner, accounts::LAG);
-        let is_demoted =
-            self.outgoing.is_demoted(&self.tenant, subscription, accounts::LAG).await?;
+        let is_paused = self.outgoing.is_paused(&self.tenant, subscription).await?;
         match account.await? {
-            Account::Active if !is_demoted => Ok(None),
+            Account::Active if !is_paused => Ok(None),
             Account::Active | Account::Suspended => {
                 self.mailbox.set_retrying(true);
                 Ok(Some(Next::Retry(accounts::LAG)))

@@ -150,7 +150,10 @@ impl Outgoing {
         Ok(())
     }
 
-    async fn lookup_running(&self, call: Call) -> Result<(TenantId, Subscription), Refusal> {
+    pub(super) async fn lookup_running(
+        &self,
+        call: Call,
+    ) -> Result<(TenantId, Subscription), Refusal> {
         let as_admin = call.require(Action::ManageSubscriptions);
         let (tenant, subscription) = self.lookup(call).await?;
         if subscription.conversation.is_none() {

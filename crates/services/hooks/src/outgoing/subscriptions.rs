@@ -20,6 +20,7 @@ use wire::{ConversationId, TenantId, UserId};
 
 use super::event::EventType;
 use super::signature::Secret;
+use crate::accounts::Grant;
 
 pub(super) const SUBSCRIPTIONS_PER_USER: usize = 40;
 const LEASE: Duration = Duration::from_millis(500);
@@ -49,8 +50,8 @@ pub(super) struct Subscription {
     pub(super) secret: Secret,
     pub(super) created_ms: u64,
     pub(super) state: State,
-    /// When the owner's newest token with the admin role was issued. Used only if tenant-wide.
-    pub(super) issued_ms: u64,
+    #[serde(flatten)]
+    pub(super) grant: Grant,
     /// The number of `skip` requests so far.
     pub(super) skips: u64,
     /// Present if the subscription is tenant-wide.
@@ -70,10 +71,12 @@ pub(super) enum State {
     Gone,
     /// The creator can no longer read the conversation.
     Left,
-    /// The creator is a bot that another admin has taken over by replacing its token.
+    /// The creator is a bot that another admin has taken over, which ends the subscription, or a
+    /// person whose token was revoked, which holds events back until a `resume`.
+    // Stored for a bot, and derived like `Failing` for a person.
     Revoked,
     /// The subscription covers the whole tenant, and its creator's latest token lacks the
-    /// `tenant_admin` role or was signed out. Events are held back until a token has the role.
+    /// `tenant_admin` role. Events are held back until a token has the role.
     Demoted,
     /// An attempt has failed, and events are waiting for a retry.
     // Derived when subscriptions are listed, and never stored.
