@@ -44,7 +44,7 @@ async fn webhooks_and_bots_work_without_any_configuration() {
 async fn hooks_respect_their_limits_and_their_zone() {
     let Some(receiver) = receiver::Receiver::start().await else { return };
     let mut mesh = Mesh::with_services(
-        "hooks = { posts_per_minute = 5, retry_window_s = 0, tenant_subscription_ttl_s = 2 }\n\
+        "hooks = { posts_per_minute = 5, retry_window_s = 0, tenant_subscription_ttl_s = 8 }\n\
          egress.zones.eu = ['127.0.0.1']",
     );
     outgoing::a_suspension_stops_hooks_and_pauses_subscriptions(&mesh, &receiver).await;
@@ -52,6 +52,7 @@ async fn hooks_respect_their_limits_and_their_zone() {
     tokio::join!(
         Box::pin(outages::given_up_events_are_listed_and_410_disables(&mesh, &receiver)),
         Box::pin(creators::an_absent_admins_subscription_expires(&mesh, &receiver)),
+        Box::pin(creators::an_expired_backlog_is_delivered_only_by_a_resend(&mesh, &receiver)),
     );
     outgoing::a_pinned_tenant_leaves_nothing_outside_its_zone(&mut mesh, &receiver).await;
 }

@@ -1,6 +1,8 @@
 //! Tests that hooks, subscriptions and bots stop working when their creator loses the right to
 //! create them.
 
+use std::time::Duration;
+
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
 use serde_json::{Value, json};
@@ -184,6 +186,62 @@ pub(super) async fn an_absent_admins_subscription_expires(mesh: &Mesh, receiver:
         (own["expires_at_ms"].as_u64()? > own["missed_since_ms"].as_u64()?).then_some(())
     })
     .await;
+}
+
+/// Requires a mesh in which tenant-wide subscriptions expire within seconds, and nothing is retried.
+pub(super) async fn an_expired_backlog_is_delivered_only_by_a_resend(
+    mesh: &Mesh,
+    receiver: &Receiver,
+) {
+    let admin = |name| sign_in(mesh, "demo", name, &["tenant_admin"]);
+    let (root, kim) = (admin("root"), admin("kim"));
+    let group = root.group(&["leaver"]).await;
+    let seq = root.send(&group, "draft").await;
+    let held = receiver.subscribe_to(&kim, None, &["message.edited", "user.erased"]).await;
+    // Each new token renews the subscription.
+    let keep_renewed = || async {
+        loop {
+            admin("kim").request("GET", "/v1/limits", Value::Null).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    let hold_back = async {
+        root.request_ok("POST", "/v1/users/kim/sign-out", Value::Null).await;
+        let erasure = root.request_ok("POST", "/v1/erasures", json!({"user_id": "leaver"})).await;
+        root.edit(&group, seq, "waiting").await;
+        let path = format!("/v1/erasures/{}", text(&erasure["erasure_id"]));
+        eventually("the erasure", || async {
+            (root.get(&path).await["state"] == "hidden").then_some(())
+        })
+        .await;
+    };
+    tokio::select! {
+        () = keep_renewed() => {}
+        () = hold_back => {}
+    }
+    let path = format!("{}/dead-letters", held.resource);
+    let letters = eventually("two dead letters", || async {
+        Some(root.get(&path).await).filter(|it| it["total"] == 2)
+    });
+    for letter in letters.await["dead_letters"].as_array().unwrap() {
+        assert_eq!(letter["error"], "expired", "{letter}");
+    }
+    let resend = async {
+        let resume = format!("{}/resume", held.resource);
+        eventually("the renewal", || async {
+            (root.status("POST", &resume, Value::Null).await == 204).then_some(())
+        })
+        .await;
+        assert!(held.attempts().await.is_empty());
+        held.post(&root, "resend").await;
+        let events = held.events(2).await;
+        assert!(events.iter().any(|it| it["payload"]["body"] == "waiting"));
+        assert!(events.iter().any(|it| it["payload"]["user_id"] == "leaver"));
+    };
+    tokio::select! {
+        () = keep_renewed() => {}
+        () = resend => {}
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

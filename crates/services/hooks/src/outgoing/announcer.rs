@@ -34,8 +34,9 @@ const CONCURRENT_POSTS_MAX: usize = 32;
 const ROUND_MAX: Duration = Duration::from_secs(2);
 /// Each round reads the whole queue, so the pause between rounds grows with its length.
 const PAUSE_PER_NOTICE: Duration = Duration::from_micros(200);
-/// The age up to which a digest can be resent. Older ones would crowd out new ones.
-const DEAD_DIGEST_AGE_MS_MAX: u64 = 3 * 24 * 3_600_000;
+/// The age up to which a digest is held back or can be resent.
+/// Older ones would crowd out new ones.
+const DIGEST_AGE_MS_MAX: u64 = 3 * 24 * 3_600_000;
 
 /// The body of the operation `offline_digest`.
 #[derive(Deserialize)]
@@ -110,7 +111,7 @@ async fn announce(outgoing: Arc<Outgoing>, tenant: TenantId, queue: Queue, queue
         let mut by_subscription = HashMap::<String, Vec<(Notice, Schedule)>>::new();
         for notice in notices {
             if notice.stage == Stage::Dead {
-                if queue == Queue::Digests && notice.ts_ms + DEAD_DIGEST_AGE_MS_MAX < unix_ms() {
+                if is_outdated(&notice) {
                     // If this fails, the next round tries again.
                     let _ = notice.dequeue(&outgoing.context, &tenant).await;
                 }
@@ -135,6 +136,10 @@ async fn announce(outgoing: Arc<Outgoing>, tenant: TenantId, queue: Queue, queue
         let due = schedules.values().map(|it| it.due).min();
         wait = due.map_or(Duration::MAX, |due| due.saturating_duration_since(Instant::now()));
     }
+}
+
+fn is_outdated(notice: &Notice) -> bool {
+    notice.subject.queue() == Queue::Digests && notice.ts_ms + DIGEST_AGE_MS_MAX < unix_ms()
 }
 
 impl Outgoing {
@@ -207,8 +212,14 @@ impl Outgoing {
     ) -> Result<(), Refusal> {
         for subscription in self.subscribers(tenant, subject.queue()).await? {
             let (user_id, subject) = (user.clone(), subject.clone());
-            let notice =
-                Notice { subscription, user_id, ts_ms: unix_ms(), stage: Stage::Waiting, subject };
+            let notice = Notice {
+                subscription,
+                user_id,
+                ts_ms: unix_ms(),
+                failed_ms: None,
+                stage: Stage::Waiting,
+                subject,
+            };
             notice.enqueue(&self.context, tenant).await?;
         }
         Ok(())
@@ -248,23 +259,31 @@ impl Outgoing {
         pause: Option<Duration>,
     ) -> Result<Option<Duration>, Refusal> {
         let active = self.subscriptions.active(tenant, unix_ms()).await?.unwrap_or_default();
-        let found = active.tenant_wide().find(|it| it.id == notice.subscription);
+        let found = active.tenant_wide_with_expired().find(|it| it.id == notice.subscription);
         let Some(subscription) = found.filter(|_| notice.stage != Stage::Dead) else {
-            let expired = active.tenant_wide_with_expired().find(|it| it.id == notice.subscription);
-            // A failure to record this must not block a purge, which has no `pause`.
-            if let Some(expired) = expired.filter(|_| notice.stage != Stage::Dead)
-                && let Err(refusal) =
-                    Box::pin(self.subscriptions.note_missed(tenant, expired, notice.ts_ms)).await
-                && pause.is_some()
-            {
-                return Err(refusal);
-            }
             return notice.dequeue(&self.context, tenant).await.map(|()| None);
         };
+        let is_purge = pause.is_none();
+        let abandon =
+            |cause| Box::pin(self.abandon_notice(tenant, subscription, notice, cause, is_purge));
+        if subscription.state_at(unix_ms()) == State::Expired {
+            return abandon(DeliveryError::unattempted("expired")).await.map(|()| None);
+        }
+        let pause = pause.filter(|_| notice.stage == Stage::Waiting);
+        let account = self.accounts.state(tenant, &subscription.owner, accounts::LAG).await?;
+        if account != Account::Active || self.is_paused(tenant, subscription).await? {
+            if pause.is_some() && !is_outdated(notice) {
+                return Ok(pause);
+            }
+            return abandon(DeliveryError::unattempted("paused")).await.map(|()| None);
+        }
         let attempt = Box::pin(self.attempt_notice(tenant, subscription, notice)).await?;
-        let age = Duration::from_millis(unix_ms().saturating_sub(notice.ts_ms));
-        let verdict = match pause.filter(|_| notice.stage == Stage::Waiting) {
-            Some(pause) => self.policy.decide(attempt, age, pause),
+        let verdict = match pause.filter(|_| attempt.error().is_some()) {
+            Some(pause) => {
+                let since_ms = notice.failing_since_ms(&self.context, tenant).await?;
+                let age = Duration::from_millis(unix_ms().saturating_sub(since_ms));
+                self.policy.decide(attempt, age, pause)
+            }
             None => self.policy.decide(attempt, Duration::MAX, Duration::ZERO),
         };
         metrics::counter!("hearth_hooks_attempts_total", "outcome" => verdict.label()).increment(1);
@@ -273,47 +292,53 @@ impl Outgoing {
             Verdict::Retry(delay) => return Ok(Some(delay)),
             Verdict::Gone => self.subscriptions.disable(tenant, subscription, State::Gone).await?,
             Verdict::DeadLetter => {
-                let erasure_id = match &notice.subject {
-                    Subject::Erasure { erasure_id } => Some(erasure_id.clone()),
-                    Subject::Digest { .. } => None,
-                };
                 let cause =
                     DeliveryError::of(attempt).expect("only a failure causes a dead letter");
-                let letter = DeadLetter {
-                    erasure_id,
-                    event_id: Some(notice.id()),
-                    ..DeadLetter::new(None, 0..=0, cause)
-                };
-                let letters = DeadLetters::new(&self.context, tenant, &subscription.id);
-                match letters.add(&letter, None).await {
-                    // A full list must not block a purge.
-                    Err(refusal) if refusal.code == ErrorCode::QuotaExceeded && pause.is_none() => {
-                        self.subscriptions.note_missed(tenant, subscription, notice.ts_ms).await?;
-                    }
-                    added => added?,
-                }
-                if pause.is_some() {
-                    return notice
-                        .set_stage(&self.context, tenant, Stage::Dead)
-                        .await
-                        .map(|()| None);
-                }
+                return abandon(cause).await.map(|()| None);
             }
         }
         notice.dequeue(&self.context, tenant).await.map(|()| None)
     }
 
-    /// Posts a notice. A paused subscription counts as unreachable.
+    /// Makes a dead letter of a notice. Except in a purge, the notice stays queued for a resend.
+    async fn abandon_notice(
+        &self,
+        tenant: &TenantId,
+        subscription: &Subscription,
+        notice: &Notice,
+        cause: DeliveryError,
+        is_purge: bool,
+    ) -> Result<(), Refusal> {
+        let erasure_id = match &notice.subject {
+            Subject::Erasure { erasure_id } => Some(erasure_id.clone()),
+            Subject::Digest { .. } => None,
+        };
+        let letter = DeadLetter {
+            erasure_id,
+            event_id: Some(notice.id()),
+            ..DeadLetter::new(None, 0..=0, cause)
+        };
+        let letters = DeadLetters::new(&self.context, tenant, &subscription.id);
+        match letters.add(&letter, None).await {
+            // A full list must not block a purge.
+            Err(refusal) if refusal.code == ErrorCode::QuotaExceeded && is_purge => {
+                self.subscriptions.note_missed(tenant, subscription, notice.ts_ms).await?;
+            }
+            added => added?,
+        }
+        if is_purge {
+            notice.dequeue(&self.context, tenant).await
+        } else {
+            notice.set_stage(&self.context, tenant, Stage::Dead).await
+        }
+    }
+
     async fn attempt_notice(
         &self,
         tenant: &TenantId,
         subscription: &Subscription,
         notice: &Notice,
     ) -> Result<Attempt, Refusal> {
-        let account = self.accounts.state(tenant, &subscription.owner, accounts::LAG).await?;
-        if account != Account::Active || self.is_paused(tenant, subscription).await? {
-            return Ok(Attempt::Unreachable);
-        }
         let slot = self.deliveries.try_acquire(tenant.clone(), subscription.owner.clone(), 1);
         let slot = slot.map_err(|bound| pools::rejected("deliveries", bound))?;
         let (zone, id) = (self.zone(tenant)?, notice.id());

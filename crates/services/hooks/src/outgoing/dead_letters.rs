@@ -37,7 +37,8 @@ pub(super) struct DeadLetter {
     pub(super) failed_ms: u64,
     /// The receiver's HTTP status, or null if there was no response.
     pub(super) status: Option<u16>,
-    /// The cause of the failure: `status`, `unreachable`, `address_forbidden` or `backlog_full`.
+    /// The cause of the failure: `status`, `unreachable`, `address_forbidden`, `backlog_full`,
+    /// `expired` or `paused`.
     pub(super) error: String,
 }
 

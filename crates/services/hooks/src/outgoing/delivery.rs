@@ -19,7 +19,7 @@ use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::{ErrorCode, TenantId, UserId};
 
-use super::cursor::{Cursor, Failure, Write};
+use super::cursor::{Cursor, Failure, Kind, Write};
 use super::dead_letters::{DeadLetter, DeadLetters};
 use super::health::DeliveryError;
 use super::retry::Verdict;
@@ -227,8 +227,7 @@ impl Delivery {
         let closed = MailboxState { is_closed: true, ..MailboxState::default() };
         let last_ver = std::mem::replace(&mut *self.mailbox.state.lock(), closed).last_ver;
         let Some(last_ver) = last_ver else { return };
-        let cause =
-            DeliveryError { failed_ms: unix_ms(), status: None, error: "backlog_full".into() };
+        let cause = DeliveryError::unattempted("backlog_full");
         self.dead_ver = Some(self.cursor.ver);
         metrics::counter!("hearth_hooks_retries_dropped_total").increment(1);
         if self.dead_letter(self.cursor.ver + 1..=last_ver, cause).await {
@@ -365,8 +364,8 @@ impl Delivery {
         Ok(if self.cursor.ver < head_ver { Next::Read } else { Next::Idle })
     }
 
-    /// Ends a delivery that has no receiver. An expired subscription can be renewed, so it records
-    /// the time at which the abandoned backlog starts.
+    /// Ends a delivery that has no receiver. An expired subscription can be renewed, so its backlog
+    /// becomes dead letters.
     async fn abandon(&mut self) -> Result<Next, Refusal> {
         let subscriptions = &self.outgoing.subscriptions;
         let active = subscriptions.active(&self.tenant, unix_ms()).await?.unwrap_or_default();
@@ -380,16 +379,31 @@ impl Delivery {
             return Ok(Next::Read);
         }
         self.cursor.pass(next_ver - 1);
-        let since_ms = match self.read(subscription).await {
-            Ok(Answer::Changes { changes, .. }) => {
-                changes.first().map(|it| it.change.ts_ms).or(self.cursor.pending_ms)
-            }
+        let (changes, head_ver) = match self.read(subscription).await {
+            Ok(Answer::Changes { changes, head_ver }) => (changes, head_ver),
             Ok(_) => return Err(unexpected_answer()),
-            Err(refusal) if refusal.code == ErrorCode::NotFound => None,
+            Err(refusal) if refusal.code == ErrorCode::NotFound => return Ok(Next::End),
             Err(refusal) => return Err(refusal),
         };
-        if let Some(since_ms) = since_ms {
-            subscriptions.note_missed(&self.tenant, subscription, since_ms).await?;
+        let first_ms = changes.first().map(|it| it.change.ts_ms).or(self.cursor.pending_ms);
+        let Some(since_ms) = first_ms.filter(|ms| Some(*ms) < subscription.expires_at_ms) else {
+            return Ok(Next::End);
+        };
+        let ranges = match &self.cursor.kind {
+            Kind::Conversation | Kind::Tenant => vec![RangeInclusive::new(next_ver, head_ver)],
+            Kind::Resend { ranges, .. } => ranges.clone(),
+        };
+        for range in ranges {
+            let rest = next_ver.max(*range.start())..=*range.end();
+            if !rest.is_empty()
+                && !self.dead_letter(rest, DeliveryError::unattempted("expired")).await
+            {
+                self.outgoing
+                    .subscriptions
+                    .note_missed(&self.tenant, subscription, since_ms)
+                    .await?;
+                break;
+            }
         }
         Ok(Next::End)
     }

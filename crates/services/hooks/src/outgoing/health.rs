@@ -37,6 +37,11 @@ pub(super) struct DeliveryError {
 }
 
 impl DeliveryError {
+    /// Returns the cause of a dead letter that no attempt has produced.
+    pub(super) fn unattempted(error: &str) -> Self {
+        Self { failed_ms: unix_ms(), status: None, error: error.to_owned() }
+    }
+
     /// Returns `None` if the attempt has succeeded.
     pub(super) fn of(attempt: Attempt) -> Option<Self> {
         Some(Self {

@@ -17,6 +17,9 @@ pub(super) struct Notice {
     pub(super) user_id: UserId,
     /// When the notice was queued or resent.
     pub(super) ts_ms: u64,
+    /// The time of the first failed attempt, which starts the retry window.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) failed_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Stage::is_waiting")]
     pub(super) stage: Stage,
     #[serde(flatten)]
@@ -115,7 +118,7 @@ impl Notice {
         stage: Stage,
     ) -> Result<(), Refusal> {
         let ts_ms = if stage.is_waiting() { tasks::clock::unix_ms() } else { self.ts_ms };
-        let changed = Self { stage, ts_ms, ..self.clone() };
+        let changed = Self { stage, ts_ms, failed_ms: None, ..self.clone() };
         changed
             .update(context, tenant, |notice, stored| {
                 if let Some(own) = stored.iter_mut().find(|it| it.id() == notice.id()) {
@@ -123,6 +126,28 @@ impl Notice {
                 }
             })
             .await
+    }
+
+    /// Returns the start of the retry window after a failed attempt, and stores it after the first.
+    pub(super) async fn failing_since_ms(
+        &self,
+        context: &ServiceContext,
+        tenant: &TenantId,
+    ) -> Result<u64, Refusal> {
+        if let Some(failed_ms) = self.failed_ms {
+            return Ok(failed_ms);
+        }
+        match self.update(context, tenant, |notice, stored| notice.mark_failed(stored)).await {
+            // The notices of a full queue must still expire.
+            Err(refusal) if !refusal.code.is_retryable() => Ok(self.ts_ms),
+            stored => stored.map(|()| tasks::clock::unix_ms()),
+        }
+    }
+
+    fn mark_failed(&self, stored: &mut [Self]) {
+        if let Some(own) = stored.iter_mut().find(|it| it.id() == self.id()) {
+            own.failed_ms.get_or_insert_with(tasks::clock::unix_ms);
+        }
     }
 
     fn add_to(&self, stored: &mut Vec<Self>) {
@@ -216,6 +241,7 @@ mod tests {
                 subscription: "s".into(),
                 user_id: UserId::new(user).unwrap(),
                 ts_ms: 1,
+                failed_ms: None,
                 stage: Stage::Waiting,
                 subject: Subject::Digest { digest_id: id.into(), payload: json!({"unread": 1}) },
             });
