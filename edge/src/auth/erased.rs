@@ -189,6 +189,10 @@ impl TenantErasures {
         }
     }
 
+    pub(super) fn contains(&self, subject: &Subject) -> bool {
+        self.subjects.read().contains(&number(subject))
+    }
+
     pub(super) fn status(&self) -> Status {
         *self.status.borrow()
     }

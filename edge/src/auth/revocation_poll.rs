@@ -147,8 +147,9 @@ async fn poll(
             is_complete = false;
             continue;
         };
+        let erasures = auth.erased.of(tenant);
         for cutoffs in users {
-            if list.merge(cutoffs) {
+            if !erasures.contains(&cutoffs.subject) && list.merge(cutoffs) {
                 auth.revocations.raised.notify_one();
             }
         }

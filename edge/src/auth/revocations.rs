@@ -14,6 +14,8 @@ use tokio::sync::{Notify, watch};
 use wire::revocation::Cutoffs;
 use wire::{Subject, TenantId, UserId};
 
+use super::erased::ErasedUsers;
+
 const POSTDATED_MAX: NonZeroUsize = NonZeroUsize::new(65_536).expect("the value is non-zero");
 
 pub(crate) struct Revocations {
@@ -60,6 +62,20 @@ impl Revocations {
         }
     }
 
+    /// Drops the cutoffs of erased users, whose tokens are all rejected.
+    pub(crate) fn forget_erased(&self, erased: &ErasedUsers) {
+        let tenants = self.tenants.read().clone();
+        for (tenant, list) in tenants {
+            let erasures = erased.of(&tenant);
+            // Requests continue during the scan, which needs only the read lock.
+            let subjects: Vec<Subject> =
+                list.users.read().keys().filter(|it| erasures.contains(it)).cloned().collect();
+            for subject in subjects {
+                list.users.write().remove(&subject);
+            }
+        }
+    }
+
     /// Dates a token no later than its first use at this edge. Otherwise, a token from a provider
     /// whose clock is fast could outlive a later revocation.
     pub(crate) fn correct_date(&self, claims: &mut Claims, now_ms: u64) {
@@ -93,5 +109,27 @@ impl TenantRevocations {
             users.insert(merged.subject.clone(), Arc::new(merged));
         }
         has_risen
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::revocation::TokenRevocation;
+
+    use super::*;
+
+    #[test]
+    fn an_erasure_drops_only_that_users_cutoffs() {
+        let (revocations, erased) = (Revocations::new(), ErasedUsers::default());
+        let tenant = TenantId::new("demo").unwrap();
+        revocations.tenants.write().insert(tenant.clone(), Arc::default());
+        let users = ["ann", "bob"].map(|name| UserId::new(name).unwrap());
+        for user in &users {
+            let revocation = TokenRevocation::new(Subject::of(&tenant, user), None, 1);
+            revocations.insert(&tenant, revocation.into());
+        }
+        erased.insert(&tenant, &users[0]);
+        revocations.forget_erased(&erased);
+        assert_eq!(users.map(|user| revocations.of(&tenant, &user).is_some()), [false, true]);
     }
 }

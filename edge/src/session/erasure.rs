@@ -76,5 +76,6 @@ impl Sessions {
         self.registry.all().iter().for_each(|session| self.end_if_erased(session));
         self.end_parked(|session, _| self.is_erased(session));
         self.presences.forget_erased();
+        self.auth.revocations.forget_erased(&self.auth.erased);
     }
 }

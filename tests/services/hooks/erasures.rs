@@ -9,6 +9,8 @@ use super::{Retry, User, text};
 
 const EVE: &str = "zqeve77";
 const WORDS: &str = "zqwords78";
+/// A field that only the stored cutoffs of revoked tokens have.
+const CUTOFFS: &str = "all_devices_ms";
 const ERASED: &[&str] = &["user.erased"];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,7 +42,8 @@ async fn an_erasure_is_announced_across_a_crash_and_removes_the_users_integratio
     assert_eq!(post().await.unwrap().status, 200);
     eve.request_ok("POST", "/v1/bots", json!({})).await;
     ann.request_ok("POST", "/v1/bots", json!({})).await;
-    markers::assert_present(mesh.dir(), &[EVE, WORDS, &own.path]);
+    eve.delete("/v1/devices/phone").await;
+    markers::assert_present(mesh.dir(), &[EVE, WORDS, CUTOFFS, &own.path]);
 
     let id =
         text(&ann.request_ok("POST", "/v1/erasures", json!({"user_id": EVE})).await["erasure_id"]);
@@ -70,7 +73,7 @@ async fn an_erasure_is_announced_across_a_crash_and_removes_the_users_integratio
     assert_eq!(backlog.events(1).await[0]["payload"]["sender"], "erased:");
 
     mesh.purge("eu");
-    markers::assert_absent(mesh.dir(), &[EVE, WORDS, &own.path], &late.path);
+    markers::assert_absent(mesh.dir(), &[EVE, WORDS, CUTOFFS, &own.path], &late.path);
     let letters =
         ann.in_region(&mesh, &region).get(&format!("{}/dead-letters", dead.resource)).await;
     assert_eq!(letters["dead_letters"][0]["erasure_id"], id);
