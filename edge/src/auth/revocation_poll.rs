@@ -2,6 +2,8 @@
 //! tenant's first requests wait. Those fail closed. Later, an outage leaves the known revocations in
 //! effect.
 
+mod schedule;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,6 +18,7 @@ use wire::revocation::{Cause, PARTITION_OPERATION, Partition, VERSIONS_OPERATION
 use wire::service::{CallHead, STORED_LISTS};
 use wire::{ErrorCode, TenantId};
 
+use self::schedule::Schedule;
 use super::Auth;
 use super::revocations::TenantRevocations;
 
@@ -74,7 +77,8 @@ impl Auth {
     /// Reads all revocations of a tenant now. Returns whether that succeeded.
     pub(super) async fn refresh_revocations(self: &Arc<Self>, tenant: &TenantId) -> bool {
         let list = self.follow_revocations(tenant);
-        self.env.lacks_stored_lists(tenant) || poll(self, tenant, &list, &mut Versions::new()).await
+        self.env.lacks_stored_lists(tenant)
+            || poll(self, tenant, &list, &mut Schedule::default()).await
     }
 
     fn follow_revocations(self: &Arc<Self>, tenant: &TenantId) -> Arc<TenantRevocations> {
@@ -102,12 +106,12 @@ impl Auth {
 }
 
 async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantRevocations>) {
+    let mut schedule = Schedule::default();
     loop {
-        // Each round reads everything, because a core can crash before it updates a version.
-        let mut known = Versions::new();
         for _ in 0..POLLS_PER_ROUND {
             let next_at = Instant::now() + POLL_INTERVAL;
-            if auth.env.lacks_stored_lists(&tenant) || poll(&auth, &tenant, &list, &mut known).await
+            if auth.env.lacks_stored_lists(&tenant)
+                || poll(&auth, &tenant, &list, &mut schedule).await
             {
                 list.is_loaded.send_replace(true);
             } else {
@@ -124,18 +128,17 @@ async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantRevocations>) {
     }
 }
 
-/// Reads the partitions whose version differs from `known`. Returns whether all could be read.
+/// Reads the partitions that are due. Returns whether all could be read.
 async fn poll(
     auth: &Auth,
     tenant: &TenantId,
     list: &TenantRevocations,
-    known: &mut Versions,
+    schedule: &mut Schedule,
 ) -> bool {
     let head = CallHead::new(STORED_LISTS, VERSIONS_OPERATION, tenant.clone());
-    let Some(mut changed) = fetch::<Versions>(auth, head).await else { return false };
-    changed.retain(|name, version| known.get(name) != Some(&*version));
+    let Some(versions) = fetch::<Versions>(auth, head).await else { return false };
     let mut reads = Vec::new();
-    for (name, version) in changed {
+    for (name, version) in schedule.due(versions) {
         let head = CallHead::new(STORED_LISTS, PARTITION_OPERATION, tenant.clone());
         let head = CallHead { path: vec![name.clone()], ..head };
         reads.push(async move { (name, version, fetch::<Partition>(auth, head).await) });
@@ -153,9 +156,7 @@ async fn poll(
                 auth.revocations.raised.notify_one();
             }
         }
-        if is_current {
-            known.insert(name, version);
-        }
+        schedule.record(name, version, is_current);
     }
     is_complete
 }
