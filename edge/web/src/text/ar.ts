@@ -388,6 +388,8 @@ export const ar = {
   hookLag: (time) => `التأخير: ${time}`,
   hookLastError: "آخر خطأ:",
   hookSkip: "تخطي الأحداث المتعثرة",
+  hookRevoked: "متوقف مؤقتًا بسبب تسجيل خروج منشئه. استأنفه فقط إذا كنت تعرفه.",
+  hookResume: "استئناف",
   hookResend: "إعادة الإرسال",
   hookAbandoned: "آخر حدث تم تخطيه:",
   hookUnreachable: "لا استجابة",

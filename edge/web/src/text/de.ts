@@ -366,6 +366,9 @@ export const de = {
   hookLag: (time) => `Rückstand: ${time}`,
   hookLastError: "Letzter Fehler:",
   hookSkip: "Fehlschlagende Ereignisse überspringen",
+  hookRevoked:
+    "Pausiert, weil das erstellende Konto abgemeldet wurde. Nur bekannte Webhooks fortsetzen.",
+  hookResume: "Fortsetzen",
   hookResend: "Erneut senden",
   hookAbandoned: "Zuletzt übersprungenes Ereignis:",
   hookUnreachable: "Keine Antwort",

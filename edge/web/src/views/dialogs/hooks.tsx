@@ -99,7 +99,7 @@ function Outgoing({ conversation_id }: { conversation_id: string | null }) {
       .map((it) => ({
         id: it.subscription_id,
         name: it.url,
-        detail: <Test {...it} />,
+        detail: <Test key={it.state === "revoked"} {...it} />,
         status: <Health {...it} />,
         remove: () => http.delete(`${route}/{id}`, { path: { id: it.subscription_id } }),
       }));
@@ -125,12 +125,15 @@ function Outgoing({ conversation_id }: { conversation_id: string | null }) {
   );
 }
 
-function Health({ subscription_id: id, last_error: error, lag_ms, state }: Subscription) {
+function Health(subscription: Subscription) {
+  const { subscription_id: id, last_error: error, lag_ms, state, created_by } = subscription;
   const isFailing = state === "failing";
   const cause = error?.error === "address_forbidden" ? t.hookForbidden : t.hookUnreachable;
   const skip = () => http.post("/v1/subscriptions/{id}/skip", { path: { id } });
+  const resume = () => http.post("/v1/subscriptions/{id}/resume", { path: { id } });
   return (
     <>
+      {state === "revoked" && !created_by.startsWith("bot:") && <Revoked resume={resume} />}
       {(isFailing || lag_ms > LAG_MIN_MS) && <p class="error">{t.hookLag(formatLag(lag_ms))}</p>}
       {isFailing && <Once label={t.hookSkip} run={skip} />}
       {error && (
@@ -142,6 +145,14 @@ function Health({ subscription_id: id, last_error: error, lag_ms, state }: Subsc
         </p>
       )}
     </>
+  );
+}
+
+function Revoked({ resume }: { resume(): Promise<unknown> }) {
+  return (
+    <p class="error">
+      {t.hookRevoked} <Once label={t.hookResume} run={resume} />
+    </p>
   );
 }
 
