@@ -31,12 +31,12 @@ use std::time::Instant;
 
 use conversation::delivery::cursor::ChangeAt;
 use conversation::delivery::{
-    ChangePosition, Effect, Pause, Progress, RejoinOutcome, StartAt, Watched,
+    ChangePosition, Deliverable as _, Effect, Pause, Progress, RejoinOutcome, StartAt, Watched,
 };
 use tasks::clock::unix_ms;
-use wire::change::Event;
+use wire::change::{Change, Event, HistoryVisibility};
 use wire::command::{Answer, Delivery, Refusal};
-use wire::{ConversationId, Epoch, UserId};
+use wire::{ConversationId, ConversationKind, Epoch, UserId};
 
 use crate::client::Session;
 use crate::client::history_access::Access;
@@ -82,6 +82,10 @@ pub(crate) struct Entry {
     revised_ver: Option<u64>,
     /// The version of the last edit, deletion or expiry that was delivered, or 0.
     last_revision_ver: u64,
+    /// The head of the last replay from history, or `u64::MAX` until the owner has reported it.
+    replay_ver: u64,
+    /// No received change after this version has reduced anyone's access. Valid if `head` is set.
+    restricted_ver: u64,
     /// The seq of the last message, as last reported by the owner.
     head_seq: u64,
     /// The last change, as last reported by the owner. `None` after a fork.
@@ -91,6 +95,29 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// Marks the sessions whose access a change reduces, which may be long before they receive it.
+    fn note_restriction(&mut self, change: &Change) {
+        let Change { conversation, ver, .. } = *change;
+        let hides_history = matches!(&change.event, Event::SettingsChanged(it)
+            if HistoryVisibility::find(&it.settings) == Some(HistoryVisibility::Joined));
+        let is_removal =
+            matches!(&change.event, Event::MembersChanged(it) if !it.removed.is_empty());
+        if !hides_history && !is_removal {
+            return;
+        }
+        self.restricted_ver = self.restricted_ver.max(ver);
+        for Recipient { session, .. } in self.watched.all() {
+            if hides_history || change.removes(&session.actor.user) {
+                session.history_access.mark_uncertain(conversation);
+            }
+        }
+        for Recipient { session, .. } in self.watched.paused() {
+            if change.removes(&session.actor.user) {
+                encoder::note_removal(session, conversation, ver);
+            }
+        }
+    }
+
     /// Subscribes the live sessions of a direct conversation to the presence of the other member.
     fn add_direct_peer(&self, effects: &mut Effects) {
         for Recipient { session, .. } in self.watched.live().filter(|_| !self.pair.is_empty()) {
@@ -140,7 +167,15 @@ impl Interest {
         effects: &mut Effects,
     ) {
         let Some(is_new) = session.mark_attached(conversation) else { return };
-        let watched = &mut self.conversations.entry(conversation).or_default().watched;
+        let entry = self.conversations.entry(conversation).or_default();
+        if let StartAt::After(ver) = from
+            && matches!(conversation.kind, ConversationKind::Group | ConversationKind::Channel)
+            && (entry.head.is_none() || ver < entry.restricted_ver)
+        {
+            // The feed may already be past the end of this membership.
+            session.history_access.mark_uncertain(conversation);
+        }
+        let watched = &mut entry.watched;
         let recipient = || Recipient::new(session.clone(), guard);
         match from {
             // The notice that the user was added again may arrive before the change that removed
@@ -222,7 +257,10 @@ impl Interest {
                 let decisions = watched.on_response(rid, head, head_epoch, is_member);
                 apply_decisions(conversation, self.streams, decisions, effects);
                 (entry.pair, entry.head_seq) = (pair, head_seq);
-                entry.head = Some(head_at);
+                if entry.head.replace(head_at).is_none() {
+                    entry.restricted_ver = entry.restricted_ver.max(head_ver);
+                }
+                entry.replay_ver = entry.replay_ver.min(head_ver);
                 let receipt_ms = receipt_age_ms.map(|age_ms| unix_ms().saturating_sub(age_ms));
                 entry.receipt_ms = entry.receipt_ms.max(receipt_ms);
                 entry.revised_ver.get_or_insert(head_ver);
@@ -270,7 +308,14 @@ impl Interest {
         if matches!(delivery.change.event, Event::Revised(_) | Event::Expired(_)) {
             entry.last_revision_ver = entry.last_revision_ver.max(ver);
         }
-        let decisions = entry.watched.offer(encoder.encode(delivery), effects);
+        entry.note_restriction(&delivery.change);
+        // Text from after a removal requires two later changes: the removal and an edit.
+        let event = if ver + 2 <= entry.replay_ver {
+            encoder.encode_replayed(delivery)
+        } else {
+            encoder.encode(delivery)
+        };
+        let decisions = entry.watched.offer(event, effects);
         if decisions.iter().any(|effect| matches!(effect, Effect::Forked { .. })) {
             (entry.shown_ver, entry.revised_ver, entry.head_seq) = (0, Some(ver), 0);
             entry.last_revision_ver = 0;
@@ -289,6 +334,7 @@ impl Interest {
         &mut self,
         hole: Hole,
         changes: Vec<Delivery>,
+        head_ver: u64,
         encoder: &EventEncoder,
         effects: &mut Effects,
     ) {
@@ -300,6 +346,9 @@ impl Interest {
         }
         if changes.is_empty() {
             return self.rewatch(&conversation);
+        }
+        if let Some(entry) = self.conversations.get_mut(&conversation) {
+            entry.replay_ver = entry.replay_ver.max(head_ver);
         }
         for delivery in changes {
             self.deliver(delivery, encoder, effects);

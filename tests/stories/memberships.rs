@@ -85,7 +85,8 @@ async fn every_membership_reaches_sockets_and_cursors() {
     ann.request_ok("PATCH", &format!("/v1/groups/{id}"), json!({"name": "secret"})).await;
     let polled = poll(&sign_in(&mesh, 1, "bob"), &start, expected.len()).await;
     assert!(!json!(polled).to_string().contains("secret"));
-    expected[1] = "conversation.updated".into();
+    assert_eq!(polled[1]["payload"]["deleted"], true);
+    expected[1] = String::new();
     assert_eq!(labels(&polled), expected, "as a former member");
 
     change_bob(&ann, &id, "add").await;

@@ -39,6 +39,8 @@ pub(super) struct Page {
     pub(super) answer: Result<Answer, Refusal>,
     /// Whether the page came directly from the home, not from a cache.
     pub(super) is_fresh: bool,
+    /// No text in the page is newer than this version. `None` if that is unknown.
+    pub(super) text_ver: Option<u64>,
 }
 
 impl Flights {

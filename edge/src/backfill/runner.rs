@@ -29,7 +29,7 @@ use crate::admission::page_memory::Reservation;
 use crate::client::backfill_queue::BackfillRequest;
 use crate::client::{Session, TOO_SLOW};
 use crate::delivery::effects::Effects;
-use crate::delivery::encoder::EncodedEvent;
+use crate::delivery::encoder::{Clearance, EncodedEvent};
 use crate::delivery::retractions::Recording;
 use crate::outbox::Bound;
 use crate::problem::internal;
@@ -41,7 +41,12 @@ const IN_FLIGHT_MAX: usize = 8;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A query result with its reservation, which is held until the changes are in the outbox.
-type Response = (ConversationId, u64, Result<Answer, Refusal>, Option<Reservation>, Arc<Recording>);
+type Response =
+    (ConversationId, u64, Result<Fetched, Refusal>, Option<Reservation>, Arc<Recording>);
+
+enum Fetched {
+    Page(Box<Answer>, Clearance),
+}
 
 struct Runner {
     backfills: Arc<Backfills>,
@@ -268,19 +273,29 @@ impl Runner {
             // The concurrent queries share the size of one page.
             let queries = (self.in_flight.len() + self.ready.len() + 1).min(IN_FLIGHT_MAX) as u16;
             let Some((query, as_user)) = job.next_query(PAGE_SIZE / queries) else { continue };
+            let gap = job.gap().filter(|_| !is_filtered);
             let response = page::request(
                 self.backfills.clone(),
-                self.session.actor.clone(),
+                self.session.clone(),
                 conversation,
                 query,
                 as_user || is_filtered,
-                job.gap().filter(|_| !is_filtered),
+                gap,
                 PAGE_SIZE / queries,
             );
             let generation = job.generation;
             let recording = self.backfills.dispatcher.encoder.record(conversation);
+            let (backfills, session) = (self.backfills.clone(), self.session.clone());
             self.in_flight.push(Box::pin(async move {
                 let (result, reservation) = response.await;
+                let result = match result {
+                    Ok((page, clearance)) => Ok(Fetched::Page(Box::new(page), clearance)),
+                    Err(refusal) if wants_ended && refusal.code == ErrorCode::NotAMember => {
+                        Box::pin(former::find(&backfills, &session, conversation, step, &notes))
+                            .await
+                    }
+                    Err(refusal) => Err(refusal),
+                };
                 (conversation, generation, result, reservation, recording)
             }));
         }
@@ -290,22 +305,24 @@ impl Runner {
         &mut self,
         conversation: ConversationId,
         generation: u64,
-        result: Result<Answer, Refusal>,
+        result: Result<Fetched, Refusal>,
         recording: Arc<Recording>,
     ) {
         let Some(job) = self.jobs.get(&conversation).filter(|job| job.generation == generation)
         else {
             return;
         };
-        let deliveries = match (job.step, result) {
-            (_, Err(refusal)) => return self.on_refusal(conversation, &refusal),
-            (Step::Probe { after }, Ok(Answer::Membership { .. })) => {
+        let (page, clearance) = match result {
+            Ok(Fetched::Page(page, clearance)) => (*page, clearance),
+            Err(refusal) => return self.on_refusal(conversation, &refusal),
+        };
+        let deliveries = match (job.step, page) {
+            (Step::Probe { after }, Answer::Membership { .. }) => {
                 return self.on_admitted(conversation, after);
             }
-            (
-                Step::Messages { after },
-                Ok(Answer::History { messages, has_more, first_seq, .. }),
-            ) if after >= first_seq.saturating_sub(1) => {
+            (Step::Messages { after }, Answer::History { messages, has_more, first_seq, .. })
+                if after >= first_seq.saturating_sub(1) =>
+            {
                 let last =
                     messages.iter().filter_map(|change| message_position(change)).next_back();
                 let last = last.filter(|last| has_more && job.is_before_changes(*last));
@@ -321,20 +338,19 @@ impl Runner {
                 });
                 (messages.collect(), Some(next))
             }
-            (_, Ok(Answer::History { head_seq: seq, head_ver: ver, first_seq, .. })) => {
+            (_, Answer::History { head_seq: seq, head_ver: ver, first_seq, .. }) => {
                 return self.on_head(conversation, ChangePosition { ver, seq }, first_seq);
             }
-            (Step::Changes, Ok(Answer::Changes { changes, .. }))
-                if job.misses_expired(&changes) =>
-            {
+            (Step::Changes, Answer::Changes { changes, .. }) if job.misses_expired(&changes) => {
                 return self.begin_reset(conversation);
             }
-            (Step::Changes, Ok(Answer::Changes { changes, .. })) => (changes, None),
+            (Step::Changes, Answer::Changes { changes, .. }) => (changes, None),
             _ => return self.on_refusal(conversation, &internal()),
         };
         let (deliveries, next): (Vec<Delivery>, Option<u64>) = deliveries;
         let is_empty = deliveries.is_empty() && next.is_none();
-        let Some(events) = self.backfills.dispatcher.encoder.encode_page(deliveries, &recording)
+        let Some(events) =
+            self.backfills.dispatcher.encoder.encode_page(deliveries, &recording, clearance)
         else {
             return self.paused.push(conversation);
         };

@@ -12,9 +12,10 @@ use std::sync::Arc;
 
 use region_cache::PageKey;
 use tokio::sync::watch;
+use wire::change::{Change, Event};
 use wire::command::{Answer, Query, Refusal};
 use wire::stream::FromOwner;
-use wire::{ConversationId, TenantId, codec};
+use wire::{ConversationId, ConversationKind, TenantId, codec};
 
 use super::Backfills;
 use super::flights::{Flight, Key, Page};
@@ -29,7 +30,7 @@ const ATTEMPTS_MAX: usize = 3;
 
 /// Fetches up to `limit` entries of the gap from a shared page. Returns `None` if no shared page
 /// fits, and the caller must query the home itself. The session that starts a fetch is charged for
-/// the whole page.
+/// the whole page. The result includes [`Page::text_ver`].
 pub(super) async fn fetch(
     backfills: &Arc<Backfills>,
     tenant: &TenantId,
@@ -37,7 +38,7 @@ pub(super) async fn fetch(
     gap: Gap,
     limit: u16,
     reservation: Option<&Reservation>,
-) -> Option<Result<Answer, Refusal>> {
+) -> Option<Result<(Answer, Option<u64>), Refusal>> {
     let (epoch, min_ver) = backfills.route.interest(&conversation, |interest| {
         interest.epoch(&conversation).zip(interest.oldest_current_ver(&conversation))
     })?;
@@ -74,7 +75,7 @@ pub(super) async fn fetch(
             Err(refusal) => return Some(Err(refusal.clone())),
             Ok(answer) if is_older_than(answer, min_ver) => backfills.pages.remove(&key, number),
             Ok(answer) => match gap.extract(answer, limit, page.is_fresh) {
-                Part::Found(part) => return Some(Ok(part)),
+                Part::Found(part) => return Some(Ok((part, page.text_ver))),
                 Part::OutOfRange => return None,
                 Part::Stale => backfills.pages.remove(&key, number),
             },
@@ -103,7 +104,7 @@ async fn run_flight(
         && let Ok(answer) = &page.answer
     {
         // The flight stays joinable until the page is in the region cache.
-        cache_put(&backfills, &tenant, &key, answer).await;
+        cache_put(&backfills, &tenant, &key, answer, page.text_ver).await;
     }
     backfills.pages.remove(&key, number);
 }
@@ -121,12 +122,12 @@ async fn load_page(
     gap: Gap,
     min_ver: u64,
 ) -> Page {
-    if let Some(answer) = cache_get(backfills, tenant, key).await
+    if let Some((answer, text_ver)) = cache_get(backfills, tenant, key).await
         && !is_older_than(&answer, min_ver)
         && matches!(gap.extract(&answer, 1, false), Part::Found(_))
     {
         count_source("region");
-        return Page { answer: Ok(answer), is_fresh: false };
+        return Page { answer: Ok(answer), is_fresh: false, text_ver };
     }
     count_source("home");
     let query = match gap {
@@ -138,7 +139,41 @@ async fn load_page(
     // Query on the edge's own behalf. The session is attached, so the owner has already confirmed
     // its membership.
     let answer = backfills.route.query(key.conversation, None, query).await;
-    Page { answer, is_fresh: true }
+    let text_ver = match &answer {
+        Ok(page) => find_text_ver(backfills, key.conversation, page).await,
+        Err(_) => None,
+    };
+    Page { answer, is_fresh: true, text_ver }
+}
+
+/// Returns [`Page::text_ver`] for a group or channel. The owner takes a page's head before it reads
+/// the messages, so an edit can be newer.
+async fn find_text_ver(backfills: &Backfills, id: ConversationId, page: &Answer) -> Option<u64> {
+    if !matches!(id.kind, ConversationKind::Group | ConversationKind::Channel) {
+        return None;
+    }
+    let (head_ver, has_edits) = match page {
+        Answer::History { messages, head_ver, .. } => {
+            (*head_ver, messages.iter().any(|it| is_edited(it)))
+        }
+        Answer::Changes { changes, head_ver } => {
+            (*head_ver, changes.iter().any(|it| is_edited(&it.change)))
+        }
+        _ => return None,
+    };
+    if !has_edits {
+        return Some(head_ver);
+    }
+    let answer = backfills.route.query(id, None, Query::confirmed_heads()).await;
+    let Ok(Answer::History { head_ver: later_ver, .. }) = answer else { return None };
+    Some(head_ver.max(later_ver))
+}
+
+fn is_edited(change: &Change) -> bool {
+    if let Event::Revised(revised) = &change.event {
+        return !revised.message.is_deleted();
+    }
+    change.event.message().is_some_and(|it| it.revision.is_some() && !it.is_deleted())
 }
 
 /// Returns the page's key in the region cache. It includes the edge's features, because the home's
@@ -160,19 +195,31 @@ fn may_store_here(backfills: &Backfills, key: &Key) -> bool {
     zone.is_some_and(|zone| zone.regions.contains(&backfills.env.node.region))
 }
 
-async fn cache_get(backfills: &Backfills, tenant: &TenantId, key: &Key) -> Option<Answer> {
+async fn cache_get(
+    backfills: &Backfills,
+    tenant: &TenantId,
+    key: &Key,
+) -> Option<(Answer, Option<u64>)> {
     if !may_store_here(backfills, key) {
         return None;
     }
     let state = backfills.region.state(tenant)?;
     let page = state.page(&cache_key(backfills, tenant, key)).await.ok()??;
     match FromOwner::from_bytes(&page) {
-        Ok(FromOwner::Reply { result: Ok(answer), .. }) => Some(answer),
+        Ok(FromOwner::Reply { rid, result: Ok(answer) }) => {
+            Some((answer, (rid > 0).then_some(rid)))
+        }
         _ => None,
     }
 }
 
-async fn cache_put(backfills: &Backfills, tenant: &TenantId, key: &Key, answer: &Answer) {
+async fn cache_put(
+    backfills: &Backfills,
+    tenant: &TenantId,
+    key: &Key,
+    answer: &Answer,
+    text_ver: Option<u64>,
+) {
     let is_empty = match answer {
         Answer::History { messages, .. } => messages.is_empty(),
         Answer::Changes { changes, .. } => changes.is_empty(),
@@ -181,7 +228,9 @@ async fn cache_put(backfills: &Backfills, tenant: &TenantId, key: &Key, answer: 
     let state =
         backfills.region.state(tenant).filter(|_| !is_empty && may_store_here(backfills, key));
     if let Some(state) = state {
-        let bytes = FromOwner::Reply { rid: 0, result: Ok(answer.clone()) }.to_bytes();
+        // A cached reply needs no request ID, and earlier releases write 0 there.
+        let rid = text_ver.unwrap_or(0);
+        let bytes = FromOwner::Reply { rid, result: Ok(answer.clone()) }.to_bytes();
         // If this fails, other edges query the home.
         _ = state.put_page(&cache_key(backfills, tenant, key), bytes).await;
     }

@@ -1,7 +1,7 @@
 //! Tracks which messages a session's user may see in the groups that they joined after the first
 //! message. See [`conversation::visibility`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 use conversation::delivery::cursor::ChangeAt;
@@ -15,8 +15,12 @@ pub(crate) struct HistoryAccess {
     known: Mutex<BTreeMap<ConversationId, Known>>,
     /// The removals that precede the session, in the conversations that it still catches up in.
     departures: OnceLock<BTreeMap<ConversationId, ChangeAt>>,
-    /// The removals that the user's stream has reported since, and that no join has followed.
+    /// The removals that the user's stream or a feed has reported since, and that no join has followed.
     removals: Mutex<BTreeMap<ConversationId, u64>>,
+    /// The conversations in which the user may have lost access since the session was attached.
+    uncertain: Mutex<BTreeSet<ConversationId>>,
+    /// See [`Listing::left`](wire::client::event::Listing::left).
+    pub(crate) listed_left: OnceLock<BTreeMap<ConversationId, u64>>,
 }
 
 #[derive(Clone, Copy)]
@@ -71,12 +75,29 @@ impl HistoryAccess {
 
     /// Records a removal during the session.
     pub(crate) fn record_removal(&self, conversation: ConversationId, ver: u64) {
-        self.removals.lock().insert(conversation, ver);
+        let mut removals = self.removals.lock();
+        let last = removals.entry(conversation).or_default();
+        *last = ver.max(*last);
     }
 
     /// Returns the removal during the session that follows the change `ver`.
     pub(crate) fn removal_after(&self, conversation: &ConversationId, ver: u64) -> Option<u64> {
         self.removals.lock().get(conversation).copied().filter(|removal| ver < *removal)
+    }
+
+    /// Records that only the home can confirm the user's access from now on.
+    pub(crate) fn mark_uncertain(&self, conversation: ConversationId) {
+        self.uncertain.lock().insert(conversation);
+    }
+
+    /// Returns the first visible message, if the user is certainly a member at the feed's position.
+    pub(crate) fn certain_first_seq(&self, conversation: &ConversationId) -> Option<u64> {
+        let is_removed = self.removal_after(conversation, 0).is_some();
+        if is_removed || self.uncertain.lock().contains(conversation) {
+            return None;
+        }
+        let Some(access) = self.restriction(conversation) else { return Some(1) };
+        Some(access.visibility?.first_seq(access.joined_seq))
     }
 
     /// Records that the change `ver` has set the group's visibility.

@@ -120,13 +120,13 @@ impl Dispatcher {
     }
 
     fn on_hole_response(self: &Arc<Self>, hole: Hole, result: Result<Answer, Refusal>) {
-        let changes = match result {
-            Ok(Answer::Changes { changes, .. }) => changes,
-            Ok(_) | Err(_) => Vec::new(),
+        let (changes, head_ver) = match result {
+            Ok(Answer::Changes { changes, head_ver }) => (changes, head_ver),
+            Ok(_) | Err(_) => (Vec::new(), 0),
         };
         let mut effects = self.effects();
         self.route.interest(&hole.conversation, |interest| {
-            interest.on_hole_response(hole, changes, &self.encoder, &mut effects);
+            interest.on_hole_response(hole, changes, head_ver, &self.encoder, &mut effects);
         });
         self.apply(effects);
     }

@@ -44,12 +44,17 @@ impl EventEncoder {
         EncodedEvent {
             held: Held::new(&self.0, &delivery),
             delivery,
-            is_from_history: false,
+            clearance: Clearance::Granted,
             context: self.0.clone(),
             erased: OnceCell::new(),
             whole: OnceCell::new(),
             partial: RefCell::default(),
         }
+    }
+
+    /// Wraps a change that the feed has read from history.
+    pub(super) fn encode_replayed(&self, delivery: Delivery) -> EncodedEvent {
+        EncodedEvent { clearance: Clearance::Unknown, ..self.encode(delivery) }
     }
 
     /// Removes the content that a change replaces from all events that have not been sent yet.
@@ -67,13 +72,14 @@ impl EventEncoder {
         &self,
         page: Vec<Delivery>,
         recording: &Recording,
+        clearance: Clearance,
     ) -> Option<Vec<EncodedEvent>> {
         // Later retractions wait for this lock, so the events receive all of them in order.
         let missed = recording.changes.lock();
         let missed = missed.as_ref()?;
         let events: Vec<_> = page
             .into_iter()
-            .map(|delivery| EncodedEvent { is_from_history: true, ..self.encode(delivery) })
+            .map(|delivery| EncodedEvent { clearance, ..self.encode(delivery) })
             .collect();
         for held in events.iter().filter_map(|event| event.held.as_ref()) {
             missed.iter().for_each(|(change, at)| held.apply(change, *at));
@@ -87,11 +93,27 @@ impl EventEncoder {
     }
 }
 
+/// Whether a recipient may see the text in a change. History has only the current text, which may be
+/// newer than a removal that this edge has not received yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Clearance {
+    /// The text is no newer than the change, or was read on the recipient's behalf.
+    Granted,
+    Unknown,
+    /// The recipient was a member after the read, and could see the messages from this one on.
+    Member {
+        first_seq: u64,
+    },
+    /// The recipient left at this time, which is 0 if it is unknown.
+    Former {
+        left_ms: u64,
+    },
+}
+
 /// A change with its lazily encoded events.
 pub(crate) struct EncodedEvent {
     delivery: Delivery,
-    /// Whether the text may be newer than the change.
-    is_from_history: bool,
+    clearance: Clearance,
     context: Arc<Context>,
     /// `None` if the change has no content that could be retracted.
     held: Option<Arc<Held>>,
@@ -106,6 +128,13 @@ impl EncodedEvent {
     /// Queues the event for one session, within the bound of `effects`.
     pub(crate) fn send(&self, session: &Arc<Session>, effects: &mut Effects) -> Pushed {
         let Change { conversation, event, .. } = &*self.delivery.change;
+        if self.clearance == Clearance::Unknown
+            && visibility::former::needs_membership(&self.delivery.change, &session.actor.user)
+            && self.left_ms(session).is_none()
+        {
+            // The session continues with a backfill, which checks the membership.
+            return Pushed::Full;
+        }
         if let Event::User(UserEvent::Joined(joined)) = event {
             effects.joins.push((session.clone(), joined.conversation, joined.at_ver));
         }
@@ -132,8 +161,9 @@ impl EncodedEvent {
         }
         self.track_history_access(session);
         let Some(mut frame) = self.frame_for_session(session) else { return Pushed::Queued };
+        let known = &session.history_access;
         if let Some(ver) =
-            session.history_access.left_ver(conversation).or_else(|| self.later_removal(session))
+            known.left_ver(conversation).or_else(|| known.removal_after(conversation, self.ver()))
         {
             frame.mark_left(ver);
         }
@@ -171,9 +201,7 @@ impl EncodedEvent {
                 session.outbox.mark_changes(change.conversation, |it| it.mark_rejoined(change.ver));
             }
         } else if let Event::User(UserEvent::Left(left)) = &change.event {
-            // A session that lags in the conversation learns of its removal here first.
-            known.record_removal(left.conversation, left.at_ver);
-            session.outbox.mark_changes(left.conversation, |it| it.mark_left(left.at_ver));
+            note_removal(session, left.conversation, left.at_ver);
         } else if change.removes(&session.actor.user) {
             session.outbox.mark_changes(change.conversation, |it| it.mark_left(change.ver));
         } else if let Event::SettingsChanged(changed) = &change.event
@@ -183,19 +211,22 @@ impl EncodedEvent {
         }
     }
 
-    /// Returns the removal that has overtaken this event, if it comes from a backfill.
-    fn later_removal(&self, session: &Session) -> Option<u64> {
-        if !self.is_from_history {
-            return None;
-        }
-        session.history_access.removal_after(&self.delivery.change.conversation, self.ver())
+    /// Returns the time from which edits are hidden from the session's user, if there is one.
+    fn left_ms(&self, session: &Session) -> Option<u64> {
+        let change = &self.delivery.change;
+        let departure_ms = session.history_access.left_ms(&change.conversation, change.ver);
+        departure_ms.or_else(|| match self.clearance {
+            Clearance::Granted | Clearance::Unknown => None,
+            Clearance::Member { first_seq } => {
+                (visibility::target_seq(&change.event)? < first_seq).then_some(0)
+            }
+            Clearance::Former { left_ms } => Some(left_ms),
+        })
     }
 
     fn frame_for_session(&self, session: &Session) -> Option<Encoded> {
         let change = &self.delivery.change;
-        let left_ms = session.history_access.left_ms(&change.conversation, change.ver);
-        // The user's stream does not have the time of a removal, so any edit may be later.
-        if let Some(left_ms) = left_ms.or_else(|| self.later_removal(session).map(|_| 0))
+        if let Some(left_ms) = self.left_ms(session)
             && let Some(limited) = visibility::former::replacement(&self.delivery, left_ms)
         {
             return EventEncoder(self.context.clone()).encode(limited).frame_for(&session.actor);
@@ -268,6 +299,12 @@ impl Deliverable for EncodedEvent {
     fn replaces_text_of(&self, earlier: &Self) -> bool {
         self.delivery.change.replaces_text_of(&earlier.delivery.change)
     }
+}
+
+/// Keeps later text out of the events that precede a removal which the session has yet to reach.
+pub(super) fn note_removal(session: &Session, conversation: ConversationId, ver: u64) {
+    session.history_access.record_removal(conversation, ver);
+    session.outbox.mark_changes(conversation, |it| it.mark_left(ver));
 }
 
 /// Sends a `behind` notice for the messages after `have_seq` up to `to_seq`.

@@ -64,6 +64,14 @@ impl Interest {
         Some(entry.revised_ver?.max(undelivered))
     }
 
+    /// Returns whether the feed has delivered the owner's current history up to `ver`.
+    pub(crate) fn has_delivered(&self, conversation: &ConversationId, ver: u64) -> bool {
+        let Some(entry) = self.conversations.get(conversation) else { return false };
+        let may_fork = entry.replay_ver == u64::MAX
+            || entry.head.is_some_and(|head| Some(head.epoch) > entry.watched.epoch());
+        !may_fork && entry.watched.last() >= Some(ver)
+    }
+
     /// Returns whether the preview of an inbox line predates an edit or deletion that this edge has
     /// delivered.
     pub(crate) fn is_preview_outdated(&self, item: &InboxItem) -> bool {

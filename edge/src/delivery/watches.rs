@@ -43,6 +43,9 @@ impl Watches for Interest {
             let WatchRequest { after_ver, after_epoch, users, more } =
                 entry.watched.build_request(rid, USERS_PER_WATCH);
             self.pending.insert(rid, conversation);
+            if after_ver.is_some() {
+                entry.replay_ver = u64::MAX;
+            }
             let relayed = entry.source == Source::Relay;
             frames.push(ToOwner::Watch {
                 rid,

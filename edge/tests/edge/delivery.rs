@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use hearth_edge::Limits;
 use serde_json::json;
+use wire::change::Setting;
+use wire::command::{Query, UserCommand};
 
 use crate::harness::{Harness, wait_until};
 
@@ -290,6 +292,27 @@ async fn memberships_that_end_before_their_backfill_are_delivered() {
 }
 
 #[tokio::test]
+async fn current_text_is_withheld_before_a_removal_reaches_the_users_stream() {
+    // The edge reads Bob's join from history, whether or not it already watches the group.
+    for watcher in ["ann", "cid"] {
+        let harness = Harness::start().await;
+        harness.owner.homes().drop_leaves = true;
+        let group = harness.group("ann", &[]);
+        let (_watcher, mut bob) = (harness.session(watcher).await, harness.session("bob").await);
+        harness.owner.homes().drop_feed = true;
+        harness.change_members("ann", group, &["bob"], &[]);
+        harness.send_message("ann", group, "in", "inside");
+        harness.change_members("ann", group, &[], &["bob"]);
+        harness.owner.homes().drop_feed = false;
+        harness.owner.homes().end_streams();
+        let joined = bob.next_of("conversation.joined").await;
+        assert!(joined["payload"]["name"].is_null(), "{joined}");
+        assert_eq!(bob.next_of("message.new").await["payload"]["body"], "inside");
+        bob.next_of("conversation.left").await;
+    }
+}
+
+#[tokio::test]
 async fn a_stalled_reader_is_disconnected() {
     let limits = Limits {
         stall_timeout: Duration::from_millis(1_500),
@@ -392,4 +415,46 @@ async fn a_frame_after_a_sync_does_not_let_live_events_overtake_the_response() {
     bob.send_together([sync, json!({"id": "p", "type": "ping"})]).await;
     let (seqs, _) = bob.synced().await;
     assert_eq!(seqs, (11..=61).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn a_sync_of_ended_memberships_reads_the_users_stream_once() {
+    let harness = Harness::start().await;
+    let mut after = serde_json::Map::new();
+    for _ in 0..8 {
+        let group = harness.group("ann", &["bob"]);
+        harness.change_members("ann", group, &[], &["bob"]);
+        after.insert(group.to_string(), json!(1));
+    }
+    let mut bob = harness.session("bob").await;
+    let ended: Vec<_> = after.keys().collect();
+    bob.send(json!({"type": "sync", "payload": {"after_ver": after, "ended": ended}})).await;
+    for _ in 0..8 {
+        bob.next_of("conversation.left").await;
+    }
+    let is_from_start = |query: &&Query| matches!(query, Query::Changes { after_ver: 0, .. });
+    let reads = harness.owner.homes().queries.iter().filter(is_from_start).count();
+    assert_eq!(reads, 2, "one search and one page");
+}
+
+#[tokio::test]
+async fn only_a_removed_reader_of_a_replay_queries_its_membership() {
+    let harness = Harness::start().await;
+    harness.owner.homes().drop_leaves = true;
+    let group = harness.group("ann", &["bob", "cid"]);
+    let (mut bob, mut cid) = (harness.session("bob").await, harness.session("cid").await);
+    harness.owner.homes().drop_feed = true;
+    harness.execute(
+        "ann",
+        group,
+        UserCommand::ChangeSettings(vec![Setting::Name("secret".into())]),
+    );
+    harness.change_members("ann", group, &[], &["bob"]);
+    harness.send_message("ann", group, "last", "last");
+    harness.owner.homes().drop_feed = false;
+    harness.owner.homes().end_streams();
+    assert!(cid.next_of("conversation.updated").await.to_string().contains("secret"));
+    assert!(!bob.next_of("conversation.updated").await.to_string().contains("secret"));
+    let is_check = |query: &&Query| matches!(query, Query::Membership);
+    assert_eq!(harness.owner.homes().queries.iter().filter(is_check).count(), 1);
 }

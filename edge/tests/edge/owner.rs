@@ -41,6 +41,8 @@ pub(crate) struct Homes {
     pub(crate) drop_replies: bool,
     /// If set, changes are omitted from the feed.
     pub(crate) drop_feed: bool,
+    /// If set, removals do not reach the users' own streams.
+    pub(crate) drop_leaves: bool,
     /// If set, queries for profiles and settings fail with a retryable error.
     pub(crate) refuse_settings: bool,
     /// If set, so do queries for the list of a user's conversations.
@@ -300,6 +302,9 @@ impl Homes {
             _ => Vec::new(),
         };
         for (user, note) in notes.into_iter().chain(consent) {
+            if self.drop_leaves && matches!(note, MeshCommand::NoteLeft { .. }) {
+                continue;
+            }
             let user_stream = world.user_stream_id(tenant, &user).unwrap();
             let actor = Actor { tenant: tenant.clone(), user, device: None };
             self.command(world, &actor, user_stream, note).unwrap();

@@ -68,6 +68,18 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
         live.map(|subscriber| &subscriber.client)
     }
 
+    /// Returns all subscribers, including pending ones.
+    pub fn all(&self) -> impl Iterator<Item = &S> {
+        let pending = self.waiting.iter().map(|waiting| &waiting.client);
+        self.subscribers.iter().map(|subscriber| &subscriber.client).chain(pending)
+    }
+
+    /// Returns the subscribers that a backfill is catching up.
+    pub fn paused(&self) -> impl Iterator<Item = &S> {
+        let paused = self.subscribers.iter().filter(|subscriber| subscriber.state == State::Paused);
+        paused.map(|subscriber| &subscriber.client)
+    }
+
     /// Returns the `ver` of the last delivered change, or `None` until the conversation's position
     /// is known.
     #[must_use]

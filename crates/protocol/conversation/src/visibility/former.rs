@@ -3,6 +3,19 @@
 
 use wire::change::{Change, Event, Setting};
 use wire::command::{Delivery, View};
+use wire::{ConversationKind, UserId};
+
+use crate::delivery::Deliverable as _;
+use crate::redact::tombstone;
+
+/// Returns whether a change from history may show a user text that was written after it.
+#[must_use]
+pub fn needs_membership(change: &Change, user: &UserId) -> bool {
+    matches!(change.conversation.kind, ConversationKind::Group | ConversationKind::Channel)
+        && (may_have_later_text(&change.event, 0)
+            || change.adds(user)
+            || matches!(change.event, Event::Created(_)))
+}
 
 /// Returns what a user who left at `left_ms` receives instead of an earlier change, if it differs.
 #[must_use]
@@ -10,7 +23,12 @@ pub fn replacement(delivery: &Delivery, left_ms: u64) -> Option<Delivery> {
     let Delivery { change, view, .. } = delivery;
     if may_have_later_text(&change.event, left_ms) {
         let Change { conversation, ver, epoch, ts_ms, .. } = **change;
-        let hidden = Change { conversation, ver, epoch, ts_ms, event: Event::hidden() };
+        // Clients deliver no message past a gap in the seqs.
+        let event = match change.event.message() {
+            Some(message) => Event::Message(tombstone(message, ts_ms)),
+            None => Event::hidden(),
+        };
+        let hidden = Change { conversation, ver, epoch, ts_ms, event };
         return Some(Delivery { change: hidden.into(), view: None, trace: None });
     }
     let mut view = View { name: None, pins: Vec::new(), head_seq: 0, ..view.as_deref()?.clone() };
