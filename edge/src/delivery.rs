@@ -59,6 +59,8 @@ pub(crate) struct Interest {
     recently_shown: seen::RecentlyShown,
     /// `None` while there is no feed relay.
     relay: Option<ToRelay>,
+    /// The encoder of the delivered events, once there are any.
+    encoder: Option<EventEncoder>,
     next_rid: u64,
     /// The number of streams opened so far, which identifies the current one.
     streams: u64,
@@ -291,6 +293,7 @@ impl Interest {
         effects: &mut Effects,
     ) {
         encoder.retract(&delivery.change);
+        self.encoder.get_or_insert_with(|| encoder.clone());
         let conversation = delivery.change.conversation;
         let Some(entry) = self.conversations.get_mut(&conversation) else { return };
         let ver = delivery.change.ver;

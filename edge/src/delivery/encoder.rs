@@ -62,6 +62,11 @@ impl EventEncoder {
         self.0.retract(change);
     }
 
+    /// Returns whether a conversation has unsent events whose content could be retracted.
+    pub(super) fn has_waiting(&self, conversation: ConversationId) -> bool {
+        self.0.has_waiting(conversation)
+    }
+
     /// Starts recording the retractions that a page from the home may not reflect.
     pub(crate) fn record(&self, conversation: ConversationId) -> Arc<Recording> {
         Recording::new(&self.0, conversation)

@@ -89,6 +89,12 @@ impl Context {
         }
     }
 
+    pub(super) fn has_waiting(&self, conversation: ConversationId) -> bool {
+        let start = Key { conversation, subject: 0, number: 0 };
+        let index = self.index(&conversation).lock();
+        index.held.range(start..).next().is_some_and(|(key, _)| key.conversation == conversation)
+    }
+
     fn index(&self, conversation: &ConversationId) -> &Mutex<Index> {
         let [.., byte] = conversation.unique;
         &self.stripes[usize::from(byte) % STRIPES]
@@ -195,7 +201,9 @@ impl Source for Held {
             return Some(frame.clone());
         }
         let Outline { change, view, .. } = &current.outline;
-        let without_erased = self.context.erased.replacement(self.tenant.get()?, change);
+        let tenant = self.tenant.get()?;
+        let without_erased =
+            current.outline.without_erased(|user| self.context.erased.contains(tenant, user));
         let shown = without_erased.as_ref().or(is_retracted.then_some(change))?;
         if is_limited {
             let latest = Delivery { change: shown.clone().into(), view: view.clone(), trace: None };

@@ -121,7 +121,10 @@ impl Watches for Interest {
         for (conversation, since) in idle {
             match self.conversations.get(&conversation) {
                 Some(entry) if entry.watched.is_unused() => {
-                    if now.duration_since(since) >= linger {
+                    // The events that wait for a removed member still need their retractions.
+                    let is_needed =
+                        self.encoder.as_ref().is_some_and(|it| it.has_waiting(conversation));
+                    if now.duration_since(since) >= linger && !is_needed {
                         self.recently_shown.record(&conversation, entry.shown_ver);
                         self.leave_relay(&conversation);
                         // Only an established watch needs an unwatch. This keeps the queue short

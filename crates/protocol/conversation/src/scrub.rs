@@ -11,7 +11,7 @@
 //! - A change or row that earlier changes depend on, such as the removal of a member, is forgotten
 //!   only after every region has the rewrites of those earlier changes.
 
-mod anonymize;
+pub(crate) mod anonymize;
 mod changes;
 mod mls;
 mod plan;

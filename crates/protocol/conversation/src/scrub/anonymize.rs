@@ -23,6 +23,11 @@ pub(crate) fn erased_count(event: &Event) -> u32 {
     anonymizer.replaced
 }
 
+/// Replaces a user's id in the event of the change `ver`.
+pub(crate) fn remove_user(event: &mut Event, ver: u64, user: &UserId) {
+    Anonymizer::new(user).event(event, ver);
+}
+
 pub(super) struct Anonymizer<'a> {
     pub(super) user: &'a UserId,
     replaced: u32,

@@ -3,18 +3,19 @@
 
 use std::ops::RangeInclusive;
 
-use wire::Epoch;
 use wire::change::{Change, Event, Message, Revised, Setting, UserEvent};
 use wire::command::{Delivery, View};
+use wire::{Epoch, UserId};
 
-use super::target_seq;
+use super::{Viewer, erased_in, replacement, target_seq};
 use crate::redact::{envelope, tombstone};
+use crate::scrub::anonymize::remove_user;
 
 /// The [subject](Outline::subject) of events that show a name, a topic, an avatar or a profile.
 const DESCRIPTION: u64 = 0;
 
 /// The part of an event from which it is built again once its content is retracted. Until then, it
-/// has no copy of a message's content.
+/// has no copy of a message's content, unless the erasure of a mentioned user could alter it.
 #[derive(Clone, Debug)]
 pub struct Outline {
     pub change: Change,
@@ -60,6 +61,11 @@ impl Outline {
             {
                 return None;
             }
+            Event::Message(message) | Event::Revised(Revised { message, .. })
+                if !message.draft.mentions.is_empty() =>
+            {
+                change.event.clone()
+            }
             Event::Message(message) => Event::Message(envelope(message)),
             Event::Revised(edit) => {
                 Event::Revised(Revised { message: envelope(&edit.message), ..edit.clone() })
@@ -90,6 +96,32 @@ impl Outline {
     #[must_use]
     pub fn subject(&self) -> u64 {
         target_seq(&self.change.event).unwrap_or(DESCRIPTION)
+    }
+
+    /// Returns the change without the erased users that it names, or `None` if it names none.
+    #[must_use]
+    pub fn without_erased(&self, is_erased: impl Fn(&UserId) -> bool) -> Option<Change> {
+        let event = &self.change.event;
+        let mut named: Vec<&UserId> = if let Event::Reacted(reacted) = event {
+            reacted.reactor().into_iter().chain([&reacted.by]).collect()
+        } else if let Event::MembersChanged(changed) = event {
+            let with_role = changed.added.iter().chain(&changed.roles).map(|(user, _)| user);
+            with_role.chain(&changed.removed).chain([&changed.by]).collect()
+        } else if let Event::SettingsChanged(changed) = event {
+            vec![&changed.by]
+        } else {
+            let erased = &erased_in(&self.change, is_erased);
+            return replacement(&Viewer { erased, ..Viewer::default() }, &self.change);
+        };
+        named.retain(|user| is_erased(user));
+        if named.is_empty() {
+            return None;
+        }
+        let mut change = self.change.clone();
+        for user in named {
+            remove_user(&mut change.event, change.ver, user);
+        }
+        Some(change)
     }
 
     /// Applies a change of the same conversation, and returns whether it has retracted anything.

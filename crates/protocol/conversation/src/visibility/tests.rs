@@ -129,3 +129,24 @@ fn a_held_topic_is_replaced_by_the_next_one() {
     assert!(held.apply(&change(set(Setting::Topic("new".into())))));
     assert_eq!(held.change.event, set(Setting::Topic("new".into())));
 }
+
+#[test]
+fn a_waiting_event_loses_the_id_of_an_erased_user_and_keeps_its_text() {
+    let mut mention = message(3);
+    mention.draft.mentions = vec![user("zoe")];
+    for (change, erased, kept) in
+        [(change(Event::Message(mention)), "zoe", "hello"), (reacted(3, 1), "ann", "👍")]
+    {
+        let outline =
+            Outline::of(&Delivery { change: change.into(), view: None, trace: None }).unwrap();
+        assert_eq!(outline.without_erased(|_| false), None);
+        let shown = outline.without_erased(|id| *id == user(erased)).unwrap();
+        if let Event::Reacted(reacted) = &shown.event {
+            assert!(reacted.by.is_erased() && reacted.emoji == kept);
+        } else {
+            let draft = &shown.event.message().unwrap().draft;
+            assert_eq!(draft.mentions, [UserId::erased()]);
+            assert_eq!(draft.body, Body::Text(kept.into()));
+        }
+    }
+}
