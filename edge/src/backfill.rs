@@ -10,10 +10,12 @@
 //! Each session has at most one backfill task, which exits when it has no work.
 
 pub(crate) mod abandoned;
+pub(crate) mod ended;
 mod flights;
 mod gap;
 mod job;
 mod listing;
+pub(crate) mod own_stream;
 mod page;
 mod runner;
 pub(crate) mod search;

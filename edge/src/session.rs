@@ -167,12 +167,13 @@ impl Sessions {
         re: Option<String>,
         after: BTreeMap<ConversationId, SyncAfter>,
         epochs: BTreeMap<ConversationId, u64>,
+        ended: Vec<ConversationId>,
     ) {
         session.begin_requests(backfill::weight(after.len()));
         // The sync must be counted before the backfill task can see it.
         session.outbox.settle(Settling::on_sync);
         session.outbox.on_sync();
-        self.backfills.request(session, BackfillRequest::Sync { re, after, epochs });
+        self.backfills.request(session, BackfillRequest::Sync { re, after, epochs, ended });
     }
 
     /// Ends a session and releases everything it holds.

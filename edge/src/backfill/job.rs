@@ -32,6 +32,10 @@ pub(super) struct Job {
     pub(super) is_for_cursor: bool,
     /// The client is reset if it is missing more changes than this.
     pub(super) changes_max: u64,
+    /// Whether the client has requested the rest of an ended membership.
+    pub(super) wants_ended: bool,
+    /// The change at which [`Step::Ended`] stops.
+    pub(super) removal: Option<Box<Delivery>>,
     /// When the job started.
     pub(super) started_at: Instant,
 }
@@ -43,6 +47,8 @@ pub(super) enum Step {
     Probe { after: SyncAfter },
     /// The session is about to be attached; see [`conversation::delivery::Pause::Pending`].
     Await { after: SyncAfter },
+    /// Sends the changes of an ended membership. The session is not attached.
+    Ended { after: SyncAfter },
     /// Sends the messages after `after`, up to where the session was paused.
     Messages { after: u64 },
     /// Sends the changes after the session's position.
@@ -71,7 +77,7 @@ impl Job {
             Step::Changes if self.must_verify() => Some((heads, false)),
             // A removed user must still receive their removal, so the edge queries on its own
             // behalf and stops at that change.
-            Step::Changes => {
+            Step::Changes | Step::Ended { .. } => {
                 Some((Query::Changes { after_ver: self.position().ver, limit }, false))
             }
         }
@@ -98,7 +104,7 @@ impl Job {
     /// access, so that the owner must filter it.
     pub(super) fn needs_filtering(&self, access: Access) -> bool {
         match self.step {
-            Step::Probe { .. } | Step::Await { .. } | Step::Reset => false,
+            Step::Probe { .. } | Step::Await { .. } | Step::Ended { .. } | Step::Reset => false,
             Step::Messages { after } => after < access.joined_seq - 1,
             Step::Changes => self.position().ver < self.filtered_until(access),
         }
@@ -115,7 +121,7 @@ impl Job {
     pub(super) fn gap(&self) -> Option<Gap> {
         let ChangePosition { ver, .. } = self.position();
         match self.step {
-            Step::Probe { .. } | Step::Await { .. } | Step::Reset => None,
+            Step::Probe { .. } | Step::Await { .. } | Step::Ended { .. } | Step::Reset => None,
             Step::Messages { after } => Some(Gap::Messages { after, at_ver: ver }),
             Step::Changes => (!self.must_verify()).then_some(Gap::Changes { after: ver }),
         }
@@ -199,7 +205,7 @@ impl Job {
     pub(super) fn restart(&mut self, after: SyncAfter) -> Option<ChangePosition> {
         self.is_verified = false;
         match (self.step, after) {
-            (Step::Probe { .. }, _) => self.step = Step::Probe { after },
+            (Step::Probe { .. } | Step::Ended { .. }, _) => self.step = Step::Probe { after },
             (Step::Await { .. }, _) => self.step = Step::Await { after },
             (Step::Messages { .. } | Step::Changes | Step::Reset, SyncAfter::Seq(after)) => {
                 self.progress.set_client_seq(after);
@@ -231,6 +237,8 @@ mod tests {
             probed: false,
             is_verified: false,
             is_for_cursor: false,
+            wants_ended: false,
+            removal: None,
             changes_max: SYNC_CHANGES,
             started_at: Instant::now(),
         }

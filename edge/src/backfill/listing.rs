@@ -19,7 +19,8 @@ impl Backfills {
         done: &mut SyncDonePayload,
     ) {
         let partial = !session.is_listed.load(Ordering::Acquire);
-        let mut listing = Listing { partial, ..Listing::default() };
+        let left = session.history_access.listed_left.get().filter(|_| !partial).cloned();
+        let mut listing = Listing { partial, left, ..Listing::default() };
         for id in session.attached() {
             if id.kind == ConversationKind::User || named.contains(&id) {
                 continue;

@@ -2,6 +2,7 @@
 
 mod answers;
 mod checks;
+mod former;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use wire::{ConversationId, ErrorCode};
 
 use super::Backfills;
 use super::abandoned::Origin;
+use super::ended::{Replay, SharedNotes};
 use super::job::{Job, PAGE_SIZE, Step};
 use super::page;
 use super::sync::Sync;
@@ -46,6 +48,8 @@ type Response =
 
 enum Fetched {
     Page(Box<Answer>, Clearance),
+    /// A probe has found an ended membership, with this removal.
+    Ended(Box<Delivery>, Replay),
 }
 
 struct Runner {
@@ -53,6 +57,7 @@ struct Runner {
     session: Arc<Session>,
     jobs: HashMap<ConversationId, Job>,
     syncs: HashMap<u64, Sync>,
+    notes: Arc<SharedNotes>,
     in_flight: FuturesUnordered<BoxFuture<'static, Response>>,
     /// The positions that may have been abandoned, and the checks of them that are running.
     unchecked: HashMap<ConversationId, (SyncAfter, Origin)>,
@@ -75,6 +80,7 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
         session,
         jobs: HashMap::new(),
         syncs: HashMap::new(),
+        notes: Arc::default(),
         in_flight: FuturesUnordered::new(),
         unchecked: HashMap::new(),
         checks: FuturesUnordered::new(),
@@ -130,7 +136,7 @@ impl Runner {
                 self.paused.retain(|paused| *paused != conversation);
                 let waiting = self.jobs.insert(conversation, job);
                 if let Some(Job {
-                    step: Step::Await { after } | Step::Probe { after },
+                    step: Step::Await { after } | Step::Probe { after } | Step::Ended { after },
                     syncs,
                     ..
                 }) = waiting
@@ -142,7 +148,12 @@ impl Runner {
                     self.ready.push(conversation);
                 }
             }
-            BackfillRequest::Sync { re, after, epochs } => self.sync(re, after, &epochs),
+            BackfillRequest::Sync { re, after, epochs, ended } => {
+                self.sync(re, after, &epochs);
+                for id in ended.iter().filter(|id| !id.is_encrypted()) {
+                    self.jobs.entry(*id).and_modify(|job| job.wants_ended = true);
+                }
+            }
             // The main loop will notice that the outbox is closed.
             BackfillRequest::End => {}
         }
@@ -194,6 +205,8 @@ impl Runner {
             overflowed: false,
             probed: false,
             is_verified: false,
+            wants_ended: false,
+            removal: None,
             is_for_cursor: self.session.has_cursor.load(Ordering::Relaxed),
             changes_max: self.session.sync_changes_max(),
             started_at: Instant::now(),
@@ -283,13 +296,19 @@ impl Runner {
                 gap,
                 PAGE_SIZE / queries,
             );
-            let generation = job.generation;
+            let (generation, step, wants_ended) = (job.generation, job.step, job.wants_ended);
             let recording = self.backfills.dispatcher.encoder.record(conversation);
             let (backfills, session) = (self.backfills.clone(), self.session.clone());
+            let notes = self.notes.clone();
             self.in_flight.push(Box::pin(async move {
                 let (result, reservation) = response.await;
                 let result = match result {
                     Ok((page, clearance)) => Ok(Fetched::Page(Box::new(page), clearance)),
+                    Err(refusal) if wants_ended && refusal.code == ErrorCode::NotAMember => {
+                        Box::pin(former::find(&backfills, &session, conversation, step, &notes))
+                            .await
+                    }
+                    Ok(page) => Ok(Fetched::Page(Box::new(page), Clearance::Granted)),
                     Err(refusal) if wants_ended && refusal.code == ErrorCode::NotAMember => {
                         Box::pin(former::find(&backfills, &session, conversation, step, &notes))
                             .await
@@ -314,9 +333,15 @@ impl Runner {
         };
         let (page, clearance) = match result {
             Ok(Fetched::Page(page, clearance)) => (*page, clearance),
+            Ok(Fetched::Ended(removal, replay)) => {
+                return self.begin_ended(conversation, removal, replay);
+            }
             Err(refusal) => return self.on_refusal(conversation, &refusal),
         };
         let deliveries = match (job.step, page) {
+            (Step::Ended { .. }, Answer::Changes { changes, .. }) => {
+                return Box::pin(self.send_ended(conversation, changes, &recording)).await;
+            }
             (Step::Probe { after }, Answer::Membership { .. }) => {
                 return self.on_admitted(conversation, after);
             }
@@ -410,7 +435,7 @@ impl Runner {
             let pushed = event.send(&self.session, &mut effects);
             debug_assert_eq!(pushed, Pushed::Queued);
         }
-        let is_removed = job.progress.stops_at(&event, &self.session.actor.user);
+        let is_removed = advances && job.progress.stops_at(&event, &self.session.actor.user);
         if advances {
             let seq = event.seqs().map_or(job.position().seq, |seqs| seqs.after);
             job.progress.record_sent(ChangePosition { ver: event.ver(), seq }, event.epoch());

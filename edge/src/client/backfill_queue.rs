@@ -25,6 +25,8 @@ pub(crate) enum BackfillRequest {
         after: BTreeMap<ConversationId, SyncAfter>,
         /// The epoch at each position, where the client knows it.
         epochs: BTreeMap<ConversationId, u64>,
+        /// The conversations in which the client requests the rest of an ended membership.
+        ended: Vec<ConversationId>,
     },
     /// The session has ended.
     End,

@@ -186,8 +186,8 @@ fn dispatch(
             }
         }
         RequestBody::UnwatchPresence(users) => sessions.presences.unwatch(session, &users),
-        RequestBody::Sync { after, epochs } => {
-            sessions.sync(session, id, after, epochs);
+        RequestBody::Sync { after, epochs, ended } => {
+            sessions.sync(session, id, after, epochs, ended);
             handled = Handled::Sync;
         }
         RequestBody::Resume { .. } if !is_first => {

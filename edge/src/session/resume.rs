@@ -67,7 +67,9 @@ pub(super) async fn resume(
                     sessions.route.interest(conversation, |interest| interest.take(conversation));
                 }
             }
-            sessions.backfills.request(&session, BackfillRequest::Sync { re, after, epochs });
+            sessions
+                .backfills
+                .request(&session, BackfillRequest::Sync { re, after, epochs, ended: Vec::new() });
         }
         Err(refusal) => {
             sessions.presences.end_resume(&session, DevicePresence::default());

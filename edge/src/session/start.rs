@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conversation::delivery::{Settling, StartAt};
+use futures_util::future::try_join;
 use tasks::clock::unix_ms;
 use tokio::sync::mpsc;
 use wire::client::event::{Hello, HelloLimits};
@@ -57,9 +58,21 @@ async fn attach(sessions: Arc<Sessions>, session: Arc<Session>, guard: AttachGua
     };
     let mut after = None;
     let mut is_first = true;
+    let is_sync_announced = session.outbox.is_holding();
     while !session.outbox.is_closed() {
-        match inbox_page(&sessions, &session, user_stream, after).await {
-            Ok((lines, next, head_ver)) => {
+        let needs_left = is_first && is_sync_announced;
+        let left = async {
+            if !needs_left {
+                return Ok(None);
+            }
+            sessions.backfills.list_left(&session, user_stream).await.map(Some)
+        };
+        let page = inbox_page(&sessions, &session, user_stream, after);
+        match try_join(page, left).await {
+            Ok(((lines, next, head_ver), left)) => {
+                if let Some(left) = left {
+                    _ = session.history_access.listed_left.set(left);
+                }
                 if std::mem::take(&mut is_first) {
                     sessions.dispatcher.attach(
                         &session,

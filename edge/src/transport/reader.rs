@@ -4,7 +4,6 @@
 
 mod left;
 mod missing;
-mod own_stream;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,8 +24,8 @@ use wire::command::Delivery;
 use wire::{ConversationId, DeviceId, Epoch, Era, ErrorCode};
 
 use self::left::{Leave, Missed};
-use self::own_stream::Recent;
 use crate::auth::actor_of;
+use crate::backfill::own_stream::Recent;
 use crate::backfill::search::changes;
 use crate::client::Session;
 use crate::delivery::recipient::AttachProgress;
@@ -219,7 +218,9 @@ impl Reader {
         let era = era.unwrap_or_else(|| open.era());
         let since_ms =
             from.as_ref().map_or(started_ms.saturating_sub(CLOCK_SKEW_MS), Cursor::since_ms);
-        let recent = Recent::read(&open, user_stream, since_ms).await?;
+        let recent =
+            Recent::read(&open.shared.sessions.backfills, &open.session, user_stream, since_ms)
+                .await?;
         let left = left::find(&open, &recent, from.as_ref(), &scope).await;
         let leave_positions =
             left.iter().filter_map(|(id, leave)| Some((*id, leave.as_ref()?.position)));
@@ -279,7 +280,11 @@ impl Reader {
         for (id, leave) in left {
             match leave {
                 // The tracker drops the event if the client already has it.
-                Some(Leave { missed: Missed::Removal(frame), .. }) => session.outbox.respond(frame),
+                Some(Leave { missed: Missed::Removal { reset, left }, .. }) => {
+                    for frame in reset.into_iter().chain([left]) {
+                        session.outbox.respond(frame);
+                    }
+                }
                 Some(Leave { position, missed: Missed::Changes { after_ver, left_ms } }) => {
                     self.leaving.insert(id, position.ver);
                     departures.insert(id, ChangeAt { ts_ms: left_ms, ..position });
@@ -335,7 +340,7 @@ impl Reader {
             }
         }
         self.epochs.retain(|conversation, _| after.contains_key(conversation));
-        shared.sessions.sync(session, None, after, BTreeMap::new());
+        shared.sessions.sync(session, None, after, BTreeMap::new(), Vec::new());
         self.is_behind = true;
         Ok(())
     }

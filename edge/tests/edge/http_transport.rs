@@ -197,3 +197,20 @@ async fn a_poll_lists_the_conversations_on_request() {
     assert_eq!(events[1]["payload"]["unknown"], json!({group.to_string(): 1}));
     assert_eq!(events[1]["payload"]["vers"], json!({group.to_string(): 2}));
 }
+
+#[tokio::test]
+async fn a_long_membership_that_has_ended_is_reset() {
+    let harness = Harness::start().await;
+    let (group, token) = (harness.group("ann", &[]), harness.token("bob"));
+    let initial = poll(&harness.edge, &token, "wait_ms=0").await;
+    harness.change_members("ann", group, &["bob"], &[]);
+    for n in 1..=1_100 {
+        harness.send_message("ann", group, &format!("m{n}"), "hi");
+    }
+    harness.change_members("ann", group, &[], &["bob"]);
+    let mut events =
+        Events::open(harness.edge.local_addr(), &token, initial.body["cursor"].as_str()).await;
+    assert_eq!(events.next().await["type"], "hello");
+    assert_eq!(events.next().await["type"], "sync.reset");
+    assert_eq!(events.next().await["type"], "conversation.left");
+}

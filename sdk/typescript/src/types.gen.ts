@@ -5133,6 +5133,9 @@ export interface components {
             joined_seqs: {
                 [key: string]: number;
             };
+            left?: {
+                [key: string]: number;
+            } | null;
             /** @description Whether conversations may be missing, because the user's home has not responded yet. */
             partial: boolean;
             /** @description The conversations whose latest `seq` is not known, because their home has not responded yet. */
@@ -5403,6 +5406,7 @@ export interface components {
             after_ver?: {
                 [key: string]: number;
             };
+            ended?: components["schemas"]["ConversationId"][];
             /** @description The `epoch` of the message or change at each position. A position that a failover or a restore has abandoned gets `sync.reset`. */
             epochs?: {
                 [key: string]: number;

@@ -54,9 +54,46 @@ test("an error affects only its own conversation", () => {
   syncs.onRejected("#1", GROUP, { code: "not_a_member", message: "" }, 0);
   syncs.onRejected("#1", CHANNEL, { code: "home_unavailable", message: "", retryAfterMs: 900 }, 0);
   syncs.done("#1", { heads: {}, vers: {} }, 0);
-  expect(delivered).toEqual([{ type: "left", conversation: GROUP }]);
   expect([...syncs.due(899)]).toEqual([]);
-  expect([...syncs.due(900)][0]).toHaveProperty("payload.after", { [CHANNEL]: 3 });
+  expect([...syncs.due(900)][0]).toMatchObject({
+    payload: { after: { [CHANNEL]: 3 }, ended: [GROUP] },
+  });
+  syncs.onRejected("#2", GROUP, { code: "not_a_member", message: "" }, 900);
+  expect(delivered).toEqual([{ type: "left", conversation: GROUP }]);
+});
+
+test("a membership that ended while offline is delivered once, and stays unread in a position", async () => {
+  const { emitter, delivered, syncs } = setUp();
+  const [reader, history] = [emitter.read(syncs), historyOf(GROUP, messages(6))];
+  const listing = { partial: false, pending: [], joined_seqs: {}, vers: {}, left: { [GROUP]: 8 } };
+  const payload = { ver: 8, epoch: 1, by: "ann" };
+  syncs.restore({ listed: true, conversations: {}, left: {} });
+  syncs.done("#0", { heads: {}, vers: {}, listing }, 0);
+  for (const round of [1, 2, 3]) {
+    for (const frame of syncs.due(round * 1_000)) {
+      expect(frame).toHaveProperty("payload.ended", [GROUP]);
+      for (const change of history) syncs.accept(change);
+      syncs.left(GROUP, payload);
+      syncs.done(`#${round}`, { heads: { [GROUP]: 6 }, vers: { [GROUP]: 8 } }, round * 1_000);
+    }
+    await reader.next();
+  }
+  expect(delivered.slice(1)).toEqual([...history, { type: "left", conversation: GROUP, payload }]);
+  expect([syncs.position().left, reader.position().left]).toEqual([{ [GROUP]: 8 }, { [GROUP]: 3 }]);
+  syncs.done("#0", { heads: {}, vers: {}, listing }, 0);
+  expect([...syncs.due(9_000)]).toEqual([]);
+});
+
+test("an ended membership of an erased group is requested once", () => {
+  const { delivered, syncs } = setUp();
+  const listing = { partial: false, pending: [], joined_seqs: {}, vers: {}, left: { [GROUP]: 8 } };
+  syncs.restore({ listed: true, conversations: {}, left: {} });
+  syncs.done("#0", { heads: {}, vers: {}, listing }, 0);
+  expect([...syncs.due(0)]).toHaveLength(1);
+  syncs.onRejected("#1", GROUP, { code: "not_found", message: "" }, 0);
+  syncs.done("#1", { heads: {}, vers: {}, listing }, 0);
+  expect([...syncs.due(9_000)]).toEqual([]);
+  expect(delivered.map((event) => event.type)).toEqual(["listed", "left", "listed"]);
 });
 
 test("the response to an earlier follow does not apply to a later one", () => {

@@ -308,6 +308,13 @@ impl Queue {
         for (id, ver) in inner.events.iter().filter_map(change_position) {
             position.exclude_change(id, ver);
         }
+        for event in &inner.events {
+            if let Event::Message { conversation, message } = event
+                && message.ver < position.left_ver(*conversation)
+            {
+                position.leave(*conversation, message.ver.saturating_sub(1));
+            }
+        }
         position
     }
 

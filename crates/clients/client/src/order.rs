@@ -140,6 +140,17 @@ impl<M> MessageOrder<M> {
         self.repair == Repair::Needed
     }
 
+    /// Returns whether no message is known to be missing.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.repair == Repair::Complete
+    }
+
+    /// Requests the rest of an ended membership. A former member cannot search for a fork.
+    pub(crate) fn request_ended(&mut self) {
+        self.verifying_after = None;
+        self.repair = Repair::Needed;
+    }
+
     /// Handles the end of a sync response. `head` is the conversation's last `seq`, if the edge
     /// reported it. Any remaining gap is requested again.
     pub(crate) fn finish_repair(&mut self, head: Option<u64>) {

@@ -8,6 +8,9 @@ use wire::{ConversationId, Durability, Era};
 
 use crate::changes::Checkpoint;
 
+/// Beyond this number, ended memberships that are no longer listed are forgotten.
+const LEFT_MAX: usize = 1_000;
+
 /// An application's read position in each conversation of its user. Obtain it from
 /// [`Events::position`](crate::Events::position), store it with `serde`, and pass it to the next
 /// client as [`Options::position`](crate::Options::position). It is valid at every edge and does
@@ -29,6 +32,9 @@ pub struct Position {
     /// The cursors from before a restore that have yet to be checked, each with its era.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     stale: BTreeMap<ConversationId, Era>,
+    /// The last `ver` in each conversation that the user has left. `None` until they are listed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    left: Option<BTreeMap<ConversationId, u64>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +95,7 @@ impl Position {
             return false;
         }
         self.changes.clear();
+        self.left = None;
         for (id, cursor) in &mut self.conversations {
             if let Some(cursor) = cursor {
                 cursor.epoch = None;
@@ -154,6 +161,27 @@ impl Position {
         self.conversations.remove(&id);
         self.changes.remove(&id);
         self.stale.remove(&id);
+    }
+
+    /// Returns the `ver` up to which the ended memberships of a conversation have been delivered.
+    pub(crate) fn left_ver(&self, id: ConversationId) -> u64 {
+        self.left.as_ref().and_then(|left| left.get(&id)).copied().unwrap_or(0)
+    }
+
+    /// Records that delivery has stopped after the change `ver`, because the user has left.
+    pub(crate) fn leave(&mut self, id: ConversationId, ver: u64) {
+        self.remove(id);
+        if let Some(left) = &mut self.left {
+            left.insert(id, ver);
+        }
+    }
+
+    /// Handles the listed removals. Those of the first listing precede the position.
+    pub(crate) fn on_left_listed(&mut self, listed: &BTreeMap<ConversationId, u64>) {
+        let left = self.left.get_or_insert_with(|| listed.clone());
+        if left.len() > LEFT_MAX {
+            left.retain(|id, _| listed.contains_key(id));
+        }
     }
 
     /// Compares the conversations that are not followed with their `heads`, and adds new ones.

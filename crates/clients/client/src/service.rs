@@ -1,6 +1,7 @@
 //! The task that owns the connection. It connects to an edge, runs the session, and reconnects when
 //! the session ends.
 
+mod ended;
 mod receipts;
 mod restore;
 mod session;
@@ -165,6 +166,7 @@ pub(crate) struct Service {
     /// Conversations with missed changes that have not been requested yet, and the `ver` to request
     /// after.
     pending_changes: BTreeMap<ConversationId, u64>,
+    endings: ended::Endings,
     /// The ticket with which the next session resumes the previous one.
     ticket: Option<String>,
     /// When edges began to reject the token as expired.
@@ -213,6 +215,7 @@ impl Service {
             memberships: HashMap::new(),
             changes,
             pending_changes: BTreeMap::new(),
+            endings: ended::Endings::default(),
             ticket: None,
             expired_since: None,
             created_at: Instant::now(),
@@ -347,6 +350,7 @@ impl Service {
     /// Schedules syncs for everything that may have been missed between sessions.
     fn resync_all(&mut self) {
         self.pending_changes.clear();
+        self.endings.requested.clear();
         for (conversation, changes) in &mut self.changes {
             let after = changes.begin_session();
             self.pending_changes.extend(after.map(|ver| (*conversation, ver)));

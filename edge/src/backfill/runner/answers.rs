@@ -43,7 +43,7 @@ impl Runner {
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
         let syncs = std::mem::take(&mut job.syncs);
         match job.step {
-            Step::Probe { .. } | Step::Await { .. } => {
+            Step::Probe { .. } | Step::Await { .. } | Step::Ended { .. } => {
                 self.jobs.remove(&conversation);
             }
             // The client gets the error and can retry. Continue with the changes, which include the

@@ -25,7 +25,7 @@ impl Runner {
         else {
             return false;
         };
-        if matches!(job.step, Step::Probe { .. } | Step::Await { .. }) {
+        if matches!(job.step, Step::Probe { .. } | Step::Await { .. } | Step::Ended { .. }) {
             return false;
         }
         if self.backfills.is_evidently_valid(id, after, origin) {

@@ -10,9 +10,9 @@ use wire::client::event::SyncResetPayload;
 use wire::client::request::SyncAfter;
 use wire::{ConversationId, Era};
 
-use super::own_stream::Recent;
 use super::{Membership, OpenSession, expired};
 use crate::backfill::abandoned::{ABANDONED, Origin};
+use crate::backfill::own_stream::Recent;
 use crate::backfill::search::{search, seq_at};
 use crate::backfill::sync::reset;
 use crate::problem::Refused;

@@ -11,6 +11,7 @@
  */
 
 import type { Change, ClientEvent } from "../events.ts";
+import type { LeftPayload } from "../types.gen.ts";
 import { ChangeBuffer } from "./changes.ts";
 import { type Traits, traitsOf } from "./traits.ts";
 
@@ -53,6 +54,10 @@ interface Probe {
 
 /** The generators advance the cursor with each event that the caller consumes. */
 export class ChangeOrder {
+  /** Whether changes are requested as a former member, who cannot probe for a fork. */
+  isEnded = false;
+  /** The removal that waits for earlier changes. */
+  left: LeftPayload | undefined;
   readonly #conversation: string;
   readonly #traits: Traits;
   readonly #buffer = new ChangeBuffer();
@@ -70,7 +75,7 @@ export class ChangeOrder {
   #expiredSeq = 0;
 
   /** Without a cursor, delivery starts at the first change that arrives. */
-  constructor(conversation: string, cursor?: Cursor) {
+  constructor(conversation: string, cursor?: Partial<Cursor>) {
     this.#conversation = conversation;
     this.#traits = traitsOf(conversation);
     this.#position = { ...cursor };
@@ -141,6 +146,7 @@ export class ChangeOrder {
   nextRequest(): SyncRequest {
     const { seq = 0, ver = 0 } = this.#position;
     this.#repair = "requested";
+    if (this.isEnded) this.#probe = undefined;
     this.#bySeq ||= this.#position.ver === undefined;
     if (this.#buffer.overflowed) this.#buffer.clear();
     if (this.#probe?.byVer) return { by: "ver", after: ver - 1 };
@@ -260,6 +266,6 @@ export class ChangeOrder {
   #provesFork(change: Change): boolean {
     const { ver = 0, epoch = Infinity } = this.#position;
     const isTaken = this.#isUnconfirmed || this.#isDelivered(change) || change.payload.ver <= ver;
-    return this.#traits.mayFork && change.payload.epoch > epoch && isTaken;
+    return !this.isEnded && this.#traits.mayFork && change.payload.epoch > epoch && isTaken;
   }
 }

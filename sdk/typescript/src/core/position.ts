@@ -24,6 +24,8 @@ export interface Position {
   era?: number;
   /** The cursors from before a restore that have yet to be checked, each with its era. */
   stale?: Record<string, number>;
+  /** The last `ver` in each conversation that the user has left. Absent until they are listed. */
+  left?: Record<string, number>;
 }
 
 /** Bounds of the growing delay before an incomplete listing is requested again. */
@@ -136,8 +138,13 @@ export class QuietConversations {
 export function excludeUnread(position: Position, unread: ClientEvent[]): Position {
   for (const event of unread) {
     if (!("conversation" in event && "payload" in event)) continue;
+    if (!event.payload || !("ver" in event.payload)) continue;
+    if (position.left && event.payload.ver <= (position.left[event.conversation] ?? 0)) {
+      position.left[event.conversation] = event.payload.ver - 1;
+      delete position.conversations[event.conversation];
+    }
     const cursor = position.conversations[event.conversation];
-    if (!cursor || cursor === "unfollowed" || !event.payload || !("ver" in event.payload)) continue;
+    if (!cursor || cursor === "unfollowed") continue;
     if (event.type === "message") cursor.seq = Math.min(cursor.seq, event.payload.seq - 1);
     if (cursor.ver) cursor.ver = Math.min(cursor.ver, event.payload.ver - 1);
   }

@@ -25,6 +25,8 @@ const BATCH_MAX = 64;
 /** Maximum number of unanswered frames. The edge stops reading from a session that has too many. */
 const IN_FLIGHT_MAX = 16;
 const RETRY_MS = 200;
+/** Beyond this number, ended memberships that are no longer listed are forgotten. */
+const LEFT_MAX = 1_000;
 /** Prefix of `sync` frame ids. No `client_msg_id` can start with it. */
 const ID_PREFIX = "#";
 
@@ -53,6 +55,10 @@ export class Syncs {
   /** The session's first request. Its response lists the conversations that it did not name. */
   #opening: "due" | "sent" | "answered" = "answered";
   #era: number | undefined;
+  /** See `Position.left`. */
+  #left: Record<string, number> | undefined;
+  /** The `ver` of each removal in the last listing. */
+  #listedLeft: Record<string, number> = {};
   #frames = 0;
   #resumeId: string | undefined;
   #batch = BATCH_MAX;
@@ -79,11 +85,13 @@ export class Syncs {
       conversations,
       vers: Object.keys(vers).length > 0 ? { ...vers } : undefined,
       era: this.#era,
+      left: this.#left && { ...this.#left },
       stale: this.#era ? { ...stale } : undefined,
     };
   }
 
-  restore({ listed, sinceMs, conversations, vers, era, stale }: Position): void {
+  restore({ listed, sinceMs, conversations, vers, era, stale, left }: Position): void {
+    this.#left = left && { ...left };
     this.#era = era;
     this.#quiet.stale = { ...stale };
     this.#quiet.vers = { ...vers };
@@ -107,6 +115,7 @@ export class Syncs {
     this.#era = Math.max(known, era);
     if (known >= era) return false;
     this.#quiet.vers = {};
+    this.#left = undefined;
     const { seqs, stale } = this.#quiet;
     for (const [id, { cursor }] of this.#orders) if (cursor) seqs.set(id, cursor.seq);
     for (const [id, seq = Infinity] of seqs) if (seq < Infinity) stale[id] ??= known;
@@ -210,6 +219,10 @@ export class Syncs {
     const { conversation_id: conversation, ver, epoch } = payload;
     if (!this.#recordMembership(conversation, ver)) return;
     if (this.#orders.get(conversation)?.isProbing(ver)) return;
+    if (this.#orders.get(conversation)?.left) this.#leave(conversation);
+    if (this.#orders.get(conversation)?.isEnded && ver > (this.#listedLeft[conversation] ?? 0)) {
+      this.#forget(conversation);
+    }
     const seq = Math.max(payload.joined_seq - 1, 0);
     if (!this.#orders.has(conversation) && !(conversation in this.#quiet.stale)) {
       // The edge sends the messages since the join, even if the user has been removed again.
@@ -219,10 +232,37 @@ export class Syncs {
   }
 
   left(conversation: string, payload: LeftPayload): void {
-    if (!this.#recordMembership(conversation, payload.ver)) return;
+    const order = this.#repairing.get(conversation);
+    if (!this.#recordMembership(conversation, payload.ver) && !order?.isEnded) return;
+    if (order) order.left = payload;
+    else this.#leave(conversation, payload);
+  }
+
+  /** Ends a membership, and requests the next one that has ended too. */
+  #leave(conversation: string, payload = this.#orders.get(conversation)?.left): void {
+    const ver =
+      payload?.ver ??
+      Math.max(this.cursor(conversation)?.ver ?? 0, this.#listedLeft[conversation] ?? 0);
+    if (this.#left && ver) this.#left[conversation] = ver;
+    this.#forget(conversation);
+    this.#sink.emit({ type: "left", conversation, payload });
+    this.#requestEnded(conversation);
+  }
+
+  #forget(conversation: string): void {
     this.unfollow(conversation);
     this.#quiet.seqs.delete(conversation);
-    this.#sink.emit({ type: "left", conversation, payload });
+  }
+
+  /** Requests a listed membership that has not been delivered, unless one is in progress. */
+  #requestEnded(conversation: string): void {
+    const ver = this.#left?.[conversation] ?? 0;
+    if (this.#orders.has(conversation) || this.#quiet.seqs.get(conversation) !== undefined) return;
+    if (!this.#left || ver >= (this.#listedLeft[conversation] ?? 0)) return;
+    const order = new ChangeOrder(conversation, { ver });
+    order.isEnded = true;
+    this.#orders.set(conversation, order);
+    this.#resync(conversation);
   }
 
   behind(conversation: string, toSeq: number): void {
@@ -299,7 +339,10 @@ export class Syncs {
     // Request conversations one at a time, to find the one that caused the frame to be rejected.
     if (isFinal && requested.length > 1) this.#batch = 1;
     for (const [conversation, order] of requested) {
-      if (isFinal && requested.length === 1) this.#giveUp(conversation, error);
+      if (error.code === "not_a_member" && !order.isEnded) {
+        order.isEnded = true;
+        order.onSyncFailed();
+      } else if (isFinal && requested.length === 1) this.#giveUp(conversation, error);
       else order.onSyncFailed();
     }
   }
@@ -311,7 +354,11 @@ export class Syncs {
     this.#announced.clear();
     this.#batch = BATCH_MAX;
     this.#notBefore = 0;
-    for (const conversation of this.#orders.keys()) this.#resync(conversation);
+    for (const [conversation, order] of this.#orders) {
+      // A `resume` cannot request an ended membership.
+      order.isEnded = false;
+      this.#resync(conversation);
+    }
   }
 
   /** Follows the conversations that began or received messages since the client's position. */
@@ -321,6 +368,13 @@ export class Syncs {
     for (const id of behind) this.follow(id, this.#quietCursor(id, heads[id]));
     for (const conversation of discovered) {
       this.#sink.emit({ type: "discovered", conversation, headSeq: heads[conversation] ?? 0 });
+    }
+    if (listing.left) {
+      this.#listedLeft = listing.left;
+      this.#left ??= { ...listing.left };
+      for (const id of Object.keys(this.#left).slice(0, -LEFT_MAX))
+        if (!listing.left[id]) delete this.#left[id];
+      for (const id in listing.left) this.#requestEnded(id);
     }
     this.#sink.emit({ type: "listed" });
   }
@@ -361,13 +415,15 @@ export class Syncs {
     const id = ID_PREFIX + ++this.#frames;
     const requested = new Map(this.#needingSync().slice(0, this.#batch));
     const maps: Record<"seq" | "ver", Record<string, number>> = { seq: {}, ver: {} };
+    let ended: string[] | undefined;
     for (const [conversation, order] of requested) {
       order.startAfter(this.#startOf(conversation));
       const { by, after } = order.nextRequest();
       maps[by][conversation] = after;
+      if (order.isEnded) ended = [...(ended ?? []), conversation];
     }
     this.#inFlight.set(id, requested);
-    return { id, payload: { after: maps.seq, after_ver: maps.ver } };
+    return { id, payload: { after: maps.seq, after_ver: maps.ver, ended } };
   }
 
   /**
@@ -387,15 +443,17 @@ export class Syncs {
   }
 
   #giveUp(conversation: string, error: Failure): void {
+    const isErased = error.code === "not_found" && this.#listedLeft[conversation];
+    if (error.code === "not_a_member" || isErased || this.#orders.get(conversation)?.left) {
+      this.#leave(conversation);
+      return;
+    }
     const seq = this.cursor(conversation)?.seq;
     this.unfollow(conversation);
     // Unless the conversation is gone, the next session or message tries again from here.
     if (error.code === "not_found") this.#quiet.seqs.delete(conversation);
     else this.#quiet.seqs.set(conversation, seq);
-    if (error.code === "not_a_member") {
-      this.#quiet.seqs.delete(conversation);
-      this.#sink.emit({ type: "left", conversation });
-    } else this.#sink.emit({ type: "error", conversation, error });
+    this.#sink.emit({ type: "error", conversation, error });
   }
 
   /** Emits a conversation's events and updates its repair status. */
@@ -411,6 +469,7 @@ export class Syncs {
     else this.#repairing.set(conversation, order);
     const toSeq = this.#announced.get(conversation);
     if (toSeq && toSeq <= (order.cursor?.seq ?? 0)) this.#announced.delete(conversation);
+    if (order.isCaughtUp && order.left) this.#leave(conversation);
   }
 
   /** Records a join or a leave. Returns false if it was already delivered. */

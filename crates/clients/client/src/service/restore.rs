@@ -4,6 +4,7 @@
 use wire::{ConversationId, Restore};
 
 use super::Service;
+use super::ended::Endings;
 use crate::events::Event;
 
 impl Service {
@@ -15,6 +16,7 @@ impl Service {
         self.orders.clear();
         self.changes.clear();
         self.memberships.clear();
+        self.endings = Endings::default();
         self.pending_syncs.clear();
         self.inputs.receipts.clear();
         (self.ticket, self.events_full) = (None, false);

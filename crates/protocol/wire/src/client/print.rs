@@ -75,11 +75,12 @@ impl Request {
             RequestBody::UnwatchPresence(users) => {
                 session_frame(id, "presence.unwatch", PresenceWatchPayload::from_users(users))
             }
-            RequestBody::Sync { after, epochs } => {
-                session_frame(id, "sync", SyncPayload::from_positions(after, epochs))
+            RequestBody::Sync { after, epochs, ended } => {
+                let positions = SyncPayload::from_positions(after, epochs);
+                session_frame(id, "sync", SyncPayload { ended: ended.clone(), ..positions })
             }
             RequestBody::Resume { ticket, after, epochs } => {
-                let SyncPayload { after, after_ver, epochs } =
+                let SyncPayload { after, after_ver, epochs, ended: _ } =
                     SyncPayload::from_positions(after, epochs);
                 let ticket = ticket.clone();
                 session_frame(id, "resume", ResumePayload { ticket, after, after_ver, epochs })

@@ -85,6 +85,8 @@ pub enum RequestBody {
         after: BTreeMap<ConversationId, SyncAfter>,
         /// The epoch at each position, where the client knows it.
         epochs: BTreeMap<ConversationId, u64>,
+        /// See [`SyncPayload::ended`].
+        ended: Vec<ConversationId>,
     },
     /// `resume`: replaces an earlier session and requests everything after the given positions.
     Resume {
@@ -175,6 +177,10 @@ pub struct SyncPayload {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub epochs: BTreeMap<ConversationId, u64>,
+    /// The named conversations that the user has left. Instead of `not_a_member`, each gets the
+    /// rest of one membership, up to its `conversation.left`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ended: Vec<ConversationId>,
 }
 
 /// Payload of `resume`.
@@ -411,11 +417,15 @@ impl RawEnvelope<'_> {
             "presence.unwatch" => Ok(RequestBody::UnwatchPresence(self.user_ids()?)),
             "sync" => {
                 let payload: SyncPayload = self.payload()?;
-                Ok(RequestBody::Sync { after: payload.positions()?, epochs: payload.epochs })
+                Ok(RequestBody::Sync {
+                    after: payload.positions()?,
+                    epochs: payload.epochs,
+                    ended: payload.ended,
+                })
             }
             "resume" => {
                 let ResumePayload { ticket, after, after_ver, epochs } = self.payload()?;
-                let payload = SyncPayload { after, after_ver, epochs };
+                let payload = SyncPayload { after, after_ver, epochs, ended: Vec::new() };
                 Ok(RequestBody::Resume {
                     ticket,
                     after: payload.positions()?,

@@ -104,7 +104,7 @@ impl Service {
             Frame::Presence(presence) => self.emit(Event::Presence(presence)),
             Frame::Joined(joined) => self.receive_joined(joined),
             Frame::Updated(update) => self.receive_update(&envelope, Box::new(update)),
-            Frame::Left(left) => self.receive_left(&envelope, &left),
+            Frame::Left(left) => self.receive_left(&envelope, left),
             Frame::SyncReset(reset) => {
                 conversation_of(&envelope)
                     .into_iter()
@@ -225,6 +225,7 @@ impl Service {
         if !self.is_new_membership_change(conversation, joined.ver) {
             return;
         }
+        self.before_join(conversation, joined.ver);
         if self.events.position().is_stale(conversation) {
             return self.emit(Event::Joined(Box::new(joined)));
         }
@@ -239,15 +240,12 @@ impl Service {
         self.emit(Event::Joined(Box::new(joined)));
     }
 
-    fn receive_left(&mut self, envelope: &Envelope<()>, left: &LeftPayload) {
+    fn receive_left(&mut self, envelope: &Envelope<()>, left: LeftPayload) {
         let Some(conversation) = conversation_of(envelope) else { return };
-        if self.is_new_membership_change(conversation, left.ver) {
-            self.orders.remove(&conversation);
-            self.events.position().remove(conversation);
-            self.pending_syncs.remove(&conversation);
-            self.pending_changes.remove(&conversation);
-            self.changes.remove(&conversation);
-            self.emit(Event::Left { conversation, by: left.by.clone() });
+        if self.is_new_membership_change(conversation, left.ver)
+            || self.endings.requested.contains_key(&conversation)
+        {
+            self.on_left(conversation, left);
         }
     }
 

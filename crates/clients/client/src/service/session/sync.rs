@@ -101,7 +101,11 @@ impl Service {
                 state.syncs.resume = Some(id);
                 RequestBody::Resume { ticket, after, epochs: BTreeMap::new() }
             }
-            None => RequestBody::Sync { after, epochs: BTreeMap::new() },
+            None => RequestBody::Sync {
+                ended: self.endings.among(&after),
+                after,
+                epochs: BTreeMap::new(),
+            },
         };
         Some(Request { id: Some(format!("s{id}")), body })
     }
@@ -141,7 +145,11 @@ impl Service {
         state.syncs.outstanding.insert(id, after.clone());
         Some(Request {
             id: Some(format!("s{id}")),
-            body: RequestBody::Sync { after, epochs: BTreeMap::new() },
+            body: RequestBody::Sync {
+                ended: self.endings.among(&after),
+                after,
+                epochs: BTreeMap::new(),
+            },
         })
     }
 
@@ -159,6 +167,9 @@ impl Service {
             self.update_order(conversation, |order| order.finish_repair(head));
             if let (Some(seq), Some(ver)) = (head, done.vers.get(&conversation)) {
                 self.on_changes_synced(conversation, (seq, *ver), by_ver);
+            }
+            if !state.syncs.outstanding.values().any(|it| it.contains_key(&conversation)) {
+                self.leave_if_complete(conversation);
             }
         }
         if !self.pending_syncs.is_empty() {
@@ -198,6 +209,9 @@ impl Service {
             self.inputs.follows.add(conversation, after);
         }
         self.follow();
+        if let Some(left) = &listing.left {
+            self.on_left_listed(left);
+        }
         self.emit(Event::Listed);
     }
 
@@ -263,7 +277,12 @@ impl Service {
         let failed_id = envelope.conversation_id.as_deref().and_then(|text| text.parse().ok());
         // A rejected `resume` immediately falls back to a `sync`.
         let is_resume = state.syncs.resume == Some(id) && failed_id.is_none();
-        let retry = is_resume || error.code.is_retryable() || error.code == ErrorCode::Internal;
+        let is_former = error.code == ErrorCode::NotAMember
+            && failed_id.is_some_and(|conversation| self.retry_as_former(conversation, id));
+        let retry = is_resume
+            || error.code.is_retryable()
+            || error.code == ErrorCode::Internal
+            || is_former;
         state.syncs.needs_opening |= retry && failed_id.is_none() && !state.syncs.has_response;
         let requested = match failed_id {
             // The other conversations in this `sync` are unaffected.
@@ -279,7 +298,7 @@ impl Service {
                 self.orders.remove(conversation);
                 self.changes.remove(conversation);
                 if matches!(error.code, ErrorCode::NotAMember | ErrorCode::NotFound) {
-                    self.events.position().remove(*conversation);
+                    self.abandon_membership(*conversation);
                 }
             }
             self.emit(Event::Error(error.clone()));
