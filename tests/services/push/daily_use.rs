@@ -228,6 +228,26 @@ async fn an_edit_replaces_its_notification_and_its_mentions_take_effect() {
     assert_eq!(receivers.wait_for("cid", has("type", "clear")).await["payload"]["badge"], 0);
     receivers.wait_for("bob", has("body", "newer")).await;
 
+    // A lower preview level, of a device or of the user, must not preserve the old text.
+    let mut tablet = android("android");
+    tablet["preview"] = json!("sender");
+    bob.register("tablet", tablet).await;
+    edit("newest", &[]).await;
+    let lacks_text = |push: &Value| {
+        let alert = push["payload"]["notification"]["body"].as_str();
+        alert.is_some_and(|text| !text.ends_with("old") && !text.contains(": new"))
+    };
+    receivers.wait_for("android", lacks_text).await;
+    receivers.wait_for("bob", has("body", "newest")).await;
+    let set_preview = async |level: &str| {
+        bob.request_ok("PATCH", "/v1/users/me", json!({"settings": {"push_preview": level}})).await;
+    };
+    set_preview("sender").await;
+    edit("hidden", &[]).await;
+    let replaced = receivers.wait_for("bob", |push| push["payload"]["body"].is_null()).await;
+    assert_eq!(replaced["payload"]["reason"], "edited");
+    set_preview("full").await;
+
     // The next shard owner has never seen bob as a member.
     ann.change_members(&group, json!({"remove": ["bob"]})).await;
     mesh.stop();

@@ -58,8 +58,11 @@ pub(crate) async fn notify(
         return suppressed("obsolete");
     };
     let badge = notification.badge;
+    let has_text = recipient.receives_text(&notification);
     let charge = |state: &mut UserState| {
-        state.charge(message_ref, class, budget, unix_ms()).inspect(|_| state.badge = badge)
+        state
+            .charge(message_ref, class, budget, unix_ms())
+            .inspect(|_| state.note_sent(badge, has_text, unix_ms()))
     };
     let Some(kind) = recipient.update_state(charge).await? else {
         return suppressed("budget");
@@ -90,7 +93,7 @@ pub(crate) async fn send_deferred(recipient: &Recipient, now_ms: u64) -> Result<
     if let Some((notification, seq)) = notification.zip(sent_seq) {
         let message_ref = (deferred.conversation, seq);
         let charge = |state: &mut UserState| {
-            state.badge = notification.badge;
+            state.note_sent(notification.badge, recipient.receives_text(&notification), now_ms);
             state.charge_deferred(message_ref, class, budget, now_ms)
         };
         if !recipient.update_state(charge).await? {

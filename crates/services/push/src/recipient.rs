@@ -109,6 +109,15 @@ impl Recipient {
         Ok(Some(Notification::new(kind, conversation, seq, badge, content).limited_to(preview)))
     }
 
+    /// Returns whether the zone and the tenant allow message text in a push.
+    pub(crate) fn allows_text(&self) -> bool {
+        matches!(self.shared.preview(&self.actor.tenant), Some((_, PushPreview::Full)))
+    }
+
+    pub(crate) fn receives_text(&self, notification: &Notification) -> bool {
+        notification.content.body.is_some() && self.allows_text()
+    }
+
     /// Returns the full preview of a message, with display names instead of user ids.
     pub(crate) async fn content(
         &self,

@@ -33,6 +33,8 @@ pub(crate) struct UserState {
     badge_updates: u8,
     /// The notifications being shown, oldest first and at most one per conversation.
     shown: Vec<Shown>,
+    /// When message text was last sent, if ever.
+    text_ms: Option<u64>,
     /// Notifications that were read, but may remain in browsers, which get no push for a read.
     lingering: Vec<MessageRef>,
     /// One conversation that keeps the badge above zero. Reading other conversations does not
@@ -139,14 +141,25 @@ impl UserState {
         self.shown(conversation).map_or(0, |it| it.since_ms)
     }
 
+    /// Records a push that shows a message.
+    pub(crate) fn note_sent(&mut self, badge: u32, has_text: bool, now_ms: u64) {
+        self.badge = badge;
+        self.text_ms = self.text_ms.max(has_text.then_some(now_ms));
+    }
+
+    /// Returns whether the conversation's notification may have text, whatever the preview level is
+    /// now.
+    pub(crate) fn may_show_text(&self, conversation: ConversationId) -> bool {
+        self.text_ms >= Some(self.shown_ms(conversation))
+    }
+
     /// Returns how often its text may still be replaced.
     pub(crate) fn edits_left(&self, conversation: ConversationId) -> u8 {
         EDITS_MAX.saturating_sub(self.shown(conversation).map_or(0, |it| it.edits))
     }
 
     /// Counts a push that has replaced the text of a notification.
-    pub(crate) fn apply_edit(&mut self, message_ref: MessageRef, badge: u32) {
-        self.badge = badge;
+    pub(crate) fn apply_edit(&mut self, message_ref: MessageRef) {
         let shown = self.shown.iter_mut().find(|it| (it.conversation, it.seq) == message_ref);
         if let Some(shown) = shown {
             shown.edits = shown.edits.saturating_add(1);
@@ -240,7 +253,7 @@ mod tests {
         for seq in [1, 2] {
             state.charge((id, seq), Class::Other, Budget::default(), 0);
             assert_eq!(state.edits_left(id), EDITS_MAX);
-            (0..300).for_each(|_| state.apply_edit((id, seq), 1));
+            (0..300).for_each(|_| state.apply_edit((id, seq)));
             assert_eq!(state.edits_left(id), 0);
         }
     }

@@ -77,8 +77,9 @@ async fn replace(
     message_ref: MessageRef,
 ) -> Result<(), Refusal> {
     let (conversation, seq) = message_ref;
-    let allowed = recipient.shared.preview(&recipient.actor.tenant).map(|(_, preview)| preview);
-    if conversation.is_encrypted() || allowed != Some(PushPreview::Full) {
+    // The preview level may have been lowered since the notification was sent.
+    let had_text = entries.state.may_show_text(conversation);
+    if conversation.is_encrypted() || !(had_text || recipient.allows_text()) {
         return Ok(());
     }
     let Some(edits_left) = entries.state.edits_left(conversation).checked_sub(1) else {
@@ -89,16 +90,22 @@ async fn replace(
     let Some(notification) = notification else {
         return recall::send(recipient, entries, conversation, Some(seq), Kind::Outdated).await;
     };
-    if notification.content.body.is_none() {
+    let has_text = recipient.receives_text(&notification);
+    if !had_text && !has_text {
         return Ok(());
     }
     let shown_ms = entries.state.shown_ms(conversation);
     entries.devices.0.retain(|_, device| {
-        device.registration.preview == PushPreview::Full && !device.registration.is_quiet(shown_ms)
+        let current = &device.registration;
+        let may_have_changed = device.registered_ms >= shown_ms;
+        may_have_changed || (current.preview == PushPreview::Full && !current.is_quiet(shown_ms))
     });
     let notification = notification.limited_to(preview(edits_left));
     send_to_all(recipient, &entries, message_ref, &notification).await?;
-    let count = |state: &mut UserState| state.apply_edit(message_ref, notification.badge);
+    let count = |state: &mut UserState| {
+        state.note_sent(notification.badge, has_text, unix_ms());
+        state.apply_edit(message_ref);
+    };
     recipient.update_state(count).await
 }
 
