@@ -228,6 +228,10 @@ async fn an_edit_replaces_its_notification_and_its_mentions_take_effect() {
     assert_eq!(receivers.wait_for("cid", has("type", "clear")).await["payload"]["badge"], 0);
     receivers.wait_for("bob", has("body", "newer")).await;
 
+    let erased = ann.group(&["cid"]).await;
+    ann.send(&erased, "to be erased").await;
+    receivers.wait_for("cid", has("body", "to be erased")).await;
+
     // A lower preview level, of a device or of the user, must not preserve the old text.
     let mut tablet = android("android");
     tablet["preview"] = json!("sender");
@@ -255,4 +259,10 @@ async fn an_edit_replaces_its_notification_and_its_mentions_take_effect() {
     sign_in(&mesh, "ann").edit(&group, 1, "not for bob").await;
     receivers.wait_for("bob", has("type", "clear")).await;
     assert!(!receivers.sent_to("bob").iter().any(has("body", "not for bob")));
+
+    let mut admin = sign_in(&mesh, "root");
+    admin.token = mesh.token_with_roles("demo", "root", &["tenant_admin"]);
+    admin.request_ok("POST", "/v1/erasures", json!({"conversation_id": erased})).await;
+    let recall = receivers.wait_for("cid", has("reason", "deleted")).await;
+    assert_eq!(recall["payload"]["conversation_id"], erased);
 }

@@ -3,23 +3,29 @@
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use serde_json::{Value, json};
 use service::decisions::{self, Decision, Entry, Person};
 use service::server::PUSH_TRANSFER;
 use service::{Call, Forget, Forgotten, Handler, Reply, Target, UrlSource, bad_request};
 use tasks::clock::unix_ms;
+use tokio::time::Instant;
 use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::revocation::{ISSUED_HEADER, Issued};
-use wire::{DeviceId, ZoneId};
+use wire::{ConversationId, DeviceId, TenantId, ZoneId};
 
+use crate::delivery::recall;
 use crate::digest::subscriber;
 use crate::recipient::Recipient;
 use crate::registration::{Address, Device, Devices, Registration};
 use crate::retrier::Job;
+use crate::round::member_rows;
 use crate::shared::Shared;
 use crate::transfers;
+
+/// Maximum number of members whose recalls an erasure queues concurrently.
+const CONCURRENT_RECALLS_MAX: usize = 256;
 
 pub(crate) struct Api(pub(crate) Arc<Shared>);
 
@@ -65,6 +71,8 @@ impl Handler for Api {
             // Deleting an entry cancels its timer, which would hold back the retrier's cursor.
             try_join_all(Job::ALL.map(|job| recipient.table.delete(job.key()))).await?;
             self.0.rosters.remove(&request.tenant, user).await?;
+        } else if let Target::Conversation(id) = &request.target {
+            self.recall_all(&request.tenant, *id).await?;
         }
         Ok(Forgotten::default())
     }
@@ -76,6 +84,26 @@ impl Handler for Api {
 }
 
 impl Api {
+    /// Recalls the notifications of an erased conversation, before its member rows are removed.
+    async fn recall_all(&self, tenant: &TenantId, id: ConversationId) -> Result<(), Refusal> {
+        let roster = self.0.rosters.as_of(tenant, Instant::now()).await?;
+        let mut members = member_rows(&self.0, id).await?;
+        members.retain(|row| roster.contains(&row.user));
+        for batch in members.chunks(CONCURRENT_RECALLS_MAX) {
+            let mut recalls = Vec::new();
+            for row in batch {
+                let actor = Actor { tenant: tenant.clone(), user: row.user.clone(), device: None };
+                recalls.push(recall::on_erasure(Recipient::new(self.0.clone(), actor), id));
+            }
+            // Permanent errors, such as that of an erased member, must not block the erasure.
+            let mut errors = join_all(recalls).await.into_iter().filter_map(Result::err);
+            if let Some(refusal) = errors.find(|it| it.code.is_retryable()) {
+                return Err(refusal);
+            }
+        }
+        Ok(())
+    }
+
     async fn register(
         &self,
         actor: &Actor,

@@ -148,7 +148,7 @@ impl Recipient {
         retrying(|| self.try_update_state(&change)).await
     }
 
-    async fn try_update_state<T: Default>(
+    pub(crate) async fn try_update_state<T: Default>(
         &self,
         change: &impl Fn(&mut UserState) -> T,
     ) -> Result<T, Refusal> {

@@ -78,11 +78,12 @@ impl RoundRunner<'_> {
         }
         let list = match list {
             Some(list) => list,
+            // The member rows may be gone already. The erasure itself queues the recalls.
             None if round.is_closed => return Ok(()),
             None => list.insert(retrying(|| self.load_list()).await?),
         };
         if round.has_revisions() && !list.knows_departed && !is_direct {
-            let rows = retrying(|| self.member_rows()).await?;
+            let rows = retrying(|| member_rows(self.shared, id)).await?;
             let departed = rows.into_iter().filter(|row| row.gone && roster.contains(&row.user));
             list.add_departed(departed.map(|row| row.user));
         }
@@ -158,23 +159,11 @@ impl RoundRunner<'_> {
         let _ = tokio::time::timeout(ORDER_TIMEOUT, running.closed()).await;
     }
 
-    /// Reads the current and former members from the store.
-    async fn member_rows(&self) -> Result<Vec<MemberRow>, Refusal> {
-        let store = &self.shared.context.store;
-        if self.id.kind != ConversationKind::Channel {
-            let rows = store.conversation(self.id).await.map_err(unavailable)?;
-            return Ok(rows.unwrap_or_default().members);
-        }
-        let segments = (0..CHANNEL_SEGMENTS).map(|number| store.segment(self.id, number));
-        let segments = try_join_all(segments).await.map_err(unavailable)?;
-        Ok(segments.into_iter().flat_map(|segment| segment.members).collect())
-    }
-
     async fn load_list(&self) -> Result<MemberList, Refusal> {
         let context = &self.shared.context;
         // The shard owner does not list the members of a channel, so read them from the store.
         if self.id.kind == ConversationKind::Channel {
-            let rows = self.member_rows().await?.into_iter();
+            let rows = member_rows(self.shared, self.id).await?.into_iter();
             return Ok(MemberList::new(
                 rows.filter(|row| !row.gone).map(|row| (row.user, row.joined_seq)),
             ));
@@ -190,4 +179,19 @@ impl RoundRunner<'_> {
             }
         }
     }
+}
+
+/// Reads the current and former members from the store.
+pub(crate) async fn member_rows(
+    shared: &Shared,
+    id: ConversationId,
+) -> Result<Vec<MemberRow>, Refusal> {
+    let store = &shared.context.store;
+    if id.kind != ConversationKind::Channel {
+        let rows = store.conversation(id).await.map_err(unavailable)?;
+        return Ok(rows.unwrap_or_default().members);
+    }
+    let segments = (0..CHANNEL_SEGMENTS).map(|number| store.segment(id, number));
+    let segments = try_join_all(segments).await.map_err(unavailable)?;
+    Ok(segments.into_iter().flat_map(|segment| segment.members).collect())
 }

@@ -9,6 +9,7 @@ use super::{send_to_all, without_content};
 use crate::notification::Kind;
 use crate::policy;
 use crate::recipient::{Entries, Recipient};
+use crate::retry_queue::{Push, RetryQueue};
 use crate::shared::retrying;
 use crate::user_state::UserState;
 
@@ -60,6 +61,40 @@ pub(crate) async fn on_deletion(
         return Ok(());
     }
     send(&recipient, entries, conversation, recalled_seq, Kind::Recall).await
+}
+
+/// Queues the recall of an erased conversation's notification. It neither retries nor waits for a
+/// provider, because the erasure waits for it.
+pub(crate) async fn on_erasure(
+    recipient: Recipient,
+    conversation: ConversationId,
+) -> Result<(), Refusal> {
+    let Entries { mut devices, state, .. } = recipient.entries().await?;
+    let lingering_seq = state.lingering_seq(conversation);
+    let Some(seq) = state.shown_seq(conversation).or(lingering_seq) else { return Ok(()) };
+    if lingering_seq.is_some() {
+        devices.0.retain(|_, device| !device.registration.accepts(Kind::Clear, 0));
+    }
+    let now_ms = unix_ms();
+    let add = |queue: Option<RetryQueue>| {
+        let mut queue = queue.unwrap_or_else(|| RetryQueue::new(recipient.actor.user.clone()));
+        for device in devices.0.keys() {
+            queue.add(Push {
+                device: device.clone(),
+                kind: Kind::Recall,
+                conversation,
+                seq,
+                decided_ms: now_ms,
+                failures: 0,
+                due_ms: now_ms,
+            });
+        }
+        Ok((!queue.pushes.is_empty()).then_some(queue))
+    };
+    recipient.table.update(RetryQueue::KEY, add).await?;
+    let recall =
+        |state: &mut UserState| state.apply_deletion(Some((conversation, seq)), state.badge);
+    recipient.try_update_state(&recall).await.map(drop)
 }
 
 /// Recalls `recalled_seq` with a push of the kind `recall`, or only corrects the badge.
