@@ -159,8 +159,13 @@ impl Request<'_> {
         // A muted owner can only do this as a tenant admin, which starts a succession instead.
         let abandons =
             steps_down && role != Role::Owner && room.owners() == [actor] && !room.is_muted(actor);
+        let is_managed =
+            room.owners().into_iter().any(|it| self.state.is_active(it) && !room.is_muted(it));
+        let appoints_muted =
+            role == Role::Owner && room.role(user) != Some(role) && room.is_muted(user);
+        let is_invalid = abandons || (appoints_muted && !is_managed) || !room.has_member(user);
         let needed = if steps_down { Role::Member } else { Role::Owner };
-        self.administering(needed, when(abandons || !room.has_member(user), BAD_REQUEST))
+        self.administering(needed, when(is_invalid, BAD_REQUEST))
     }
 
     fn superior_of(self, user: User) -> Role {

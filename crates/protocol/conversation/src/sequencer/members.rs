@@ -8,14 +8,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use wire::change::{Authority, MembersChanged, Role};
+use wire::change::{Authority, MembersChanged, RestrictionKind, Role};
 use wire::command::{Actor, Administration, Answer, Refusal};
 use wire::limits::MEMBERS_PER_PAGE;
-use wire::{ConversationKind, UserId};
+use wire::{ConversationKind, ErrorCode, UserId};
 
 use super::closed::check_not_reserved;
 use super::{Caller, Conversation, Decision, Member, Outcome};
 use crate::moving::DecisionContext;
+use crate::people;
 use crate::roles::{self, MembershipRequest};
 
 impl Conversation {
@@ -55,6 +56,9 @@ impl Conversation {
             roles::change_members(&self.members, role_of, by, &standing, request, self.head_seq)?;
         // A restore repeats the original choice.
         if standing.authority != Authority::Restore {
+            if let Some(changed) = &changed {
+                self.check_appointment(changed, barred, now_ms)?;
+            }
             changed = changed.map(|changed| self.with_successor(changed, barred, now_ms));
         }
         if context.has_forks {
@@ -65,6 +69,33 @@ impl Conversation {
         };
         self.check_none_banned(&changed, now_ms)?;
         Ok(self.commit_members(context, changed))
+    }
+
+    /// Rejects the appointment of muted owners if nobody could then manage the group.
+    fn check_appointment(
+        &self,
+        changed: &MembersChanged,
+        barred: &[UserId],
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
+        if appointees(changed).next().is_none() || self.appoints_unmuted(changed, now_ms) {
+            return Ok(());
+        }
+        let assigned = changed.roles.iter().map(|(user, _)| user);
+        let excluded: BTreeSet<&UserId> = assigned.chain(&changed.removed).chain(barred).collect();
+        if self
+            .successors(now_ms)
+            .iter()
+            .any(|user| self.is_owner(user) && !excluded.contains(user))
+        {
+            return Ok(());
+        }
+        Err(Refusal::new(ErrorCode::BadRequest, "a muted user cannot be the only owner"))
+    }
+
+    fn appoints_unmuted(&self, changed: &MembersChanged, now_ms: u64) -> bool {
+        appointees(changed)
+            .any(|user| self.restrictions.in_force(user, now_ms) != Some(RestrictionKind::Mute))
     }
 
     pub(super) fn decide_leave(
@@ -121,8 +152,7 @@ impl Conversation {
         });
         let mut excluded: BTreeSet<&UserId> =
             demoted.map(|(user, _)| user).chain(&changed.removed).collect();
-        let appoints =
-            changed.added.iter().chain(&changed.roles).any(|(_, role)| *role == Role::Owner);
+        let appoints = self.appoints_unmuted(&changed, now_ms);
         // Scan the members only when an owner goes, because there may be a million of them.
         if appoints || !excluded.iter().any(|user| self.is_owner(user)) {
             return changed;
@@ -170,13 +200,18 @@ impl Conversation {
     }
 
     pub(super) fn may_inherit(&self, user: &UserId, now_ms: u64) -> bool {
-        let is_person = !user.is_bot() && !user.as_str().starts_with(UserId::ERASED);
-        is_person && self.restrictions.in_force(user, now_ms).is_none()
+        people::is_person(user) && self.restrictions.in_force(user, now_ms).is_none()
     }
 
     fn is_owner(&self, user: &UserId) -> bool {
         self.members.get(user).is_some_and(|member| member.role == Role::Owner)
     }
+}
+
+/// Returns the users whom a change makes owners.
+fn appointees(changed: &MembersChanged) -> impl Iterator<Item = &UserId> {
+    let assigned = changed.added.iter().chain(&changed.roles);
+    assigned.filter(|(_, role)| *role == Role::Owner).map(|(user, _)| user)
 }
 
 fn promote(mut changed: MembersChanged, heir: UserId) -> MembersChanged {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::people::RULES_USER;
 use serde_json::json;
 use service::audit;
 use tasks::Backoff;
@@ -17,9 +18,6 @@ use crate::rules::{Rule, RuleSet, Subject, Verdict};
 use crate::shown::Shown;
 use crate::tenants::Tenant;
 use crate::tenants::checks::count_unchecked;
-
-/// The user id that members see in `deleted_by` when a rule removes a message.
-const RULES_USER: &str = "moderation";
 
 pub(super) struct Check {
     pub(super) conversation: ConversationId,

@@ -35,7 +35,8 @@ fn crowded() -> Conversation {
     let mut group = group();
     run(&mut group, "ann", restrict("bob", Some(RestrictionKind::Mute)));
     let members = ["zoe", "cat"].map(|name| (name, Role::Member));
-    let admins = ["bot:1", "hook:1", "eve", "dan"].map(|name| (name, Role::Admin));
+    let admins =
+        ["bot:1", "hook:1", "app:x", "moderation", "eve", "dan"].map(|name| (name, Role::Admin));
     for (n, (name, role)) in members.into_iter().chain(admins).enumerate() {
         run(&mut group, "ann", send(&format!("m{n}"), "hi"));
         run(&mut group, "root", as_tenant_admin(assign(name, role), &[]));
@@ -119,5 +120,22 @@ fn a_muted_or_barred_owner_does_not_prevent_a_succession() {
             run(&mut group, "ann", command);
             assert_eq!(owners(&group), [other, "eve"]);
         }
+    }
+}
+
+#[test]
+fn a_muted_user_cannot_be_made_the_only_owner_but_a_restricted_tenant_admin_can_appoint_another() {
+    for kind in [RestrictionKind::Mute, RestrictionKind::Ban] {
+        let mut group = group();
+        run(&mut group, "ann", restrict("bob", Some(RestrictionKind::Mute)));
+        run(&mut group, "ann", restrict("root", Some(kind)));
+        let roles = vec![(user("ann"), Role::Member), (user("bob"), Role::Owner)];
+        let swap = UserCommand::change_members(vec![], vec![], roles);
+        assert_eq!(code(run(&mut group, "ann", swap)), ErrorCode::BadRequest);
+        run(&mut group, "root", as_tenant_admin(remove("ann"), &[]));
+        let appoint = |name| as_tenant_admin(assign(name, Role::Owner), &[]);
+        assert_eq!(code(run(&mut group, "root", appoint("bob"))), ErrorCode::BadRequest);
+        run(&mut group, "root", appoint("cat"));
+        assert_eq!(owners(&group), ["cat"]);
     }
 }
