@@ -56,6 +56,7 @@ async fn a_group_never_becomes_unmanageable() {
     run_all(vec![
         owners::bots_and_restricted_users_do_not_inherit(&mesh).boxed_local(),
         owners::a_deleted_bot_leaves_its_groups(&mesh).boxed_local(),
+        owners::the_bot_of_a_suspended_creator_gets_a_co_owner(&mesh).boxed_local(),
         owners::a_suspended_owner_gets_a_co_owner(&mesh).boxed_local(),
         owners::an_erased_owners_channel_awaits_a_tenant_admin(&mesh).boxed_local(),
         owners::a_tenant_admin_manages_members_but_reads_only_as_one(&mesh).boxed_local(),

@@ -48,6 +48,17 @@ pub(super) async fn a_deleted_bot_leaves_its_groups(mesh: &Mesh) {
     assert_eq!(owners(&bob, &group).await, ["bob"]);
 }
 
+pub(super) async fn the_bot_of_a_suspended_creator_gets_a_co_owner(mesh: &Mesh) {
+    let ([joe], maker) = (users(mesh, ["joe"]), tenant_admin(mesh, "maker"));
+    let bot = maker.request_ok("POST", "/v1/bots", json!({"name": "bot"})).await;
+    let group = User::with_token(joe.edge.clone(), text(&bot["token"])).group(&["joe"]).await;
+    suspend(&tenant_admin(mesh, "root"), "maker").await;
+    eventually("a second owner", || async {
+        (owners(&joe, &group).await.len() == 2).then_some(())
+    })
+    .await;
+}
+
 pub(super) async fn a_suspended_owner_gets_a_co_owner(mesh: &Mesh) {
     let [cat, dan] = users(mesh, ["cat", "dan"]);
     let group = cat.group(&["dan", "ida"]).await;

@@ -33,7 +33,7 @@ pub async fn administer(context: &ServiceContext, mut call: Call) -> Result<Repl
     else {
         return Err(Refusal::new(ErrorCode::Internal, "unexpected response from the group"));
     };
-    let in_tenant = Barred::load(context, &admin.tenant).await?;
+    let in_tenant = Barred::load_with_bots(context, &admin.tenant).await?;
     if in_tenant.has_conversation(id) {
         let message = "the conversation is read-only, because its erasure is pending";
         return Err(Refusal::new(ErrorCode::Forbidden, message));

@@ -10,6 +10,7 @@
 //! | [`audit`] | a tenant's audit log |
 //! | [`decisions`] | the decisions that a restore must not undo |
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
+//! | [`bots`] | the creators of a tenant's bots |
 //! | [`succession`] | passes on the groups of an owner who can no longer use their account |
 //! | [`administration`] | applies and audits a tenant admin's changes to the members of any group |
 //! | [`revocations`] | the revoked tokens, which edges reject |
@@ -29,6 +30,7 @@
 
 pub mod administration;
 pub mod audit;
+pub mod bots;
 pub mod cache;
 pub mod call;
 pub mod context;

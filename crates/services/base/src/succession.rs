@@ -7,6 +7,7 @@ use tokio::sync::OnceCell;
 use wire::command::{Actor, Answer, Command, MeshCommand, Query, Refusal, UserCommand};
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
 
+use crate::bots;
 use crate::context::ServiceContext;
 use crate::suspensions::Barred;
 
@@ -51,7 +52,8 @@ impl Succession<'_> {
             return Ok(None);
         }
         let tenant = &self.actor.tenant;
-        let barred = self.barred.get_or_try_init(|| Barred::load(self.context, tenant)).await?;
+        let barred =
+            self.barred.get_or_try_init(|| Barred::load_with_bots(self.context, tenant)).await?;
         users.retain(|user| barred.has_user(tenant, user));
         Ok(Some(users))
     }
@@ -70,16 +72,23 @@ impl Succession<'_> {
         unless_gone(self.context.command(id, self.actor.clone(), command).await).map(drop)
     }
 
-    /// Gives up all of the user's groups. If one fails, the others are still processed. A
-    /// retryable error takes precedence.
+    /// Gives up all of the user's groups. If one fails, the others are still processed.
     pub async fn depart_all(&self, departure: Departure) -> Result<(), Refusal> {
         let (groups, mut outcome) = (self.groups().await?, Ok(()));
         for batch in groups.chunks(GROUPS_AT_ONCE) {
             let departures: Vec<_> = batch.iter().map(|id| self.depart(*id, departure)).collect();
-            for refusal in join_all(departures).await.into_iter().filter_map(Result::err) {
-                if outcome.is_ok() || refusal.code.is_retryable() {
-                    outcome = Err(refusal);
-                }
+            outcome = join_all(departures).await.into_iter().fold(outcome, merge);
+        }
+        outcome
+    }
+
+    /// Appoints successors in all groups of a barred user, and in those of their bots.
+    pub async fn appoint_all(&self) -> Result<(), Refusal> {
+        let mut outcome = self.depart_all(Departure::Suspension).await;
+        for bot in bots::list(self.context, &self.actor.tenant).await? {
+            if bot.created_by == self.actor.user {
+                let succession = Succession::new(self.context, &self.actor.tenant, &bot.user_id);
+                outcome = merge(outcome, succession.depart_all(Departure::Suspension).await);
             }
         }
         outcome
@@ -103,6 +112,12 @@ impl Succession<'_> {
             }
         }
     }
+}
+
+/// Returns either error, preferring a retryable one.
+fn merge(first: Result<(), Refusal>, second: Result<(), Refusal>) -> Result<(), Refusal> {
+    let is_retryable = second.as_ref().is_err_and(|refusal| refusal.code.is_retryable());
+    if is_retryable { second } else { first.and(second) }
 }
 
 /// Returns `None` if the user, the group or the membership no longer exists.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use wire::command::Refusal;
 use wire::{ConversationId, Subject, TenantId, UserId};
 
+use crate::bots;
 use crate::context::ServiceContext;
 use crate::erasure_grace::Targets;
 use crate::table::Table;
@@ -70,6 +71,23 @@ impl Barred {
         let Targets { has_tenant, mut users, conversations } = erasing;
         users.extend(suspended.iter().map(|it| Suspension::subject_of(tenant, &it.user_id)));
         Ok(Self { has_tenant, users, conversations })
+    }
+
+    /// Like [`Self::load`], but also bars the bots of barred users.
+    pub(crate) async fn load_with_bots(
+        context: &ServiceContext,
+        tenant: &TenantId,
+    ) -> Result<Self, Refusal> {
+        let mut barred = Self::load(context, tenant).await?;
+        if barred.users.is_empty() {
+            return Ok(barred);
+        }
+        for bot in bots::list(context, tenant).await? {
+            if barred.has_user(tenant, &bot.created_by) {
+                barred.users.insert(Subject::of(tenant, &bot.user_id));
+            }
+        }
+        Ok(barred)
     }
 
     #[must_use]

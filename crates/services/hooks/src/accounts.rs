@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use service::bots::Bot;
 use service::suspensions::Barred;
 use service::{Cache, Call, ServiceContext, bad_request, revocations};
 use tasks::clock::unix_ms;
@@ -46,12 +47,6 @@ impl Grant {
         let issued: Issued = serde_json::from_str(header).map_err(bad_request)?;
         Ok(Self { issued_ms: issued.user_ms, device: call.actor()?.device })
     }
-}
-
-/// The part of a stored bot that these checks need.
-#[derive(Deserialize)]
-struct StoredBot {
-    created_by: UserId,
 }
 
 pub(crate) struct Accounts {
@@ -99,7 +94,7 @@ impl Accounts {
         max_age: Duration,
     ) -> Result<Account, Refusal> {
         let read = async {
-            let stored = bot_table(&self.context, tenant).get::<StoredBot>(bot.as_str()).await?;
+            let stored = bot_table(&self.context, tenant).get::<Bot>(bot.as_str()).await?;
             Ok(stored.map(|stored| stored.created_by))
         };
         let since = Instant::now().checked_sub(max_age).unwrap_or_else(Instant::now);
@@ -182,5 +177,5 @@ pub(crate) async fn is_bot_listed(
     tenant: &TenantId,
     bot: &UserId,
 ) -> Result<bool, Refusal> {
-    Ok(bot_table(context, tenant).get::<StoredBot>(bot.as_str()).await?.is_some())
+    Ok(bot_table(context, tenant).get::<Bot>(bot.as_str()).await?.is_some())
 }

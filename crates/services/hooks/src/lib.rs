@@ -174,7 +174,7 @@ async fn record(
 }
 
 fn bot_table(context: &ServiceContext, tenant: &TenantId) -> Table {
-    context.table(tenant, "hooks/bots")
+    context.table(tenant, service::bots::TABLE)
 }
 
 fn not_found(resource: &str) -> Refusal {

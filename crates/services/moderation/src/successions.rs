@@ -1,4 +1,4 @@
-//! Appoints a successor wherever the log shows that all owners of a group may be suspended. The
+//! Appoints a successor wherever the log shows that all owners of a group may be barred. The
 //! cursor makes this durable. It is separate from that of the rules, which must not wait for an
 //! unavailable group.
 
@@ -69,6 +69,7 @@ impl Consumer for Successions {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
+    /// A pending erasure is no cause, because its cancellation must leave no promotions behind.
     Suspension(TenantId, UserId),
     /// Salvage has changed a group's members without knowing who is suspended.
     Salvage(ConversationId),
@@ -98,7 +99,7 @@ impl Cause {
     ) -> Result<(), Refusal> {
         match self {
             Self::Suspension(tenant, user) => {
-                Succession::new(context, tenant, user).depart_all(Departure::Suspension).await
+                Succession::new(context, tenant, user).appoint_all().await
             }
             Self::Salvage(id) => appoint_in(context, shard, *id).await,
         }

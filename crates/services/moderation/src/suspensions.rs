@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::json;
 use service::decisions::{self, Decision, Person};
-use service::succession::{Departure, Succession};
+use service::succession::Succession;
 use service::suspensions::{Suspension, Suspensions};
 use service::{Call, Reply, ServiceContext, audit};
 use tasks::clock::unix_ms;
@@ -52,7 +52,7 @@ pub(crate) async fn suspend(
     // The suspension is in force, and must not appear to fail because one group is unavailable.
     // The consumer in `successions` completes what this attempt leaves undone.
     let succession = Succession::new(context, &moderator.tenant, &suspension.user_id);
-    _ = tokio::time::timeout(SUCCESSION_WAIT, succession.depart_all(Departure::Suspension)).await;
+    _ = tokio::time::timeout(SUCCESSION_WAIT, succession.appoint_all()).await;
     Ok(suspension)
 }
 

@@ -1,0 +1,23 @@
+//! The creators of a tenant's bots. The hooks service writes the list. A bot stops while its creator
+//! is suspended or awaits erasure.
+
+use serde::Deserialize;
+use wire::command::Refusal;
+use wire::{TenantId, UserId};
+
+use crate::context::ServiceContext;
+
+/// The name of the table, which has one entry for each bot.
+pub const TABLE: &str = "hooks/bots";
+
+/// The part of an entry that identifies a bot and its creator.
+#[derive(Deserialize)]
+pub struct Bot {
+    pub(crate) user_id: UserId,
+    pub created_by: UserId,
+}
+
+pub(crate) async fn list(context: &ServiceContext, tenant: &TenantId) -> Result<Vec<Bot>, Refusal> {
+    let entries = context.table(tenant, TABLE).list::<Bot>("").await?;
+    Ok(entries.into_iter().map(|(_, bot)| bot).collect())
+}
