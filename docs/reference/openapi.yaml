@@ -1445,12 +1445,14 @@ paths:
             schema: { $ref: "#/components/schemas/HookPost" }
       responses:
         "200":
-          description: The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. With `?wait=true`, those formats return a Discord message object instead.
+          description: The acknowledgement, or the text `ok` for a request in Slack's format. With `?wait=true`, Slack's and Discord's formats return a Discord message object instead.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AckPayload" }
             text/plain:
               schema: { type: string }
+        "204":
+          description: A request in Discord's format without `?wait=true` was posted.
         default: { $ref: "#/components/responses/Problem" }
   /v1/hooks/{secret}/{format}:
     post:
@@ -1470,12 +1472,14 @@ paths:
             schema: { $ref: "#/components/schemas/HookPost" }
       responses:
         "200":
-          description: The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. With `?wait=true`, those formats return a Discord message object instead.
+          description: The acknowledgement, or the text `ok` for a request in Slack's format. With `?wait=true`, Slack's and Discord's formats return a Discord message object instead.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AckPayload" }
             text/plain:
               schema: { type: string }
+        "204":
+          description: A request in Discord's format without `?wait=true` was posted.
         default: { $ref: "#/components/responses/Problem" }
   /v1/subscriptions:
     post:

@@ -52,6 +52,7 @@ pub(super) async fn a_hook_posts_until_it_is_deleted(mesh: &Mesh) {
     ]);
     assert_eq!(shown.collect::<Value>(), expected);
 
+    assert_eq!(post(&remote, &path, r#"{"content":"hi"}"#).await.status, 204);
     for wait in ["?wait=True", "/v10/webhooks/1/token?wait=true&with_components=false"] {
         let message = post(&remote, &format!("{path}{wait}"), r#"{"content":"hi"}"#).await.body;
         assert_eq!([&message["content"], &message["author"]["username"]], ["hi", "CI"]);

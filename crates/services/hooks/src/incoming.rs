@@ -35,7 +35,7 @@ use crate::names::{self, Name, NameRequest};
 use crate::parsers::Parsers;
 use crate::rate::RateLimiter;
 use crate::{not_found, over_quota, record, unexpected_answer};
-use body::Post;
+use body::{Format, Post};
 
 const HOOKS_PER_CONVERSATION: usize = 20;
 const TABLES: u8 = 16;
@@ -195,13 +195,13 @@ impl Incoming {
         let key = call.header("idempotency-key").map(str::to_owned);
         let is_truncated = call.header(TRUNCATED_HEADER).is_some();
         let parse = move || Post::parse(&body, key.as_deref(), is_truncated);
-        let Post { first, rest, username, is_foreign } =
+        let Post { first, rest, username, format } =
             self.parsers.run(&tenant, &user, parse).await??;
         // Once a post is admitted, the rate limit does not interrupt it.
         for _ in &rest {
             self.rates.lock().charge(&hook.secret_hash, Instant::now());
         }
-        let waits = is_foreign && discord::waits(&call.head.query);
+        let waits = format != Format::Native && discord::waits(&call.head.query);
         let content = first.body.text().filter(|_| waits).map(str::to_owned);
         let message_id = MessageId::derive(&conversation, &user, &first.client_msg_id).to_string();
         let actor = Actor { tenant, user, device: username.or(hook.name) };
@@ -216,7 +216,9 @@ impl Incoming {
         Ok(if let Some(content) = content {
             Reply::json(200, &discord::message(&ack, &actor, &content))
                 .header(MESSAGES_HEADER, messages)
-        } else if is_foreign {
+        } else if format == Format::Discord {
+            Reply::empty().header(MESSAGES_HEADER, messages)
+        } else if format == Format::Slack {
             // Slack clients expect exactly this response body.
             Reply::stream(200, service::body("ok"))
                 .header("content-type", "text/plain")

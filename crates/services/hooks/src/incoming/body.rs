@@ -1,8 +1,10 @@
 //! Parses the body of a POST to a hook. The format is detected from the content, because `curl -d`
 //! labels JSON as form data.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use wire::client::json::check_unique_fields;
 use wire::client::request::truncate_middle;
 use wire::command::{Draft, Refusal};
@@ -11,8 +13,8 @@ use wire::{ClientMsgId, ErrorCode, UserId};
 
 use super::markdown::EVERYONE;
 use super::repair::repair;
-use super::slack;
 use super::split::split;
+use super::{discord, slack};
 use crate::bad_request;
 use crate::names::{self, Name};
 
@@ -22,8 +24,15 @@ pub(super) struct Post {
     /// The further parts of a text that is too long for one message.
     pub(super) rest: Vec<Draft>,
     pub(super) username: Option<Name>,
-    /// Whether the body is in Slack's or Discord's format.
-    pub(super) is_foreign: bool,
+    pub(super) format: Format,
+}
+
+/// The format of a request, which determines the response that its client expects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    Native,
+    Slack,
+    Discord,
 }
 
 #[derive(Deserialize)]
@@ -34,11 +43,6 @@ struct Native {
     username: Option<String>,
 }
 
-#[derive(Deserialize)]
-struct Form {
-    payload: String,
-}
-
 impl Post {
     /// Parses a body. With `is_truncated`, it is only the beginning of what the client sent.
     pub(super) fn parse(
@@ -47,11 +51,14 @@ impl Post {
         is_truncated: bool,
     ) -> Result<Self, Refusal> {
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+        if body.starts_with(b"--") {
+            return Err(invalid("multipart requests, such as file uploads, are not supported"));
+        }
         let is_json = body.trim_ascii_start().starts_with(b"{");
-        let form = if is_json { None } else { serde_urlencoded::from_bytes::<Form>(body).ok() };
-        let json = form.as_ref().map_or(body, |form| form.payload.as_bytes());
+        let form = if is_json { None } else { json_of_form(body) };
+        let json = form.as_ref().map_or(body, String::as_bytes);
         let post = Self::from_json(json, idempotency_key.and_then(id_of_key), is_truncated);
-        if is_truncated && !post.as_ref().is_ok_and(|post| post.is_foreign) {
+        if is_truncated && !post.as_ref().is_ok_and(|post| post.format != Format::Native) {
             let message = format!("the body exceeds {HTTP_BODY_BYTES} bytes");
             return Err(Refusal::new(ErrorCode::TooLarge, message));
         }
@@ -64,11 +71,11 @@ impl Post {
         is_truncated: bool,
     ) -> Result<Self, Refusal> {
         let repaired = repair(&String::from_utf8_lossy(json), is_truncated);
-        let value: Value = serde_json::from_str(&repaired).map_err(invalid)?;
+        let mut value: Value = serde_json::from_str(&repaired).map_err(invalid)?;
         check_unique_fields(repaired.as_bytes()).map_err(invalid)?;
         let id = id.unwrap_or_else(|| hex_id(&names::random::<16>()));
         if value.get("body").is_none() {
-            return Self::foreign(&value, id, is_truncated);
+            return Self::foreign(&mut value, id, is_truncated);
         }
         let Native { body, client_msg_id, username } =
             serde_json::from_slice(json).map_err(invalid)?;
@@ -79,14 +86,15 @@ impl Post {
             first: Draft::text(client_msg_id.unwrap_or(id), body),
             rest: Vec::new(),
             username: username.map(|name| names::name("username", &name)).transpose()?,
-            is_foreign: false,
+            format: Format::Native,
         })
     }
 
     /// Senders of these formats do not know our limits, and do not retry a rejected request.
-    fn foreign(value: &Value, id: ClientMsgId, is_truncated: bool) -> Result<Self, Refusal> {
+    fn foreign(value: &mut Value, id: ClientMsgId, is_truncated: bool) -> Result<Self, Refusal> {
         let id = value["client_msg_id"].as_str().and_then(id_of_key).unwrap_or(id);
-        let mut everyone = slack::is_broadcast(value).then(UserId::everyone);
+        let is_broadcast = discord::convert_broadcast(value) || slack::is_broadcast(value);
+        let mut everyone = is_broadcast.then(UserId::everyone);
         let parts = split(&slack::text(value), is_truncated);
         let mut drafts = parts.into_iter().enumerate().map(|(index, text)| {
             // The ids are derived, so that a retry posts only the missing parts.
@@ -105,9 +113,16 @@ impl Post {
             first: drafts.next().ok_or_else(no_text)?,
             rest: drafts.collect(),
             username: (!name.is_empty()).then(|| names::name("username", name)).transpose()?,
-            is_foreign: true,
+            format: if discord::is_format_of(value) { Format::Discord } else { Format::Slack },
         })
     }
+}
+
+/// A form has its JSON in one field or, for Discord, the fields of the message itself.
+fn json_of_form(body: &[u8]) -> Option<String> {
+    let mut fields: BTreeMap<String, String> = serde_urlencoded::from_bytes(body).ok()?;
+    let payload = fields.remove("payload").or_else(|| fields.remove("payload_json"));
+    payload.or_else(|| fields.contains_key("content").then(|| json!(fields).to_string()))
 }
 
 fn invalid(error: impl ToString) -> Refusal {
@@ -152,6 +167,19 @@ mod tests {
     }
 
     #[test]
+    fn discords_broadcast_notifies_everyone_unless_it_is_quoted_or_disabled() {
+        let post = r#"{"content":"@here: fire, @everyone"}"#;
+        assert_eq!(parse(post).first.mentions, [UserId::everyone()]);
+        assert_eq!(text(post), "@all: fire, @all");
+        for post in [
+            r#"{"content":"@everyone","allowed_mentions":{"parse":[]}}"#,
+            r#"{"content":"ann@here.com @hereford `a @everyone` @all"}"#,
+        ] {
+            assert!(parse(post).first.mentions.is_empty(), "{post}");
+        }
+    }
+
+    #[test]
     fn only_a_foreign_post_may_be_truncated() {
         let post = Post::parse(b"payload=%7B%22text%22%3A%22abc", None, true).unwrap();
         assert!(post.first.body.text().unwrap().starts_with("abc\n[truncated"));
@@ -165,6 +193,7 @@ mod tests {
     fn json_that_resembles_form_data_is_parsed_as_json() {
         assert_eq!(text(r#"{"text":"a&payload=b"}"#), "a&payload=b");
         assert_eq!(text("x=1&payload=%7B%22text%22%3A%22a+b%22%7D"), "a b");
+        assert_eq!(text("content=a+b&username=CI"), "a b");
     }
 
     #[test]

@@ -1,8 +1,35 @@
-//! The response of Discord's Execute Webhook
+//! The particulars of Discord's Execute Webhook
 //! (<https://discord.com/developers/docs/resources/webhook#execute-webhook>).
 
 use serde_json::{Value, json};
 use wire::command::{Ack, Actor};
+
+use super::markdown::{EVERYONE, items};
+
+pub(super) fn is_format_of(request: &Value) -> bool {
+    let has = |field: &str| request.get(field).is_some();
+    (has("content") || has("embeds")) && !has("text")
+}
+
+/// Replaces `@everyone` and `@here` outside code, unless the request disables them. Returns whether
+/// there were any.
+pub(super) fn convert_broadcast(request: &mut Value) -> bool {
+    let allowed = &request["allowed_mentions"];
+    let is_allowed = allowed.is_null() || items(&allowed["parse"]).any(|it| it == "everyone");
+    let Some(content) = request["content"].as_str().filter(|_| is_allowed) else { return false };
+    let mut converted = String::new();
+    let mut is_code = false;
+    let is_separator = |c: char| !c.is_alphanumeric() && !"@/_".contains(c);
+    for piece in content.split_inclusive(is_separator) {
+        let (word, separator) = piece.split_at(piece.trim_end_matches(is_separator).len());
+        let is_mention = !is_code && matches!(word, "@everyone" | "@here");
+        converted.extend([if is_mention { EVERYONE } else { word }, separator]);
+        is_code ^= separator == "`";
+    }
+    let has_changed = converted != content;
+    request["content"] = converted.into();
+    has_changed
+}
 
 /// Returns whether the client expects the message in the response. Python clients send `True` or `1`.
 pub(super) fn waits(query: &str) -> bool {
