@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use futures_util::StreamExt;
 use http::request::Parts;
-use http::{HeaderValue, Uri};
+use http::{Extensions, HeaderValue, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use wire::client::json::check_unique_fields;
@@ -17,13 +17,12 @@ use wire::client::request::{DEPTH_MAX, is_deeper_than, truncate_middle};
 use wire::command::Actor;
 use wire::{ConversationId, ErrorCode, UserId, limits};
 
-use crate::admission::Endpoint;
 use crate::admission::min_rate::{MinRate, ReadProgress};
 use crate::admission::requests::RequestPermits;
 use crate::auth::actor_of;
 use crate::problem::Refused;
 use crate::shared::{Origins, Shared};
-use authenticate::authenticate;
+use authenticate::{authenticate_request, reauthenticate};
 
 /// The length of a conversation ID after its prefix.
 const ID_CHARS: usize = 37;
@@ -48,9 +47,14 @@ impl FromRequestParts<Arc<Shared>> for User {
 }
 
 impl User {
-    async fn admit(parts: &Parts, shared: &Arc<Shared>) -> Result<Self, Refused> {
-        let claims = authenticate(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
+    async fn admit(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, Refused> {
+        let claims = authenticate_request(shared, parts).await?;
         Ok(Self { actor: actor_of(&claims), claims })
+    }
+
+    /// See [`reauthenticate`].
+    pub(crate) async fn reauthenticate(&self, shared: &Shared) -> Result<(), Refused> {
+        reauthenticate(shared, &self.claims, &Extensions::new()).await
     }
 }
 
@@ -231,7 +235,7 @@ impl<T: DeserializeOwned> FromRequest<Arc<Shared>> for Json<T> {
     type Rejection = Refused;
 
     async fn from_request(request: Request, shared: &Arc<Shared>) -> Result<Self, Refused> {
-        parse(&read(request, MinRate::for_body(&shared.env.limits)).await?).map(Self)
+        parse(&read(request, shared).await?).map(Self)
     }
 }
 
@@ -245,7 +249,7 @@ impl<T> Json<T> {
     where
         T: DeserializeOwned,
     {
-        match read_up_to(max, request, MinRate::for_body(&shared.env.limits)).await? {
+        match read_up_to(max, request, shared).await? {
             (body, false) => parse(&body),
             (_, true) => Err(body_too_large(max)),
         }
@@ -256,31 +260,34 @@ impl<T> Json<T> {
     where
         T: DeserializeOwned + Default,
     {
-        let body = read(request, MinRate::for_body(&shared.env.limits)).await?;
+        let body = read(request, shared).await?;
         if body.is_empty() { Ok(T::default()) } else { parse(&body) }
     }
 }
 
-pub(crate) async fn read(request: Request, min_rate: MinRate) -> Result<Vec<u8>, Refused> {
-    let (body, is_truncated) = read_prefix(request, min_rate).await?;
+pub(crate) async fn read(request: Request, shared: &Shared) -> Result<Vec<u8>, Refused> {
+    let (body, is_truncated) = read_prefix(request, shared).await?;
     if is_truncated { Err(body_too_large(limits::HTTP_BODY_BYTES)) } else { Ok(body) }
 }
 
 /// Reads a body up to the size limit, and returns it with whether a remainder was discarded.
 pub(crate) async fn read_prefix(
     request: Request,
-    min_rate: MinRate,
+    shared: &Shared,
 ) -> Result<(Vec<u8>, bool), Refused> {
-    read_up_to(limits::HTTP_BODY_BYTES, request, min_rate).await
+    read_up_to(limits::HTTP_BODY_BYTES, request, shared).await
 }
 
+/// Reads a body, and then checks the request's token again, because a body can take minutes.
 async fn read_up_to(
     max: usize,
     request: Request,
-    min_rate: MinRate,
+    shared: &Shared,
 ) -> Result<(Vec<u8>, bool), Refused> {
-    let permits = request.extensions().get::<Arc<RequestPermits>>().cloned();
-    let mut chunks = request.into_body().into_data_stream();
+    let (Parts { extensions, .. }, body) = request.into_parts();
+    let permits = extensions.get::<Arc<RequestPermits>>();
+    let min_rate = MinRate::for_body(&shared.env.limits);
+    let mut chunks = body.into_data_stream();
     let (mut body, mut len) = (Vec::new(), 0);
     let mut progress = ReadProgress::begin();
     loop {
@@ -293,12 +300,15 @@ async fn read_up_to(
         let room = max - body.len();
         if room > 0 {
             body.extend_from_slice(&chunk[..chunk.len().min(room)]);
-            if let Some(permits) = &permits {
+            if let Some(permits) = permits {
                 permits.hold_body(body.capacity())?;
             }
         } else if len > DRAIN_BYTES {
             return Err(body_too_large(max));
         }
+    }
+    if let Some(claims) = extensions.get::<auth::Claims>() {
+        reauthenticate(shared, claims, &extensions).await?;
     }
     Ok((body, len > max))
 }

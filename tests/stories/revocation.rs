@@ -7,6 +7,7 @@ use hearth_stories::socket::Socket;
 use hearth_stories::user::{User, text};
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::mqtt::address;
 use crate::user::sign_in;
@@ -17,10 +18,10 @@ fn on_device(mesh: &Mesh, name: &str, device: &str) -> User {
 }
 
 /// Signs a token in this process, which is fast enough to share the second of a revocation.
-fn signed_now(mesh: &Mesh, name: &str, ahead_ms: u64) -> User {
+fn signed_now(mesh: &Mesh, name: &str, ahead_ms: u64, ttl_s: u64) -> User {
     let issuer = auth::DevIssuer::load(&mesh.dir().join("keys")).unwrap();
     let (tenant, user) = ("demo".parse().unwrap(), name.parse().unwrap());
-    let token = issuer.issue(&tenant, &user, None, 600, tasks::clock::unix_ms() + ahead_ms);
+    let token = issuer.issue(&tenant, &user, None, ttl_s, tasks::clock::unix_ms() + ahead_ms);
     User::with_token(mesh.edge(&mesh.regions()[0]), token)
 }
 
@@ -41,10 +42,11 @@ async fn until_rejected_everywhere(mesh: &Mesh, user: &User) {
 #[tokio::test(flavor = "multi_thread")]
 async fn revoked_tokens_fail_on_every_transport_and_after_a_restart() {
     let mut mesh = Mesh::in_world(&small_world());
-    let (phone, bob, ()) = tokio::join!(
+    let (phone, bob, (), ()) = tokio::join!(
         Box::pin(a_removed_device_loses_its_tokens(&mesh)),
         Box::pin(a_tenant_admin_signs_a_user_out(&mesh)),
         Box::pin(a_sign_out_separates_the_tokens_of_one_second(&mesh)),
+        Box::pin(a_slow_body_does_not_outlast_its_token(&mesh)),
     );
     mesh.kill_9();
     mesh.start();
@@ -54,6 +56,52 @@ async fn revoked_tokens_fail_on_every_transport_and_after_a_restart() {
         assert_eq!(code(&user.in_region(&mesh, region)).await, "unauthenticated");
     }
     assert_eq!(code(&on_device(&mesh, "ann", "phone-1")).await, "ok");
+}
+
+/// Sends a request's head and waits for its authentication. The returned future sends the body, and
+/// resolves to the response.
+async fn withhold_body(user: &User, route: &str) -> impl Future<Output = String> + use<> {
+    const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
+    let host = user.edge.trim_start_matches("http://");
+    let mut stream = net::Net::connect(&net::OsNet, host.parse().unwrap()).await.unwrap();
+    let head = format!(
+        "{route} HTTP/1.1\r\nhost: {host}\r\nauthorization: Bearer {}\r\n\
+         expect: 100-continue\r\ncontent-length: 2\r\nconnection: close\r\n\r\n",
+        user.token
+    );
+    stream.write_all(head.as_bytes()).await.unwrap();
+    let mut interim = [0; CONTINUE.len()];
+    stream.read_exact(&mut interim).await.unwrap();
+    assert_eq!(&interim[..], CONTINUE);
+    async move {
+        stream.write_all(b"{}").await.unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
+    }
+}
+
+async fn a_slow_body_does_not_outlast_its_token(mesh: &Mesh) {
+    let root = User::with_roles(mesh, "demo", "root", &["tenant_admin", "moderator"]);
+    assert_eq!(code(&root).await, "ok");
+    let cases = [
+        (signed_now(mesh, "dan", 0, 600), "unauthenticated"),
+        (signed_now(mesh, "eve", 0, 600), "forbidden"),
+        (signed_now(mesh, "fay", 0, 6), "token_expired"),
+    ];
+    let mut requests = Vec::new();
+    for (user, expected) in &cases {
+        for route in ["PATCH /v1/users/me", "POST /v1/takeouts"] {
+            requests.push((user, *expected, withhold_body(user, route).await));
+        }
+    }
+    root.request_ok("PUT", "/v1/moderation/suspensions/eve", json!({"reason": "spam"})).await;
+    root.request_ok("POST", "/v1/users/dan/sign-out", Value::Null).await;
+    for (user, expected, finish) in requests {
+        eventually("a rejection", || async { (code(user).await == expected).then_some(()) }).await;
+        let response = finish.await;
+        assert!(response.contains(&format!(r#""code":"{expected}""#)), "{response}");
+    }
 }
 
 async fn a_removed_device_loses_its_tokens(mesh: &Mesh) -> User {
@@ -114,13 +162,13 @@ async fn a_tenant_admin_signs_a_user_out(mesh: &Mesh) -> User {
 }
 
 async fn a_sign_out_separates_the_tokens_of_one_second(mesh: &Mesh) {
-    let postdated = signed_now(mesh, "cid", 50_000);
+    let postdated = signed_now(mesh, "cid", 50_000, 600);
     assert_eq!(code(&postdated).await, "ok");
-    let before = signed_now(mesh, "cid", 0);
+    let before = signed_now(mesh, "cid", 0, 600);
     let response =
         http::post(&before.edge, "/v1/users/me/sign-out", &before.token, json!({})).await;
     assert_eq!(response.status, 204);
-    assert_eq!(code(&signed_now(mesh, "cid", 0)).await, "ok");
+    assert_eq!(code(&signed_now(mesh, "cid", 0, 600)).await, "ok");
     assert_eq!(code(&before).await, "unauthenticated");
     assert_eq!(code(&postdated).await, "unauthenticated");
 }

@@ -176,6 +176,7 @@ pub(crate) async fn create_group(
     charge_added_members(&shared, &user, &members)?;
     check_conversation_quota(&shared, &user.actor).await?;
     known_users::check(&shared.admission, &shared.route, &user.actor, &members).await?;
+    user.reauthenticate(&shared).await?;
     let is_home_fixed =
         earlier.is_some() || home_region.is_some() || tenant.is_some_and(|it| it.home.is_some());
     let id = if is_home_fixed { id } else { group.reserve(&shared, id).await? };
@@ -288,6 +289,7 @@ pub(crate) async fn change_members(
     charge_added_members(&shared, &user, &add)?;
     known_users::check(&shared.admission, &shared.route, &user.actor, &add).await?;
     shared.admission.pace(&user.actor, Paced::Members, MEMBER_CHANGE_WEIGHT).await;
+    user.reauthenticate(&shared).await?;
     shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
     let joined = add.contains(&user.actor.user).then_some(Membership::Joined);
     let left = remove.contains(&user.actor.user).then_some(Membership::Left);

@@ -26,7 +26,7 @@ use crate::admission::requests::RequestPermits;
 use crate::auth::actor_of;
 use crate::extract;
 use crate::extract::authenticate::{
-    AdmitsErased, AdmitsOfficers, authenticate, mark_authenticated,
+    AdmitsErased, AdmitsOfficers, authenticate_request, mark_authenticated,
 };
 use crate::problem::Refused;
 use crate::problem::internal;
@@ -125,22 +125,28 @@ impl Forward {
     async fn handle(self, request: Request, shared: Arc<Shared>) -> Result<Response, Refused> {
         let (mut parts, body) = request.into_parts();
         let mut head = self.admit(&mut parts, &shared).await?;
-        let (tenant, min_rate) = (head.tenant.clone(), MinRate::for_body(&shared.env.limits));
+        let tenant = head.tenant.clone();
         let body = if self.is_streaming {
-            with_min_rate(body, min_rate)
+            with_min_rate(body, MinRate::for_body(&shared.env.limits))
         } else if self.is_send {
             let request = Request::from_parts(parts.clone(), body);
-            let (body, is_truncated) = extract::read_prefix(request, min_rate).await?;
+            let (body, is_truncated) = extract::read_prefix(request, &shared).await?;
             head.headers
                 .extend(is_truncated.then(|| (TRUNCATED_HEADER.to_owned(), "1".to_owned())));
             calls::body(body)
         } else {
-            let body = extract::read(Request::from_parts(parts.clone(), body), min_rate).await?;
+            let body = extract::read(Request::from_parts(parts.clone(), body), &shared).await?;
             if self.needs_devices {
                 Box::pin(super::devices::add_to_takeout(&shared, &mut head, &body)).await?;
             }
             calls::body(body)
         };
+        if let Some(caller) = &mut head.caller
+            && shared.auth.erased.rejects_user(&tenant, &caller.actor.user)
+        {
+            caller.roles.clear();
+            head.headers.push((ERASED_HEADER.to_owned(), "1".to_owned()));
+        }
         let rates = &shared.admission.rates;
         let secret = head.path.first().filter(|_| self.is_send);
         let post = secret.map(|secret| rates.begin_post(&tenant, secret)).transpose()?;
@@ -190,7 +196,7 @@ impl Forward {
         let path = Path::<Vec<String>>::from_request_parts(parts, shared).await;
         let Path(path) = path.map_err(|_| Refused::bad_request("invalid path parameter"))?;
         let mut headers = Vec::new();
-        let (tenant, region, mut caller) = if self.has_token {
+        let (tenant, region, caller) = if self.has_token {
             parts.extensions.insert(self.weight);
             if let Some(officers) = self.officers {
                 parts.extensions.insert(officers);
@@ -198,8 +204,7 @@ impl Forward {
             if self.own_erasure.is_some() {
                 parts.extensions.insert(AdmitsErased);
             }
-            let claims =
-                authenticate(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
+            let claims = authenticate_request(shared, parts).await?;
             if let Some(permits) = parts.extensions.get::<Arc<RequestPermits>>() {
                 permits.mark_forwarded();
             }
@@ -226,12 +231,6 @@ impl Forward {
             Some((name.to_owned(), parts.headers.get(name)?.to_str().ok()?.to_owned()))
         };
         headers.extend(HEADERS.into_iter().filter_map(header));
-        if let Some(caller) = &mut caller
-            && shared.auth.erased.rejects_user(&tenant, &caller.actor.user)
-        {
-            caller.roles.clear();
-            headers.push((ERASED_HEADER.to_owned(), "1".to_owned()));
-        }
         Ok(CallHead {
             caller,
             region,

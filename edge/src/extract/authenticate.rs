@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::join;
 use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
+use http::request::Parts;
 use http::{Extensions, HeaderMap};
 use tasks::clock::unix_ms;
 use wire::ErrorCode;
@@ -50,6 +51,17 @@ pub(crate) async fn authenticate(
     authenticate_token(shared, endpoint, token, extensions).await
 }
 
+/// Like [`authenticate`], for an API request. The claims become a request extension, with which the
+/// body's reader calls [`reauthenticate`].
+pub(crate) async fn authenticate_request(
+    shared: &Arc<Shared>,
+    parts: &mut Parts,
+) -> Result<auth::Claims, Refused> {
+    let claims = authenticate(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
+    parts.extensions.insert(claims.clone());
+    Ok(claims)
+}
+
 /// Like [`authenticate`], for a token that did not arrive in a header.
 pub(crate) async fn authenticate_token(
     shared: &Arc<Shared>,
@@ -67,16 +79,7 @@ pub(crate) async fn authenticate_token(
         Endpoint::Stream => auth::Verifier::verify_any,
         Endpoint::Api => auth::Verifier::verify_identity,
     };
-    let mut claims = shared.auth.issuers.verify(token, check).await.map_err(|error| {
-        metrics::counter!("hearth_edge_auth_failures_total", "code" => error.code().as_str())
-            .increment(1);
-        let refused = Refused::new(error.code(), error.to_string());
-        if error == auth::AuthError::KeysUnavailable {
-            refused.retry_after_ms(2_000)
-        } else {
-            refused
-        }
-    })?;
+    let mut claims = shared.auth.issuers.verify(token, check).await.map_err(invalid_token)?;
     shared.auth.revocations.correct_date(&mut claims, unix_ms());
     // A revoked token must not use up its user's rate limit.
     shared.auth.check_revocation(&claims)?;
@@ -88,26 +91,69 @@ pub(crate) async fn authenticate_token(
     let weight = extensions.get().map_or(1, |RequestWeight(weight)| *weight);
     shared.admission.pace(&actor, Paced::Requests, weight).await;
     shared.admission.admit(&actor, endpoint, extensions)?;
+    if check_access(shared, &claims, extensions).await? == Access::Full {
+        shared.auth.report_roles(&claims);
+    }
+    Ok(claims)
+}
+
+/// Checks that an authenticated token is still valid. Call it after any wait that the client can
+/// prolong, or a request could be opened before a revocation and take effect long after it.
+///
+/// # Errors
+/// The response that a new request with this token would get.
+pub(crate) async fn reauthenticate(
+    shared: &Shared,
+    claims: &auth::Claims,
+    extensions: &Extensions,
+) -> Result<(), Refused> {
+    if claims.exp_ms <= unix_ms() {
+        return Err(invalid_token(auth::AuthError::Expired));
+    }
+    if !shared.auth.verifier().trusts(claims.signed_by) {
+        return Err(invalid_token(auth::AuthError::Key));
+    }
+    Box::pin(check_access(shared, claims, extensions)).await.map(|_| ())
+}
+
+#[derive(PartialEq, Eq)]
+enum Access {
+    Full,
+    /// The user or tenant is erased, but the route serves them.
+    Erased,
+}
+
+/// Checks the revocations and the account.
+async fn check_access(
+    shared: &Shared,
+    claims: &auth::Claims,
+    extensions: &Extensions,
+) -> Result<Access, Refused> {
+    let actor = actor_of(claims);
     let admits_erased = extensions.get::<AdmitsErased>().is_some();
     let admits_officers = extensions.get::<AdmitsOfficers>().is_some();
     let (account, loaded) =
         join(shared.auth.check_account(&actor), shared.auth.load_revocations(&actor.tenant)).await;
     loaded?;
     // The request may have waited for its turn, for the list or for the end of a restore.
-    shared.auth.check_revocation(&claims)?;
+    shared.auth.check_revocation(claims)?;
     match account {
-        Ok(()) => shared.auth.report_roles(&claims),
+        Ok(()) => Ok(Access::Full),
         Err(refusal) if refusal.code == ErrorCode::Erased => {
             let is_admitted = (admits_erased
                 && shared.auth.erased.rejects_user(&actor.tenant, &actor.user))
-                || (admits_officers && Box::pin(shared.auth.is_officer(&claims)).await);
-            if !is_admitted {
-                return Err(refusal.into());
-            }
+                || (admits_officers && Box::pin(shared.auth.is_officer(claims)).await);
+            if is_admitted { Ok(Access::Erased) } else { Err(refusal.into()) }
         }
-        Err(refusal) => return Err(refusal.into()),
+        Err(refusal) => Err(refusal.into()),
     }
-    Ok(claims)
+}
+
+fn invalid_token(error: auth::AuthError) -> Refused {
+    metrics::counter!("hearth_edge_auth_failures_total", "code" => error.code().as_str())
+        .increment(1);
+    let refused = Refused::new(error.code(), error.to_string());
+    if error == auth::AuthError::KeysUnavailable { refused.retry_after_ms(2_000) } else { refused }
 }
 
 /// Marks the request's connection as authenticated.
