@@ -12,6 +12,7 @@ use wire::client::json::check_unique_fields;
 use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::limits::HTTP_BODY_BYTES;
+use wire::revocation::{ISSUED_HEADER, Issued};
 use wire::service::CallHead;
 use wire::{ConversationId, ErrorCode, TenantId, UserId, ZoneId};
 
@@ -105,6 +106,11 @@ impl Call {
         actor.ok_or_else(|| {
             Refusal::new(ErrorCode::Unauthenticated, "this request requires a token")
         })
+    }
+
+    /// Returns when the caller's token was issued.
+    pub fn issued(&self) -> Result<Issued, Refusal> {
+        serde_json::from_str(self.header(ISSUED_HEADER).unwrap_or_default()).map_err(bad_request)
     }
 
     /// Returns `forbidden` unless the token's roles permit the action.

@@ -96,6 +96,12 @@ impl Barred {
             || (!self.users.is_empty() && self.users.contains(&Subject::of(tenant, user)))
     }
 
+    /// Like [`Self::has_user`], but ignores a pending erasure of the whole tenant.
+    #[must_use]
+    pub fn has_subject(&self, subject: &Subject) -> bool {
+        self.users.contains(subject)
+    }
+
     #[must_use]
     pub fn has_conversation(&self, id: ConversationId) -> bool {
         self.has_tenant || self.conversations.contains(&id)

@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use service::bots::Bot;
 use service::suspensions::Barred;
-use service::{Cache, Call, ServiceContext, bad_request, revocations};
+use service::{Cache, Call, ServiceContext, revocations};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::command::{Actor, Refusal};
-use wire::revocation::{Cutoffs, ISSUED_HEADER, Issued};
+use wire::revocation::{Cutoffs, Issued};
 use wire::{DeviceId, ErrorCode, Subject, TenantId, UserId};
 
 use crate::bot_table;
@@ -43,9 +43,7 @@ pub(crate) struct Grant {
 
 impl Grant {
     pub(crate) fn of(call: &Call) -> Result<Self, Refusal> {
-        let header = call.header(ISSUED_HEADER).unwrap_or_default();
-        let issued: Issued = serde_json::from_str(header).map_err(bad_request)?;
-        Ok(Self { issued_ms: issued.user_ms, device: call.actor()?.device })
+        Ok(Self { issued_ms: call.issued()?.user_ms, device: call.actor()?.device })
     }
 }
 

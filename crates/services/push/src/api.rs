@@ -12,7 +12,7 @@ use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
-use wire::revocation::{ISSUED_HEADER, Issued};
+use wire::revocation::Issued;
 use wire::{ConversationId, DeviceId, TenantId, ZoneId};
 
 use crate::delivery::recall;
@@ -44,8 +44,7 @@ impl Handler for Api {
         let device = call.path(0).and_then(|id| DeviceId::new(id).map_err(bad_request));
         match call.head.operation.as_str() {
             "register" => {
-                let issued = call.header(ISSUED_HEADER).unwrap_or_default();
-                let issued: Issued = serde_json::from_str(issued).map_err(bad_request)?;
+                let issued = call.issued()?;
                 self.register(&actor, issued, device?, parse(call.json().await?)?).await
             }
             "unregister" => self.unregister(&actor, &device?).await,

@@ -145,4 +145,21 @@ async fn a_counterparts_name_and_reactions_are_shown_until_their_erasure() {
         assert_eq!(shown, expected);
         assert!(page.to_string().contains("rewritten"), "{page}");
     }
+    Box::pin(assert_urls_end_with_the_requesters_access(&mesh)).await;
+}
+
+async fn assert_urls_end_with_the_requesters_access(mesh: &Mesh) {
+    let root = User::with_roles(mesh, "demo", "root", &["tenant_admin", "moderator"]);
+    let sign_in = || User::with_roles(mesh, "demo", "cid", &[]);
+    let cid = sign_in();
+    let takeout = cid.start_job("takeout", json!({})).await;
+    for (user, method, path, body) in [
+        (&cid, "DELETE", "/v1/devices/phone", Value::Null),
+        (&cid, "POST", "/v1/users/me/sign-out", Value::Null),
+        (&root, "PUT", "/v1/moderation/suspensions/cid", json!({"reason": "spam"})),
+    ] {
+        let url = download(&sign_in(), &takeout).await.url;
+        user.request_ok(method, path, body).await;
+        assert_eq!(fetch("GET", &url, &[], b"").await.status(), 403, "{path}");
+    }
 }

@@ -11,9 +11,11 @@ use objects::{Checksums, damaged, download_reply, requested_span};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use service::{Call, Reply, Table, audit, bad_request};
+use service::suspensions::Barred;
+use service::{Call, Reply, Table, audit, bad_request, revocations};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
+use wire::revocation::Cutoffs;
 use wire::service::{DEVICES_HEADER, locator, parse_locator};
 use wire::{ErrorCode, Subject, TenantId, UserId};
 
@@ -21,7 +23,7 @@ use super::{
     DAY_MS, ID_PREFIX, Input, Origin, Output, Phase, Takeout, checksums_key, find, latest_key,
     prefix, random_hex, table,
 };
-use crate::erasure_queue::require_tenant;
+use crate::erasure_queue::{is_erased, require_tenant};
 use crate::{Shared, unknown_users};
 
 const URL_TTL_MS: u64 = 5 * 60 * 1000;
@@ -169,7 +171,13 @@ async fn show(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
     let running = TakeoutPayload { takeout_id: id.to_owned(), ..TakeoutPayload::default() };
     let Phase::Ready(output) = takeout.phase else { return Ok(Reply::json(200, &running)) };
     let expires_at_ms = output.kept_until_ms.min(unix_ms() + URL_TTL_MS);
-    let ticket = sign(id, expires_at_ms, &output.secret);
+    let cutoffs = revocations::find(&shared.context, &actor.tenant, &caller).await?;
+    let issued = call.issued()?;
+    // The edge may not know the latest revocation yet, which this URL would survive.
+    if cutoffs.as_ref().is_some_and(|it| it.cause(actor.device.as_ref(), issued).is_some()) {
+        return Err(Refusal::new(ErrorCode::Unauthenticated, "the token was revoked"));
+    }
+    let ticket = sign(id, expires_at_ms, &url_secret(&output, cutoffs.as_ref()));
     let ticket = locator(&actor.tenant, Some(output.region), &ticket);
     shared.context.known_urls.insert(&ticket);
     let edge = call.head.public_url.trim_end_matches('/');
@@ -191,7 +199,13 @@ async fn download(shared: Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     Box::pin(require_tenant(&shared, tenant)).await?;
     let takeout = find(&shared, tenant, id).await?.ok_or_else(not_found)?;
     let Phase::Ready(output) = &takeout.phase else { return Err(invalid()) };
-    verify(ticket, &output.secret, unix_ms()).ok_or_else(invalid)?;
+    let cutoffs = revocations::find(&shared.context, tenant, &takeout.requester).await?;
+    verify(ticket, &url_secret(output, cutoffs.as_ref()), unix_ms()).ok_or_else(invalid)?;
+    if Box::pin(Barred::load(&shared.context, tenant)).await?.has_subject(&takeout.requester)
+        || is_erased(&shared, tenant, &takeout.requester).await?
+    {
+        return Err(invalid());
+    }
     let on_failure = {
         let (table, key) = (table(&shared, tenant), latest_key(&takeout.requester));
         let id = id.to_owned();
@@ -256,6 +270,12 @@ async fn report_loss(table: Table, latest_key: String, id: String, error: Refusa
         return error;
     }
     Refusal::new(ErrorCode::Internal, "the archive is missing or damaged; request a new takeout")
+}
+
+/// Returns the secret that signs a takeout's URLs. It includes the requester's cutoffs, so every
+/// sign-out or device removal invalidates the earlier URLs.
+fn url_secret(output: &Output, cutoffs: Option<&Cutoffs>) -> String {
+    json!([output.secret, cutoffs]).to_string()
 }
 
 /// Returns a ticket of the form `ID.EXPIRY.SIGNATURE`.
