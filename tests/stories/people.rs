@@ -34,9 +34,10 @@ async fn a_profile_is_visible_in_every_region_and_its_settings_only_to_its_user(
 
     let long = json!({"display_name": "x".repeat(129)});
     assert_eq!(call("PATCH", &near, "/v1/users/me", &ann, long).await.code(), "too_large");
-    let clear_name = json!({"display_name": null});
+    let clear_name = json!({"display_name": null, "settings": {"read_receipts": null}});
     let changed = call("PATCH", &near, "/v1/users/me", &ann, clear_name).await;
     assert_eq!(changed.body["display_name"], Value::Null);
+    assert_eq!(changed.body["settings"]["read_receipts"], false);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -249,6 +249,10 @@ async fn watchers_receive_only_profile_changes(mesh: &Mesh) {
     let _socket = ida.connect().await;
     ida.wait_until_sees("ida", "online").await;
     rename("Ida B.").await;
+    // With the directory on, a block hides the profile from neither events nor reads.
+    ida.request_ok("PUT", "/v1/blocks/jon", Value::Null).await;
+    rename("Ida C.").await;
+    assert_eq!(sign_in(mesh, 0, "jon").get("/v1/users/ida").await["display_name"], "Ida C.");
 }
 
 #[tokio::test(flavor = "multi_thread")]
