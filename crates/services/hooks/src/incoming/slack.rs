@@ -30,7 +30,9 @@ pub(super) fn text(message: &Value) -> String {
         markup(&message["text"])
     };
     // When blocks are present, `text` often duplicates them for notifications.
-    let is_duplicate = !blocks.is_empty() && wording(&blocks).contains(&wording(&text));
+    let repeats_text = |shown: &str| wording(shown).contains(&wording(&text));
+    let is_duplicate =
+        !blocks.is_empty() && (repeats_text(&blocks) || repeats_text(&without_targets(&blocks)));
     let all = lines([
         plain(&message["title"]),
         if is_duplicate { String::new() } else { text },
@@ -42,6 +44,14 @@ pub(super) fn text(message: &Value) -> String {
     if all.is_empty() { markup(&message["fallback"]) } else { all }
 }
 
+/// Removes the URLs of Markdown links, and keeps their labels.
+fn without_targets(markdown: &str) -> String {
+    let mut parts = markdown.split("](");
+    let start = parts.next();
+    let others = parts.map(|part| part.split_once(')').map_or(part, |(_, after)| after));
+    start.into_iter().chain(others).collect()
+}
+
 /// Returns the letters and digits of each line, between line breaks. Markup, list markers and emoji
 /// are left out, because `text` and `blocks` spell them differently.
 fn wording(text: &str) -> String {
@@ -50,8 +60,10 @@ fn wording(text: &str) -> String {
     while let Some((before, after)) = rest.split_once(':') {
         kept.push_str(before);
         let (name, tail) = after.split_once(':').unwrap_or_default();
-        let is_time = name.parse::<u8>().is_ok() && before.ends_with(|c: char| c.is_ascii_digit());
-        let is_emoji = !name.is_empty() && name.chars().all(is_name_part) && !is_time;
+        // For example, `1:30:00` and `db:prod:5432`.
+        let is_in_word = before.ends_with(|c: char| c.is_ascii_alphanumeric())
+            && tail.starts_with(|c: char| c.is_ascii_alphanumeric());
+        let is_emoji = !name.is_empty() && name.chars().all(is_name_part) && !is_in_word;
         rest = if is_emoji { tail } else { after };
     }
     kept.push_str(rest);
@@ -198,6 +210,10 @@ mod tests {
             assert_eq!(shown(fallback, "done "), "done 🎉", "{fallback}");
         }
         assert_eq!(shown(":tada:", ""), "🎉");
+        assert_eq!(shown("db:prod:5", "db:test:5"), "db:prod:5\ndb:test:5🎉");
+        let linked = json!({"type": "section", "text": "<https://a.example|Build 7> passed"});
+        let message = json!({"text": "Build 7 passed", "blocks": [linked]});
+        assert_eq!(text(&message), "[Build 7](https://a.example) passed");
         assert_eq!(shown("done", "not done"), "done\nnot done🎉");
         assert_eq!(shown("1:30:00", "1:45:00"), "1:30:00\n1:45:00🎉");
         assert_eq!(text(&json!({"text": ":tada:"})), ":tada:");
