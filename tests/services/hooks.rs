@@ -31,6 +31,9 @@ async fn webhooks_and_bots_work_without_any_configuration() {
         Box::pin(outages::resent_events_have_the_current_text_and_need_current_access(
             &mesh, &receiver
         )),
+        Box::pin(outages::a_backlog_outlives_the_membership_and_reveals_nothing_else(
+            &mesh, &receiver
+        )),
         Box::pin(previews::links_are_previewed_within_the_egress_rules(&mesh, &receiver)),
     );
     outgoing::a_subscriber_gets_what_a_session_gets(&mesh, &receiver).await;

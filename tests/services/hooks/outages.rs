@@ -178,4 +178,43 @@ pub(super) async fn resent_events_have_the_current_text_and_need_current_access(
     assert_eq!([attempts.len() - 2, left.attempts().await.len()], before);
     assert_eq!(attempts[before[0]]["id"], attempts[0]["id"]);
     assert_eq!(ann.get(&letters).await["total"], 0);
+    assert_eq!(bob.get(&format!("{}/dead-letters", left.resource)).await["total"], 2);
+}
+
+pub(super) async fn a_backlog_outlives_the_membership_and_reveals_nothing_else(
+    mesh: &Mesh,
+    receiver: &Receiver,
+) {
+    let names = ["remover", "removed", "readded"];
+    let [ann, bob, cat] = names.map(|name| sign_in(mesh, "demo", name, &[]));
+    let (add, remove) = (json!({"add": names[1..]}), json!({"remove": names[1..]}));
+    let group = ann.group(&[]).await;
+    let hidden = json!({"history_visibility": "joined"});
+    ann.request_ok("PATCH", &format!("/v1/groups/{group}"), hidden).await;
+    let older = ann.send(&group, "secret").await;
+    ann.change_members(&group, add.clone()).await;
+    let events = ["message.new", "message.edited"];
+    let (removed, readded) = tokio::join!(
+        receiver.subscribe_to(&bob, Some(&group), &events),
+        receiver.subscribe_to(&cat, Some(&group), &events)
+    );
+    tokio::join!(removed.set_status(503), readded.set_status(503));
+    ann.edit(&group, ann.send(&group, "draft").await, "one").await;
+    ann.edit(&group, older, "older secret").await;
+    let rewritten = ann.send(&group, "draft").await;
+    ann.edit(&group, rewritten, "two").await;
+    ann.change_members(&group, remove.clone()).await;
+    ann.edit(&group, rewritten, "later secret").await;
+    ann.send(&group, "secret between").await;
+    ann.change_members(&group, add).await;
+    ann.send(&group, "bye").await;
+    ann.change_members(&group, remove).await;
+    ann.change_members(&group, json!({"add": ["readded"]})).await;
+    ann.send(&group, "back").await;
+    tokio::join!(removed.set_status(204), readded.set_status(204));
+
+    removed.until_state(&bob, "left").await;
+    assert_eq!(removed.bodies(0).await, ["one", "one", "", "bye"]);
+    assert_eq!(readded.bodies(5).await, ["one", "one", "", "bye", "back"]);
+    assert!(bob.get("/v1/subscriptions").await["subscriptions"][0]["missed_since_ms"].is_u64());
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::events::{Medium, Viewer};
 use super::facts::{Expected, Stream};
-use super::state::{BOT, Event, State, Subscription, USERS, User};
+use super::state::{BOT, Event, Member, State, Subscription, USERS, User};
 
 #[derive(Default)]
 pub(super) struct Deliveries(BTreeMap<User, Recipient>);
@@ -15,6 +15,8 @@ struct Recipient {
     webhooks: Expected,
     /// The events that wait while the subscriber is suspended, with their conversations.
     webhook_backlog: Vec<(usize, Event)>,
+    /// The waiting events of memberships that have ended.
+    ended_backlog: Vec<(usize, Member, Event)>,
     phone: Phone,
     /// An erased user or a deleted bot can go offline just before they become invisible.
     departures: Expected,
@@ -57,6 +59,7 @@ impl Deliveries {
                     recipient.departures.allow(format!("{other} was seen"));
                 }
             }
+            recipient.record_ended_backlog(before, state, user);
             recipient.record_webhooks(before, state, user, &events);
             if before.accounts[user].revocations != state.accounts[user].revocations {
                 recipient.phone.lock_screen.clear();
@@ -82,6 +85,39 @@ impl Deliveries {
 }
 
 impl Recipient {
+    /// A subscriber who was removed during a suspension can receive the earlier events afterwards.
+    fn record_ended_backlog(&mut self, before: &State, state: &State, user: User) {
+        if let Some(Subscription::Room(index)) = before.accounts[user].subscription
+            && let Some(member) = before.rooms[index].members.get(user)
+            && !state.rooms[index].has_member(user)
+        {
+            let is_join =
+                |(_, event): &(usize, Event)| matches!(event, Event::Added(it) if *it == user);
+            let start = self.webhook_backlog.iter().rposition(is_join).unwrap_or(0);
+            for (_, event) in &self.webhook_backlog[start..] {
+                self.ended_backlog.push((index, member.clone(), event.clone()));
+            }
+        }
+        if !state.is_active(user) {
+            return;
+        }
+        let mut allowed = Expected::default();
+        for (index, member, event) in self.ended_backlog.drain(..) {
+            if state.rooms[index].is_erased {
+                continue;
+            }
+            let (mut former, medium) = (state.clone(), Medium::Webhook);
+            former.rooms[index].members.insert(user, member);
+            Viewer { state: &former, user, index, medium }.see(&event, &mut allowed);
+            // A message that was edited after the removal arrives as deleted.
+            if let Event::Sent(seq) = event {
+                former.rooms[index].messages.get_mut(&seq).unwrap().text = None;
+                Viewer { state: &former, user, index, medium }.see(&event, &mut allowed);
+            }
+        }
+        self.webhooks.allow_all(allowed);
+    }
+
     fn record_webhooks(
         &mut self,
         before: &State,

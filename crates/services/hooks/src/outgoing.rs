@@ -3,7 +3,8 @@
 //! The [`dispatcher`] matches a shard's log against the [`subscriptions`]. For each subscription
 //! and conversation with events, it starts a [`delivery`], which first stores its own [`cursor`].
 //! The shard's cursor may then advance, because the delivery reads the conversation's changes
-//! itself. It posts each [`event`] with a [`signature`] until the [`retry`] policy considers it
+//! with its own [`reader`].
+//! It posts each [`event`] with a [`signature`] until the [`retry`] policy considers it
 //! delivered or adds it to the [`dead_letters`]. Events that belong to no conversation wait as
 //! [`notices`], which an [`announcer`] posts. [`health`] reports errors and lag, and [`recovery`]
 //! skips and resends events.
@@ -17,6 +18,7 @@ mod dispatcher;
 mod event;
 mod health;
 mod notices;
+mod reader;
 mod recovery;
 mod retry;
 mod signature;

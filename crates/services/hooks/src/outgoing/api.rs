@@ -67,7 +67,8 @@ pub(crate) struct SubscriptionView {
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at_ms: Option<u64>,
     /// Present if events were neither delivered nor kept as dead letters, because the subscription had
-    /// expired or had no room left. It is the time when that first happened, in Unix milliseconds.
+    /// expired or had no room left, or its creator had left.
+    /// It is the time when that first happened, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     missed_since_ms: Option<u64>,
     /// The signing secret. Returned only on creation.

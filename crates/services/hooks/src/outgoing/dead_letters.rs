@@ -38,7 +38,7 @@ pub(super) struct DeadLetter {
     /// The receiver's HTTP status, or null if there was no response.
     pub(super) status: Option<u16>,
     /// The cause of the failure: `status`, `unreachable`, `address_forbidden`, `backlog_full`,
-    /// `expired` or `paused`.
+    /// `expired`, `left` or `paused`.
     pub(super) error: String,
 }
 

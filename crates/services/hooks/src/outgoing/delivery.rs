@@ -1,7 +1,7 @@
 //! A task that posts the events of one conversation to one subscriber, one at a time.
 //!
-//! It reads the changes after its cursor on behalf of the subscriber, so the shard owner checks
-//! membership for each page. It holds no message content while waiting to retry.
+//! The subscriber's access is checked for each page. It holds no message content while waiting to
+//! retry.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -16,17 +16,17 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wire::change::{Change, Event};
-use wire::command::{Actor, Answer, Query, Refusal};
+use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, UserId};
 
 use super::cursor::{Cursor, Failure, Kind, Write};
 use super::dead_letters::{DeadLetter, DeadLetters};
 use super::health::DeliveryError;
+use super::reader::{Page, Read, Reader};
 use super::retry::Verdict;
 use super::subscriptions::{Receiver, State, Subscription};
 use super::{MESH_BACKOFF, Outgoing, event, retry_until_final};
 use crate::accounts::{self, Account};
-use crate::unexpected_answer;
 
 const PAGE_CHANGES: u16 = 50;
 /// If a slow receiver keeps a page waiting for this long, the rest is read again, because its text
@@ -86,6 +86,7 @@ impl Handle {
             outgoing: outgoing.clone(),
             tenant: tenant.clone(),
             mailbox: mailbox.clone(),
+            reader: Reader::new(outgoing.context.clone(), tenant.clone(), cursor.conversation),
             stored: (cursor.clone(), Instant::now()),
             cursor,
             skips: 0,
@@ -186,6 +187,7 @@ struct Delivery {
     outgoing: Arc<Outgoing>,
     tenant: TenantId,
     mailbox: Arc<Mailbox>,
+    reader: Reader,
     cursor: Cursor,
     /// The last stored cursor and the time at which it was stored.
     stored: (Cursor, Instant),
@@ -325,18 +327,13 @@ impl Delivery {
         let Ok(slot) = self.outgoing.deliveries.try_acquire(tenant, owner, 1) else {
             return Ok(Next::Retry(SLOT_PAUSE));
         };
-        let (changes, head_ver) = match self.read(subscription).await {
-            Ok(Answer::Changes { changes, head_ver }) => (changes, head_ver),
-            Ok(_) => return Err(unexpected_answer()),
-            Err(refusal) if refusal.code == ErrorCode::NotAMember => {
-                return self.disable(subscription, State::Left).await;
-            }
+        let Page { changes, head_ver } = match Box::pin(self.read(subscription)).await {
+            Ok(Read::Page(page)) => page,
+            Ok(Read::Searching) => return Ok(Next::Read),
+            Ok(Read::Left) => return Box::pin(self.leave(subscription)).await,
             Err(refusal) if refusal.code == ErrorCode::NotFound => return Ok(Next::End),
             Err(refusal) => return Err(refusal),
         };
-        if changes.is_empty() && self.cursor.ver < head_ver {
-            return Err(Refusal::new(ErrorCode::HomeUnavailable, "a change is not projected yet"));
-        }
         let read_at = Instant::now();
         for (index, recorded) in changes.iter().enumerate() {
             if read_at.elapsed() > PAGE_AGE_MAX {
@@ -379,9 +376,8 @@ impl Delivery {
             return Ok(Next::Read);
         }
         self.cursor.pass(next_ver - 1);
-        let (changes, head_ver) = match self.read(subscription).await {
-            Ok(Answer::Changes { changes, head_ver }) => (changes, head_ver),
-            Ok(_) => return Err(unexpected_answer()),
+        let Page { changes, head_ver } = match self.reader.page(None, self.cursor.ver, 1).await {
+            Ok(page) => page,
             Err(refusal) if refusal.code == ErrorCode::NotFound => return Ok(Next::End),
             Err(refusal) => return Err(refusal),
         };
@@ -393,19 +389,42 @@ impl Delivery {
             Kind::Conversation | Kind::Tenant => vec![RangeInclusive::new(next_ver, head_ver)],
             Kind::Resend { ranges, .. } => ranges.clone(),
         };
-        for range in ranges {
-            let rest = next_ver.max(*range.start())..=*range.end();
-            if !rest.is_empty()
-                && !self.dead_letter(rest, DeliveryError::unattempted("expired")).await
-            {
+        if !self.dead_letter_rest(ranges, "expired").await {
+            self.outgoing.subscriptions.note_missed(&self.tenant, subscription, since_ms).await?;
+        }
+        Ok(Next::End)
+    }
+
+    /// Ends the delivery to a former member. The events of a resend become dead letters again.
+    async fn leave(&mut self, subscription: &Subscription) -> Result<Next, Refusal> {
+        if let Kind::Resend { ranges, .. } = self.cursor.kind.clone() {
+            if !self.dead_letter_rest(ranges, "left").await {
+                let since_ms = subscription.created_ms;
                 self.outgoing
                     .subscriptions
                     .note_missed(&self.tenant, subscription, since_ms)
                     .await?;
-                break;
+            }
+            // The delivery of a backlog ends the subscription when it reaches the removal.
+            let cursors = Cursor::all(&self.outgoing.context, &self.tenant, &[]).await?;
+            let mut own = cursors.iter().filter(|it| it.subscription == subscription.id);
+            if own.any(|it| it.kind == Kind::Conversation && it.pending_ms.is_some()) {
+                return Ok(Next::End);
             }
         }
-        Ok(Next::End)
+        self.disable(subscription, State::Left).await
+    }
+
+    /// Makes dead letters of the versions after the cursor. Returns whether all were stored.
+    async fn dead_letter_rest(&mut self, ranges: Vec<RangeInclusive<u64>>, cause: &str) -> bool {
+        for range in ranges {
+            let rest = (self.cursor.ver + 1).max(*range.start())..=*range.end();
+            if !rest.is_empty() && !self.dead_letter(rest, DeliveryError::unattempted(cause)).await
+            {
+                return false;
+            }
+        }
+        true
     }
 
     /// Returns the next step if the subscription's owner may not receive events now.
@@ -431,12 +450,13 @@ impl Delivery {
         Ok(receivers.find(|it| it.subscription.id == *subscription).cloned())
     }
 
-    async fn read(&self, subscription: &Subscription) -> Result<Answer, Refusal> {
-        let (tenant, user) = (self.tenant.clone(), subscription.owner.clone());
-        let reader = subscription.conversation.map(|_| Actor { tenant, user, device: None });
+    async fn read(&mut self, subscription: &Subscription) -> Result<Read, Refusal> {
         let limit = if self.mailbox.state.lock().is_retrying { 1 } else { PAGE_CHANGES };
-        let query = Query::Changes { after_ver: self.cursor.ver, limit };
-        self.outgoing.context.query(self.cursor.conversation, reader, query).await
+        let read = self.reader.read(subscription, &self.cursor, limit).await?;
+        if let Some(since_ms) = self.reader.missed_ms.take() {
+            self.outgoing.subscriptions.note_missed(&self.tenant, subscription, since_ms).await?;
+        }
+        Ok(read)
     }
 
     async fn post(
