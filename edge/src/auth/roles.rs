@@ -36,9 +36,15 @@ type Batch = BTreeMap<UserId, UserReport>;
 
 #[derive(Default)]
 struct UserReport {
-    /// When the user's last token was issued, if it has the role.
-    admin_issued_ms: Option<u64>,
+    role: RoleReport,
     emails: Vec<EmailReport>,
+}
+
+/// The greatest report of a user applies: the newest token, and on a tie the one without the role.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct RoleReport {
+    issued_ms: u64,
+    lacks_role: bool,
 }
 
 /// A token's `email` claim, or its absence, as the push service receives it.
@@ -67,6 +73,7 @@ impl EmailReport {
 struct Reported {
     /// The minute of the report, if the token has the role.
     minute: Option<u64>,
+    issued_ms: u64,
     exp_ms: u64,
     email_source: u32,
 }
@@ -95,7 +102,13 @@ impl RoleReports {
         let is_admin = rights::check_tenant(&claims.roles, Action::ManageSubscriptions).is_ok();
         let minute = is_admin.then(|| tasks::clock::unix_ms() / 60_000);
         let key = Subject::of(&claims.tenant, &claims.user);
-        let token = Reported { minute, exp_ms: claims.exp_ms, email_source: claims.email_source };
+        let issued_ms = claims.issued.user_ms;
+        let token = Reported {
+            minute,
+            issued_ms,
+            exp_ms: claims.exp_ms,
+            email_source: claims.email_source,
+        };
         let mut state = self.0.lock();
         if state.reported.get(&key) == Some(&token) {
             return;
@@ -106,7 +119,7 @@ impl RoleReports {
             return;
         }
         let queued = batch.entry(claims.user.clone()).or_default();
-        queued.admin_issued_ms = is_admin.then_some(claims.issued.user_ms);
+        queued.role = queued.role.max(RoleReport { issued_ms, lacks_role: !is_admin });
         let email = EmailReport::new(claims);
         queued.emails.retain(|other| *other != email);
         if queued.emails.len() < EMAILS_PER_USER {
@@ -127,8 +140,7 @@ impl RoleReports {
         loop {
             tokio::time::sleep(BATCH_DELAY).await;
             let Some(batch) = self.take_batch(&tenant) else { return };
-            let roles: BTreeMap<_, _> =
-                batch.iter().map(|(user, it)| (user, it.admin_issued_ms)).collect();
+            let roles: BTreeMap<_, _> = batch.iter().map(|(user, it)| (user, it.role)).collect();
             let roles = json!(roles);
             let mut is_sent = report(&env, &tenant, ("hooks", "note_roles"), &roles).await;
             for body in email_bodies(&batch) {

@@ -331,6 +331,7 @@ async fn renew_token(
     }
     sessions.auth.revocations.correct_date(&mut claims, unix_ms());
     sessions.auth.check_revocation(&claims)?;
+    sessions.auth.report_roles(&claims);
     let expires_at_ms = sessions.env.limits.session_ends_ms(claims.session_exp_ms, unix_ms());
     session.renew(expires_at_ms, claims.signed_by);
     if !sessions.auth.verifier().trusts(claims.signed_by) {

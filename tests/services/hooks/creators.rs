@@ -70,14 +70,18 @@ async fn a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(
     let [dan, root] = ["dan", "root"].map(|name| sign_in(mesh, "demo-eu", name, &["tenant_admin"]));
     let (paused, control) =
         tokio::join!(receiver.subscribe(&dan, None), receiver.subscribe(&root, None));
-    sign_in(mesh, "demo-eu", "dan", &[]).get("/v1/limits").await;
+    let mut socket = dan.connect().await;
+    let token = sign_in(mesh, "demo-eu", "dan", &[]).token;
+    socket.send(json!({"type": "token.renew", "payload": {"token": token}})).await.unwrap();
     paused.until_state(&root, "demoted").await;
+    // The older token still has the role.
+    dan.get("/v1/limits").await;
     // A change of the subscriptions returns when every node has dropped its older copy.
     receiver.subscribe_to(&root, None, &["reaction"]).await;
     root.send(&root.group(&[]).await, "private").await;
     assert_eq!(text(&control.events(1).await[0]["payload"]["body"]), "private");
     assert!(paused.attempts().await.is_empty());
-    dan.get("/v1/limits").await;
+    sign_in(mesh, "demo-eu", "dan", &["tenant_admin"]).get("/v1/limits").await;
     assert_eq!(paused.bodies(1).await, ["private"]);
 }
 

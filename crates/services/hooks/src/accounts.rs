@@ -36,7 +36,7 @@ pub(crate) enum Account {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Grant {
     #[serde(default)]
-    issued_ms: u64,
+    pub(crate) issued_ms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     device: Option<DeviceId>,
 }

@@ -21,6 +21,7 @@ mod notices;
 mod reader;
 mod recovery;
 mod retry;
+mod roles;
 mod signature;
 mod subscriptions;
 

@@ -1,7 +1,7 @@
 //! `/v1/subscriptions`. Users manage their own subscriptions, and a tenant admin manages all of
 //! them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use conversation::rights::Action;
 use futures_util::future::try_join_all;
@@ -21,7 +21,7 @@ use super::dead_letters::{DeadLetter, DeadLetters};
 use super::event::EventType;
 use super::health::DeliveryError;
 use super::signature::Secret;
-use super::subscriptions::{COPY_TTL, SUBSCRIPTIONS_PER_USER, State, Subscription};
+use super::subscriptions::{SUBSCRIPTIONS_PER_USER, State, Subscription};
 use crate::accounts::{self, Grant};
 use crate::{bad_request, names, not_found, over_quota, record};
 
@@ -127,6 +127,7 @@ impl Outgoing {
             call.require(Action::ManageSubscriptions)?;
         }
         self.check_url(&actor.tenant, &url).await?;
+        let grant = Grant::of(&call)?;
         let subscription = Subscription {
             id: format!("sub_{}", names::random::<12>()),
             owner: actor.user.clone(),
@@ -136,7 +137,8 @@ impl Outgoing {
             secret: Secret::random(),
             created_ms: unix_ms(),
             state: State::Active,
-            grant: Grant::of(&call)?,
+            role_ms: grant.issued_ms,
+            grant,
             skips: 0,
             expires_at_ms: conversation.is_none().then(|| unix_ms() + self.ttl_ms),
             missed_since_ms: None,
@@ -248,44 +250,6 @@ impl Outgoing {
         let mut subscriptions = self.subscriptions.all(tenant).await?;
         subscriptions.retain(|it| it.id == id);
         self.remove(tenant, &subscriptions).await
-    }
-
-    /// Pauses or renews tenant-wide subscriptions according to an edge's report of which users'
-    /// tokens have the admin role. This operation has no public route.
-    pub(crate) async fn note_roles(&self, mut call: Call) -> Result<Reply, Refusal> {
-        let reported: BTreeMap<UserId, Option<u64>> = call.json().await?;
-        let tenant = &call.head.tenant;
-        let Some(active) = self.subscriptions.active(tenant, unix_ms()).await? else {
-            return Ok(Reply::empty());
-        };
-        for (user, &issued_ms) in &reported {
-            let is_admin = issued_ms.is_some();
-            let own: Vec<&Subscription> =
-                active.tenant_wide_with_expired().filter(|it| it.owner == *user).collect();
-            let now_ms = unix_ms();
-            let apply = |list: &mut Vec<Subscription>| {
-                let renewal_ms = is_admin.then_some(now_ms + self.ttl_ms);
-                for subscription in list.iter_mut().filter(|it| it.conversation.is_none()) {
-                    subscription.present(renewal_ms, now_ms);
-                }
-                Ok(())
-            };
-            let soon_ms = now_ms + 2_000 * COPY_TTL.as_secs();
-            let mut affects_copies = false;
-            for copy in &own {
-                affects_copies |= if is_admin {
-                    copy.state_at(soon_ms) != State::Active
-                } else {
-                    copy.state != State::Demoted
-                };
-            }
-            if affects_copies {
-                self.subscriptions.update(tenant, user, apply).await?;
-            } else if is_admin && !own.is_empty() {
-                self.subscriptions.write(tenant, user, apply).await?;
-            }
-        }
-        Ok(Reply::empty())
     }
 
     /// Ends the subscriptions of a bot. They stay listed, so that its new admin can review them.

@@ -52,12 +52,24 @@ pub(super) struct Subscription {
     pub(super) state: State,
     #[serde(flatten)]
     pub(super) grant: Grant,
+    /// When the owner's newest known token was issued. Used only if tenant-wide.
+    #[serde(default)]
+    pub(super) role_ms: u64,
     /// The number of `skip` requests so far.
     pub(super) skips: u64,
     /// Present if the subscription is tenant-wide.
     pub(super) expires_at_ms: Option<u64>,
     /// The earliest time from which events may be neither delivered nor dead letters.
     pub(super) missed_since_ms: Option<u64>,
+}
+
+/// A token that a user has presented. The greatest one applies. `iat` cannot order the tokens of one
+/// second, so among those a demotion wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+pub(super) struct Presented {
+    pub(super) issued_ms: u64,
+    /// Whether it lacks `tenant_admin`.
+    pub(super) lacks_role: bool,
 }
 
 /// The state of a subscription.
@@ -101,14 +113,20 @@ impl Subscription {
         if is_expired && !self.has_ended() { State::Expired } else { self.state }
     }
 
-    /// Applies a token that the owner has presented. If it has the admin role, `renewal_ms` is the new
-    /// expiry time.
-    pub(super) fn present(&mut self, renewal_ms: Option<u64>, now_ms: u64) {
+    /// Applies a token of the owner, unless a newer one is known. The admin role renews the
+    /// subscription for `ttl_ms`.
+    pub(super) fn present(&mut self, token: Presented, now_ms: u64, ttl_ms: u64) {
         let Some(expires_at_ms) = self.expires_at_ms.filter(|_| !self.has_ended()) else { return };
-        let Some(renewal_ms) = renewal_ms else {
+        let known = Presented { issued_ms: self.role_ms, lacks_role: self.state == State::Demoted };
+        if token < known && token.lacks_role != known.lacks_role {
+            return;
+        }
+        self.role_ms = self.role_ms.max(token.issued_ms);
+        if token.lacks_role {
             self.state = State::Demoted;
             return;
-        };
+        }
+        let renewal_ms = now_ms + ttl_ms;
         if expires_at_ms <= now_ms {
             self.note_missed(expires_at_ms);
         }
@@ -280,5 +298,31 @@ impl Subscriptions {
 
     fn table(&self, tenant: &TenantId) -> Table {
         self.context.table(tenant, "hooks/subscriptions")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_token_decides_the_role_and_a_demotion_wins_a_tie() {
+        let stored = serde_json::json!({
+            "id": "s", "owner": "ann", "url": "", "events": [], "secret": Secret::random(),
+            "created_ms": 0, "state": "active", "skips": 0, "expires_at_ms": 9,
+        });
+        let mut subscription: Subscription = serde_json::from_str(&stored.to_string()).unwrap();
+        for (issued_ms, lacks_role, state) in [
+            (2, false, State::Active),
+            (1, true, State::Active),
+            (2, true, State::Demoted),
+            (2, false, State::Demoted),
+            (4, true, State::Demoted),
+            (3, false, State::Demoted),
+            (5, false, State::Active),
+        ] {
+            subscription.present(Presented { issued_ms, lacks_role }, 0, 9);
+            assert_eq!(subscription.state, state, "{issued_ms} {lacks_role}");
+        }
     }
 }

@@ -1,0 +1,77 @@
+//! Pauses or renews tenant-wide subscriptions when edges report the roles in their owners' tokens.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use service::{Call, Reply};
+use tasks::clock::unix_ms;
+use wire::command::Refusal;
+use wire::{TenantId, UserId};
+
+use super::Outgoing;
+use super::subscriptions::{COPY_TTL, Presented, Subscription};
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(untagged)]
+enum Report {
+    Token(Presented),
+    /// Edges of earlier builds report a time of issue only if the token has the role.
+    AdminIssuedMs(Option<u64>),
+}
+
+impl Report {
+    fn token(self) -> Presented {
+        match self {
+            Self::Token(token) => token,
+            Self::AdminIssuedMs(ms) => {
+                Presented { issued_ms: ms.unwrap_or_else(unix_ms), lacks_role: ms.is_none() }
+            }
+        }
+    }
+}
+
+impl Outgoing {
+    /// Applies an edge's report. This operation has no public route.
+    pub(crate) async fn note_roles(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let reported: BTreeMap<UserId, Report> = call.json().await?;
+        let tenant = &call.head.tenant;
+        let active = self.subscriptions.active(tenant, unix_ms()).await?.unwrap_or_default();
+        for (user, report) in &reported {
+            let copies: Vec<&Subscription> =
+                active.tenant_wide_with_expired().filter(|it| it.owner == *user).collect();
+            if !copies.is_empty() {
+                Box::pin(self.note_role(tenant, user, report.token(), &copies)).await?;
+            }
+        }
+        Ok(Reply::empty())
+    }
+
+    async fn note_role(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        token: Presented,
+        copies: &[&Subscription],
+    ) -> Result<(), Refusal> {
+        let now_ms = unix_ms();
+        let soon_ms = now_ms + 2_000 * COPY_TTL.as_secs();
+        let mut affects_copies = false;
+        for mut stored in self.subscriptions.for_user(tenant, user).await? {
+            let before = stored.state;
+            stored.present(token, now_ms, self.ttl_ms);
+            affects_copies |= stored.state != before
+                || copies.iter().any(|it| {
+                    it.id == stored.id && it.state_at(soon_ms) != stored.state_at(now_ms)
+                });
+        }
+        let apply = |all: &mut Vec<Subscription>| {
+            all.iter_mut().for_each(|it| it.present(token, now_ms, self.ttl_ms));
+            Ok(())
+        };
+        if affects_copies {
+            self.subscriptions.update(tenant, user, apply).await
+        } else {
+            self.subscriptions.write(tenant, user, apply).await
+        }
+    }
+}
