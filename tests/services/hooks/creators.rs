@@ -248,10 +248,45 @@ pub(super) async fn an_expired_backlog_is_delivered_only_by_a_resend(
     }
 }
 
+async fn a_restore_restarts_no_subscription(mesh: &mut Mesh, receiver: &Receiver) {
+    let [ida, root] = ["ida", "root"].map(|name| sign_in(mesh, "demo", name, &["tenant_admin"]));
+    let (second, _) = bot(&ida).await;
+    let (id, bot) = bot(&ida).await;
+    let group = root.group(&[&id]).await;
+    let (demoted, revoked, gone) = tokio::join!(
+        receiver.subscribe(&ida, None),
+        receiver.subscribe(&bot, Some(&group)),
+        receiver.subscribe(&root, Some(&group))
+    );
+    let backups = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", backups.path().display());
+    mesh.run_ok(&["backup", "create", "--to", &url]);
+    sign_in(mesh, "demo", "ida", &[]).get("/v1/limits").await;
+    gone.set_status(410).await;
+    root.send(&group, "last").await;
+    root.request_ok("POST", &format!("/v1/bots/{id}/token"), Value::Null).await;
+    let newcomer = sign_in(mesh, "demo", "newcomer", &["tenant_admin"]);
+    newcomer.request_ok("POST", &format!("/v1/bots/{second}/token"), Value::Null).await;
+    tokio::join!(demoted.until_state(&root, "demoted"), gone.until_state(&root, "gone"));
+    let bots = root.get("/v1/bots").await;
+
+    mesh.kill_9();
+    std::fs::remove_dir_all(mesh.dir()).unwrap();
+    mesh.run_ok(&["backup", "restore", "--from", &url]);
+    mesh.start();
+    for (subscriber, state) in [(demoted, "demoted"), (revoked, "revoked"), (gone, "gone")] {
+        assert_eq!(subscriber.state(&root).await.unwrap(), state);
+    }
+    eventually("both takeovers", || async {
+        (newcomer.get("/v1/bots").await == bots).then_some(())
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_outlives_the_right_of_its_creator() {
     let Some(receiver) = Receiver::start().await else { return };
-    let mesh = Mesh::with_services("hooks = { posts_per_minute = 10000 }");
+    let mut mesh = Mesh::with_services("hooks = { posts_per_minute = 10000 }");
     tokio::join!(
         a_hook_works_only_while_its_creator_is_an_admin(&mesh),
         a_deleted_bots_hook_is_rejected(&mesh),
@@ -260,4 +295,5 @@ async fn nothing_outlives_the_right_of_its_creator() {
         a_bot_stops_while_its_creator_is_suspended(&mesh),
         a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(&mesh, &receiver),
     );
+    Box::pin(a_restore_restarts_no_subscription(&mut mesh, &receiver)).await;
 }

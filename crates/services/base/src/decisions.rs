@@ -101,13 +101,32 @@ pub enum Decision {
     },
 }
 
-/// A deletion in the hooks service.
+/// A deletion or a loss of access in the hooks service.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Revocation {
     Bot(Subject),
-    Hook { conversation: ConversationId, id: String },
-    Subscription { id: String },
+    Hook {
+        conversation: ConversationId,
+        id: String,
+    },
+    Subscription {
+        id: String,
+    },
+    /// A subscription's receiver responded with status 410.
+    Gone {
+        id: String,
+    },
+    /// The owner of a tenant-wide subscription presented a token without the admin role.
+    Demotion {
+        id: String,
+        issued_ms: u64,
+    },
+    /// Another admin replaced a bot's token, which ended its subscriptions.
+    BotTakeover {
+        bot: Subject,
+        admin: Person,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -202,7 +221,11 @@ impl Decision {
             Self::Reinstatement { .. } => "reinstatements",
             Self::Revocation(Revocation::Bot(_)) => "bot_revocations",
             Self::Revocation(Revocation::Hook { .. }) => "hook_revocations",
-            Self::Revocation(Revocation::Subscription { .. }) => "subscription_revocations",
+            Self::Revocation(Revocation::Subscription { .. } | Revocation::Gone { .. }) => {
+                "subscription_revocations"
+            }
+            Self::Revocation(Revocation::Demotion { .. }) => "subscription_demotions",
+            Self::Revocation(Revocation::BotTakeover { .. }) => "bot_takeovers",
             Self::TokenRevocation(_) => "token_revocations",
             Self::DeviceRemoval { .. } => "device_removals",
             Self::DeviceDeletion { .. } => "device_deletions",

@@ -8,7 +8,7 @@ use std::time::Duration;
 use conversation::rights::Action;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use service::decisions::Revocation;
+use service::decisions::{Person, Revocation};
 use service::succession::{Departure, Succession};
 use service::{Call, Reply, ServiceContext, audit};
 use tasks::clock::unix_ms;
@@ -19,7 +19,7 @@ use wire::{ErrorCode, Subject, TenantId, UserId};
 use crate::accounts::{Account, Accounts, is_bot_listed};
 use crate::names::{self, Name, NameRequest};
 use crate::outgoing::Outgoing;
-use crate::{bot_table, not_found, record};
+use crate::{bot_table, not_found, record, takeovers};
 
 /// A bot user.
 #[derive(Serialize, Deserialize)]
@@ -100,10 +100,15 @@ pub(crate) async fn hand_over(
     let table = bot_table(context, &tenant);
     let bot: Bot = table.get(&id).await?.ok_or_else(|| not_found("bot"))?;
     if bot.created_by != admin {
-        outgoing.end_for_bot(&tenant, &bot.user_id).await?;
-        let assign = |bot: Option<Bot>| Ok(bot.map(|it| Bot { created_by: admin.clone(), ..it }));
-        table.update(&id, assign).await?;
+        let takeover = Revocation::BotTakeover {
+            bot: Subject::of(&tenant, &bot.user_id),
+            admin: Person::new(&context.world, &tenant, &admin)?,
+        };
+        record(context, &tenant, takeover).await?;
+        outgoing.end_for_bot(&tenant, &bot.user_id, u64::MAX).await?;
     }
+    // This also cancels an assignment that waits for another admin.
+    takeovers::assign(context, &tenant, &bot.user_id, &admin).await?;
     Ok(Reply::empty())
 }
 
@@ -139,14 +144,12 @@ pub(crate) async fn revoke(
     tenant: &TenantId,
     subject: &Subject,
 ) -> Result<(), Refusal> {
-    for (_, bot) in bot_table(context, tenant).list::<Bot>("").await? {
-        if Subject::of(tenant, &bot.user_id) == *subject {
-            // The restore repeats the bot's departures from its groups separately.
-            outgoing.unsubscribe_user(tenant, &bot.user_id).await?;
-            bot_table(context, tenant).delete(bot.user_id.as_str()).await?;
-        }
-    }
-    Ok(())
+    let Some(bot) = takeovers::find_bot(context, tenant, subject.as_str()).await? else {
+        return Ok(());
+    };
+    // The restore repeats the bot's departures from its groups separately.
+    outgoing.unsubscribe_user(tenant, &bot).await?;
+    bot_table(context, tenant).delete(bot.as_str()).await
 }
 
 /// Deletes an erased bot, or the bots of an erased user, who still knows their tokens.
@@ -156,6 +159,7 @@ pub(crate) async fn forget(
     tenant: &TenantId,
     user: &UserId,
 ) -> Result<(), Refusal> {
+    Box::pin(takeovers::complete(context, tenant, user)).await?;
     let table = bot_table(context, tenant);
     for (key, bot) in table.list::<Bot>("").await? {
         if bot.user_id == *user || bot.created_by == *user {

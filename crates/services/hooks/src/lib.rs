@@ -19,6 +19,7 @@ mod outgoing;
 mod parsers;
 mod previews;
 mod rate;
+mod takeovers;
 
 use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
@@ -146,7 +147,8 @@ impl Handler for Hooks {
 impl Hooks {
     /// Repeats a revocation after a restore.
     async fn repeat(&self, mut call: Call) -> Result<Reply, Refusal> {
-        let Entry { decision: Decision::Revocation(revocation), .. } = call.json().await? else {
+        let Entry { decision: Decision::Revocation(revocation), ts_ms, .. } = call.json().await?
+        else {
             return Err(call.unsupported());
         };
         let tenant = &call.head.tenant;
@@ -158,6 +160,21 @@ impl Hooks {
                 self.incoming.revoke(tenant, conversation, &id).await?;
             }
             Revocation::Subscription { id } => self.outgoing.revoke(tenant, &id).await?,
+            Revocation::Gone { id } => self.outgoing.repeat_gone(tenant, &id).await?,
+            Revocation::Demotion { id, issued_ms } => {
+                self.outgoing.repeat_demotion(tenant, &id, issued_ms).await?;
+            }
+            Revocation::BotTakeover { bot, admin } => {
+                let context = &self.context;
+                if let Some(id) = takeovers::find_bot(context, tenant, bot.as_str()).await? {
+                    self.outgoing.end_for_bot(tenant, &id, ts_ms).await?;
+                    // There is no caller if the backup has no trace of the new admin.
+                    match &call.head.caller {
+                        Some(it) => takeovers::assign(context, tenant, &id, &it.actor.user).await?,
+                        None => takeovers::defer(context, tenant, &bot, &admin.subject).await?,
+                    }
+                }
+            }
         }
         Ok(Reply::empty())
     }

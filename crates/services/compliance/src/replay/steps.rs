@@ -1,7 +1,7 @@
 //! Repeats one decision. It may already be in the backup, and so may a later one that replaces it.
 
 use boxed_async::boxed_async;
-use service::decisions::{Decision, Entry, Person, REPEAT_OPERATION};
+use service::decisions::{Decision, Entry, Person, REPEAT_OPERATION, Revocation};
 use service::suspensions::{Suspension, Suspensions};
 use wire::UserId;
 use wire::command::{Actor, Refusal};
@@ -63,6 +63,10 @@ impl Replay<'_> {
                 Some(it) if it.ts_ms <= ts_ms => self.suspensions().lift(&it.user_id).await,
                 Some(_) | None => Ok(()),
             },
+            Decision::Revocation(Revocation::BotTakeover { admin, .. }) => {
+                let admin = self.resolve(&admin).await?.map(|user| self.actor(user));
+                self.delegate("hooks", admin, entry).await
+            }
             Decision::Revocation(_) => self.delegate("hooks", None, entry).await,
             Decision::TokenRevocation(revocation) => {
                 let erasure = ErasureId::User(revocation.subject.clone());

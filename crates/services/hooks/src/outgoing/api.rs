@@ -252,10 +252,23 @@ impl Outgoing {
         self.remove(tenant, &subscriptions).await
     }
 
-    /// Ends the subscriptions of a bot. They stay listed, so that its new admin can review them.
-    pub(crate) async fn end_for_bot(&self, tenant: &TenantId, bot: &UserId) -> Result<(), Refusal> {
+    /// Ends a subscription again after a restore.
+    pub(crate) async fn repeat_gone(&self, tenant: &TenantId, id: &str) -> Result<(), Refusal> {
+        self.subscriptions.update_by_id(tenant, id, |it| it.state = State::Gone).await
+    }
+
+    /// Ends the subscriptions that a bot created until `until_ms`. They stay listed, so that its new
+    /// admin can review them.
+    pub(crate) async fn end_for_bot(
+        &self,
+        tenant: &TenantId,
+        bot: &UserId,
+        until_ms: u64,
+    ) -> Result<(), Refusal> {
         let end = |all: &mut Vec<Subscription>| {
-            all.iter_mut().for_each(|it| it.state = State::Revoked);
+            for subscription in all.iter_mut().filter(|it| it.created_ms <= until_ms) {
+                subscription.state = State::Revoked;
+            }
             Ok(())
         };
         self.subscriptions.update(tenant, bot, end).await

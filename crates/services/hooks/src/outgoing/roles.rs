@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use service::decisions::Revocation;
 use service::{Call, Reply};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::{TenantId, UserId};
 
 use super::Outgoing;
-use super::subscriptions::{COPY_TTL, Presented, Subscription};
+use super::subscriptions::{COPY_TTL, Presented, State, Subscription};
+use crate::{record, takeovers};
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(untagged)]
@@ -43,7 +45,26 @@ impl Outgoing {
                 Box::pin(self.note_role(tenant, user, report.token(), &copies)).await?;
             }
         }
+        // A failure here must not delay a demotion, so it comes last.
+        for (user, report) in &reported {
+            if !report.token().lacks_role {
+                Box::pin(takeovers::complete(&self.context, tenant, user)).await?;
+            }
+        }
         Ok(Reply::empty())
+    }
+
+    /// Pauses a subscription again after a restore, unless the backup has a newer token.
+    pub(crate) async fn repeat_demotion(
+        &self,
+        tenant: &TenantId,
+        id: &str,
+        issued_ms: u64,
+    ) -> Result<(), Refusal> {
+        let token = Presented { issued_ms, lacks_role: true };
+        self.subscriptions
+            .update_by_id(tenant, id, |it| it.present(token, unix_ms(), self.ttl_ms))
+            .await
     }
 
     async fn note_role(
@@ -59,6 +80,11 @@ impl Outgoing {
         for mut stored in self.subscriptions.for_user(tenant, user).await? {
             let before = stored.state;
             stored.present(token, now_ms, self.ttl_ms);
+            if stored.state == State::Demoted && before != State::Demoted {
+                let demotion =
+                    Revocation::Demotion { id: stored.id.clone(), issued_ms: token.issued_ms };
+                record(&self.context, tenant, demotion).await?;
+            }
             affects_copies |= stored.state != before
                 || copies.iter().any(|it| {
                     it.id == stored.id && it.state_at(soon_ms) != stored.state_at(now_ms)

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use conversation::visibility::Viewer;
 use serde::{Deserialize, Serialize};
+use service::decisions::Revocation;
 use service::{Cache, ServiceContext, Table};
 use tasks::clock::unix_ms;
 use tokio::sync::Semaphore;
@@ -21,6 +22,7 @@ use wire::{ConversationId, TenantId, UserId};
 use super::event::EventType;
 use super::signature::Secret;
 use crate::accounts::Grant;
+use crate::record;
 
 pub(super) const SUBSCRIPTIONS_PER_USER: usize = 40;
 const LEASE: Duration = Duration::from_millis(500);
@@ -252,6 +254,22 @@ impl Subscriptions {
         Ok(())
     }
 
+    /// Like [`Self::update`], for the subscription with this id, if there is one.
+    pub(super) async fn update_by_id(
+        &self,
+        tenant: &TenantId,
+        id: &str,
+        change: impl Fn(&mut Subscription) + Send + Sync,
+    ) -> Result<(), Refusal> {
+        let found = self.all(tenant).await?.into_iter().find(|it| it.id == id);
+        let Some(Subscription { owner, .. }) = found else { return Ok(()) };
+        let apply = |all: &mut Vec<Subscription>| {
+            all.iter_mut().filter(|it| it.id == id).for_each(&change);
+            Ok(())
+        };
+        self.update(tenant, &owner, apply).await
+    }
+
     /// Changes a user's subscriptions. Nodes may use an older copy for [`COPY_TTL`].
     pub(super) async fn write(
         &self,
@@ -288,6 +306,10 @@ impl Subscriptions {
         subscription: &Subscription,
         state: State,
     ) -> Result<(), Refusal> {
+        // A restore repeats the removal or deletion that causes `Left`.
+        if state == State::Gone {
+            record(&self.context, tenant, Revocation::Gone { id: subscription.id.clone() }).await?;
+        }
         let disable = |all: &mut Vec<Subscription>| {
             all.iter_mut().filter(|it| it.id == subscription.id).for_each(|it| it.state = state);
             Ok(())
