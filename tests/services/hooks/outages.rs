@@ -198,7 +198,8 @@ pub(super) async fn a_backlog_outlives_the_membership_and_reveals_nothing_else(
         receiver.subscribe_to(&bob, Some(&group), &events),
         receiver.subscribe_to(&cat, Some(&group), &events)
     );
-    tokio::join!(removed.set_status(503), readded.set_status(503));
+    let outage = json!({"status": 503, "headers": {"retry-after": "3600"}});
+    tokio::join!(removed.set(outage.clone()), readded.set(outage));
     ann.edit(&group, ann.send(&group, "draft").await, "one").await;
     ann.edit(&group, older, "older secret").await;
     let rewritten = ann.send(&group, "draft").await;
@@ -212,9 +213,13 @@ pub(super) async fn a_backlog_outlives_the_membership_and_reveals_nothing_else(
     ann.change_members(&group, json!({"add": ["readded"]})).await;
     ann.send(&group, "back").await;
     tokio::join!(removed.set_status(204), readded.set_status(204));
+    // Either request ends the backoff.
+    tokio::join!(removed.post(&bob, "resend"), readded.post(&cat, "test"));
 
     removed.until_state(&bob, "left").await;
     assert_eq!(removed.bodies(0).await, ["one", "one", "", "bye"]);
-    assert_eq!(readded.bodies(5).await, ["one", "one", "", "bye", "back"]);
+    let received = readded.events(6).await;
+    let bodies: Vec<_> = received.iter().filter_map(|it| it["payload"]["body"].as_str()).collect();
+    assert_eq!(bodies, ["one", "one", "", "bye", "back"]);
     assert!(bob.get("/v1/subscriptions").await["subscriptions"][0]["missed_since_ms"].is_u64());
 }

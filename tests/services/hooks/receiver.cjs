@@ -1,5 +1,5 @@
 // Receives webhooks on any path and verifies them with the reference library. It prints its port.
-// PUT sets a path's `secret` or the `status` that it returns. GET lists the requests it received.
+// PUT sets a path's `secret` or the `status` and `headers` that it returns. GET lists its requests.
 // A request that contains the text in `poison` gets status 500.
 // Paths under /site/ are web pages for link previews, and GET /site lists their visits.
 
@@ -51,7 +51,7 @@ const server = createServer(async (request, response) => {
   const status = poison && body.includes(poison) ? 500 : path.status;
   path.attempts.push({ id: headers["webhook-id"], status, event: verified(secret, body, headers) });
   if (status === 0) request.socket.destroy();
-  else response.writeHead(status, { location: "/redirected" }).end();
+  else response.writeHead(status, { location: "/redirected", ...path.headers }).end();
 });
 server.keepAliveTimeout = 0;
 server.listen(0, "127.0.0.1", () => process.stdout.write(`${server.address().port}\n`));

@@ -140,6 +140,7 @@ impl Outgoing {
             role_ms: grant.issued_ms,
             grant,
             skips: 0,
+            woken_ms: 0,
             expires_at_ms: conversation.is_none().then(|| unix_ms() + self.ttl_ms),
             missed_since_ms: None,
         };
@@ -302,6 +303,9 @@ impl Outgoing {
             return Err(rejected(Exhausted::Total));
         }
         let (status, error) = (attempt.status(), attempt.error());
+        if error.is_none() {
+            Box::pin(self.subscriptions.wake(&tenant, &subscription)).await?;
+        }
         Ok(Reply::json(200, &SubscriptionTest { delivered: error.is_none(), status, error }))
     }
 

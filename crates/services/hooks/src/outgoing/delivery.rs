@@ -90,6 +90,7 @@ impl Handle {
             stored: (cursor.clone(), Instant::now()),
             cursor,
             skips: 0,
+            woken_ms: 0,
             backoff: outgoing.policy.backoff(),
             dead_ver: None,
         };
@@ -193,6 +194,8 @@ struct Delivery {
     stored: (Cursor, Instant),
     /// The subscription's `skips` when the current page was started.
     skips: u64,
+    /// Its `woken_ms` at that time.
+    woken_ms: u64,
     backoff: Backoff,
     /// The version of the previous event, if it became a dead letter.
     dead_ver: Option<u64>,
@@ -245,9 +248,11 @@ impl Delivery {
         }
     }
 
-    /// Waits for a retry, unless the event is skipped or the subscription ends first.
+    /// Waits for a retry, unless the event is skipped or the subscription is woken or ends first.
     async fn pause(&self, pause: Duration) {
-        let is_unchanged = |it: Arc<Receiver>| it.subscription.skips == self.skips;
+        let is_unchanged = |it: Arc<Receiver>| {
+            it.subscription.skips == self.skips && it.subscription.woken_ms == self.woken_ms
+        };
         let end = Instant::now() + pause;
         while Instant::now() + WAKE_INTERVAL < end {
             sleep(WAKE_INTERVAL).await;
@@ -314,6 +319,10 @@ impl Delivery {
         self.mailbox.state.lock().is_unread = false;
         let Some(receiver) = self.receiver().await? else { return Box::pin(self.abandon()).await };
         self.skips = receiver.subscription.skips;
+        if self.woken_ms != receiver.subscription.woken_ms {
+            self.woken_ms = receiver.subscription.woken_ms;
+            self.backoff.reset();
+        }
         Box::pin(self.apply_skip()).await;
         let Some(next_ver) = self.cursor.next_from(self.cursor.ver + 1) else {
             return Ok(Next::End);

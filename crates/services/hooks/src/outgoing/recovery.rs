@@ -52,6 +52,7 @@ impl Outgoing {
     /// a failed request can be repeated.
     pub(crate) async fn resend(&self, call: Call) -> Result<Reply, Refusal> {
         let (tenant, subscription) = self.lookup_running(call).await?;
+        self.subscriptions.wake(&tenant, &subscription).await?;
         let letters = DeadLetters::new(&self.context, &tenant, &subscription.id);
         let buckets = letters.buckets().await?;
         let notices = self.notices(&tenant, &subscription, Stage::Dead).await?;

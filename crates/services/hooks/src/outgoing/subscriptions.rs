@@ -33,6 +33,8 @@ const CLOCK_SKEW: Duration = Duration::from_millis(500);
 pub(super) const COPY_TTL: Duration = Duration::from_secs(60);
 /// A smaller change of the expiry time is not worth a write.
 const RENEWAL_STEP_MS: u64 = 1_000;
+/// Limits the reloads that tests can cause. A wake also resets the backoff, so retries follow soon.
+const WAKE_STEP_MS: u64 = 2_000;
 const TENANTS_CACHED: usize = 1_024;
 /// Maximum number of concurrent requests from one node to one receiver. Further deliveries wait.
 const IN_FLIGHT_MAX: usize = 32;
@@ -59,6 +61,9 @@ pub(super) struct Subscription {
     pub(super) role_ms: u64,
     /// The number of `skip` requests so far.
     pub(super) skips: u64,
+    /// When a test or a `resend` last ended the backoff of the deliveries.
+    #[serde(default)]
+    pub(super) woken_ms: u64,
     /// Present if the subscription is tenant-wide.
     pub(super) expires_at_ms: Option<u64>,
     /// The earliest time from which events may be neither delivered nor dead letters.
@@ -283,6 +288,26 @@ impl Subscriptions {
             Ok((!subscriptions.is_empty()).then_some(subscriptions))
         };
         self.table(tenant).update(&format!("{USER_PREFIX}{user}"), update).await.map(drop)
+    }
+
+    /// Makes the deliveries that wait for a retry attempt it now.
+    pub(super) async fn wake(
+        &self,
+        tenant: &TenantId,
+        subscription: &Subscription,
+    ) -> Result<(), Refusal> {
+        let now_ms = unix_ms();
+        if now_ms.abs_diff(subscription.woken_ms) < WAKE_STEP_MS {
+            return Ok(());
+        }
+        let wake = |all: &mut Vec<Subscription>| {
+            if let Some(own) = all.iter_mut().find(|it| it.id == subscription.id) {
+                own.woken_ms = now_ms;
+            }
+            Ok(())
+        };
+        self.write(tenant, &subscription.owner, wake).await?;
+        self.table(tenant).put(REVISION, &rand::random::<u64>()).await
     }
 
     pub(super) async fn note_missed(
