@@ -231,6 +231,16 @@ async fn sessions_that_sync_before_their_inbox_is_listed_share_one_page() {
 }
 
 #[tokio::test]
+async fn a_group_is_created_while_its_creators_inbox_is_unavailable() {
+    let harness = Harness::start().await;
+    harness.owner.homes().refuse_inbox = true;
+    let body = json!({"name": "tea", "client_group_id": "first"}).to_string();
+    let token = harness.token("ann");
+    let created = http(harness.edge.local_addr(), "POST", "/v1/groups", Some(&token), &body).await;
+    assert_eq!(created.status, 201);
+}
+
+#[tokio::test]
 async fn a_listing_is_repeated_until_every_home_has_responded() {
     let hello_wait = Duration::from_millis(300);
     let harness = Harness::with_limits(Limits { hello_wait, ..Limits::default() }).await;

@@ -389,7 +389,8 @@ impl Homes {
         query: Query,
     ) -> Result<Answer, Refusal> {
         if (self.refuse_settings && matches!(query, Query::Person { .. }))
-            || (self.refuse_inbox && matches!(query, Query::Inbox { .. }))
+            || (self.refuse_inbox
+                && matches!(query, Query::Inbox { .. } | Query::InboxEntry { .. }))
         {
             return Err(Refusal::new(wire::ErrorCode::Overloaded, "try again"));
         }
