@@ -190,6 +190,32 @@ async fn a_rate_limit_delays_messages_in_order() {
         client.disconnect().await;
         assert_eq!(chat.bodies(COUNT).await, bodies);
     }
+
+    // Only a client that resumes its session retransmits at QoS 1.
+    for (user, resumes, count) in [("fay", true, 100), ("gus", false, 8)] {
+        let chat = Chat::with(&mesh, user).await;
+        let connect = || Connect::new(5, "sensor", &chat.bob);
+        let (mut replaced, _) = Mqtt::session(&address(&mesh, 0), &connect().persistent()).await;
+        let publish = |id: u16| mqtt::publish((5, 0x02, id), &chat.topic, &[], b"reading");
+        replaced.write(&(1..=count).flat_map(publish).collect::<Vec<_>>()).await;
+        let next = if resumes { connect().persistent() } else { connect() };
+        let _next = Mqtt::session(&address(&mesh, 0), &next).await;
+        let packets = replaced.until_closed().await;
+        let acknowledged = packets.iter().filter(|it| it.kind == PUBACK).count();
+        assert_eq!(acknowledged < usize::from(count), resumes);
+        assert_eq!(chat.bodies(acknowledged).await.len(), acknowledged);
+    }
+
+    // A replaced connection stores its waiting messages, until its token is revoked.
+    let chat = Chat::with(&mesh, "eve").await;
+    let connect = Connect::new(5, "sensor", &chat.bob).persistent();
+    let (mut replaced, _) = Mqtt::session(&address(&mesh, 0), &connect).await;
+    let publish = |n: usize| mqtt::publish((5, 0, 0), &chat.topic, &[], n.to_string().as_bytes());
+    replaced.write(&(0..500).flat_map(publish).collect::<Vec<_>>()).await;
+    let _next = Mqtt::session(&address(&mesh, 0), &connect).await;
+    assert_eq!(chat.bodies(COUNT).await[..COUNT], bodies);
+    sign_in(&mesh, 0, "eve").request_ok("POST", "/v1/users/me/sign-out", Value::Null).await;
+    assert_eq!(replaced.disconnect_reason().await, Some(0x98));
 }
 
 #[tokio::test(flavor = "multi_thread")]

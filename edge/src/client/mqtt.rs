@@ -11,7 +11,10 @@ use wire::change::Stored;
 use wire::command::TableWrite;
 use wire::mqtt::CLAIM_KEY;
 
-use super::{RESUMED_ELSEWHERE, Session};
+use super::Session;
+
+/// Set in the etag of a claim without Clean Start.
+const RESUMES_BIT: u64 = 2;
 
 #[derive(Default)]
 pub(crate) struct MqttState {
@@ -19,12 +22,25 @@ pub(crate) struct MqttState {
     timeout_ms: AtomicU32,
     /// Whether the session has seen its own claim.
     has_claimed: AtomicBool,
+    /// Whether a later claim has followed. The outbox stays open while the session stores its last
+    /// messages, so that a revocation can still end it.
+    is_replaced: AtomicBool,
+    /// Whether that claim asks to resume the stored session.
+    is_resumed: AtomicBool,
 }
 
 impl MqttState {
     /// Closes the session if the client is silent for one and a half times `keep_alive_s`.
     pub(crate) fn set_keep_alive(&self, keep_alive_s: u16) {
         self.timeout_ms.store(u32::from(keep_alive_s) * 1_500, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_resumed(&self) -> bool {
+        self.is_resumed.load(Ordering::Relaxed)
     }
 
     pub(super) fn timeout_ms(&self) -> Option<u64> {
@@ -34,8 +50,9 @@ impl MqttState {
 
 impl Session {
     /// Returns the etag that identifies this session's claim.
-    pub(crate) fn claim_etag(&self) -> u64 {
-        self.ticket as u64 | 1
+    pub(crate) fn claim_etag(&self, resumes: bool) -> u64 {
+        let etag = self.ticket as u64 | 1;
+        if resumes { etag | RESUMES_BIT } else { etag & !RESUMES_BIT }
     }
 
     /// Handles a table write in the user's own stream.
@@ -44,10 +61,13 @@ impl Session {
         if stored.key != CLAIM_KEY || stored.value.as_deref() != client_id {
             return;
         }
-        if stored.etag == self.claim_etag() {
+        let resumes = stored.etag & RESUMES_BIT != 0;
+        if stored.etag == self.claim_etag(resumes) {
             self.mqtt.has_claimed.store(true, Ordering::Relaxed);
         } else if self.mqtt.has_claimed.load(Ordering::Relaxed) {
-            self.outbox.close(RESUMED_ELSEWHERE);
+            self.mqtt.is_resumed.store(resumes, Ordering::Relaxed);
+            self.mqtt.is_replaced.store(true, Ordering::Release);
+            self.outbox.wake();
         }
     }
 }

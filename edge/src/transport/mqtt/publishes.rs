@@ -40,6 +40,8 @@ pub(crate) struct Publishes {
     /// The messages below this request ID were pending when an attempt failed. More failures are
     /// likely, so each of them holds back the others of its conversation.
     serial_until: u64,
+    /// See [`Self::expect_retransmission`].
+    discards_qos_1: bool,
 }
 
 struct Pending {
@@ -77,6 +79,12 @@ impl Publishes {
         self.pending.len()
     }
 
+    /// Discards unsubmitted QoS 1 messages from now on. The client has resumed its session on another
+    /// connection, where it must send them again (section 4.4).
+    pub(super) fn expect_retransmission(&mut self) {
+        self.discards_qos_1 = true;
+    }
+
     /// Queues a message. Returns whether it is valid.
     ///
     /// # Errors
@@ -111,6 +119,7 @@ impl Publishes {
         }
         let (number, pending) = (self.first..)
             .zip(&mut self.pending)
+            .filter(|(_, it)| !(self.discards_qos_1 && it.is_waiting_at_qos_1()))
             .find(|(_, it)| it.is_unsubmitted() && !stalled.contains(&it.origin.conversation))?;
         pending.submitted_ms = Some(now_ms);
         let (draft, parent) = pending.request.as_deref()?.clone();
@@ -143,6 +152,10 @@ impl Publishes {
 
     /// Removes the first message if it has its result.
     pub(super) fn pop_finished(&mut self) -> Option<Finished> {
+        while self.discards_qos_1 && self.pending.front()?.is_waiting_at_qos_1() {
+            self.pending.pop_front();
+            self.first += 1;
+        }
         let result = self.pending.front_mut()?.result.take()?;
         let origin = self.pending.pop_front()?.origin;
         self.first += 1;
@@ -155,6 +168,10 @@ impl Publishes {
 }
 
 impl Pending {
+    fn is_waiting_at_qos_1(&self) -> bool {
+        self.is_unsubmitted() && self.origin.packet_id.is_some()
+    }
+
     fn is_unsubmitted(&self) -> bool {
         self.submitted_ms.is_none() && self.result.is_none()
     }

@@ -24,7 +24,7 @@ use super::packet::{Decoder, Packet, encode};
 use super::publishes::Publishes;
 use super::stored::{Checkpoints, Record};
 use crate::admission::pacing::{INBOUND_WEIGHT, LARGE_FRAME_BYTES};
-use crate::client::Session;
+use crate::client::{RESUMED_ELSEWHERE, Session};
 use crate::outbox::Bound;
 use crate::outbox::encoded::Encoded;
 use crate::problem::internal;
@@ -75,8 +75,12 @@ struct Pump {
     deliver_pause: Timer,
     /// Set when the input has ended. The session then only finishes the messages that it has read.
     input_end: Option<Box<End>>,
-    /// Runs for [`RESPONSE_TIMEOUT`] from the end of the input, and from each later result.
+    /// Runs for [`RESPONSE_TIMEOUT`] from the end of the input, and from each later result. Before
+    /// that, it limits how long a replaced connection is read.
     response_wait: Timer,
+    /// Set once another connection has the client ID. This one only stores the messages that have
+    /// already arrived.
+    is_replaced: bool,
     is_write_closed: bool,
     /// Set by a wasted packet, after which other tasks run first.
     must_yield: bool,
@@ -127,6 +131,7 @@ pub(super) fn run(
         deliver_pause: Timer::default(),
         input_end: None,
         response_wait: Timer::default(),
+        is_replaced: false,
         is_write_closed: false,
         must_yield: false,
     };
@@ -170,13 +175,17 @@ impl Pump {
         if let Some(close) = self.session.outbox.closing() {
             return Err(End::Closed(close));
         }
+        if !self.is_replaced && self.session.mqtt.is_replaced() {
+            self.hand_over();
+            return Ok(true);
+        }
         let publishes = &self.state.publishes;
         let may_wait = self.response_wait.is_running(cx);
         let is_finished = |end: &mut Box<End>| match **end {
             // A response may call for a retry, which the client will not make at QoS 0.
-            End::Input(_) => publishes.len() == 0 || !may_wait,
+            End::Input(_) | End::Closed(_) => publishes.len() == 0 || !may_wait,
             // Without their PUBACKs, the client would send the earlier messages again.
-            End::Rejected(..) | End::Closed(_) | End::Unsaved(_) => publishes.len() == 0,
+            End::Rejected(..) | End::Unsaved(_) => publishes.len() == 0,
         };
         if let Some(end) = self.input_end.take_if(is_finished) {
             return Err(*end);
@@ -257,6 +266,9 @@ impl Pump {
 
     /// Reads and handles one packet, unless backpressure applies. An error ends the input.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
+        if self.is_replaced && self.input_end.is_none() && !self.response_wait.is_running(cx) {
+            return Err(End::Closed(RESUMED_ELSEWHERE));
+        }
         if self.input_end.is_some()
             || self.change.is_some()
             || self.read_pause.is_running(cx)
@@ -284,6 +296,7 @@ impl Pump {
                 self.count_wasted(wasted);
             }
             Poll::Ready(None) => return Err(End::Input(InputEnd::Lost)),
+            Poll::Pending if self.is_replaced => return Err(End::Closed(RESUMED_ELSEWHERE)),
             Poll::Pending => {
                 self.flood.mark_drained();
                 self.session.mark_drained();
@@ -295,6 +308,9 @@ impl Pump {
 
     /// Returns whether the packet achieved anything.
     fn handle(&mut self, packet: Packet) -> Result<bool, End> {
+        if self.is_replaced && !matches!(packet, Packet::Publish(_) | Packet::Disconnect { .. }) {
+            return Ok(false);
+        }
         match packet {
             Packet::Publish(publish) => {
                 let pushed = self.state.publishes.push(self.decoder.version(), &publish);
@@ -343,6 +359,7 @@ impl Pump {
     /// Publishes one event.
     fn deliver(&mut self, cx: &mut Context<'_>) -> bool {
         if self.input_end.is_some()
+            || self.is_replaced
             || self.is_write_closed
             || self.change.is_some()
             || self.deliver_pause.is_running(cx)

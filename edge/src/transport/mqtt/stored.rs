@@ -75,23 +75,23 @@ pub(super) struct Entry {
 
 impl Entry {
     /// Claims the session's client ID, which ends any other connection with it, and reads its stored
-    /// session. With `waits`, the result includes the final position of that connection.
+    /// session. With `resumes`, the result includes the final position of that connection.
     pub(super) async fn claim(
         shared: &Arc<Shared>,
         session: &Arc<Session>,
-        waits: bool,
+        resumes: bool,
     ) -> Result<(Self, Option<Record>), Refusal> {
         let Actor { tenant, user, .. } = &session.actor;
         let stream = shared.env.world.user_stream_id(tenant, user).ok_or_else(internal)?;
         let mut entry = Self { shared: shared.clone(), session: session.clone(), stream, etag: 0 };
         let client_id = Bytes::copy_from_slice(entry.client_id().as_bytes());
         let claim = table_write(CLAIM_KEY, Some(client_id), None);
-        entry.send(TableWrite { etag: session.claim_etag(), ..claim }).await?;
+        entry.send(TableWrite { etag: session.claim_etag(resumes), ..claim }).await?;
         let (deadline, mut backoff) = (Instant::now() + HANDOVER_WAIT, BACKOFF);
         loop {
             let record = entry.load().await?;
             let is_open = record.as_ref().is_some_and(|record| record.is_open);
-            if !waits || !is_open || Instant::now() >= deadline {
+            if !resumes || !is_open || Instant::now() >= deadline {
                 return Ok((entry, record));
             }
             backoff.pause().await;
@@ -119,7 +119,7 @@ impl Entry {
                 return Err(refusal);
             }
             self.load().await?;
-            if self.session.outbox.closing().is_some() {
+            if self.session.mqtt.is_replaced() || self.session.outbox.closing().is_some() {
                 return Err(refusal);
             }
         }
@@ -223,6 +223,10 @@ impl Checkpoints {
         }
     }
 
+    pub(super) fn outlives_connection(&self) -> bool {
+        self.expiry_s > 0
+    }
+
     pub(super) fn set_expiry(&mut self, expiry_s: u32) {
         self.expiry_s = expiry_s.min(EXPIRY_MAX_S);
     }
@@ -283,6 +287,7 @@ impl Checkpoints {
         if let Some(writing) = self.writing.take() {
             self.entry = writing.await?;
         }
-        self.entry.store(Some(&record).filter(|_| self.expiry_s > 0)).await
+        let is_kept = self.outlives_connection();
+        self.entry.store(Some(&record).filter(|_| is_kept)).await
     }
 }

@@ -1,17 +1,23 @@
 //! Ends a session: stores its final position, and sends the reason to a version 5 client.
 
+use std::time::Duration;
+
 use mqtt_protocol_core::mqtt::packet::ServerReference;
 use mqtt_protocol_core::mqtt::result_code::DisconnectReasonCode as Reason;
 use wire::ErrorCode;
 use wire::client::close;
 use wire::command::Refusal;
 
-use super::{CLOSE_TIMEOUT, InputEnd, Pump, State, record};
+use super::{CLOSE_TIMEOUT, InputEnd, Pump, record};
 use crate::admission::residency;
 use crate::client::{DEVICE_REMOVED, RESUMED_ELSEWHERE};
 use crate::outbox::Close;
 use crate::transport::closing;
 use crate::transport::mqtt::packet::encode::Properties;
+use crate::transport::mqtt::stored::Checkpoints;
+
+/// Maximum time for which a replaced connection is read, if its input never pauses.
+const REPLACED_READ_MAX: Duration = Duration::from_secs(60);
 
 /// Why a session ended.
 pub(super) enum End {
@@ -25,6 +31,36 @@ pub(super) enum End {
 }
 
 impl Pump {
+    /// Releases the stored session to the connection that has replaced this one.
+    pub(super) fn hand_over(&mut self) {
+        self.is_replaced = true;
+        self.change = None;
+        let is_kept =
+            self.state.checkpoints.as_deref().is_some_and(Checkpoints::outlives_connection);
+        let has_disconnected =
+            matches!(self.input_end.as_deref(), Some(End::Input(InputEnd::Disconnect)));
+        if is_kept && self.session.mqtt.is_resumed() && !has_disconnected {
+            self.state.publishes.expect_retransmission();
+        }
+        self.response_wait.set(self.input_end.is_none().then_some(REPLACED_READ_MAX));
+        let saved = Box::pin(self.last_checkpoint());
+        self.shared.env.tasks.spawn_unboxed("mqtt handover", async move {
+            _ = tokio::time::timeout(CLOSE_TIMEOUT, saved).await;
+        });
+    }
+
+    /// Stores the final position of a persistent session.
+    fn last_checkpoint(&mut self) -> impl Future<Output = ()> + Send + use<> {
+        let checkpoints = self.state.checkpoints.take();
+        let last = checkpoints.map(|it| (record(&self.state.deliveries, &it, false), it));
+        async move {
+            let Some((record, mut checkpoints)) = last else { return };
+            if let Err(refusal) = checkpoints.finish(record).await {
+                tracing::debug!(code = %refusal.code, "failed to store an MQTT session");
+            }
+        }
+    }
+
     pub(super) async fn close(mut self, end: End) {
         let label = match end {
             End::Input(InputEnd::Disconnect) => "client",
@@ -43,15 +79,12 @@ impl Pump {
             let build = |properties| self.decoder.version().disconnect(reason, properties);
             self.out.extend(properties.fit(self.state.deliveries.packet_bytes_max, build));
         }
+        let checkpoint = self.last_checkpoint();
         let Self { shared, mut link, state, out, .. } = self;
-        let State { deliveries, checkpoints, .. } = state;
         // The session ends after its checkpoint, so that a drain waits for that too.
         let saved = async move {
-            let Some(mut checkpoints) = checkpoints else { return drop(deliveries) };
-            let record = record(&deliveries, &checkpoints, false);
-            if let Err(refusal) = checkpoints.finish(record).await {
-                tracing::debug!(code = %refusal.code, "failed to store an MQTT session");
-            }
+            checkpoint.await;
+            drop(state);
         };
         let closed = async move { link.close(out).await };
         tokio::select! {
