@@ -201,15 +201,16 @@ impl Backfills {
     }
 
     /// Returns `start` if the user was a member then, or else the version before their next join. The
-    /// notes may not reach back to that join. Returns `None` if the search has reached its limit.
-    async fn skip_to_membership(
+    /// notes may not reach back to that join. Returns `None` if no change up to `until_ver`, or up to
+    /// the limit of a `sync`, adds or removes the user.
+    pub(crate) async fn skip_to_membership(
         &self,
         session: &Session,
         id: ConversationId,
         start: u64,
-        left_ver: u64,
+        until_ver: u64,
     ) -> Result<Option<u64>, Refusal> {
-        let end = left_ver.min(start.saturating_add(session.sync_changes_max()));
+        let end = until_ver.min(start.saturating_add(session.sync_changes_max()));
         let mut ver = start;
         while ver < end {
             let page = changes(&self.route, id, ver, HISTORY_PAGE_MAX).await?;

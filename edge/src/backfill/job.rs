@@ -106,6 +106,8 @@ impl Job {
         match self.step {
             Step::Probe { .. } | Step::Await { .. } | Step::Ended { .. } | Step::Reset => false,
             Step::Messages { after } => after < access.joined_seq - 1,
+            // A cursor starts within a membership, and the owner would hide all but the last one.
+            Step::Changes if self.is_for_cursor => false,
             Step::Changes => self.position().ver < self.filtered_until(access),
         }
     }

@@ -56,7 +56,14 @@ pub(super) async fn sync_positions(
         // The client gets no changes from before the first membership that it has missed.
         let start =
             |ver: u64| recent.start_after(&id, ver).unwrap_or(u64::MAX).min(ver.max(joined_after));
-        (id, ver.ok().map(|ver| SyncAfter::Ver(start(ver))))
+        let Ok(ver) = ver.map(start) else { return (id, None) };
+        let Some(access) = session.history_access.restriction(&id) else {
+            return (id, Some(SyncAfter::Ver(ver)));
+        };
+        // The cursor may be forged, and the backfill does not hide what precedes the first join.
+        let found =
+            shared.sessions.backfills.skip_to_membership(session, id, ver, access.ver).await;
+        (id, found.ok().map(|found| SyncAfter::Ver(found.unwrap_or(ver))))
     });
     let searched: Vec<_> = stream::iter(searches).buffer_unordered(SEARCHES_MAX).collect().await;
     let mut after = BTreeMap::new();
