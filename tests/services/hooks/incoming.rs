@@ -62,6 +62,10 @@ pub(super) async fn a_hook_posts_until_it_is_deleted(mesh: &Mesh) {
     for (body, status) in [("", 400), ("{", 400), ("[1]", 400), (&long, 413)] {
         assert_eq!(post(&remote, &path, body).await.status, status, "{body:.20}");
     }
+    let encrypted = json!({"name": "secret", "encryption": "mls"});
+    let encrypted = hearth_stories::erasure::group(&ann, encrypted).await;
+    let its_hooks = format!("/v1/conversations/{encrypted}/hooks");
+    assert_eq!(ann.code("POST", &its_hooks, json!({})).await, "bad_request");
     let other_group = path.replace(&group, &ann.group(&[]).await);
     let other_tenant = path.replace("/demo.", "/demo-eu.");
     for wrong in [format!("{path}0"), other_group, other_tenant, "/v1/hooks/x".into()] {

@@ -115,6 +115,9 @@ impl Incoming {
         let name = call.json::<NameRequest>().await?.validate()?;
         let actor = call.actor()?;
         let conversation = self.authorize(&actor, call.path(0)?).await?;
+        if conversation.is_encrypted() {
+            return Err(crate::bad_request("a hook cannot post to an encrypted conversation"));
+        }
         let rest = format!("{conversation}.{}", names::random::<24>());
         let secret = locator(&actor.tenant, None, &rest);
         let hook = Hook {
