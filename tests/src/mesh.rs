@@ -92,7 +92,8 @@ pub fn with_encryption(world: &str) -> String {
 pub async fn assert_fails(command: Command, reason: &str) {
     let output = tokio::process::Command::from(command).kill_on_drop(true).output();
     let output = tokio::time::timeout(HANG_TIMEOUT, output).await;
-    let output = output.expect("the command exits").expect("hearth runs");
+    let output = output.unwrap_or_else(|_| panic!("still running, but expected: {reason}"));
+    let output = output.expect("hearth runs");
     let has_reason = String::from_utf8_lossy(&output.stderr).contains(reason);
     assert!(output.status.code() == Some(1) && has_reason, "expected {reason}: {output:?}");
 }

@@ -278,7 +278,10 @@ async fn a_rollback_restarts_the_grace_periods_once_and_repeats_a_kept_cancellat
 
 /// Waits until a ledger or its mirror has a decision whose entry contains this word.
 async fn until_recorded(ledger: &Path, word: &str) {
-    let is_recorded = || async { markers::find(ledger, &[word]).contains_key(word).then_some(()) };
+    // A file has another name until it is synced, and a kill would discard it.
+    let is_complete = |file: &PathBuf| file.extension().is_some_and(|it| it == "entry");
+    let is_recorded =
+        || async { markers::find(ledger, &[word]).into_values().flatten().find(is_complete) };
     eventually("the decision to be recorded", is_recorded).await;
 }
 
