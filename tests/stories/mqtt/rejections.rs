@@ -86,6 +86,12 @@ async fn rejected_messages_and_subscriptions_have_reason_codes() {
             let invalid_id = [vec![0x26], string("cmid"), string("not valid!")].concat();
             let ack = open().await.send(&chat.topic, &invalid_id, b"x").await;
             assert_eq!((ack.reason, ack.properties["code"].as_str()), (0x83, "bad_request"));
+            let mut pipelining = open().await;
+            let lines = [&b"\xff"[..], &[b'x'; 16_385], b"\xff"];
+            pipelining.write(&lines.map(|line| publish(0x02, line)).concat()).await;
+            for reason in [0x99, 0x83, 0x99] {
+                assert_eq!(pipelining.next_of(mqtt::PUBACK).await.reason, reason);
+            }
         } else {
             bob.next_of(mqtt::PUBACK).await;
         }

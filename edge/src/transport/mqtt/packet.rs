@@ -34,14 +34,6 @@ pub(crate) enum Version {
     V5,
 }
 
-impl Version {
-    /// Returns whether an oversized message gets a PUBACK. The reason code of version 5 is allowed only
-    /// in DISCONNECT, but a client that retransmits the message after that would do so for ever.
-    pub(super) fn acknowledges_oversized(self, is_retry: bool) -> bool {
-        self == Self::V3 || is_retry
-    }
-}
-
 /// A packet from a client.
 pub(crate) enum Packet {
     Connect(Box<Connect>),
@@ -107,11 +99,20 @@ pub(crate) struct Decoder {
     framer: Framer,
     /// `None` until CONNECT.
     version: Option<Version>,
+    /// Whether the client has ever published without waiting for the result.
+    pub(super) is_pipelining: bool,
 }
 
 impl Decoder {
     pub(crate) fn version(&self) -> Version {
         self.version.unwrap_or_default()
+    }
+
+    /// Returns whether an oversized message gets a PUBACK even at its first attempt. The reason code
+    /// of version 5 is allowed only in DISCONNECT, which would lose the messages behind this one. A
+    /// retransmission always gets a PUBACK, because its client would repeat it for ever.
+    pub(super) fn acknowledges_oversized(&self) -> bool {
+        self.version.is_some_and(|version| version == Version::V3 || self.is_pipelining)
     }
 
     /// Adds input. Call it only after [`Self::next`] has returned `None`.
@@ -129,10 +130,10 @@ impl Decoder {
     /// # Errors
     /// The reason for which the connection must be closed.
     pub(crate) fn next(&mut self) -> Result<Option<(Packet, usize)>, Reason> {
+        let acknowledges = self.acknowledges_oversized();
         let may_truncate = |first: u8| {
-            let is_retry = first & DUP_FLAG != 0;
-            first >> 4 == PUBLISH
-                && self.version.is_some_and(|it| it.acknowledges_oversized(is_retry))
+            let is_retry = self.version.is_some() && first & DUP_FLAG != 0;
+            first >> 4 == PUBLISH && (acknowledges || is_retry)
         };
         let Some((raw, is_truncated)) = self.framer.next(may_truncate).map_err(reason)? else {
             return Ok(None);
@@ -143,6 +144,7 @@ impl Decoder {
         };
         if let Ok(Packet::Publish(publish)) = &mut packet {
             publish.is_truncated = is_truncated;
+            self.is_pipelining |= self.framer.has_input();
         }
         Ok(Some((packet.map_err(reason)?, raw.data_as_slice().len())))
     }

@@ -89,14 +89,20 @@ impl Publishes {
     ///
     /// # Errors
     /// `too_large` if the message must get a DISCONNECT instead of a PUBACK. It is not queued.
-    pub(crate) fn push(&mut self, version: Version, publish: &Publish) -> Result<bool, Refusal> {
+    pub(crate) fn push(
+        &mut self,
+        version: Version,
+        publish: &Publish,
+        acknowledges_oversized: bool,
+    ) -> Result<bool, Refusal> {
         let conversation = Topic::conversation(&publish.topic);
         let mut origin = Origin { packet_id: publish.id, conversation, client_msg_id: None };
         let (request, result) = match parse(version, publish, &mut origin) {
             Ok(request) => (Some(Box::new(request)), None),
             Err(refusal)
                 if refusal.code == ErrorCode::TooLarge
-                    && !version.acknowledges_oversized(publish.is_retry) =>
+                    && !acknowledges_oversized
+                    && !publish.is_retry =>
             {
                 return Err(refusal);
             }
@@ -276,7 +282,7 @@ mod tests {
             is_truncated: false,
             properties: Vec::new(),
         };
-        assert_eq!(publishes.push(Version::V5, &publish), Ok(true));
+        assert_eq!(publishes.push(Version::V5, &publish, false), Ok(true));
     }
 
     #[test]
