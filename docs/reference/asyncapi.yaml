@@ -695,6 +695,7 @@ components:
       required: ["partial", "pending", "joined_seqs", "vers"]
       properties:
         joined_seqs: {"type": "object", "description": "The user's `joined_seq` in each conversation in which it is greater than 1.", "additionalProperties": {"type": "integer", "minimum": 0}}
+        left: {"type": "object", "description": "The `ver` of the removal in each unencrypted conversation that the user has left in the last 30 days, up to 1,000. Present if the client connected with `resume=1`, unless `partial` is set.", "additionalProperties": {"type": "integer", "minimum": 0}}
         partial: {"type": "boolean", "description": "Whether conversations may be missing, because the user's home has not responded yet."}
         pending: {"type": "array", "description": "The conversations whose latest `seq` is not known, because their home has not responded yet.", "items": {"$ref": "./openapi.yaml#/components/schemas/ConversationId"}}
         vers: {"type": "object", "description": "The latest `ver` of each conversation that is not pending. It reveals missed edits, deletions and reactions, which do not change the latest `seq`.", "additionalProperties": {"type": "integer", "minimum": 0}}
@@ -885,6 +886,7 @@ components:
       properties:
         after: {"type": "object", "description": "The last `seq` that the client has in each conversation, or 0 for none.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}, "maxProperties": 1000}
         after_ver: {"type": "object", "description": "The last `ver` that the client has in each conversation that is not in `after`.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}}
+        ended: {"type": "array", "description": "The named conversations that the user has left. Instead of `not_a_member`, each gets the rest of one membership, up to its `conversation.left`.", "items": {"$ref": "./openapi.yaml#/components/schemas/ConversationId"}}
         epochs: {"type": "object", "description": "The `epoch` of the message or change at each position. A position that a failover or a restore has abandoned gets `sync.reset`.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}}
       examples:
         - {"after": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 40}}

@@ -3118,7 +3118,7 @@ components:
       properties:
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "Absent for `user.erased` and `user.offline_digest`. Both versions are then 0."}
         erasure_id: {"type": "string", "description": "The erasure, if the event was `user.erased`."}
-        error: {"type": "string", "description": "The cause of the failure: `status`, `unreachable`, `address_forbidden` or `backlog_full`."}
+        error: {"type": "string", "description": "The cause of the failure: `status`, `unreachable`, `address_forbidden`, `backlog_full`, `expired`, `left` or `paused`."}
         event_id: {"type": "string", "description": "The `webhook-id`, if the event belongs to no conversation."}
         failed_ms: {"type": "integer", "description": "When delivery was abandoned, in Unix milliseconds.", "minimum": 0}
         from_ver: {"type": "integer", "description": "The `ver` of the first event.", "minimum": 0}
@@ -4151,9 +4151,9 @@ components:
         expires_at_ms: {"type": "integer", "description": "When a tenant-wide subscription stops, in Unix milliseconds: 30 days after its creator last presented the `tenant_admin` role.", "minimum": 0}
         lag_ms: {"type": "integer", "description": "The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.", "minimum": 0}
         last_error: {"description": "The latest failed attempt to deliver an event. It remains after later attempts succeed.", "anyOf": [{"$ref": "#/components/schemas/DeliveryError"}, {"type": "null"}]}
-        missed_since_ms: {"type": "integer", "description": "Present if events were neither delivered nor kept as dead letters, because the subscription had expired or had no room left. It is the time when that first happened, in Unix milliseconds.", "minimum": 0}
+        missed_since_ms: {"type": "integer", "description": "Present if events were neither delivered nor kept as dead letters, because the subscription had expired or had no room left, or its creator had left. It is the time when that first happened, in Unix milliseconds.", "minimum": 0}
         secret: {"type": "string", "description": "The signing secret. Returned only on creation."}
-        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `revoked`: The creator is a bot that another admin has taken over by replacing its token.\n- `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role or was signed out. Events are held back until a token has the role.\n- `failing`: An attempt has failed, and events are waiting for a retry.\n- `expired`: The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no events until its creator presents the `tenant_admin` role again.", "enum": ["active", "gone", "left", "revoked", "demoted", "failing", "expired"]}
+        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `revoked`: The creator is a bot that another admin has taken over, which ends the subscription, or a person whose token was revoked, which holds events back until a `resume`.\n- `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role.\n- `failing`: An attempt has failed, and events are waiting for a retry.\n- `expired`: The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no events until its creator presents the `tenant_admin` role again.", "enum": ["active", "gone", "left", "revoked", "demoted", "failing", "expired"]}
         subscription_id: {"type": "string"}
         url: {"type": "string"}
       examples:

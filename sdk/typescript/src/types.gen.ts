@@ -1350,6 +1350,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/subscriptions/{id}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Resume an outgoing webhook after the token that created it was revoked */
+        post: operations["resumeSubscription"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/subscriptions/{id}/dead-letters": {
         parameters: {
             query?: never;
@@ -3827,7 +3844,7 @@ export interface components {
             lag_ms: number;
             /** @description The latest failed attempt to deliver an event. It remains after later attempts succeed. */
             last_error: components["schemas"]["DeliveryError"] | null;
-            /** @description Present if events were neither delivered nor kept as dead letters, because the subscription had expired or had no room left. It is the time when that first happened, in Unix milliseconds. */
+            /** @description Present if events were neither delivered nor kept as dead letters, because the subscription had expired or had no room left, or its creator had left. It is the time when that first happened, in Unix milliseconds. */
             missed_since_ms?: number;
             /** @description The signing secret. Returned only on creation. */
             secret?: string;
@@ -3837,8 +3854,8 @@ export interface components {
              *     - `active`: Events are delivered.
              *     - `gone`: The receiver responded with status 410.
              *     - `left`: The creator can no longer read the conversation.
-             *     - `revoked`: The creator is a bot that another admin has taken over by replacing its token.
-             *     - `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role or was signed out. Events are held back until a token has the role.
+             *     - `revoked`: The creator is a bot that another admin has taken over, which ends the subscription, or a person whose token was revoked, which holds events back until a `resume`.
+             *     - `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role.
              *     - `failing`: An attempt has failed, and events are waiting for a retry.
              *     - `expired`: The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no events until its creator presents the `tenant_admin` role again.
              * @enum {string}
@@ -3938,7 +3955,7 @@ export interface components {
             conversation_id?: components["schemas"]["ConversationId"];
             /** @description The erasure, if the event was `user.erased`. */
             erasure_id?: string;
-            /** @description The cause of the failure: `status`, `unreachable`, `address_forbidden` or `backlog_full`. */
+            /** @description The cause of the failure: `status`, `unreachable`, `address_forbidden`, `backlog_full`, `expired`, `left` or `paused`. */
             error: string;
             /** @description The `webhook-id`, if the event belongs to no conversation. */
             event_id?: string;
@@ -5133,9 +5150,10 @@ export interface components {
             joined_seqs: {
                 [key: string]: number;
             };
+            /** @description The `ver` of the removal in each unencrypted conversation that the user has left in the last 30 days, up to 1,000. Present if the client connected with `resume=1`, unless `partial` is set. */
             left?: {
                 [key: string]: number;
-            } | null;
+            };
             /** @description Whether conversations may be missing, because the user's home has not responded yet. */
             partial: boolean;
             /** @description The conversations whose latest `seq` is not known, because their home has not responded yet. */
@@ -5406,6 +5424,7 @@ export interface components {
             after_ver?: {
                 [key: string]: number;
             };
+            /** @description The named conversations that the user has left. Instead of `not_a_member`, each gets the rest of one membership, up to its `conversation.left`. */
             ended?: components["schemas"]["ConversationId"][];
             /** @description The `epoch` of the message or change at each position. A position that a failover or a restore has abandoned gets `sync.reset`. */
             epochs?: {
@@ -7737,7 +7756,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. With `?wait=true`, those formats return a Discord message object instead. */
+            /** @description The acknowledgement, or the text `ok` for a request in Slack's format. With `?wait=true`, Slack's and Discord's formats return a Discord message object instead. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -7746,6 +7765,13 @@ export interface operations {
                     "application/json": components["schemas"]["AckPayload"];
                     "text/plain": string;
                 };
+            };
+            /** @description A request in Discord's format without `?wait=true` was posted. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
         };
     };
@@ -7768,7 +7794,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. With `?wait=true`, those formats return a Discord message object instead. */
+            /** @description The acknowledgement, or the text `ok` for a request in Slack's format. With `?wait=true`, Slack's and Discord's formats return a Discord message object instead. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -7777,6 +7803,13 @@ export interface operations {
                     "application/json": components["schemas"]["AckPayload"];
                     "text/plain": string;
                 };
+            };
+            /** @description A request in Discord's format without `?wait=true` was posted. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
         };
     };
@@ -7907,6 +7940,26 @@ export interface operations {
         requestBody?: never;
         responses: {
             /** @description The events are queued, and are retried for another 24 hours. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    resumeSubscription: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The events that were held back are delivered. */
             204: {
                 headers: {
                     [name: string]: unknown;
