@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::visibility;
 use parking_lot::Mutex;
 use service::pools::UserPermit;
 use tasks::Backoff;
@@ -352,7 +353,10 @@ impl Delivery {
             let later = changes[index + 1..].iter().map(|it| &*it.change);
             let is_recent =
                 unix_ms() < replaced_ms_min(&recorded.change, later) + ORIGINAL_AGE_MS_MAX;
-            let original = self.mailbox.original(&recorded.change).filter(|_| is_recent);
+            // A message that is withheld from the subscriber is recorded like a deleted one.
+            let original = self.mailbox.original(&recorded.change).filter(|it| {
+                is_recent && visibility::replacement(&subscription.viewer(), it).is_none()
+            });
             let change = original.as_deref().unwrap_or(&recorded.change);
             if subscription.wants(change) && self.cursor.next_from(change.ver) == Some(change.ver) {
                 let Some(current) = self.receiver().await? else { return Ok(Next::Read) };
