@@ -45,6 +45,7 @@ struct UserReport {
 struct RoleReport {
     issued_ms: u64,
     lacks_role: bool,
+    seen_ms: u64,
 }
 
 /// A token's `email` claim, or its absence, as the push service receives it.
@@ -100,7 +101,8 @@ impl RoleReports {
             return;
         }
         let is_admin = rights::check_tenant(&claims.roles, Action::ManageSubscriptions).is_ok();
-        let minute = is_admin.then(|| tasks::clock::unix_ms() / 60_000);
+        let seen_ms = tasks::clock::unix_ms();
+        let minute = is_admin.then_some(seen_ms / 60_000);
         let key = Subject::of(&claims.tenant, &claims.user);
         let issued_ms = claims.issued.user_ms;
         let token = Reported {
@@ -119,7 +121,7 @@ impl RoleReports {
             return;
         }
         let queued = batch.entry(claims.user.clone()).or_default();
-        queued.role = queued.role.max(RoleReport { issued_ms, lacks_role: !is_admin });
+        queued.role = queued.role.max(RoleReport { issued_ms, lacks_role: !is_admin, seen_ms });
         let email = EmailReport::new(claims);
         queued.emails.retain(|other| *other != email);
         if queued.emails.len() < EMAILS_PER_USER {

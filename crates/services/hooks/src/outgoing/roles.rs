@@ -25,9 +25,11 @@ impl Report {
     fn token(self) -> Presented {
         match self {
             Self::Token(token) => token,
-            Self::AdminIssuedMs(ms) => {
-                Presented { issued_ms: ms.unwrap_or_else(unix_ms), lacks_role: ms.is_none() }
-            }
+            Self::AdminIssuedMs(ms) => Presented {
+                issued_ms: ms.unwrap_or_else(unix_ms),
+                lacks_role: ms.is_none(),
+                seen_ms: None,
+            },
         }
     }
 }
@@ -61,7 +63,7 @@ impl Outgoing {
         id: &str,
         issued_ms: u64,
     ) -> Result<(), Refusal> {
-        let token = Presented { issued_ms, lacks_role: true };
+        let token = Presented { issued_ms, lacks_role: true, seen_ms: None };
         self.subscriptions
             .update_by_id(tenant, id, |it| it.present(token, unix_ms(), self.ttl_ms))
             .await

@@ -71,12 +71,14 @@ pub(super) struct Subscription {
 }
 
 /// A token that a user has presented. The greatest one applies. `iat` cannot order the tokens of one
-/// second, so among those a demotion wins.
+/// second, so among those a demotion wins, unless it was presented before the subscription existed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub(super) struct Presented {
     pub(super) issued_ms: u64,
     /// Whether it lacks `tenant_admin`.
     pub(super) lacks_role: bool,
+    /// When the edge received it.
+    pub(super) seen_ms: Option<u64>,
 }
 
 /// The state of a subscription.
@@ -124,8 +126,14 @@ impl Subscription {
     /// subscription for `ttl_ms`.
     pub(super) fn present(&mut self, token: Presented, now_ms: u64, ttl_ms: u64) {
         let Some(expires_at_ms) = self.expires_at_ms.filter(|_| !self.has_ended()) else { return };
-        let known = Presented { issued_ms: self.role_ms, lacks_role: self.state == State::Demoted };
-        if token < known && token.lacks_role != known.lacks_role {
+        let known = Presented {
+            issued_ms: self.role_ms,
+            lacks_role: self.state == State::Demoted,
+            seen_ms: None,
+        };
+        let precedes_creation = token.issued_ms == self.role_ms
+            && token.seen_ms.is_some_and(|seen_ms| seen_ms <= self.created_ms);
+        if (token < known || precedes_creation) && token.lacks_role != known.lacks_role {
             return;
         }
         self.role_ms = self.role_ms.max(token.issued_ms);
@@ -359,6 +367,8 @@ mod tests {
             "created_ms": 0, "state": "active", "skips": 0, "expires_at_ms": 9,
         });
         let mut subscription: Subscription = serde_json::from_str(&stored.to_string()).unwrap();
+        subscription.present(Presented { issued_ms: 0, lacks_role: true, seen_ms: Some(0) }, 0, 9);
+        assert_eq!(subscription.state, State::Active, "the token preceded the subscription");
         for (issued_ms, lacks_role, state) in [
             (2, false, State::Active),
             (1, true, State::Active),
@@ -368,7 +378,7 @@ mod tests {
             (3, false, State::Demoted),
             (5, false, State::Active),
         ] {
-            subscription.present(Presented { issued_ms, lacks_role }, 0, 9);
+            subscription.present(Presented { issued_ms, lacks_role, seen_ms: Some(1) }, 0, 9);
             assert_eq!(subscription.state, state, "{issued_ms} {lacks_role}");
         }
     }
