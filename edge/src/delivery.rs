@@ -351,7 +351,8 @@ impl Interest {
             return self.rewatch(&conversation);
         }
         if let Some(entry) = self.conversations.get_mut(&conversation) {
-            entry.replay_ver = entry.replay_ver.max(head_ver);
+            // The owner takes the head before it reads, so a removal and an edit may lie between.
+            entry.replay_ver = entry.replay_ver.max(head_ver + 2);
         }
         for delivery in changes {
             self.deliver(delivery, encoder, effects);

@@ -147,6 +147,22 @@ async fn a_replay_stays_within_the_membership(ann: &User, bob: &User, mut positi
     }
 }
 
+async fn an_edit_between_two_memberships_stays_hidden(ann: &User, bob: &User) {
+    let request = json!({"name": "tea", "durability": "region", "history_visibility": "joined"});
+    let id = make_group(&ann.edge, &ann.token, request).await;
+    let start = bob.get("/v1/poll?wait_ms=0").await;
+    for (seq, body) in [(1, "first"), (2, "second")] {
+        change_bob(ann, &id, "add").await;
+        eventually("the join", || async { is_in_inbox(bob, &id).await.then_some(()) }).await;
+        post(ann, &id, body).await;
+        change_bob(ann, &id, "remove").await;
+        ann.edit(&id, seq, "secret").await;
+        eventually("the removal", || async { (!is_in_inbox(bob, &id).await).then_some(()) }).await;
+    }
+    let expected = ["conversation.joined", "", "conversation.left"].repeat(2);
+    assert_eq!(labels(&poll(bob, &start, expected.len()).await), expected);
+}
+
 async fn a_former_member_receives_a_missed_deletion(ann: &User, bob: &User, id: &str) {
     let message = json!({"conversation_id": id, "client_msg_id": "held", "body": "held"});
     let ack = ann.request_ok("POST", "/v1/messages", message).await;
@@ -215,6 +231,7 @@ async fn every_membership_reaches_sockets_and_cursors() {
         assert_eq!(event["payload"]["ver"], ver, "a sync omits nothing");
     }
     Box::pin(a_replay_stays_within_the_membership(&ann, &bob, position)).await;
+    Box::pin(an_edit_between_two_memberships_stays_hidden(&ann, &bob)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,7 +20,7 @@ use crate::shared::Shared;
 
 /// The timeout for the creator's stream, which allows for a takeover.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(4);
-/// The lifetime of a reservation. A later retry finds the group in the inbox.
+/// After this time the next write drops a reservation. A later retry finds the group in the inbox.
 const RESERVATION_MS: u64 = 3_600_000;
 
 /// The parts of a request that determine the ID, except for the home region.

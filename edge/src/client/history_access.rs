@@ -14,7 +14,7 @@ use wire::change::HistoryVisibility;
 pub(crate) struct HistoryAccess {
     known: Mutex<BTreeMap<ConversationId, Known>>,
     /// The removals that precede the session, in the conversations that it still catches up in.
-    departures: OnceLock<BTreeMap<ConversationId, ChangeAt>>,
+    departures: OnceLock<BTreeMap<ConversationId, Vec<ChangeAt>>>,
     /// The removals that the user's stream or a feed has reported since, and that no join has followed.
     removals: Mutex<BTreeMap<ConversationId, u64>>,
     /// See [`Listing::left`](wire::client::event::Listing::left).
@@ -56,19 +56,19 @@ impl HistoryAccess {
     }
 
     /// Records the removals up to which the session catches up. Later calls have no effect.
-    pub(crate) fn set_departures(&self, departures: BTreeMap<ConversationId, ChangeAt>) {
+    pub(crate) fn set_departures(&self, departures: BTreeMap<ConversationId, Vec<ChangeAt>>) {
         _ = self.departures.set(departures);
     }
 
     /// Returns when the user left, if that was after the change `ver` and before the session began.
     pub(crate) fn left_ms(&self, conversation: &ConversationId, ver: u64) -> Option<u64> {
-        let removal = self.departures.get()?.get(conversation)?;
-        (ver < removal.ver).then_some(removal.ts_ms)
+        let removals = self.departures.get()?.get(conversation)?;
+        removals.iter().find(|removal| ver < removal.ver).map(|removal| removal.ts_ms)
     }
 
     /// Returns the change that removed the user, if the session may still be catching up to it.
     pub(crate) fn left_ver(&self, conversation: &ConversationId) -> Option<u64> {
-        Some(self.departures.get()?.get(conversation)?.ver)
+        Some(self.departures.get()?.get(conversation)?.last()?.ver)
     }
 
     /// Records a removal during the session.

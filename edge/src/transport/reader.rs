@@ -285,9 +285,9 @@ impl Reader {
                         session.outbox.respond(frame);
                     }
                 }
-                Some(Leave { position, missed: Missed::Changes { after_ver, left_ms } }) => {
+                Some(Leave { position, missed: Missed::Changes { after_ver, removals } }) => {
                     self.leaving.insert(id, position.ver);
-                    departures.insert(id, ChangeAt { ts_ms: left_ms, ..position });
+                    departures.insert(id, removals);
                     starts.push((id, after_ver));
                 }
                 None => self.excluded.extend(Some(id).filter(scope.includes)),

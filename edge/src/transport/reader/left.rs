@@ -4,9 +4,10 @@
 use conversation::delivery::Deliverable as _;
 use conversation::delivery::cursor::{ChangeAt, Cursor, Missing};
 use futures_util::future::join_all;
-use wire::change::Event;
+use wire::change::{Change, Event, HistoryVisibility};
 use wire::client::event::LeftPayload;
-use wire::command::Refusal;
+use wire::command::{Delivery, Refusal};
+use wire::limits::HISTORY_PAGE_MAX;
 use wire::{ConversationId, UserId};
 
 use super::{OpenSession, Scope};
@@ -26,8 +27,8 @@ pub(super) struct Leave {
 pub(super) enum Missed {
     /// At most this `conversation.left` event, after a `sync.reset` if changes are omitted.
     Removal { reset: Option<Encoded>, left: Encoded },
-    /// The changes from a version up to the removal.
-    Changes { after_ver: u64, left_ms: u64 },
+    /// The changes from a version up to the last of the removals.
+    Changes { after_ver: u64, removals: Vec<ChangeAt> },
 }
 
 /// Returns the leaves that no join has followed, each as `None` if its home did not respond.
@@ -86,7 +87,8 @@ async fn read(
     let reset =
         match backfills.plan_replay(session, recent, &removal, client_ver, is_allowed).await? {
             Replay::After(after_ver) => {
-                let missed = Missed::Changes { after_ver, left_ms: removal.change.ts_ms };
+                let removals = limiting_removals(open, recent, &removal, after_ver).await?;
+                let missed = Missed::Changes { after_ver, removals };
                 return Ok(Some(Leave { position, missed }));
             }
             Replay::Nothing => None,
@@ -94,4 +96,36 @@ async fn read(
         };
     let left = shared.dispatcher.encoder.encode(removal).frame_for(&session.actor);
     Ok(left.map(|left| Leave { position, missed: Missed::Removal { reset, left } }))
+}
+
+/// Returns the removals after `after_ver` beyond which the user never saw edits, oldest first. That
+/// is only the `last` one, unless hidden history kept each membership from seeing the earlier ones.
+async fn limiting_removals(
+    OpenSession { shared, session, .. }: &OpenSession,
+    recent: &Recent,
+    last: &Delivery,
+    after_ver: u64,
+) -> Result<Vec<ChangeAt>, Refusal> {
+    let id = last.change.conversation;
+    let visibility = last.view.as_ref().and_then(|view| HistoryVisibility::find(&view.settings));
+    let position = |it: &Change| ChangeAt { ver: it.ver, epoch: it.epoch, ts_ms: it.ts_ms };
+    let mut removals = Vec::new();
+    if visibility.unwrap_or_default() != HistoryVisibility::All {
+        // The time of a note is later than that of its removal, so the changes are needed.
+        let mut read_ver = after_ver;
+        for note in &recent.notes[&id] {
+            if note.is_join || note.ver <= read_ver || note.ver >= last.change.ver {
+                continue;
+            }
+            let page = changes(&shared.route, id, note.ver - 1, HISTORY_PAGE_MAX).await?;
+            for Delivery { change, .. } in &page {
+                read_ver = change.ver;
+                if change.ver < last.change.ver && change.removes(&session.actor.user) {
+                    removals.push(position(change));
+                }
+            }
+        }
+    }
+    removals.push(position(&last.change));
+    Ok(removals)
 }
