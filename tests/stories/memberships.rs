@@ -143,6 +143,7 @@ async fn a_replay_stays_within_the_membership(ann: &User, bob: &User, mut positi
             for page in [&start, &forged] {
                 assert_eq!(labels(&poll(bob, page, expected.len()).await), expected, "added again");
             }
+            a_former_member_receives_a_missed_deletion(ann, bob, &id).await;
         }
     }
 }

@@ -308,11 +308,6 @@ impl Runner {
                         Box::pin(former::find(&backfills, &session, conversation, step, &notes))
                             .await
                     }
-                    Ok(page) => Ok(Fetched::Page(Box::new(page), Clearance::Granted)),
-                    Err(refusal) if wants_ended && refusal.code == ErrorCode::NotAMember => {
-                        Box::pin(former::find(&backfills, &session, conversation, step, &notes))
-                            .await
-                    }
                     Err(refusal) => Err(refusal),
                 };
                 (conversation, generation, result, reservation, recording)

@@ -17,6 +17,8 @@ pub(crate) struct HistoryAccess {
     departures: OnceLock<BTreeMap<ConversationId, Vec<ChangeAt>>>,
     /// The removals that the user's stream or a feed has reported since, and that no join has followed.
     removals: Mutex<BTreeMap<ConversationId, u64>>,
+    /// The conversations in which the user may have lost access since the session was attached.
+    uncertain: Mutex<BTreeSet<ConversationId>>,
     /// See [`Listing::left`](wire::client::event::Listing::left).
     pub(crate) listed_left: OnceLock<BTreeMap<ConversationId, u64>>,
 }

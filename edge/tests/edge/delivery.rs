@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use hearth_edge::Limits;
 use serde_json::json;
-use wire::command::Query;
+use wire::change::Setting;
+use wire::command::{Query, UserCommand};
 
 use crate::harness::{Harness, wait_until};
 
@@ -434,4 +435,26 @@ async fn a_sync_of_ended_memberships_reads_the_users_stream_once() {
     let is_from_start = |query: &&Query| matches!(query, Query::Changes { after_ver: 0, .. });
     let reads = harness.owner.homes().queries.iter().filter(is_from_start).count();
     assert_eq!(reads, 2, "one search and one page");
+}
+
+#[tokio::test]
+async fn only_a_removed_reader_of_a_replay_queries_its_membership() {
+    let harness = Harness::start().await;
+    harness.owner.homes().drop_leaves = true;
+    let group = harness.group("ann", &["bob", "cid"]);
+    let (mut bob, mut cid) = (harness.session("bob").await, harness.session("cid").await);
+    harness.owner.homes().drop_feed = true;
+    harness.execute(
+        "ann",
+        group,
+        UserCommand::ChangeSettings(vec![Setting::Name("secret".into())]),
+    );
+    harness.change_members("ann", group, &[], &["bob"]);
+    harness.send_message("ann", group, "last", "last");
+    harness.owner.homes().drop_feed = false;
+    harness.owner.homes().end_streams();
+    assert!(cid.next_of("conversation.updated").await.to_string().contains("secret"));
+    assert!(!bob.next_of("conversation.updated").await.to_string().contains("secret"));
+    let is_check = |query: &&Query| matches!(query, Query::Membership);
+    assert_eq!(harness.owner.homes().queries.iter().filter(is_check).count(), 1);
 }
