@@ -1,5 +1,8 @@
 //! Removes the content of a message and keeps its envelope.
 
+pub(crate) mod anonymize;
+pub(crate) mod mls;
+
 use wire::codec::UnknownFields;
 use wire::message::{Body, Draft, Message, Revision};
 use wire::{ClientMsgId, UserId};

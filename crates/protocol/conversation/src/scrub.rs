@@ -11,7 +11,6 @@
 //! - A change or row that earlier changes depend on, such as the removal of a member, is forgotten
 //!   only after every region has the rewrites of those earlier changes.
 
-pub(crate) mod anonymize;
 mod changes;
 mod mls;
 mod plan;
@@ -36,7 +35,7 @@ use crate::inbox::Inbox;
 use crate::people::Person;
 use crate::projection::{ChangeContent, ChangeEntry, LoadedMessage, RequiredMessage, StampedRow};
 
-pub(crate) use anonymize::{erased_count, request_id};
+pub(crate) use crate::redact::anonymize::{erased_count, request_id};
 pub(crate) use plan::{CurrentState, Plan};
 pub use queries::RowQuery;
 

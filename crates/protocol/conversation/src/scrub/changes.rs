@@ -6,7 +6,6 @@ use wire::change::{
 use wire::command::ScrubTarget;
 use wire::{ClientMsgId, Position, UserId};
 
-use super::anonymize::Anonymizer;
 use super::{Plan, Stage, erased_count, superseded_after};
 use crate::dedupe::{DedupeEntry, FORGOTTEN};
 use crate::moving::stamp;
@@ -14,6 +13,7 @@ use crate::projection::{
     ChangeContent, ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, Kind, Partition, RowId,
     change_content,
 };
+use crate::redact::anonymize::Anonymizer;
 
 /// Returns the event that replaces a forgotten one.
 fn blank() -> Event {

@@ -3,7 +3,6 @@
 use wire::UserId;
 use wire::command::ScrubTarget;
 
-use super::anonymize::Anonymizer;
 use super::{Plan, Scrub};
 use crate::projection::{
     ClusteringKey, DedupeRow, EntryRow, FactsRow, HandshakeRow, InboxRow, InviteRow, Kind,
@@ -11,6 +10,7 @@ use crate::projection::{
     ReactorRow, ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, ThreadRow, WholeRow,
     stamp_of_receipt,
 };
+use crate::redact::anonymize::Anonymizer;
 
 impl Scrub {
     /// If this row is a mention that an edit, a deletion or expiry may have ended, returns its seq.

@@ -5,7 +5,7 @@ use wire::change::{Change, Event, Setting};
 use wire::command::{Delivery, View};
 use wire::{ConversationKind, UserId};
 
-use crate::delivery::Deliverable as _;
+use super::{Sight, Viewer, sight};
 use crate::redact::tombstone;
 
 /// Returns whether a change from history may show a user text that was written after it.
@@ -13,7 +13,7 @@ use crate::redact::tombstone;
 pub fn needs_membership(change: &Change, user: &UserId) -> bool {
     matches!(change.conversation.kind, ConversationKind::Group | ConversationKind::Channel)
         && (may_have_later_text(&change.event, 0)
-            || change.adds(user)
+            || matches!(sight(&Viewer::member(user), change), Sight::Joined(_))
             || matches!(change.event, Event::Created(_)))
 }
 

@@ -8,8 +8,8 @@ use wire::command::{Delivery, View};
 use wire::{Epoch, UserId};
 
 use super::{Viewer, erased_in, replacement, target_seq};
+use crate::redact::anonymize::remove_user;
 use crate::redact::{envelope, tombstone};
-use crate::scrub::anonymize::remove_user;
 
 /// The [subject](Outline::subject) of events that show a name, a topic, an avatar or a profile.
 const DESCRIPTION: u64 = 0;

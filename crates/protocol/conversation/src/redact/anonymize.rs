@@ -28,18 +28,18 @@ pub(crate) fn remove_user(event: &mut Event, ver: u64, user: &UserId) {
     Anonymizer::new(user).event(event, ver);
 }
 
-pub(super) struct Anonymizer<'a> {
-    pub(super) user: &'a UserId,
+pub(crate) struct Anonymizer<'a> {
+    pub(crate) user: &'a UserId,
     replaced: u32,
 }
 
 impl<'a> Anonymizer<'a> {
-    pub(super) fn new(user: &'a UserId) -> Self {
+    pub(crate) fn new(user: &'a UserId) -> Self {
         Self { user, replaced: 0 }
     }
 
     /// Replaces the id if it is the user's, and returns whether it was.
-    pub(super) fn id(&mut self, id: &mut UserId) -> bool {
+    pub(crate) fn id(&mut self, id: &mut UserId) -> bool {
         let is_user = id == self.user;
         if is_user {
             *id = UserId::erased();
@@ -49,7 +49,7 @@ impl<'a> Anonymizer<'a> {
     }
 
     /// Anonymizes the event of the change `ver`.
-    pub(super) fn event(&mut self, event: &mut Event, ver: u64) {
+    pub(crate) fn event(&mut self, event: &mut Event, ver: u64) {
         match event {
             Event::Created(Created { by, members, tenant: _, name: _ }) => {
                 self.id(by);
@@ -180,7 +180,7 @@ impl<'a> Anonymizer<'a> {
     }
 
     /// A restriction of the user is lifted instead of removed, because their numbers have no gaps.
-    pub(super) fn restriction(&mut self, restriction: &mut Restriction) {
+    pub(crate) fn restriction(&mut self, restriction: &mut Restriction) {
         let Restriction { user, kind, until_ms, by, number: _, since: _ } = restriction;
         self.id(by);
         if self.id(user) {
