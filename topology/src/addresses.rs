@@ -198,6 +198,14 @@ impl Addresses {
         self.get(node).map_or(pool, |address| address.url.as_ref()).map(String::as_str)
     }
 
+    /// Returns a client URL, preferably one of this region.
+    #[must_use]
+    pub fn url_near(&self, region: RegionId) -> Option<&str> {
+        let mut listed = self.listed.iter().filter(|(node, _)| node.region == region);
+        let own = self.pools.get(&region).or_else(|| listed.find_map(|(_, it)| it.url.as_ref()));
+        own.map(String::as_str).or_else(|| self.urls().next())
+    }
+
     /// Returns the client URLs of all listed edges and pools.
     pub fn urls(&self) -> impl Iterator<Item = &str> {
         let listed = self.listed.values().filter_map(|address| address.url.as_ref());

@@ -171,6 +171,8 @@ pub struct Tenant {
     pub edit_window_s: Option<u32>,
     /// The reactions that are accepted in addition to emoji, each in the form `:name:`.
     pub custom_reactions: Arc<[String]>,
+    /// Whether the tenant has built-in accounts.
+    pub accounts: bool,
     /// Whether users can erase their own account.
     pub self_erasure: bool,
     /// Whether new conversations can or must be end-to-end encrypted.

@@ -237,6 +237,7 @@ async fn assemble(
                 public_url,
                 verifier: Arc::clone(&resources.verifier),
                 origins: Arc::new(|_| true),
+                backups: Arc::default(),
                 dev_login: None,
                 regional: resources.regional.get(&node.region).cloned().unwrap_or_default(),
                 limits: edge::Limits::default(),

@@ -128,6 +128,9 @@ section! {
         /// Names that users may react with as `:name:`, in addition to emoji. A name has up to 62
         /// ASCII letters, digits, `_`, `-` and `+`. Clients provide the images.
         custom_reactions: Vec<Text> = default("[]"),
+        /// Whether users can register with an invitation and sign in with a password. Turning it off
+        /// rejects their tokens, but keeps the accounts.
+        accounts: bool = default("false"),
         /// Whether users can erase their own account.
         self_erasure: bool = default("false"),
         /// Whether new conversations are end-to-end encrypted: "allowed" lets their creator choose,

@@ -2,7 +2,7 @@
 //! never change once a zone stores data. This is why a zone records its founding regions and shard
 //! count.
 
-use wire::limits::DIRECTORY_PARTS;
+use wire::directory::Catalog;
 use wire::{
     ConversationId, ConversationKind, Durability, RegionId, ShardId, TenantId, UserId, ZoneId,
 };
@@ -60,13 +60,37 @@ impl World {
     /// tenant is unknown.
     #[must_use]
     pub fn directory_id(&self, tenant: &TenantId, user: &UserId) -> Option<ConversationId> {
-        self.directory_part_id(tenant, ConversationId::directory_part(tenant, user))
+        self.catalog_id(tenant, Catalog::Users, user)
     }
 
-    /// Returns the IDs of all parts of a tenant's user directory. An unknown tenant has none.
+    /// Like [`World::directory_id`], for an entry of any catalog.
     #[must_use]
-    pub fn directory_ids(&self, tenant: &TenantId) -> Vec<ConversationId> {
-        (0..DIRECTORY_PARTS).filter_map(|part| self.directory_part_id(tenant, part)).collect()
+    pub fn catalog_id(
+        &self,
+        tenant: &TenantId,
+        catalog: Catalog,
+        key: &UserId,
+    ) -> Option<ConversationId> {
+        self.directory_part_id(tenant, catalog.part_of(tenant, key))
+    }
+
+    /// Returns the IDs of all parts of a catalog. An unknown tenant has none.
+    #[must_use]
+    pub fn catalog_ids(&self, tenant: &TenantId, catalog: Catalog) -> Vec<ConversationId> {
+        catalog.parts().filter_map(|part| self.directory_part_id(tenant, part)).collect()
+    }
+
+    /// Returns whether a conversation is a part of this tenant's directory.
+    #[must_use]
+    pub fn is_directory_of(&self, tenant: &TenantId, id: ConversationId) -> bool {
+        let mut parts = Catalog::ALL.into_iter().flat_map(Catalog::parts);
+        parts.any(|part| self.directory_part_id(tenant, part) == Some(id))
+    }
+
+    /// Returns the ID of a tenant's default group, which need not exist.
+    #[must_use]
+    pub fn default_group_id(&self, tenant: &TenantId) -> Option<ConversationId> {
+        self.derived(ConversationKind::Group, tenant, ConversationId::default_group_key(tenant))
     }
 
     fn directory_part_id(&self, tenant: &TenantId, part: u8) -> Option<ConversationId> {

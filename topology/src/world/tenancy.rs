@@ -6,7 +6,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use wire::{Durability, RegionId, TenantId, ZoneId};
+use wire::command::Refusal;
+use wire::{Durability, ErrorCode, RegionId, TenantId, ZoneId};
 
 use super::{PublicClient, Tenant, World};
 
@@ -25,6 +26,8 @@ pub struct Tenancy {
     pub edit_window_s: Option<u32>,
     /// Whether users can search for each other by name.
     pub directory: bool,
+    /// See [`Tenant::accounts`].
+    pub accounts: bool,
     /// See [`Tenant::self_erasure`].
     pub self_erasure: bool,
     /// See [`Tenant::e2ee`].
@@ -46,6 +49,7 @@ impl Tenancy {
             known_members_only: tenant.known_members_only,
             edit_window_s: tenant.edit_window_s,
             directory: tenant.directory,
+            accounts: tenant.accounts,
             self_erasure: tenant.self_erasure,
             e2ee: tenant.e2ee,
             retention_grace_s: tenant.retention_grace_s,
@@ -92,6 +96,40 @@ impl World {
     #[must_use]
     pub fn has_directory(&self, tenant: &TenantId) -> bool {
         self.tenancy(tenant).is_some_and(|tenancy| tenancy.directory)
+    }
+
+    /// Returns whether the tenant exists and has built-in accounts.
+    #[must_use]
+    pub fn has_accounts(&self, tenant: &TenantId) -> bool {
+        self.tenancy(tenant).is_some_and(|tenancy| tenancy.accounts)
+    }
+
+    /// Returns the tenants that have built-in accounts, sorted by name.
+    #[must_use]
+    pub fn tenants_with_accounts(&self) -> Vec<TenantId> {
+        let id = |tenant: &Tenant| tenant.accounts.then(|| tenant.id.clone());
+        let mut ids: Vec<_> = match self.reloaded.current() {
+            Some(reloaded) => reloaded.values().filter_map(id).collect(),
+            None => self.tenants.iter().filter_map(id).collect(),
+        };
+        ids.sort();
+        ids
+    }
+
+    /// Returns the named tenant, or else the only one that has accounts.
+    ///
+    /// # Errors
+    /// `not_found` if it has no accounts, and `bad_request` if a name is needed.
+    pub fn accounts_tenant(&self, name: Option<&str>) -> Result<TenantId, Refusal> {
+        let mut tenants = self.tenants_with_accounts();
+        tenants.retain(|tenant| name.is_none_or(|name| name == tenant.as_str()));
+        if tenants.len() > 1 {
+            let message = "tenant is required, because several tenants have accounts";
+            return Err(Refusal::new(ErrorCode::BadRequest, message));
+        }
+        tenants
+            .pop()
+            .ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant has accounts"))
     }
 
     /// Returns a tenant's current [`Tenant::custom_reactions`], or `None` if the tenant is unknown.

@@ -16,6 +16,7 @@ mod restriction;
 mod revision;
 mod settings;
 mod table;
+mod thread;
 mod user_stream;
 
 use serde::{Deserialize, Serialize};
@@ -33,13 +34,14 @@ pub use membership::{Authority, MembersChanged, Role};
 pub use mls::{
     Handshake, HandshakePart, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest,
 };
-pub use person::{Blocked, Configured, Listed, ProfileChanged, StreamPosition};
+pub use person::{Blocked, Configured, Listed, ListedKind, ProfileChanged, StreamPosition};
 pub use recorded::Recorded;
 pub use relocation::{Home, MovedIn, MovedOut, Tenure};
 pub use restriction::{Restriction, RestrictionKind};
 pub use revision::{Pinned, Reacted, Reactors, Revised};
 pub use settings::{HistoryVisibility, JoinPolicy, PostPolicy, Setting, SettingsChanged};
 pub use table::{Lineage, Stored};
+pub use thread::{Followed, Mentioned, ThreadChanged, ThreadState};
 pub use user_stream::{Active, Activity, Consented, Joined, Left};
 
 /// The event kind that is reserved for [`Event::hidden`].
@@ -90,6 +92,8 @@ pub enum Event {
     Pinned(Pinned),
     /// Invite links were created or revoked.
     InvitesChanged(InvitesChanged),
+    /// A member asked to be notified of the replies in a thread.
+    Followed(Followed),
     /// The user blocked or unblocked another user. Written to the user stream, and to the direct
     /// conversation of the two even if it has not been opened yet.
     Blocked(Blocked),
@@ -124,12 +128,16 @@ pub enum UserEvent {
     ProfileChanged(ProfileChanged),
     /// The user changed their settings for a conversation.
     Configured(Configured),
+    /// The user's state of a thread changed.
+    ThreadChanged(ThreadChanged),
+    /// A message mentioned the user.
+    Mentioned(Mentioned),
 }
 
 /// A write to a service's table or to the user directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TableEvent {
-    /// Directory: a user's display name changed.
+    /// Directory: the entry of a user or group changed.
     Listed(Listed),
     /// Registry or user stream: a service wrote or deleted a table entry.
     Stored(Stored),
@@ -161,6 +169,9 @@ impl Numbered for Event {
             Self::User(UserEvent::Configured(event)) => pack_record(122, event, out),
             Self::Table(TableEvent::Listed(event)) => pack_record(123, event, out),
             Self::Table(TableEvent::Stored(event)) => pack_record(200, event, out),
+            Self::Followed(event) => pack_record(180, event, out),
+            Self::User(UserEvent::ThreadChanged(event)) => pack_record(181, event, out),
+            Self::User(UserEvent::Mentioned(event)) => pack_record(182, event, out),
             Self::Scrubbed(event) => pack_record(220, event, out),
             Self::Closed(event) => pack_record(221, event, out),
             Self::Expired(event) => pack_record(222, event, out),
@@ -189,6 +200,9 @@ impl Numbered for Event {
             121 => Self::Blocked(fields.record()?),
             122 => Self::User(UserEvent::Configured(fields.record()?)),
             123 => Self::Table(TableEvent::Listed(fields.record()?)),
+            180 => Self::Followed(fields.record()?),
+            181 => Self::User(UserEvent::ThreadChanged(fields.record()?)),
+            182 => Self::User(UserEvent::Mentioned(fields.record()?)),
             200 => Self::Table(TableEvent::Stored(fields.record()?)),
             220 => Self::Scrubbed(fields.record()?),
             221 => Self::Closed(fields.record()?),
@@ -215,12 +229,15 @@ impl Event {
             Self::Message(_)
             | Self::Reacted(_)
             | Self::InvitesChanged(_)
+            | Self::Followed(_)
             | Self::Blocked(_)
             | Self::Scrubbed(_)
             | Self::Mls(_)
             | Self::User(
                 UserEvent::Active(_)
                 | UserEvent::Consented(_)
+                | UserEvent::ThreadChanged(_)
+                | UserEvent::Mentioned(_)
                 | UserEvent::ProfileChanged(_)
                 | UserEvent::Configured(_),
             )
@@ -300,6 +317,7 @@ impl Event {
             | Self::SettingsChanged(_)
             | Self::Pinned(_)
             | Self::InvitesChanged(_)
+            | Self::Followed(_)
             | Self::Blocked(_)
             | Self::Scrubbed(_)
             | Self::Closed(_)
@@ -324,6 +342,7 @@ impl Event {
             | Self::SettingsChanged(_)
             | Self::Pinned(_)
             | Self::InvitesChanged(_)
+            | Self::Followed(_)
             | Self::Blocked(_)
             | Self::Scrubbed(_)
             | Self::Closed(_)

@@ -7,9 +7,12 @@
 //! The doc comments of the serialized types become the descriptions in the OpenAPI and AsyncAPI
 //! documents, so write them for API users and avoid rustdoc links.
 
+pub mod accounts;
+mod backups;
 pub mod close;
 mod config;
 pub mod content;
+pub mod directory;
 mod edit;
 pub mod event;
 mod group;
@@ -24,6 +27,7 @@ mod print;
 pub mod read_state;
 pub mod request;
 pub mod rights;
+pub mod thread;
 
 pub use content::{AttachmentPayload, MessageContent, Meta};
 pub use event::{Envelope, Event};

@@ -5,6 +5,7 @@ mod mesh;
 mod mls;
 mod query;
 mod refusal;
+mod thread;
 mod user;
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,9 @@ pub use mesh::{Administration, ExpectedTransfer, MeshCommand, ScrubTarget, Table
 pub use mls::{DeviceKeys, KeyPackage, MlsCommand, VerifiedCommit};
 pub use query::{InboxCursor, Permission, Query};
 pub use refusal::Refusal;
+pub use thread::{
+    ActivityCursor, MessageNote, MessagePosition, NoteCause, ThreadChange, ThreadItem,
+};
 pub use user::{Amendment, Edit, UserCommand};
 
 /// The user on whose behalf a request is made, as authenticated by the edge.
@@ -67,16 +71,21 @@ impl Command {
                 | UserCommand::OpenDirect { .. }
                 | UserCommand::ChangeMembers { .. }
                 | UserCommand::Register
+                | UserCommand::SignIn
+                | UserCommand::AdoptName(_)
+                | UserCommand::JoinOpen { .. }
                 | UserCommand::ChangeSettings(_)
                 | UserCommand::Leave { .. }
                 | UserCommand::Pin { .. }
+                | UserCommand::Follow { .. }
                 | UserCommand::Invite { .. }
                 | UserCommand::Join { .. }
                 | UserCommand::RevokeInvites { .. }
                 | UserCommand::Restrict { .. }
                 | UserCommand::ChangeProfile(_)
                 | UserCommand::Block { .. }
-                | UserCommand::Configure { .. },
+                | UserCommand::Configure { .. }
+                | UserCommand::ChangeThread { .. },
             )
             | Self::Mesh(_)
             | Self::Unknown(_) => None,

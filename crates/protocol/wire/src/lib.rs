@@ -32,6 +32,7 @@ pub mod client;
 pub mod code;
 pub mod codec;
 pub mod command;
+pub mod directory;
 pub mod ids;
 pub mod limits;
 pub mod message;

@@ -54,12 +54,18 @@ pub const INVITE_MS_DEFAULT: u64 = 7 * 24 * 60 * 60 * 1000;
 pub const DISPLAY_NAME_BYTES: usize = 128;
 /// Maximum size of a status text in UTF-8.
 pub const STATUS_TEXT_BYTES: usize = 512;
-/// Number of conversations over which a tenant's directory is spread. Stored ids depend on it.
+/// Number of conversations over which a catalog of a directory is spread. Stored ids depend on it.
 pub const DIRECTORY_PARTS: u8 = 16;
-/// Maximum number of users in one part of a directory. Further users are not searchable.
+/// Maximum number of entries in one part of a directory. Further ones are not searchable.
 pub const PEOPLE_PER_PART: usize = 50_000;
-/// Maximum number of results of a directory search.
-pub const PEOPLE_RESULTS_MAX: u16 = 20;
+/// Default number of results of a search for users.
+pub const PEOPLE_RESULTS_DEFAULT: u16 = 20;
+/// Default number of entries in other pages of the directory.
+pub const DIRECTORY_PAGE_DEFAULT: u16 = 50;
+/// Maximum number of entries in a page of the directory.
+pub const DIRECTORY_PAGE_MAX: u16 = 200;
+/// Maximum number of a tenant's groups that have `auto_join`.
+pub const AUTO_JOIN_GROUPS: u16 = 32;
 /// Maximum number of profiles read in one request.
 pub const USERS_PER_REQUEST: usize = 200;
 /// Maximum length of a media id.
@@ -103,6 +109,10 @@ pub const INBOX_PAGE_DEFAULT: u16 = 50;
 pub const PREVIEW_CHARS: usize = 120;
 /// The value at which an inbox's count of unread mentions saturates.
 pub const MENTIONS_COUNTED: usize = 50;
+/// Maximum number of threads, and of mentions, that a user stream keeps.
+pub const THREADS_PER_USER: u16 = 1_000;
+/// Maximum number of a thread's earlier participants who are notified of a reply.
+pub const THREAD_FOLLOWERS: usize = 1_000;
 /// Maximum number of conversations in one activity note to a user stream.
 pub const ACTIVITIES_PER_NOTE: usize = 500;
 /// Maximum size of an HTTP request body.

@@ -19,6 +19,9 @@ pub struct Profile {
     /// increases with every change.
     #[serde(default)]
     pub changed_ms: u64,
+    /// The username of a built-in account.
+    #[serde(default)]
+    pub username: SmolStr,
 }
 
 /// The user's privacy and notification settings.
@@ -37,6 +40,9 @@ pub struct UserSettings {
     /// Whether unread direct messages and mentions are mailed while the user is offline.
     #[serde(default)]
     pub email_digest: bool,
+    /// The notification level of conversations that have none of their own.
+    #[serde(default)]
+    pub notify: Notify,
 }
 
 impl Default for UserSettings {
@@ -47,6 +53,7 @@ impl Default for UserSettings {
             push_preview: PushPreview::Full,
             show_presence: ShowPresence::Shared,
             email_digest: false,
+            notify: Notify::All,
         }
     }
 }
@@ -102,6 +109,12 @@ pub struct ProfileChange {
     /// See [`UserSettings::email_digest`].
     #[serde(default)]
     pub email_digest: Option<bool>,
+    /// See [`UserSettings::notify`].
+    #[serde(default)]
+    pub notify: Option<Notify>,
+    /// See [`Profile::username`]. Only the accounts service sets it.
+    #[serde(default)]
+    pub username: Option<SmolStr>,
 }
 
 /// A user's private settings for one conversation.
@@ -110,7 +123,7 @@ pub struct ProfileChange {
 pub struct ConversationSettings {
     /// Notifications are muted until this time, in Unix milliseconds. 0 means not muted.
     pub muted_until_ms: u64,
-    /// The messages that trigger a notification.
+    /// The level that was set for this conversation. Use [`ConversationSettings::level`] to read it.
     pub notify: Notify,
     /// Whether the conversation is archived.
     pub archived: bool,
@@ -119,6 +132,9 @@ pub struct ConversationSettings {
     /// Whether the user has marked the conversation as unread. Their next read receipt clears it.
     #[serde(default)]
     pub marked_unread: bool,
+    /// The source of the level while `notify` is [`Notify::All`], which is also its initial value.
+    #[serde(default)]
+    pub notify_source: NotifySource,
 }
 
 /// The messages that trigger a notification.
@@ -133,6 +149,21 @@ pub enum Notify {
     Mentions,
     /// No messages.
     None,
+}
+
+/// See [`ConversationSettings::notify_source`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NotifySource {
+    /// The user's default, which had this value when the settings were read.
+    User(Notify),
+    /// The user has set a level for the conversation.
+    Conversation,
+}
+
+impl Default for NotifySource {
+    fn default() -> Self {
+        Self::User(Notify::All)
+    }
 }
 
 /// A partial update of [`ConversationSettings`]. `None` leaves a field unchanged.
@@ -150,6 +181,9 @@ pub struct ConversationSettingsChange {
     /// See [`ConversationSettings::marked_unread`].
     #[serde(default)]
     pub marked_unread: Option<bool>,
+    /// `false` returns to the user's default level, and `true` keeps the current level.
+    #[serde(default)]
+    pub own_notify: Option<bool>,
 }
 
 crate::record!(
@@ -159,12 +193,6 @@ crate::record!(
     ConversationSettings,
     ConversationSettingsChange
 );
-
-/// Lowercases a name for case-insensitive lookup.
-#[must_use]
-pub fn fold_case(name: &str) -> SmolStr {
-    name.to_lowercase().into()
-}
 
 /// Returns whether a character is drawn as empty space.
 fn is_blank(c: char) -> bool {
@@ -246,6 +274,7 @@ impl ProfileChange {
             avatar_media_id: text(&self.avatar_media_id, &profile.avatar_media_id),
             status_text: text(&self.status_text, &profile.status_text),
             changed_ms: profile.changed_ms,
+            username: text(&self.username, &profile.username),
         };
         let settings = UserSettings {
             read_receipts: self.read_receipts.unwrap_or(settings.read_receipts),
@@ -253,16 +282,41 @@ impl ProfileChange {
             push_preview: self.push_preview.unwrap_or(settings.push_preview),
             show_presence: self.show_presence.unwrap_or(settings.show_presence),
             email_digest: self.email_digest.unwrap_or(settings.email_digest),
+            notify: self.notify.unwrap_or(settings.notify),
         };
         (profile, settings)
     }
 }
 
 impl ConversationSettings {
+    /// Returns whether the conversation has a notification level of its own.
+    #[must_use]
+    pub fn has_own_notify(&self) -> bool {
+        self.notify != Notify::All || self.notify_source == NotifySource::Conversation
+    }
+
+    /// Returns the notification level in effect.
+    #[must_use]
+    pub fn level(&self) -> Notify {
+        match self.notify_source {
+            NotifySource::User(default) if !self.has_own_notify() => default,
+            NotifySource::User(_) | NotifySource::Conversation => self.notify,
+        }
+    }
+
+    /// Returns these settings for a user whose default level is `default`.
+    #[must_use]
+    pub fn with_default(self, default: Notify) -> Self {
+        if self.has_own_notify() {
+            return self;
+        }
+        Self { notify_source: NotifySource::User(default), ..self }
+    }
+
     /// Returns whether no message of the conversation triggers a notification at this time.
     #[must_use]
     pub fn is_muted(&self, now_ms: u64) -> bool {
-        now_ms < self.muted_until_ms || self.notify == Notify::None
+        now_ms < self.muted_until_ms || self.level() == Notify::None
     }
 }
 
@@ -270,9 +324,15 @@ impl ConversationSettingsChange {
     /// Returns the settings with this update applied.
     #[must_use]
     pub fn apply_to(&self, settings: ConversationSettings) -> ConversationSettings {
+        let (notify, notify_source) = match (self.own_notify, self.notify) {
+            (Some(false), _) => (Notify::All, NotifySource::default()),
+            (None, None) => (settings.notify, settings.notify_source),
+            (_, level) => (level.unwrap_or(settings.level()), NotifySource::Conversation),
+        };
         ConversationSettings {
             muted_until_ms: self.muted_until_ms.unwrap_or(settings.muted_until_ms),
-            notify: self.notify.unwrap_or(settings.notify),
+            notify,
+            notify_source,
             archived: self.archived.unwrap_or(settings.archived),
             pinned: self.pinned.unwrap_or(settings.pinned),
             marked_unread: self.marked_unread.unwrap_or(settings.marked_unread),

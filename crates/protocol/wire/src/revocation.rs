@@ -1,11 +1,12 @@
 //! Token revocation by time of issue. Hearth does not issue most tokens and cannot list them, so it
 //! stores a cutoff for each user and removed device. Users and devices appear only as hashes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use crate::client::accounts::TOKEN_TTL_S;
 use crate::ids::{DeviceId, Subject, UserId};
 
 /// The operation of [`STORED_LISTS`](crate::service::STORED_LISTS) that stores a [`Request`].
@@ -20,11 +21,15 @@ pub const ISSUED_HEADER: &str = "hearth-issued";
 /// Maximum number of removed devices per user. A further one extends the oldest removal to all
 /// devices, so that no token becomes valid again.
 const DEVICES_MAX: usize = 512;
+/// Maximum number of ended logins per user. A further one replaces the oldest.
+const LOGOUTS_MAX: usize = 128;
+/// An ended login is listed until its tokens have expired, with a margin for clock skew.
+const LOGOUT_KEPT_MS: u64 = 2 * TOKEN_TTL_S * 1_000;
 
 /// The age of a credential, in Unix milliseconds. Anything derived from a token inherits it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
-    /// When the identity token was issued.
+    /// When the identity token was issued or, for a built-in account, when its login started.
     pub user_ms: u64,
     /// When the device was named, which is later if the identity token names none.
     pub device_ms: u64,
@@ -39,13 +44,37 @@ pub struct TokenRevocation {
     device: Option<String>,
     /// Tokens that were issued before this time, in Unix milliseconds, are revoked.
     pub before_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    scope: Option<AccountScope>,
+    /// Whether a device was removed from another one, as after a theft, and not by its own logout.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_remote_removal: bool,
+}
+
+/// Narrows the revocation of a built-in account's tokens. [`Issued::user_ms`] identifies a login.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AccountScope {
+    /// The tokens of one login.
+    Login(u64),
+    /// The tokens of all logins, except for the one that is given.
+    AllExcept(Option<u64>),
+    /// The tokens stay valid, but have these roles.
+    Roles(Vec<String>),
 }
 
 impl TokenRevocation {
     /// Revokes the tokens that name `device`, or all tokens of the user.
     #[must_use]
     pub fn new(subject: Subject, device: Option<&DeviceId>, before_ms: u64) -> Self {
-        Self { device: device.map(|device| device_hash(&subject, device)), subject, before_ms }
+        let device = device.map(|device| device_hash(&subject, device));
+        Self { subject, device, before_ms, scope: None, is_remote_removal: false }
+    }
+
+    /// Revokes some tokens of a built-in account, or their roles.
+    #[must_use]
+    pub fn for_account(subject: Subject, scope: AccountScope, before_ms: u64) -> Self {
+        Self { subject, device: None, before_ms, scope: Some(scope), is_remote_removal: false }
     }
 }
 
@@ -60,6 +89,9 @@ pub struct Request {
     pub before_ms: u64,
     /// The tenant admin who asks, for the audit log. `None` if users revoke their own tokens.
     pub admin: Option<UserId>,
+    /// See [`TokenRevocation::is_remote_removal`].
+    #[serde(default)]
+    pub is_remote_removal: bool,
 }
 
 /// For each partition of a tenant's revocations, a number that changes after every write.
@@ -91,13 +123,44 @@ pub struct Cutoffs {
     user_ms: u64,
     all_devices_ms: u64,
     devices: BTreeMap<String, u64>,
+    /// The cutoff of the last removal of a device by another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    remote_removal_ms: Option<u64>,
+    /// The login that `user_ms` does not cover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    spared_ms: Option<u64>,
+    /// The end and the start of each login that has recently ended.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    logouts: BTreeSet<(u64, u64)>,
+    /// The time and the result of the account's last role change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    roles: Option<(u64, Vec<String>)>,
 }
 
 impl From<TokenRevocation> for Cutoffs {
-    fn from(TokenRevocation { subject, device, before_ms }: TokenRevocation) -> Self {
-        let user_ms = if device.is_none() { before_ms } else { 0 };
-        let devices = device.map(|hash| (hash, before_ms)).into_iter().collect();
-        Self { subject, user_ms, all_devices_ms: 0, devices }
+    fn from(revocation: TokenRevocation) -> Self {
+        let TokenRevocation { subject, device, before_ms, scope, is_remote_removal } = revocation;
+        let empty = Self {
+            subject,
+            user_ms: 0,
+            all_devices_ms: 0,
+            devices: BTreeMap::new(),
+            remote_removal_ms: None,
+            spared_ms: None,
+            logouts: BTreeSet::new(),
+            roles: None,
+        };
+        if let Some(hash) = device {
+            let remote_removal_ms = is_remote_removal.then_some(before_ms);
+            return Self { devices: [(hash, before_ms)].into(), remote_removal_ms, ..empty };
+        }
+        match scope.unwrap_or(AccountScope::AllExcept(None)) {
+            AccountScope::AllExcept(spared_ms) => Self { user_ms: before_ms, spared_ms, ..empty },
+            AccountScope::Login(login_ms) => {
+                Self { logouts: [(before_ms, login_ms)].into(), ..empty }
+            }
+            AccountScope::Roles(roles) => Self { roles: Some((before_ms, roles)), ..empty },
+        }
     }
 }
 
@@ -106,7 +169,17 @@ impl Cutoffs {
     #[must_use]
     pub fn merged(mut self, other: Option<&Self>) -> Self {
         let Some(other) = other else { return self };
+        let spared = self.spared_ms.into_iter().chain(other.spared_ms);
+        self.spared_ms = spared.filter(|ms| !self.signs_out(*ms) && !other.signs_out(*ms)).max();
         self.user_ms = self.user_ms.max(other.user_ms);
+        self.remote_removal_ms = self.remote_removal_ms.max(other.remote_removal_ms);
+        self.roles = self.roles.max(other.roles.clone());
+        self.logouts.extend(&other.logouts);
+        let last_ms = self.logouts.last().map_or(0, |(ended_ms, _)| *ended_ms);
+        self.logouts.retain(|(ended_ms, _)| last_ms - ended_ms < LOGOUT_KEPT_MS);
+        while self.logouts.len() > LOGOUTS_MAX {
+            self.logouts.pop_first();
+        }
         for (hash, other_ms) in &other.devices {
             let before_ms = self.devices.entry(hash.clone()).or_default();
             *before_ms = (*before_ms).max(*other_ms);
@@ -132,7 +205,37 @@ impl Cutoffs {
         if device.is_some_and(|device| issued.device_ms < self.removed_ms(device)) {
             return Some(Cause::DeviceRemoved);
         }
-        (issued.user_ms < self.user_ms).then_some(Cause::SignedOut)
+        self.signs_out(issued.user_ms).then_some(Cause::SignedOut)
+    }
+
+    /// Like [`Self::cause`], for a token or its session. These also end with their login, whereas a
+    /// webhook must keep working after its creator has logged out.
+    #[must_use]
+    pub fn token_cause(&self, device: Option<&DeviceId>, issued: Issued) -> Option<Cause> {
+        let has_ended = self.logouts.iter().any(|(_, login_ms)| *login_ms == issued.user_ms);
+        self.cause(device, issued).or(has_ended.then_some(Cause::SignedOut))
+    }
+
+    /// Returns whether one device has removed another since this time.
+    #[must_use]
+    pub fn has_remote_removal_since(&self, ts_ms: u64) -> bool {
+        self.remote_removal_ms > Some(ts_ms)
+    }
+
+    /// Returns the earliest time of issue that no cutoff of this device covers.
+    #[must_use]
+    pub fn valid_from_ms(&self, device: &DeviceId) -> u64 {
+        self.user_ms.max(self.removed_ms(device))
+    }
+
+    /// Returns the time and the result of the last role change, if that is after `known_ms`.
+    #[must_use]
+    pub fn roles_after(&self, known_ms: u64) -> Option<&(u64, Vec<String>)> {
+        self.roles.as_ref().filter(|(changed_ms, _)| *changed_ms > known_ms)
+    }
+
+    fn signs_out(&self, issued_ms: u64) -> bool {
+        issued_ms < self.user_ms && Some(issued_ms) != self.spared_ms
     }
 }
 
@@ -169,6 +272,31 @@ mod tests {
         ] {
             let issued = Issued { user_ms, device_ms };
             assert_eq!(cutoffs.cause(number.map(device).as_ref(), issued), cause, "{issued:?}");
+        }
+    }
+
+    #[test]
+    fn a_login_survives_only_if_every_revocation_spares_it() {
+        let scoped = |scope, ms| {
+            Cutoffs::from(TokenRevocation::for_account(revoke(None, 0).subject, scope, ms))
+        };
+        let except = |login_ms, ms| scoped(AccountScope::AllExcept(Some(login_ms)), ms);
+        let all = [
+            except(1, 3),
+            except(1, 5),
+            except(2, 5),
+            except(4, 7),
+            revoke(None, 2),
+            scoped(AccountScope::Login(1), 6),
+        ];
+        for ms in 0..9 {
+            let issued = Issued { user_ms: ms, device_ms: ms };
+            let cause = |cutoffs: &Cutoffs| cutoffs.token_cause(None, issued);
+            for a in &all {
+                for b in &all {
+                    assert_eq!(cause(&a.clone().merged(Some(b))), cause(a).or(cause(b)));
+                }
+            }
         }
     }
 

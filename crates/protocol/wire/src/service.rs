@@ -6,7 +6,7 @@ use smol_str::SmolStr;
 
 use crate::change::StreamPosition;
 use crate::command::{Actor, TableWrite};
-use crate::ids::{ConversationId, RegionId, Subject, TenantId, UserId};
+use crate::ids::{ConversationId, DeviceId, RegionId, Subject, TenantId, UserId};
 
 /// The services that handle calls. Append only: the index is the service's number on the wire.
 pub const NAMES: [&str; 6] = ["push", "search", "media", "hooks", "moderation", "compliance"];
@@ -15,6 +15,14 @@ pub const NAMES: [&str; 6] = ["push", "search", "media", "hooks", "moderation", 
 /// users from the store while the services that maintain these lists are unreachable. It also keeps
 /// the [revoked tokens](crate::revocation), which must not depend on an optional service.
 pub const STORED_LISTS: &str = "stored-lists";
+
+/// The accounts service. Every core and worker runs it, because a reload can give a tenant accounts.
+pub const ACCOUNTS: &str = "accounts";
+/// The call header with the client's IPv4 address or IPv6 /64, for the limits on guessing.
+pub const ADDRESS_HEADER: &str = "hearth-address";
+/// The reply header with a stored [revocation](crate::revocation::TokenRevocation) as JSON, which the
+/// edge applies ahead of its next poll.
+pub const REVOCATION_HEADER: &str = "hearth-revocation";
 
 /// The roles that an identity token can grant in its tenant.
 pub const TENANT_ROLES: [&str; 3] = ["tenant_admin", "moderator", "compliance"];
@@ -37,7 +45,7 @@ pub const DEVICES_HEADER: &str = "hearth-devices";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct CallHead {
-    /// One of [`NAMES`], or [`STORED_LISTS`].
+    /// One of [`NAMES`], [`STORED_LISTS`] or [`ACCOUNTS`].
     pub service: SmolStr,
     /// The operation name, defined by the service.
     pub operation: SmolStr,
@@ -87,6 +95,25 @@ pub struct Caller {
 }
 
 crate::record!(CallHead, Caller);
+
+/// The reply of the accounts service to a login or refresh, for which the edge signs a token.
+#[derive(Serialize, Deserialize)]
+pub struct LoginGrant {
+    /// The account's user.
+    pub user: UserId,
+    /// The device that signed in.
+    pub device: DeviceId,
+    /// The display name, or else the username.
+    pub name: String,
+    /// The user's tenant roles.
+    pub roles: Vec<String>,
+    /// The time of the tenant's last role change, in Unix milliseconds.
+    pub roles_ms: u64,
+    /// When the login started, in Unix milliseconds. This identifies it among the user's logins.
+    pub login_ms: u64,
+    /// The login's current refresh token.
+    pub refresh_token: String,
+}
 
 /// The `email` claim of an identity token, which edges report to the push service as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

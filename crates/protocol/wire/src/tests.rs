@@ -1,6 +1,7 @@
 //! Golden encodings and version compatibility of every stored or transmitted type.
 
 mod deletion;
+mod directory;
 mod golden;
 mod growth;
 mod opening;
@@ -8,4 +9,5 @@ mod presence;
 mod replica;
 mod samples;
 mod service;
+mod threads;
 mod voter;

@@ -18,7 +18,7 @@ use crate::command::Refusal;
 /// keyspaces, services directories, buckets, search indexes, backups and peers with another format
 /// are rejected. Increment it for any change that the previous build would misread, or that
 /// misreads the previous build's data.
-pub const FORMAT: u32 = 7;
+pub const FORMAT: u32 = 8;
 
 /// The kind of the query that needs [`Feature::Test`]. No owner implements it.
 pub const TEST_QUERY_KIND: u16 = u16::MAX;
@@ -115,7 +115,7 @@ impl Features {
 fn offer_number(service: &str) -> Option<u16> {
     (1_000..)
         .zip(crate::service::NAMES)
-        .chain([(2_000, crate::service::STORED_LISTS)])
+        .chain([(2_000, crate::service::STORED_LISTS), (2_001, crate::service::ACCOUNTS)])
         .find_map(|(number, name)| (name == service).then_some(number))
 }
 

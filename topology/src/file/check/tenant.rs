@@ -59,6 +59,7 @@ pub(super) fn tenant(
         limits: raw.limits,
         edit_window_s: raw.edit_window_s,
         custom_reactions,
+        accounts: raw.accounts,
         self_erasure: raw.self_erasure,
         e2ee: raw.e2ee,
         retention_grace_s: raw.retention_grace_s,

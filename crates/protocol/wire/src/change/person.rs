@@ -33,7 +33,7 @@ pub struct ProfileChanged {
     /// Whether this replaces an earlier profile.
     #[serde(default)]
     pub is_replacement: bool,
-    /// Whether the directory must be updated, because the profile or its display name is new.
+    /// Whether the directory must be updated, because the profile or one of its names is new.
     #[serde(default)]
     pub has_new_name: bool,
     /// The fields that this change sets, including those that keep their value.
@@ -71,12 +71,33 @@ pub struct Configured {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Listed {
-    /// The listed user.
+    /// The listed user, or a [group key](crate::directory::group_key).
     pub user: UserId,
-    /// The current display name.
+    /// The current name.
     pub display_name: SmolStr,
-    /// Position of the profile change in the user stream.
+    /// The position in the user stream or group at which it had this name.
     pub since: StreamPosition,
+    /// The kind of entry.
+    #[serde(default)]
+    pub kind: ListedKind,
+    /// Whether this replaces no earlier name, so that there is nothing to scrub.
+    #[serde(default)]
+    pub is_first: bool,
+    /// See [`Profile::username`].
+    #[serde(default)]
+    pub username: SmolStr,
+}
+
+/// See [`Listed`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ListedKind {
+    /// Found by name, username and id.
+    #[default]
+    User,
+    /// Found by name.
+    Group,
+    /// A tombstone, which keeps a late note from restoring the entry.
+    Removed,
 }
 
 crate::record!(ProfileChanged, Blocked, Configured, Listed);

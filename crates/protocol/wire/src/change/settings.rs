@@ -18,16 +18,18 @@ pub enum PostPolicy {
     Admins,
 }
 
-/// The members who may create invite links.
+/// The policy for joining a group or channel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum JoinPolicy {
-    /// Admins and owners only.
+    /// Admins and owners add members and create invite links.
     #[default]
     Invite,
-    /// All members.
+    /// All members may also create invite links.
     Link,
+    /// Every user of the tenant may also find the group and join it.
+    Open,
 }
 
 /// The messages that a member can see.
@@ -76,6 +78,8 @@ pub enum Setting {
     JoinPolicy(JoinPolicy),
     /// See [`HistoryVisibility`].
     HistoryVisibility(HistoryVisibility),
+    /// Whether users join this open group at their first sign-in.
+    AutoJoin(bool),
     /// A setting or value from a newer version.
     Unknown(Unknown),
 }
@@ -89,8 +93,15 @@ impl Setting {
             Self::PostPolicy(_)
             | Self::JoinPolicy(_)
             | Self::HistoryVisibility(_)
+            | Self::AutoJoin(_)
             | Self::Unknown(_) => false,
         }
+    }
+
+    /// Returns whether the setting decides how users become members.
+    #[must_use]
+    pub fn concerns_joining(&self) -> bool {
+        matches!(self, Self::JoinPolicy(_) | Self::AutoJoin(_))
     }
 
     /// Returns whether a new group has this value. A new channel differs in its post policy.
@@ -101,6 +112,7 @@ impl Setting {
             Self::PostPolicy(policy) => *policy == PostPolicy::default(),
             Self::JoinPolicy(policy) => *policy == JoinPolicy::default(),
             Self::HistoryVisibility(visibility) => *visibility == HistoryVisibility::default(),
+            Self::AutoJoin(is_on) => !is_on,
             Self::Name(_) | Self::Unknown(_) => false,
         }
     }
@@ -115,6 +127,7 @@ impl Setting {
             Self::PostPolicy(_) => 4,
             Self::JoinPolicy(_) => 5,
             Self::HistoryVisibility(_) => 6,
+            Self::AutoJoin(_) => 7,
             Self::Unknown(unknown) => unknown.kind,
         }
     }
@@ -130,6 +143,7 @@ impl Numbered for Setting {
             Self::PostPolicy(policy) => pack(kind, &(*policy as u8), out),
             Self::JoinPolicy(policy) => pack(kind, &(*policy as u8), out),
             Self::HistoryVisibility(visibility) => pack(kind, &(*visibility as u8), out),
+            Self::AutoJoin(is_on) => pack(kind, is_on, out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -147,6 +161,7 @@ impl Numbered for Setting {
             5 => Self::JoinPolicy(match fields.fields::<u8>()? {
                 0 => JoinPolicy::Invite,
                 1 => JoinPolicy::Link,
+                2 => JoinPolicy::Open,
                 _ => return Ok(None),
             }),
             6 => Self::HistoryVisibility(match fields.fields::<u8>()? {
@@ -154,6 +169,7 @@ impl Numbered for Setting {
                 1 => HistoryVisibility::Joined,
                 _ => return Ok(None),
             }),
+            7 => Self::AutoJoin(fields.fields()?),
             _ => return Ok(None),
         }))
     }

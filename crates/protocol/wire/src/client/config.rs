@@ -16,6 +16,9 @@ pub struct ConfigResponse {
     /// The tenants that the development login offers, with the default first. Absent without it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dev_tenants: Vec<String>,
+    /// The tenants whose users can sign in with a password. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accounts: Vec<String>,
     /// The identity providers at which users can sign in.
     #[serde(default)]
     pub issuers: Vec<IssuerEntry>,

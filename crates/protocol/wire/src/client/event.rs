@@ -165,6 +165,9 @@ pub struct ReceiptPayload {
     pub kind: ReceiptKind,
     /// The receipt covers all messages up to and including this `seq`.
     pub seq: u64,
+    /// The `seq` of a root message, if the receipt covers only the replies in its thread.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub thread: Option<u64>,
 }
 
 /// Payload of `behind`.
@@ -322,6 +325,8 @@ pub enum Event {
     Me(MePayload),
     /// `user.updated`, about a watched user.
     User(UserPayload),
+    /// `thread.updated`
+    Thread(super::thread::ThreadPayload),
     /// `user.blocked`
     Blocked(BlockedPayload),
     /// `typing`
@@ -373,6 +378,7 @@ pub fn parse(text: &str) -> Result<(Envelope<()>, Event), serde_json::Error> {
             Ok(me) => Event::Me(me),
             Err(_) => Event::User(serde_json::from_str(payload)?),
         },
+        "thread.updated" => Event::Thread(serde_json::from_str(payload)?),
         "user.blocked" => Event::Blocked(serde_json::from_str(payload)?),
         "typing" => Event::Typing(serde_json::from_str(payload)?),
         "receipt" => Event::Receipt(serde_json::from_str(payload)?),

@@ -68,9 +68,12 @@ pub struct SettingsPayload {
     /// The members who may post in a group.
     #[serde(default)]
     pub post_policy: PostPolicy,
-    /// The members who may create invite links.
+    /// The join policy.
     #[serde(default)]
     pub join_policy: JoinPolicy,
+    /// Whether users join the group at their first sign-in.
+    #[serde(default)]
+    pub auto_join: bool,
     /// Whether members can see the messages from before they joined.
     #[serde(default)]
     pub history_visibility: HistoryVisibility,
@@ -91,6 +94,7 @@ impl SettingsPayload {
                 Setting::AvatarMediaId(id) => payload.avatar_media_id = non_empty(id),
                 Setting::PostPolicy(policy) => payload.post_policy = *policy,
                 Setting::JoinPolicy(policy) => payload.join_policy = *policy,
+                Setting::AutoJoin(is_on) => payload.auto_join = *is_on,
                 Setting::HistoryVisibility(visibility) => payload.history_visibility = *visibility,
                 // The name is a separate field of the enclosing payload.
                 Setting::Name(_) => {}
@@ -210,6 +214,9 @@ pub struct UpdatedPayload {
     /// The new join policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_policy: Option<JoinPolicy>,
+    /// Whether users now join the group at their first sign-in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_join: Option<bool>,
     /// The new history visibility.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_visibility: Option<HistoryVisibility>,
@@ -274,6 +281,7 @@ impl UpdatedPayload {
                 Setting::AvatarMediaId(id) => self.avatar_media_id = Some(id.to_string()),
                 Setting::PostPolicy(policy) => self.post_policy = Some(*policy),
                 Setting::JoinPolicy(policy) => self.join_policy = Some(*policy),
+                Setting::AutoJoin(is_on) => self.auto_join = Some(*is_on),
                 Setting::HistoryVisibility(visibility) => {
                     self.history_visibility = Some(*visibility)
                 }
@@ -320,6 +328,7 @@ impl UpdatedPayload {
             avatar_media_id: new.avatar_media_id.or(old.avatar_media_id),
             post_policy: new.post_policy.or(old.post_policy),
             join_policy: new.join_policy.or(old.join_policy),
+            auto_join: new.auto_join.or(old.auto_join),
             history_visibility: new.history_visibility.or(old.history_visibility),
             pins: new.pins.or(old.pins),
             first_seq: new.first_seq.max(old.first_seq),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+pub use super::backups::BackupsResponse;
 pub use super::config::{ConfigResponse, EdgeEntry, IssuerEntry};
 use super::content::{MessageContent, with_content};
 pub use super::edit::EditMessage;
@@ -84,6 +85,9 @@ pub struct CreateGroup {
     /// Whether members can see the messages from before they joined. Defaults to `all`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_visibility: Option<HistoryVisibility>,
+    /// The join policy. Defaults to `invite`. An encrypted group cannot be `open`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub join_policy: Option<JoinPolicy>,
     /// Makes the group end-to-end encrypted. Channels cannot be encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
@@ -98,7 +102,10 @@ impl CreateGroup {
     /// Returns the requested settings that differ from their defaults, except the name.
     #[must_use]
     pub fn settings(&self) -> Vec<Setting> {
-        let requested = [self.history_visibility.map(Setting::HistoryVisibility)];
+        let requested = [
+            self.join_policy.map(Setting::JoinPolicy),
+            self.history_visibility.map(Setting::HistoryVisibility),
+        ];
         requested.into_iter().flatten().filter(|setting| !setting.is_default()).collect()
     }
 }
@@ -142,9 +149,12 @@ pub struct ChangeSettings {
     /// The members who may post in a group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub post_policy: Option<PostPolicy>,
-    /// The members who may create invite links.
+    /// The join policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_policy: Option<JoinPolicy>,
+    /// Whether users join this open group at their first sign-in. Requires the role `tenant_admin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_join: Option<bool>,
     /// Whether members can see the messages from before they joined. It applies to current members
     /// too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -155,14 +165,22 @@ impl ChangeSettings {
     /// Returns the settings that are present.
     #[must_use]
     pub fn into_settings(self) -> Vec<Setting> {
-        let Self { name, topic, avatar_media_id, post_policy, join_policy, history_visibility } =
-            self;
+        let Self {
+            name,
+            topic,
+            avatar_media_id,
+            post_policy,
+            join_policy,
+            auto_join,
+            history_visibility,
+        } = self;
         let present = [
             name.map(|name| Setting::Name(name.into())),
             topic.map(|topic| Setting::Topic(topic.into())),
             avatar_media_id.map(|id| Setting::AvatarMediaId(id.into())),
             post_policy.map(Setting::PostPolicy),
             join_policy.map(Setting::JoinPolicy),
+            auto_join.map(Setting::AutoJoin),
             history_visibility.map(Setting::HistoryVisibility),
         ];
         present.into_iter().flatten().collect()

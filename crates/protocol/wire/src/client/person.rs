@@ -22,6 +22,9 @@ pub struct UserPayload {
     pub user_id: String,
     /// The display name, or null if none is set.
     pub display_name: Option<String>,
+    /// The username of a built-in account, which is unique in the tenant. Absent for other users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub username: Option<String>,
     /// The media id of the user's avatar.
     pub avatar_media_id: Option<String>,
     /// The user's status text.
@@ -40,6 +43,9 @@ pub struct MePayload {
     pub user_id: String,
     /// The display name, or null if none is set.
     pub display_name: Option<String>,
+    /// The username of a built-in account, which is unique in the tenant. Absent for other users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub username: Option<String>,
     /// The media id of the user's avatar.
     pub avatar_media_id: Option<String>,
     /// The user's status text.
@@ -49,6 +55,9 @@ pub struct MePayload {
     pub bot: bool,
     /// The user's privacy and notification settings.
     pub settings: UserSettingsPayload,
+    /// The tenant roles of the request's token. Absent if it has none, and in `user.updated`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roles: Vec<String>,
 }
 
 /// The user's privacy and notification settings.
@@ -67,6 +76,9 @@ pub struct UserSettingsPayload {
     /// Whether unread direct messages and mentions are mailed while the user is offline.
     #[serde(default)]
     pub email_digest: bool,
+    /// The notification level of conversations that have none of their own.
+    #[serde(default)]
+    pub notify: Notify,
 }
 
 /// Request body of `PATCH /v1/users/me`. Omitted fields are left unchanged. Null or an empty string
@@ -115,6 +127,9 @@ pub struct PatchUserSettings {
     /// Whether unread direct messages and mentions are mailed while the user is offline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub email_digest: Option<bool>,
+    /// The notification level of conversations that have none of their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notify: Option<Notify>,
 }
 
 /// Response to `GET /v1/users`.
@@ -123,6 +138,8 @@ pub struct PatchUserSettings {
 pub struct UsersResponse {
     /// The users that were found.
     pub users: Vec<UserPayload>,
+    /// The `cursor` for the next page, or null on the last page.
+    pub next: Option<String>,
 }
 
 /// Response to `GET /v1/blocks`.
@@ -158,6 +175,9 @@ pub struct ConversationSettingsPayload {
     /// True if the user has marked the conversation as unread. Their next read receipt clears it.
     #[serde(default)]
     pub marked_unread: bool,
+    /// True if `notify` was set for this conversation. Otherwise it is the user's default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub own_notify: bool,
 }
 
 /// Request body of `PATCH /v1/conversations/{id}/settings`. Omitted fields are left unchanged.
@@ -180,6 +200,9 @@ pub struct PatchConversationSettings {
     /// Marks the conversation as unread until the user's next read receipt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub marked_unread: Option<bool>,
+    /// `false` makes `notify` follow the user's default again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_notify: Option<bool>,
 }
 
 /// Distinguishes an explicit null (`Some(None)`) from a missing field (`None`).
@@ -207,6 +230,7 @@ impl UserPayload {
         Self {
             user_id: user.to_string(),
             display_name: non_empty(&profile.display_name),
+            username: non_empty(&profile.username),
             avatar_media_id: non_empty(&profile.avatar_media_id),
             status_text: non_empty(&profile.status_text),
             bot: user.is_bot(),
@@ -218,7 +242,7 @@ impl MePayload {
     /// Builds the payload for a user.
     #[must_use]
     pub fn new(user: &UserId, profile: &Profile, settings: &UserSettings) -> Self {
-        let UserPayload { user_id, display_name, avatar_media_id, status_text, bot } =
+        let UserPayload { user_id, display_name, username, avatar_media_id, status_text, bot } =
             UserPayload::new(user, profile);
         let UserSettings {
             read_receipts,
@@ -226,6 +250,7 @@ impl MePayload {
             push_preview,
             show_presence,
             email_digest,
+            notify,
         } = *settings;
         let settings = UserSettingsPayload {
             read_receipts,
@@ -233,8 +258,18 @@ impl MePayload {
             push_preview,
             show_presence,
             email_digest,
+            notify,
         };
-        Self { user_id, display_name, avatar_media_id, status_text, bot, settings }
+        Self {
+            user_id,
+            display_name,
+            username,
+            avatar_media_id,
+            status_text,
+            bot,
+            settings,
+            roles: Vec::new(),
+        }
     }
 
     /// Builds the payload from a user stream's response. Returns `None` if the private part is
@@ -257,9 +292,11 @@ impl From<PatchMe> for ProfileChange {
             push_preview,
             show_presence,
             email_digest,
+            notify,
         } = settings;
         Self {
             display_name: text(display_name),
+            username: None,
             avatar_media_id: text(avatar_media_id),
             status_text: text(status_text),
             read_receipts,
@@ -267,25 +304,32 @@ impl From<PatchMe> for ProfileChange {
             push_preview,
             show_presence,
             email_digest,
+            notify,
         }
     }
 }
 
 impl From<ConversationSettings> for ConversationSettingsPayload {
     fn from(settings: ConversationSettings) -> Self {
-        let ConversationSettings { muted_until_ms, notify, archived, pinned, marked_unread } =
-            settings;
+        let ConversationSettings { muted_until_ms, archived, pinned, marked_unread, .. } = settings;
+        let (notify, own_notify) = (settings.level(), settings.has_own_notify());
         let muted_until_ms = Some(muted_until_ms).filter(|until_ms| *until_ms > 0);
-        Self { muted_until_ms, notify, archived, pinned, marked_unread }
+        Self { muted_until_ms, notify, archived, pinned, marked_unread, own_notify }
     }
 }
 
 impl From<PatchConversationSettings> for ConversationSettingsChange {
     fn from(patch: PatchConversationSettings) -> Self {
-        let PatchConversationSettings { muted_until_ms, notify, archived, pinned, marked_unread } =
-            patch;
+        let PatchConversationSettings {
+            muted_until_ms,
+            notify,
+            archived,
+            pinned,
+            marked_unread,
+            own_notify,
+        } = patch;
         let muted_until_ms = muted_until_ms.map(Option::unwrap_or_default);
-        Self { muted_until_ms, notify, archived, pinned, marked_unread }
+        Self { muted_until_ms, notify, archived, pinned, marked_unread, own_notify }
     }
 }
 

@@ -59,12 +59,12 @@ impl Request {
                 client_msg_id: None,
                 payload: TypingSendPayload { state: TypingState::from_active(*active) },
             }),
-            RequestBody::Receipt { conversation, kind, seq } => print(&OutgoingFrame {
+            RequestBody::Receipt { conversation, kind, seq, thread } => print(&OutgoingFrame {
                 id,
                 r#type: "receipt.send",
                 conversation_id: Some(*conversation),
                 client_msg_id: None,
-                payload: ReceiptSendPayload { kind: *kind, seq: *seq },
+                payload: ReceiptSendPayload { kind: *kind, seq: *seq, thread: *thread },
             }),
             RequestBody::SetPresence(state) => {
                 session_frame(id, "presence.set", PresenceSetPayload { state: *state })

@@ -13,6 +13,9 @@ pub struct PostReceipt {
     pub kind: ReceiptKind,
     /// The receipt covers all messages up to and including this `seq`.
     pub seq: u64,
+    /// The `seq` of a root message, if the receipt covers only the replies in its thread.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub thread: Option<u64>,
 }
 
 /// Request body of `POST /v1/conversations/{id}/typing`.

@@ -72,6 +72,8 @@ pub enum RequestBody {
         kind: ReceiptKind,
         /// The receipt covers all messages up to and including this `seq`.
         seq: u64,
+        /// The `seq` of a root message, if the receipt covers only the replies in its thread.
+        thread: Option<u64>,
     },
     /// `presence.set`
     SetPresence(PresenceChoice),
@@ -229,6 +231,9 @@ pub struct ReceiptSendPayload {
     pub kind: ReceiptKind,
     /// The receipt covers all messages up to and including this `seq`.
     pub seq: u64,
+    /// The `seq` of a root message, if the receipt covers only the replies in its thread.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub thread: Option<u64>,
 }
 
 impl SyncPayload {
@@ -406,8 +411,8 @@ impl RawEnvelope<'_> {
                 Ok(RequestBody::Typing { conversation: self.conversation()?, active })
             }
             "receipt.send" => {
-                let ReceiptSendPayload { kind, seq } = self.payload()?;
-                Ok(RequestBody::Receipt { conversation: self.conversation()?, kind, seq })
+                let ReceiptSendPayload { kind, seq, thread } = self.payload()?;
+                Ok(RequestBody::Receipt { conversation: self.conversation()?, kind, seq, thread })
             }
             "presence.set" => {
                 let PresenceSetPayload { state } = self.payload()?;

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::change::{
-    Handshake, HistoryVisibility, Home, Invite, MlsDevice, MlsGroup, Recorded, Restriction, Role,
-    Setting, Stored, StreamPosition,
+    Handshake, HistoryVisibility, Home, Invite, Mentioned, MlsDevice, MlsGroup, Recorded,
+    Restriction, Role, Setting, Stored, StreamPosition, ThreadState,
 };
 use crate::codec::{self, Unknown, kinds, numbered};
 use crate::ids::{ConversationId, DeviceId, Epoch, RegionId, UserId};
@@ -14,6 +14,7 @@ use crate::receipt::MemberReceipts;
 use crate::trace::TraceContext;
 
 use super::query::InboxCursor;
+use super::thread::{ActivityCursor, ThreadItem};
 use crate::person::{ConversationSettings, Profile, UserSettings};
 
 /// The position at which a message, or a change to one, was committed. Becomes `message.ack`.
@@ -134,6 +135,10 @@ pub struct InboxPreview {
     /// The media id of the group's avatar.
     #[serde(default)]
     pub avatar: Option<SmolStr>,
+    /// Number of unread replies in followed threads. Only [`Query::Badges`](super::Query::Badges)
+    /// counts them.
+    #[serde(default)]
+    pub replies: u32,
 }
 
 /// A preview of a conversation's latest message.
@@ -222,6 +227,9 @@ pub struct PrivateData {
     /// [`MARKS_LISTED`](crate::limits::MARKS_LISTED) entries may be incomplete.
     #[serde(default)]
     pub marked_unread: Vec<ConversationId>,
+    /// Whether the user's first sign-in is complete.
+    #[serde(default)]
+    pub has_signed_in: bool,
 }
 
 /// The successful result of a command or query.
@@ -368,6 +376,29 @@ pub enum Answer {
         /// The cursor for the next page.
         next: Option<UserId>,
     },
+    /// Response to [`Query::Threads`](super::Query::Threads).
+    Threads {
+        /// The `seq` of each root and of its last reply.
+        threads: Vec<(u64, u64)>,
+        /// The cursor for the next page.
+        next: Option<u64>,
+    },
+    /// Response to [`Query::ThreadStates`](super::Query::ThreadStates). Unknown threads are omitted.
+    ThreadStates(Vec<ThreadState>),
+    /// Response to [`Query::FollowedThreads`](super::Query::FollowedThreads).
+    FollowedThreads {
+        /// Newest activity first.
+        threads: Vec<ThreadItem>,
+        /// The cursor for the next page.
+        next: Option<ActivityCursor>,
+    },
+    /// Response to [`Query::Mentions`](super::Query::Mentions).
+    Mentions {
+        /// Each mention with its sender, newest first.
+        mentions: Vec<(Mentioned, UserId)>,
+        /// The cursor for the next page.
+        next: Option<ActivityCursor>,
+    },
     /// Response to [`Query::Membership`](super::Query::Membership).
     Membership {
         /// The `seq` of the latest message, or 0 if there is none.
@@ -389,7 +420,7 @@ pub enum Answer {
     /// Response to [`UserCommand::Configure`](super::UserCommand::Configure): the complete new
     /// settings.
     Configured(ConversationSettings),
-    /// Response to [`Query::People`](super::Query::People): each user with the matching term, in
+    /// Response to [`Query::People`](super::Query::People): each key with the matching term, in
     /// ascending order.
     People(Vec<(SmolStr, UserId)>),
     /// Response to [`Query::Entries`](super::Query::Entries).
@@ -457,6 +488,10 @@ kinds! {
     122 => Configured(settings),
     123 => People(users),
     140 => Successors(users),
+    180 => Threads { threads, next },
+    181 => ThreadStates(states),
+    182 => FollowedThreads { threads, next },
+    183 => Mentions { mentions, next },
     200 => Entries { entries, has_more },
     220 => Scrubbed { next, deleted, is_waiting },
     230 => MlsGroup { group, devices, head_ver, head_epoch },

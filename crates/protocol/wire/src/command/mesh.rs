@@ -8,6 +8,7 @@ use smol_str::SmolStr;
 
 use crate::change::{Activity, Authority, RestrictionKind, Role, Setting, StreamPosition};
 use crate::codec::{CodecError, Head, Reader, pack, pack_record};
+use crate::directory::Catalog;
 use crate::ids::{ClientMsgId, ConversationId, Epoch, InviteKey, Position, ShardId, Slot, UserId};
 use crate::message::Draft;
 
@@ -49,6 +50,9 @@ pub enum MeshCommand {
         /// See [`crate::change::Consented`].
         since: StreamPosition,
     },
+    /// From a conversation's home to a member's user stream: a message mentions the user, or is in
+    /// a thread that they may follow.
+    NoteMessage(super::MessageNote),
     /// From a user stream to the direct conversation with another user, which need not exist yet:
     /// the user blocked or unblocked the other.
     NoteBlocked {
@@ -64,9 +68,24 @@ pub enum MeshCommand {
     NoteListed {
         /// The display name.
         display_name: SmolStr,
+        /// The username of a built-in account, or empty.
+        username: SmolStr,
         /// A note with an earlier position than the last one is ignored.
         since: StreamPosition,
     },
+    /// To a part of the directory: a group's entry changed.
+    NoteGroup {
+        /// The catalog to which the part belongs.
+        catalog: Catalog,
+        /// The group or channel.
+        group: ConversationId,
+        /// Its name, or `None` to remove the entry.
+        name: Option<SmolStr>,
+        /// A note with an earlier position than the last one is ignored.
+        since: StreamPosition,
+    },
+    /// Creates the tenant's default group with this name, unless it exists.
+    CreateDefaultGroup(SmolStr),
     /// To a registry or the actor's user stream: writes or deletes a table entry.
     Write(TableWrite),
     /// Posts a message from an incoming webhook, which is not a member. Deduplicated like a send.
@@ -159,6 +178,8 @@ pub enum TextField {
     DisplayName,
     /// A user's status text.
     StatusText,
+    /// The username in a profile. The account still signs in with it.
+    Username,
 }
 
 impl TextField {
@@ -261,8 +282,15 @@ impl MeshCommand {
             }
             Self::NoteActive { conversations } => pack(80, conversations, out),
             Self::NoteConsented { conversation, since } => pack(81, &(conversation, since), out),
+            Self::NoteMessage(note) => pack_record(182, note, out),
             Self::NoteBlocked { user, active, since } => pack(125, &(user, active, since), out),
-            Self::NoteListed { display_name, since } => pack(126, &(display_name, since), out),
+            Self::NoteListed { display_name, username, since } => {
+                pack(126, &(display_name, since, username), out)
+            }
+            Self::NoteGroup { catalog, group, name, since } => {
+                pack(164, &(catalog, group, name, since), out)
+            }
+            Self::CreateDefaultGroup(name) => pack(165, name, out),
             Self::Write(write) => pack_record(200, write, out),
             Self::Post(draft) => pack_record(240, draft, out),
             Self::Remove { client_msg_id, seq } => pack(241, &(client_msg_id, seq), out),
@@ -315,8 +343,14 @@ impl MeshCommand {
             }
             126 => {
                 let (display_name, since) = fields.fields()?;
-                Self::NoteListed { display_name, since }
+                Self::NoteListed { display_name, username: fields.optional()?, since }
             }
+            164 => {
+                let (catalog, group, name, since) = fields.fields()?;
+                Self::NoteGroup { catalog, group, name, since }
+            }
+            165 => Self::CreateDefaultGroup(fields.fields()?),
+            182 => Self::NoteMessage(fields.record()?),
             200 => Self::Write(fields.record()?),
             220 => Self::Scrub {
                 target: fields.fields()?,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::codec::{Unknown, kinds, numbered};
+use crate::directory::Match;
 use crate::ids::{ConversationId, InviteKey, UserId};
 
 /// A read request.
@@ -85,6 +86,37 @@ pub enum Query {
         /// Maximum number of messages.
         limit: u16,
     },
+    /// A page of a conversation's threads, newest root first.
+    Threads {
+        /// Exclusive upper bound on the `seq` of the root.
+        before: Option<u64>,
+        /// Maximum number of results.
+        limit: u16,
+    },
+    /// The actor's states of some threads. Sent to the actor's user stream.
+    ThreadStates {
+        /// The conversation.
+        conversation: ConversationId,
+        /// The `seq` of each root, or `None` for all.
+        roots: Option<Vec<u64>>,
+    },
+    /// The threads that the actor follows. Sent to the actor's user stream.
+    FollowedThreads {
+        /// The cursor, or `None` for the first page.
+        after: Option<super::ActivityCursor>,
+        /// Maximum number of results.
+        limit: u16,
+    },
+    /// The messages that mention the actor. Sent to the actor's user stream.
+    Mentions {
+        /// The cursor, or `None` for the first page.
+        after: Option<super::ActivityCursor>,
+        /// Maximum number of results.
+        limit: u16,
+    },
+    /// Like the longest first page of [`Query::Recent`], but replies count only in
+    /// [`InboxPreview::replies`](super::InboxPreview::replies).
+    Badges,
     /// A page of a group's bans and mutes, ordered by user id. For admins and owners.
     Restrictions {
         /// Exclusive lower bound.
@@ -137,12 +169,19 @@ pub enum Query {
         /// The user whose stream is queried.
         user: UserId,
     },
-    /// Users whose name or id has a prefix. Sent to each part of the directory.
+    /// A page of a [catalog](crate::directory::Catalog). Sent to each of its parts.
     People {
-        /// The non-empty, [case-folded](crate::person::fold_case) prefix.
+        /// The start of a word of the name. If it is empty, all entries match.
         begins: SmolStr,
         /// Maximum number of results.
         limit: u16,
+        /// Exclusive lower bound.
+        after: Option<Match>,
+    },
+    /// The view of a group for the directory, with no pins and no member but the actor.
+    Listing {
+        /// Whether the actor has a tenant admin's rights. Otherwise they must be allowed to join.
+        is_admin: bool,
     },
     /// A page of a table, ordered by key. Edges may not send this query.
     Entries {
@@ -256,9 +295,15 @@ kinds! {
     116 => May(permission),
     119 => Membership,
     120 => Person { user },
-    121 => People { begins, limit },
+    121 => People { begins, limit; after },
     140 => Details { members_after },
     141 => Successors { if_owner },
+    160 => Listing { is_admin },
+    180 => Threads { before, limit },
+    181 => ThreadStates { conversation, roots },
+    182 => FollowedThreads { after, limit },
+    183 => Mentions { after, limit },
+    184 => Badges,
     200 => Entries { prefix, after, limit },
     230 => MlsGroup,
     231 => Handshake { ver, part },

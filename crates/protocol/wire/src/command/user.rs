@@ -49,6 +49,15 @@ pub enum UserCommand {
     },
     /// Creates the actor's user stream once they have authenticated.
     Register,
+    /// To the user stream: records the end of the first sign-in, which lists the user.
+    SignIn,
+    /// To the user stream: fills an empty display name with a token's `name` claim, at most once.
+    AdoptName(SmolStr),
+    /// Adds the actor to an open group.
+    JoinOpen {
+        /// Whether this is part of their first sign-in, which needs the setting `auto_join`.
+        is_automatic: bool,
+    },
     /// Changes a group's settings.
     ChangeSettings(Vec<Setting>),
     /// Removes the actor from the group. If they are the last owner, another member becomes owner.
@@ -121,6 +130,18 @@ pub enum UserCommand {
         conversation: ConversationId,
         /// The settings to change.
         change: ConversationSettingsChange,
+    },
+    /// Has the replies in a thread reported to the actor's user stream.
+    Follow {
+        /// The `seq` of the root.
+        root: u64,
+    },
+    /// To the user stream: follows, unfollows or reads a thread.
+    ChangeThread {
+        /// The thread's last message, which the edge has read with the user's rights.
+        last: super::MessagePosition,
+        /// The change.
+        change: super::ThreadChange,
     },
     /// Changes an MLS group or a user's key packages.
     Mls(super::MlsCommand),
@@ -198,6 +219,9 @@ impl UserCommand {
                 }
             },
             Self::Register => pack(160, &(), out),
+            Self::SignIn => pack(161, &(), out),
+            Self::AdoptName(name) => pack(162, name, out),
+            Self::JoinOpen { is_automatic } => pack(163, is_automatic, out),
             Self::ChangeSettings(settings) => pack(110, settings, out),
             Self::Leave { barred } => pack(111, barred, out),
             Self::Pin { seq, pinned } => pack(112, &(seq, pinned), out),
@@ -211,6 +235,8 @@ impl UserCommand {
             Self::ChangeProfile(change) => pack_record(120, change, out),
             Self::Block { user, active, since } => pack(121, &(user, active, since), out),
             Self::Configure { conversation, change } => pack(122, &(conversation, change), out),
+            Self::Follow { root } => pack(180, root, out),
+            Self::ChangeThread { last, change } => pack(181, &(last, change), out),
             Self::Mls(command) => pack(230, command, out),
         }
     }
@@ -246,6 +272,9 @@ impl UserCommand {
                 let () = fields.fields()?;
                 Self::Register
             }
+            161 => Self::SignIn,
+            162 => Self::AdoptName(fields.fields()?),
+            163 => Self::JoinOpen { is_automatic: fields.fields()? },
             110 => Self::ChangeSettings(fields.fields()?),
             111 => Self::Leave { barred: fields.optional()? },
             112 => {
@@ -275,6 +304,8 @@ impl UserCommand {
                 let (conversation, change) = fields.fields()?;
                 Self::Configure { conversation, change }
             }
+            180 => Self::Follow { root: fields.fields()? },
+            181 => Self::ChangeThread { last: fields.fields()?, change: fields.fields()? },
             230 => Self::Mls(fields.fields()?),
             _ => return Ok(None),
         }))

@@ -89,10 +89,10 @@ impl ConversationId {
         derive(&["directory", tenant.as_str(), &part.to_string()])
     }
 
-    /// Returns the part of a tenant's directory that lists a user.
+    /// Derives the unique part of the id of a tenant's default group.
     #[must_use]
-    pub fn directory_part(tenant: &TenantId, user: &UserId) -> u8 {
-        Self::user_key(tenant, user)[15] % crate::limits::DIRECTORY_PARTS
+    pub fn default_group_key(tenant: &TenantId) -> [u8; 16] {
+        derive(&["default group", tenant.as_str()])
     }
 
     /// Derives the unique part of the id of a tenant's table.

@@ -4,6 +4,8 @@ use sha2::{Digest as _, Sha256};
 
 use super::{name, opaque};
 
+const ACCOUNT_PREFIX: &str = "acc_";
+
 name! {
     /// A tenant id. Tenants are isolated from each other.
     TenantId, "tenant", opaque
@@ -78,6 +80,19 @@ impl UserId {
     #[must_use]
     pub fn is_bot(&self) -> bool {
         self.0.starts_with(Self::BOT_PREFIX) || self.is_hook()
+    }
+
+    /// Returns the id of a new built-in account.
+    #[must_use]
+    pub fn for_account(random: u128) -> Self {
+        Self(format!("{ACCOUNT_PREFIX}{random:032x}").into())
+    }
+
+    /// Returns whether this has the form of [`UserId::for_account`].
+    #[must_use]
+    pub fn is_account(&self) -> bool {
+        let digits = self.0.strip_prefix(ACCOUNT_PREFIX).unwrap_or_default();
+        digits.len() == 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
     }
 
     /// Returns whether this is an incoming webhook.

@@ -2,12 +2,14 @@
 //! compatibility with nodes and logs of the previous version. `HEARTH_GOLDEN=write` rewrites the
 //! files.
 
-use std::fmt::Write as _;
+use std::fmt::{Debug, Write as _};
 use std::path::Path;
 
 use data_encoding::HEXLOWER;
 
+use super::growth::assert_numbered_compat;
 use super::samples;
+use crate::codec::Numbered;
 
 pub(super) fn check<N: AsRef<str>>(family: &str, cases: impl IntoIterator<Item = (N, Vec<u8>)>) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{family}.hex"));
@@ -27,6 +29,17 @@ pub(super) fn check<N: AsRef<str>>(family: &str, cases: impl IntoIterator<Item =
         golden.lines().count(),
         "samples in {family} were added or removed"
     );
+}
+
+/// Checks the kind, flags and fields of each sample, and that newer versions can extend it.
+pub(super) fn check_numbered<T: Numbered + PartialEq + Debug>(family: &str, cases: Vec<(&str, T)>) {
+    let encodings = cases.iter().map(|(name, sample)| {
+        let mut fields = Vec::new();
+        let head = sample.pack(&mut fields);
+        (*name, postcard::to_stdvec(&(head.kind, head.flags, fields)).unwrap())
+    });
+    check(family, encodings);
+    assert_numbered_compat(cases.into_iter().map(|(_, sample)| sample));
 }
 
 #[test]

@@ -40,7 +40,7 @@ pub(super) fn conversation() -> ConversationId {
     ConversationId { kind: ConversationKind::Group, shard: shard(), unique: [7; 16] }
 }
 
-fn user(name: &str) -> UserId {
+pub(super) fn user(name: &str) -> UserId {
     UserId::new(name).unwrap()
 }
 
@@ -246,20 +246,29 @@ pub(super) fn blocked() -> Blocked {
 }
 
 pub(super) fn listed() -> Listed {
-    Listed { user: user("ann"), display_name: "Ann".into(), since: since() }
+    let kind = crate::change::ListedKind::User;
+    Listed {
+        user: user("ann"),
+        display_name: "Ann".into(),
+        since: since(),
+        kind,
+        is_first: false,
+        username: "ann.lee".into(),
+    }
 }
 
 pub(super) fn configured() -> Configured {
     Configured { conversation: conversation(), settings: conversation_settings(), since: since() }
 }
 
-fn since() -> StreamPosition {
+pub(super) fn since() -> StreamPosition {
     StreamPosition { epoch: Epoch(2), ver: 9 }
 }
 
 pub(super) fn conversation_settings() -> ConversationSettings {
     let notify = Notify::Mentions;
     ConversationSettings {
+        notify_source: crate::person::NotifySource::Conversation,
         muted_until_ms: 900,
         notify,
         archived: false,
@@ -286,6 +295,7 @@ pub(super) fn person() -> PersonView {
         since: since(),
         conversations: vec![7],
         marked_unread: Vec::new(),
+        has_signed_in: false,
     };
     PersonView { profile, private: Some(private) }
 }
@@ -409,6 +419,10 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("note-active", MeshCommand::NoteActive { conversations: vec![activity()] }.into()),
         ("register", UserCommand::Register.into()),
+        ("sign_in", UserCommand::SignIn.into()),
+        ("adopt_name", UserCommand::AdoptName("Ann".into()).into()),
+        ("join_open", UserCommand::JoinOpen { is_automatic: true }.into()),
+        ("create_default_group", MeshCommand::CreateDefaultGroup("general".into()).into()),
         ("change-settings", UserCommand::ChangeSettings(settings()).into()),
         ("leave", UserCommand::Leave { barred: Vec::new() }.into()),
         ("pin", UserCommand::Pin { seq: 8, pinned: true }.into()),
@@ -424,7 +438,12 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ),
         (
             "note-listed",
-            MeshCommand::NoteListed { display_name: "Ann".into(), since: since() }.into(),
+            MeshCommand::NoteListed {
+                display_name: "Ann".into(),
+                username: "ann.lee".into(),
+                since: since(),
+            }
+            .into(),
         ),
     ]
 }
@@ -450,7 +469,16 @@ pub(super) fn queries() -> Vec<(&'static str, Query)> {
         ("receipts", Query::Receipts { seq: Some(7), since_ms: None }),
         ("thread", Query::Thread { root: 2, before: None, after: Some(3), limit: 20 }),
         ("person", Query::Person { user: user("bob") }),
-        ("people", Query::People { begins: "an".into(), limit: 20 }),
+        ("people", Query::People { begins: "an".into(), limit: 20, after: None }),
+        (
+            "people-after",
+            Query::People {
+                begins: "an".into(),
+                limit: 20,
+                after: Some(("ann".into(), user("u1"))),
+            },
+        ),
+        ("listing", Query::Listing { is_admin: true }),
     ]
 }
 
@@ -504,7 +532,14 @@ pub(super) fn inbox_preview() -> InboxPreview {
         attachment_count: 2,
     };
     let counterpart = Some(user("bob"));
-    InboxPreview { last: Some(last), mentions: 1, counterpart, uncounted: 0, avatar: None }
+    InboxPreview {
+        last: Some(last),
+        mentions: 1,
+        counterpart,
+        uncounted: 0,
+        avatar: None,
+        replies: 0,
+    }
 }
 
 pub(super) fn inbox_cursor() -> InboxCursor {

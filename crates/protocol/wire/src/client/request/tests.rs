@@ -96,7 +96,7 @@ fn receipt_carries_kind_and_seq() {
     );
     let request = Request::parse(&text).unwrap();
     let (conversation, kind) = (CNV.parse().unwrap(), ReceiptKind::Read);
-    assert_eq!(request.body, RequestBody::Receipt { conversation, kind, seq: 7 });
+    assert_eq!(request.body, RequestBody::Receipt { conversation, kind, seq: 7, thread: None });
     assert_eq!(Request::parse(&request.to_json()).unwrap(), request);
     assert_eq!(code(&text.replace("read", "seen")), ErrorCode::BadFrame);
 }
