@@ -35,6 +35,8 @@ pub fn can_be_shared(kind: ConversationKind) -> bool {
 #[must_use]
 pub fn consenting_user(change: &Change) -> Option<&UserId> {
     let user = match &change.event {
+        // The tenant does not take part in its default group.
+        Event::Created(created) if created.members.is_empty() => return None,
         Event::Created(created) => &created.by,
         Event::Message(message) => &message.sender,
         Event::MembersChanged(changed) => {
@@ -45,6 +47,7 @@ pub fn consenting_user(change: &Change) -> Option<&UserId> {
         | Event::SettingsChanged(_)
         | Event::Pinned(_)
         | Event::InvitesChanged(_)
+        | Event::Followed(_)
         | Event::MovedOut(_)
         | Event::MovedIn(_)
         | Event::Blocked(_)
@@ -154,6 +157,7 @@ mod tests {
                 since: StreamPosition::default(),
                 conversations: vec![7],
                 marked_unread: Vec::new(),
+                has_signed_in: false,
             },
         );
         let open = Privacy { conversations: vec![3, 7], ..Privacy::default() };

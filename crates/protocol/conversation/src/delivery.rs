@@ -104,6 +104,7 @@ impl Deliverable for Change {
             | Event::SettingsChanged(_)
             | Event::Pinned(_)
             | Event::InvitesChanged(_)
+            | Event::Followed(_)
             | Event::MovedOut(_)
             | Event::MovedIn(_)
             | Event::Blocked(_)

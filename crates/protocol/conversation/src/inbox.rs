@@ -6,17 +6,21 @@
 //! heads ([`search`]).
 
 pub mod search;
+pub mod threads;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use smol_str::SmolStr;
 use wire::ConversationId;
-use wire::change::{Activity, Configured, Consented, Joined, Left, StreamPosition};
+use wire::change::{
+    Activity, Configured, Consented, Joined, Left, Mentioned, StreamPosition, ThreadState,
+};
 use wire::command::Answer;
 use wire::limits::SYNC_CHANGES;
-use wire::person::ConversationSettings;
+use wire::person::{ConversationSettings, Notify};
 
 use crate::activity;
 use crate::projection::{ActivityRow, ConfiguredRow, ConsentRow, InboxRow};
@@ -125,6 +129,11 @@ pub struct Inbox {
     configured: BTreeMap<ConversationId, ConversationSettings>,
     /// The position of the user's latest [consent](crate::consent) to each conversation.
     consents: BTreeMap<ConversationId, StreamPosition>,
+    /// The user's default notification level.
+    pub(crate) notify: Notify,
+    /// The tables of [`threads`], by index. A copy of the inbox shares them.
+    threads: Arc<BTreeMap<u16, ThreadState>>,
+    mentions: Arc<BTreeMap<u16, Mentioned>>,
 }
 
 /// The sort key of a conversation. An inbox is listed in descending order.
@@ -212,7 +221,7 @@ impl Inbox {
     /// Returns the user's settings for a conversation.
     #[must_use]
     pub fn settings(&self, id: &ConversationId) -> ConversationSettings {
-        self.configured.get(id).copied().unwrap_or_default()
+        self.configured.get(id).copied().unwrap_or_default().with_default(self.notify)
     }
 
     /// Returns the conversations that the user has marked as unread.

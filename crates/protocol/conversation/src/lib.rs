@@ -17,7 +17,8 @@
 //! | [`roles`] | The effect of a request to add, remove and promote members |
 //! | [`channel`] | Storage for up to a million members, and which of their events other members receive |
 //! | [`receipts`] | Members' read positions, and the recipients of each receipt |
-//! | [`directory`] | User lookup by name |
+//! | [`directory`] | Lookup of users and groups by name |
+//! | [`folding`] | Compares words regardless of case, accents and spelling variants |
 //! | [`people`] | Profiles and blocking |
 //! | [`dedupe`] | The outcome of an earlier send with the same `client_msg_id` |
 //! | [`log`] | The contents of one slot of the shard log |
@@ -48,6 +49,7 @@ pub mod dedupe;
 pub mod delivery;
 pub mod directory;
 pub mod edge_cursor;
+pub mod folding;
 pub mod inbox;
 pub mod known_heads;
 pub mod log;

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The id under which automatic moderation rules act.
 pub const RULES_USER: &str = "moderation";
 /// The prefix of the id under which a tenant's own backend acts.
-const APP_PREFIX: &str = "app:";
+pub const APP_PREFIX: &str = "app:";
 
 /// Returns `false` for the ids of programs and of erased users.
 pub(crate) fn is_person(user: &UserId) -> bool {

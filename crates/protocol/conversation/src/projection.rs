@@ -20,6 +20,7 @@ mod consent;
 mod dedupe;
 mod facts;
 mod floor;
+mod following;
 mod head;
 mod home;
 mod inbox;
@@ -76,6 +77,7 @@ pub use self::consent::ConsentRow;
 pub use self::dedupe::DedupeRow;
 pub use self::facts::FactsRow;
 pub use self::floor::FloorRow;
+pub use self::following::{FollowerRow, NewestReplyRow, UserMentionRow, UserThreadRow};
 pub use self::head::HeadRow;
 pub use self::home::HomeRow;
 pub use self::inbox::InboxRow;
@@ -206,6 +208,7 @@ impl RowBuilder {
             Event::InvitesChanged(changed) => {
                 changed.invites.iter().for_each(|invite| self.invite(conversation, invite, at));
             }
+            Event::Followed(followed) => self.followed(conversation, followed, at),
             Event::Blocked(blocked) => self.put(&BlockRow::new(conversation, blocked, at), at),
             Event::Table(TableEvent::Stored(stored)) => {
                 self.put(&EntryRow { conversation, stored: stored.clone(), at }, at);
@@ -253,6 +256,13 @@ impl RowBuilder {
             UserEvent::Consented(consented) => {
                 self.put(&ConsentRow { stream: conversation, consented: *consented, at }, at);
             }
+            UserEvent::ThreadChanged(changed) => {
+                let (index, state) = (changed.index, changed.state);
+                self.put(&UserThreadRow { stream: conversation, index, state }, at);
+            }
+            UserEvent::Mentioned(mention) => {
+                self.put(&UserMentionRow { stream: conversation, mention: *mention }, at);
+            }
             UserEvent::Active(active) => {
                 for last in &active.conversations {
                     self.activity(conversation, last.clone(), at);
@@ -297,6 +307,11 @@ impl RowBuilder {
         if let (Some(root), Some(replies)) = (message.draft.thread, message.reply_no) {
             self.put(&ThreadRow { conversation, root, replies, last_seq: seq, at }, at);
             self.put(&ReplyRow { conversation, root, seq }, at);
+            self.put(&NewestReplyRow { conversation, seq }, at);
+            let involved = message.draft.mentions.iter().chain([&message.sender]);
+            self.followers(conversation, message, involved, at);
+        } else {
+            self.followers(conversation, message, message.draft.mentions.iter(), at);
         }
     }
 
@@ -334,6 +349,7 @@ impl RowBuilder {
         // frame.
         self.put_newest(StampedRow::new(&row, at));
         self.mentions(conversation, &revised.message, at);
+        self.followers(conversation, &revised.message, revised.newly_mentioned(), at);
         if revised.message.is_deleted() {
             self.deleted(conversation, &revised.message, at);
         }
@@ -458,6 +474,7 @@ pub(crate) fn change_content(change: &Recorded) -> Content {
         | Event::SettingsChanged(_)
         | Event::Pinned(_)
         | Event::InvitesChanged(_)
+        | Event::Followed(_)
         | Event::Blocked(_)
         | Event::Closed(_)
         | Event::Expired(_)

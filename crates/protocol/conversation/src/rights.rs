@@ -38,6 +38,8 @@ pub struct Policy {
     pub is_large: bool,
     /// Whether the members cannot see each other, as in a channel.
     pub hides_members: bool,
+    /// Whether this is the tenant's default group, which needs no owner.
+    pub is_tenant_owned: bool,
 }
 
 /// The state of the other user of a direct conversation.
@@ -84,6 +86,8 @@ enum Rule {
     /// The holders of any of these roles.
     Tenant(TenantRoles),
     Conversation(Requirement),
+    /// Any user of the tenant who is not banned, if the group is open.
+    Open,
 }
 
 /// The conditions for an action in a conversation.
@@ -128,7 +132,9 @@ fn rule(action: Action, policy: Policy) -> Rule {
         Action::RemoveOwnReaction | Action::Subscribe => {
             Requirement { survives_block: true, ..MEMBER }
         }
-        Action::Invite => Requirement { role: admin_if(policy.join != JoinPolicy::Link), ..ADMIN },
+        Action::Invite => {
+            Requirement { role: admin_if(policy.join == JoinPolicy::Invite), ..ADMIN }
+        }
         Action::RevokeOwnInvite | Action::LowerOwnRole => {
             Requirement { needs_group: true, ..MEMBER }
         }
@@ -136,11 +142,15 @@ fn rule(action: Action, policy: Policy) -> Rule {
             Requirement { role: Role::Admin, granted_to: TenantRoles::MODERATOR, ..MEMBER }
         }
         Action::RemoveReactions => Requirement { role: Role::Admin, ..MEMBER },
+        Action::Join => return Rule::Open,
+        Action::ChangeSettings if policy.is_tenant_owned => or_tenant_admin(ADMIN),
         Action::ChangeSettings
         | Action::ManageInvites
         | Action::ManageHooks
         | Action::RestrictMembers => ADMIN,
-        Action::AddMembers | Action::RemoveMembers => or_tenant_admin(ADMIN),
+        Action::AddMembers | Action::RemoveMembers | Action::ChangeJoinPolicy => {
+            or_tenant_admin(ADMIN)
+        }
         Action::RestrictAdmins => OWNER,
         Action::RemoveAdmins | Action::AssignRoles => or_tenant_admin(OWNER),
 
@@ -158,9 +168,11 @@ fn rule(action: Action, policy: Policy) -> Rule {
         | Action::EraseEvidence
         | Action::AdministerGroups
         | Action::SignOutUsers
+        | Action::AdministerAccounts
         | Action::ManageBots
         | Action::ManageSubscriptions
         | Action::ManageSearch
+        | Action::ViewBackups
         | Action::SetRetention
         | Action::ExportUsers
         | Action::Erase => return Rule::Tenant(TenantRoles::ADMIN),
@@ -184,6 +196,7 @@ pub fn check(standing: &Standing, action: Action) -> Result<(), Refusal> {
             Err(forbidden(format!("this request requires the role {}", roles.names().join(" or "))))
         }
         Rule::Conversation(required) => check_in_conversation(standing, action, required),
+        Rule::Open => check_join(standing),
     }
 }
 
@@ -197,7 +210,21 @@ pub fn check_tenant(roles: &[impl AsRef<str>], action: Action) -> Result<(), Ref
 
 /// Returns whether an action applies to an existing conversation.
 pub(crate) fn needs_conversation(action: Action) -> bool {
-    matches!(rule(action, Policy::default()), Rule::Conversation(_))
+    matches!(rule(action, Policy::default()), Rule::Conversation(_) | Rule::Open)
+}
+
+fn check_join(standing: &Standing) -> Result<(), Refusal> {
+    if !standing.kind.is_some_and(ConversationKind::has_roles) {
+        // This fails like every other action that needs a group.
+        return check_in_conversation(standing, Action::Join, ADMIN);
+    }
+    if standing.policy.join != JoinPolicy::Open {
+        return Err(forbidden("this group is not open"));
+    }
+    if standing.restriction == Some(RestrictionKind::Ban) {
+        return Err(forbidden("you are banned from this group"));
+    }
+    Ok(())
 }
 
 fn check_in_conversation(

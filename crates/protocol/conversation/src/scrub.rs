@@ -123,8 +123,8 @@ pub struct Page {
     pub messages: Vec<Recorded>,
     /// The dedupe entries of [`Scrub::sends`].
     pub sends: Vec<DedupeEntry>,
-    /// The result of [`Scrub::reacted`], by seq.
-    pub reacted: BTreeMap<u64, LoadedMessage>,
+    /// The result of [`Scrub::annotated`], by seq.
+    pub annotated: BTreeMap<u64, LoadedMessage>,
 }
 
 impl Page {
@@ -205,8 +205,10 @@ impl Scrub {
                 (!reads_all).then_some(reacted.seq)
             }
         };
-        let mentions = page.rows.iter().flatten().filter_map(|row| self.mention_to_check(row));
-        let mut seqs: Vec<u64> = page.entries.iter().filter_map(of_entry).chain(mentions).collect();
+        let mentions = self.reachable_rows(page).filter_map(|row| self.mention_to_check(row));
+        let roots = self.reachable_rows(page).filter_map(|row| self.outlived_root(row));
+        let mut seqs: Vec<u64> =
+            page.entries.iter().filter_map(of_entry).chain(mentions).chain(roots).collect();
         seqs.sort_unstable();
         seqs.dedup();
         seqs
@@ -222,15 +224,24 @@ impl Scrub {
         page.messages.iter().filter_map(|it| it.event.message()).filter(is_needed).collect()
     }
 
-    /// Returns the messages that must be read with the erased user's reactions.
+    /// Returns the messages that must be read with the erased user's reactions, or with the end of
+    /// their thread.
     #[must_use]
-    pub fn reacted(&self, page: &Page) -> Vec<RequiredMessage> {
+    pub fn annotated(&self, page: &Page) -> Vec<RequiredMessage> {
         let seqs = page
             .entries
             .iter()
             .filter_map(|entry| self.reacted_seq(entry).or_else(|| self.recounted_seq(entry)));
-        let seqs: std::collections::BTreeSet<u64> = seqs.collect();
+        let roots = self.reachable_rows(page).filter_map(|row| self.thread_to_check(row));
+        let seqs: std::collections::BTreeSet<u64> = seqs.chain(roots).collect();
         seqs.into_iter().map(|seq| RequiredMessage { seq, user: self.user().cloned() }).collect()
+    }
+
+    /// Returns the rows up to the end of the first full page, where the step ends at the latest.
+    fn reachable_rows<'a>(&self, page: &'a Page) -> impl Iterator<Item = &'a StampedRow> {
+        let first_full = std::iter::zip(self.queries(), &page.rows)
+            .position(|(query, rows)| query.is_paged() && rows.len() >= PAGE_ROWS);
+        page.rows.iter().take(first_full.map_or(page.rows.len(), |index| index + 1)).flatten()
     }
 
     /// Returns the message to which the erased user added a reaction with this change, if any.
@@ -270,10 +281,14 @@ pub fn superseded_after(change: &Change) -> Option<u64> {
             UserEvent::Joined(joined) => joined.conversation.kind.has_roles().then_some(change.ver),
             // These flags need no scrub of their own. Any scrub that passes them drops them.
             UserEvent::Configured(_) => None,
-            UserEvent::Left(_) | UserEvent::Active(_) | UserEvent::Consented(_) => None,
+            UserEvent::Left(_)
+            | UserEvent::Active(_)
+            | UserEvent::Consented(_)
+            | UserEvent::ThreadChanged(_)
+            | UserEvent::Mentioned(_) => None,
         },
         Event::Table(event) => match event {
-            TableEvent::Listed(_) => Some(1),
+            TableEvent::Listed(listed) => (!listed.is_first).then_some(1),
             TableEvent::Stored(it) if it.value.is_none() => Some(it.lineage.first),
             TableEvent::Stored(it) => Some(it.lineage.previous).filter(|ver| *ver != change.ver),
         },
@@ -288,6 +303,7 @@ pub fn superseded_after(change: &Change) -> Option<u64> {
         | Event::Reacted(_)
         | Event::Pinned(_)
         | Event::InvitesChanged(_)
+        | Event::Followed(_)
         | Event::Blocked(_)
         | Event::Closed(_)
         | Event::Unknown(_) => None,

@@ -12,6 +12,7 @@ mod amend;
 mod closed;
 mod conflicts;
 mod decide;
+mod directory;
 mod draft;
 mod expiry;
 mod facts;
@@ -20,6 +21,7 @@ mod footprint;
 mod invites;
 mod members;
 mod mls;
+mod open;
 mod outcome;
 mod person;
 mod pins;
@@ -34,6 +36,7 @@ mod scrub;
 mod settings;
 mod table;
 mod targets;
+mod threads;
 mod view;
 mod withdraw;
 
@@ -70,6 +73,7 @@ pub use draft::check_draft;
 pub use final_revisions::FinalRevisions;
 pub use mls::MlsDecision;
 pub use outcome::Outcome;
+pub use person::check_profile;
 pub use reactions::stored_reaction;
 pub use scrub::handshake_removal;
 
@@ -233,6 +237,10 @@ impl Conversation {
         // Without messages or commits, the store has no dedupe rows, so the cache is complete.
         let is_empty = head_seq == 0 && rows.mls_group.is_none();
         let dedupe = if is_empty { Dedupe::complete() } else { Dedupe::partial() };
+        let mut inbox = Inbox::load(rows.inbox, &rows.activity, &rows.configured, &rows.consents);
+        inbox.notify = rows.profile.as_ref().map(|row| row.settings.notify).unwrap_or_default();
+        rows.threads.iter().for_each(|row| inbox.put_thread(row.index, row.state));
+        rows.mentions.iter().for_each(|row| inbox.put_mention(row.mention));
         Self {
             id,
             location: rows
@@ -248,12 +256,7 @@ impl Conversation {
             last_epoch: head.epoch,
             newest_messages: (head_seq, rows.last_message.map_or(Epoch(0), |last| last.at.epoch)),
             last_ts_ms: head.ts_ms,
-            inbox: Arc::new(Inbox::load(
-                rows.inbox,
-                &rows.activity,
-                &rows.configured,
-                &rows.consents,
-            )),
+            inbox: Arc::new(inbox),
             person: match rows.closed {
                 Some(_) => Person::default(),
                 None => person::load(rows.profile, rows.blocks),
@@ -358,8 +361,8 @@ impl Conversation {
                 }
                 self.mls.apply(changed);
             }
-            // An event from a newer node still advances `ver`.
-            Event::Unknown(_) => {}
+            // An event from a newer node still advances `ver`. Followers are only projected.
+            Event::Unknown(_) | Event::Followed(_) => {}
         }
         Ok(())
     }
@@ -379,7 +382,14 @@ impl Conversation {
                 let inbox = Arc::make_mut(&mut self.inbox);
                 active.conversations.iter().for_each(|reported| inbox.apply_note(reported));
             }
-            UserEvent::ProfileChanged(changed) => self.person.apply_profile(changed),
+            UserEvent::ProfileChanged(changed) => {
+                self.person.apply_profile(changed);
+                Arc::make_mut(&mut self.inbox).notify = changed.settings.notify;
+            }
+            UserEvent::ThreadChanged(changed) => {
+                Arc::make_mut(&mut self.inbox).put_thread(changed.index, changed.state);
+            }
+            UserEvent::Mentioned(mention) => Arc::make_mut(&mut self.inbox).put_mention(*mention),
             UserEvent::Configured(configured) => {
                 Arc::make_mut(&mut self.inbox).configure(configured);
             }

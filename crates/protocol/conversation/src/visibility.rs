@@ -96,15 +96,21 @@ pub fn sight(viewer: &Viewer<'_>, change: &Change) -> Sight {
         | Event::Mls(_) => Sight::Whole,
         // These keep the user's other devices in sync.
         Event::Blocked(_) if kind == ConversationKind::User => Sight::Whole,
-        Event::User(UserEvent::ProfileChanged(_) | UserEvent::Configured(_)) => Sight::Whole,
-        // Blocks are private, and admins list invite links through a route of their own.
-        Event::Blocked(_) | Event::InvitesChanged(_) | Event::MovedOut(_) => Sight::Placeholder,
+        Event::User(
+            UserEvent::ProfileChanged(_) | UserEvent::Configured(_) | UserEvent::ThreadChanged(_),
+        ) => Sight::Whole,
+        Event::Followed(_) if kind == ConversationKind::Channel => Sight::Nothing,
+        // Blocks and follows are private, and admins list invite links through a separate route.
+        Event::Blocked(_) | Event::InvitesChanged(_) | Event::Followed(_) | Event::MovedOut(_) => {
+            Sight::Placeholder
+        }
         // The user is notified through the conversation itself.
         Event::User(
             UserEvent::Joined(_)
             | UserEvent::Left(_)
             | UserEvent::Active(_)
-            | UserEvent::Consented(_),
+            | UserEvent::Consented(_)
+            | UserEvent::Mentioned(_),
         ) => Sight::Nothing,
         Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_)) => Sight::Nothing,
         Event::Unknown(_) if change.event.is_hidden() => Sight::Placeholder,
@@ -260,6 +266,7 @@ pub fn target_seq(event: &Event) -> Option<u64> {
         | Event::MembersChanged(_)
         | Event::SettingsChanged(_)
         | Event::InvitesChanged(_)
+        | Event::Followed(_)
         | Event::MovedOut(_)
         | Event::MovedIn(_)
         | Event::Blocked(_)

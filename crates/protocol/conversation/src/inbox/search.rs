@@ -54,6 +54,11 @@ impl Search {
         Self { inbox, after, limit, scanned_to, entries, wanted_max, new_notes }
     }
 
+    #[must_use]
+    pub fn inbox(&self) -> &Inbox {
+        &self.inbox
+    }
+
     /// Returns the time of the snapshot being paged. Messages sequenced later do not affect the
     /// order.
     #[must_use]

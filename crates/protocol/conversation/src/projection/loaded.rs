@@ -8,7 +8,7 @@ use super::{
     ActivityRow, BlockRow, ClosedRow, ConfiguredRow, ConsentRow, EntryRow, FactsRow, FloorRow,
     HeadRow, HomeRow, InboxRow, InviteRow, Kind, LastMessageRow, ListedRow, MemberRow,
     MlsDeviceRow, MlsGroupRow, PinsRow, ProfileRow, Projection, RestrictionRow, RoleRow,
-    SettingRow,
+    SettingRow, UserMentionRow, UserThreadRow,
 };
 use crate::moving::Location;
 use crate::shard::Starts;
@@ -33,6 +33,9 @@ pub struct LoadedConversation {
     pub activity: Vec<ActivityRow>,
     /// The conversations in which a user stream's user has taken part.
     pub consents: Vec<ConsentRow>,
+    /// The threads and mentions of a user stream's user.
+    pub threads: Vec<UserThreadRow>,
+    pub mentions: Vec<UserMentionRow>,
     /// The conversation's shard, or `None` if it has never moved.
     pub placement: Option<HomeRow>,
     /// The settings that have ever been changed.
@@ -74,6 +77,8 @@ impl LoadedConversation {
             Kind::Inbox => self.inbox.push(InboxRow::read(value)?),
             Kind::Activity => self.activity.push(ActivityRow::read(value)?),
             Kind::Consent => self.consents.push(ConsentRow::read(value)?),
+            Kind::UserThread => self.threads.push(UserThreadRow::read(value)?),
+            Kind::UserMention => self.mentions.push(UserMentionRow::read(value)?),
             Kind::Setting => self.settings.push(SettingRow::read(value)?),
             Kind::Pins => self.pins = Some(PinsRow::read(value)?),
             Kind::Floor => self.floor = Some(FloorRow::read(value)?),
@@ -96,6 +101,8 @@ impl LoadedConversation {
             | Kind::ReactorIndex
             | Kind::Thread
             | Kind::Reply
+            | Kind::Follower
+            | Kind::NewestReply
             | Kind::ReadReceipt
             | Kind::Delivered
             | Kind::ScrubMark

@@ -105,10 +105,14 @@ pub enum Kind {
     MlsGroup = 130,
     MlsDevice = 131,
     Handshake = 132,
+    Follower = 140,
+    NewestReply = 141,
+    UserThread = 142,
+    UserMention = 143,
 }
 
 impl Kind {
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 46] = [
         Self::Facts,
         Self::Head,
         Self::LastMessage,
@@ -151,6 +155,10 @@ impl Kind {
         Self::MlsGroup,
         Self::MlsDevice,
         Self::Handshake,
+        Self::Follower,
+        Self::NewestReply,
+        Self::UserThread,
+        Self::UserMention,
     ];
 
     #[must_use]
@@ -190,6 +198,7 @@ impl Kind {
             | Self::Summary
             | Self::Preview
             | Self::LastDeleted
+            | Self::NewestReply
             | Self::LastMention
             | Self::LastReply
             | Self::DeletedReply
@@ -202,6 +211,9 @@ impl Kind {
             | Self::ReactorIndex
             | Self::Block
             | Self::Consent
+            | Self::Follower
+            | Self::UserThread
+            | Self::UserMention
             | Self::Configured
             | Self::Listed
             | Self::Closed
@@ -226,6 +238,7 @@ impl Kind {
             | Self::Summary
             | Self::Preview
             | Self::LastDeleted
+            | Self::NewestReply
             | Self::Closed
             | Self::MlsGroup
             | Self::Profile => true,
@@ -253,6 +266,9 @@ impl Kind {
             | Self::ReactorIndex
             | Self::Block
             | Self::Consent
+            | Self::Follower
+            | Self::UserThread
+            | Self::UserMention
             | Self::Configured
             | Self::Listed
             | Self::MlsDevice

@@ -179,7 +179,14 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     let blocked = Blocked { by: user("ann"), user: user("bob"), active: true, since };
     let preferences = ConversationSettings { pinned: true, ..ConversationSettings::default() };
     let configured = Configured { conversation, settings: preferences, since };
-    let listed = Listed { user: user("ann"), display_name: "Ann".into(), since };
+    let listed = Listed {
+        user: user("ann"),
+        display_name: "Ann".into(),
+        since,
+        kind: wire::change::ListedKind::User,
+        is_first: false,
+        username: "".into(),
+    };
     let (tenant, value) = (created.tenant.clone(), Some("1".into()));
     let (table, key, lineage) = ("t".into(), "k".into(), wire::change::Lineage::default());
     let stored = Stored { tenant, table, key, value, etag: 7, since, lineage, expires_ms: None };
@@ -237,6 +244,26 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     ]
 }
 
+fn mention_in_thread() -> LogFrame {
+    use wire::change::{Mentioned, ThreadChanged, ThreadState};
+    let conversation = id(ConversationKind::Group);
+    let at = StreamPosition { epoch: Epoch(4), ver: 9 };
+    let mention = Mentioned { index: 1, conversation, seq: 8, thread: Some(2), ts_ms: 5, at };
+    let state = ThreadState {
+        conversation,
+        root: 2,
+        following: Some(true),
+        chosen_at: at,
+        read_seq: 3,
+        last_seq: 8,
+        ts_ms: 5,
+        at,
+    };
+    let changed = ThreadChanged { user: user("bob"), index: 6, state, is_receipt: false };
+    let events = [UserEvent::Mentioned(mention), UserEvent::ThreadChanged(changed)];
+    frame(ConversationKind::User, events.map(Event::User).into())
+}
+
 fn mls_commit() -> Event {
     use wire::change::{
         Handshake, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest,
@@ -277,8 +304,10 @@ fn the_row_encoding_matches_the_golden_file() {
     // The scrubber writes this row directly.
     let conversation = frames()[0].1.changes[0].conversation;
     let mark = ScrubMarkRow { conversation, ver: 7, at: Position::default() };
-    let projected =
-        frames().into_iter().chain([commit]).map(|(name, frame)| (name, project(&frame)));
+    let projected = frames()
+        .into_iter()
+        .chain([commit, ("mention-in-thread", mention_in_thread())])
+        .map(|(name, frame)| (name, project(&frame)));
     for (name, rows) in projected.chain([("mark", vec![StampedRow::new(&mark, mark.at)])]) {
         for StampedRow { id, value, .. } in rows {
             kinds.push(id.kind);

@@ -78,6 +78,11 @@ impl<'a> Anonymizer<'a> {
                 self.id(by);
                 invites.iter_mut().for_each(|invite| _ = self.id(&mut invite.by));
             }
+            Event::Followed(followed) => {
+                if followed.user == *self.user {
+                    *event = Event::Scrubbed(Scrubbed::default());
+                }
+            }
             Event::Blocked(blocked) => {
                 if [&blocked.by, &blocked.user].contains(&self.user) {
                     *event = Event::Scrubbed(Scrubbed::default());
@@ -94,6 +99,8 @@ impl<'a> Anonymizer<'a> {
                 | UserEvent::Left(_)
                 | UserEvent::Active(_)
                 | UserEvent::Consented(_)
+                | UserEvent::ThreadChanged(_)
+                | UserEvent::Mentioned(_)
                 | UserEvent::ProfileChanged(_)
                 | UserEvent::Configured(_),
             )

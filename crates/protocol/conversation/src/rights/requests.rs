@@ -1,6 +1,7 @@
 //! The action that each command and query requires before it is handled. A handler checks further
 //! actions if they depend on its target, such as the author of a message.
 
+use wire::change::Setting;
 use wire::command::{
     Administration, Amendment, Command, MeshCommand, MlsCommand, Permission, Query, UserCommand,
 };
@@ -19,6 +20,12 @@ impl Action {
 
     fn of_user_command(command: &UserCommand) -> Self {
         match command {
+            // A user command has no tenant roles, so `auto_join` needs the audited mesh command.
+            UserCommand::CreateGroup { settings, .. } | UserCommand::ChangeSettings(settings)
+                if settings.iter().any(|it| matches!(it, Setting::AutoJoin(_))) =>
+            {
+                Self::AdministerGroups
+            }
             UserCommand::CreateGroup { .. } => Self::CreateGroup,
             UserCommand::OpenDirect { .. } => Self::OpenDirect,
             UserCommand::Send(_) => Self::Post,
@@ -29,20 +36,32 @@ impl Action {
                 Amendment::React { active: false, .. } => Self::RemoveOwnReaction,
             },
             UserCommand::RemoveReactions { .. } => Self::RemoveReactions,
+            UserCommand::Follow { .. } => Self::Read,
             UserCommand::Pin { .. } => Self::Pin,
             // Each named user requires a further action.
             UserCommand::ChangeMembers { .. } => Self::ViewDetails,
-            UserCommand::ChangeSettings(_) => Self::ChangeSettings,
+            UserCommand::ChangeSettings(settings) => Self::of_settings(settings),
+            UserCommand::JoinOpen { .. } => Self::Join,
             UserCommand::Leave { .. } => Self::Leave,
             UserCommand::Restrict { .. } => Self::RestrictMembers,
             UserCommand::Invite { .. } => Self::Invite,
             // The link is looked up first, so that an invalid one does not reveal the group.
             UserCommand::Join { .. } | UserCommand::RevokeInvites { .. } => Self::UseInvite,
-            UserCommand::ChangeProfile(_) => Self::EditProfile,
-            UserCommand::Register | UserCommand::Block { .. } | UserCommand::Configure { .. } => {
-                Self::ManageAccount
-            }
+            UserCommand::ChangeProfile(_) | UserCommand::AdoptName(_) => Self::EditProfile,
+            UserCommand::Register
+            | UserCommand::SignIn
+            | UserCommand::Block { .. }
+            | UserCommand::Configure { .. }
+            | UserCommand::ChangeThread { .. } => Self::ManageAccount,
             UserCommand::Mls(command) => Self::of_mls_command(command),
+        }
+    }
+
+    fn of_settings(settings: &[Setting]) -> Self {
+        if settings.iter().all(Setting::concerns_joining) {
+            Self::ChangeJoinPolicy
+        } else {
+            Self::ChangeSettings
         }
     }
 
@@ -65,7 +84,7 @@ impl Action {
             MeshCommand::ResetText { .. } => Some(Self::Moderate),
             MeshCommand::Administer { change, .. } => Some(match change {
                 Administration::ChangeMembers { .. } => Self::AssignRoles,
-                Administration::ChangeSettings(_) => Self::ChangeSettings,
+                Administration::ChangeSettings(settings) => Self::of_settings(settings),
                 Administration::Restrict { .. } => Self::RestrictMembers,
                 Administration::RevokeInvite(_) => Self::ManageInvites,
             }),
@@ -75,8 +94,11 @@ impl Action {
             | MeshCommand::NoteLeft { .. }
             | MeshCommand::NoteActive { .. }
             | MeshCommand::NoteConsented { .. }
+            | MeshCommand::NoteMessage(_)
             | MeshCommand::NoteBlocked { .. }
             | MeshCommand::NoteListed { .. }
+            | MeshCommand::NoteGroup { .. }
+            | MeshCommand::CreateDefaultGroup(_)
             | MeshCommand::Write(_)
             | MeshCommand::Close
             | MeshCommand::Scrub { .. }
@@ -95,13 +117,21 @@ impl Action {
             | Query::Thread { .. }
             | Query::Receipts { .. }
             | Query::Reactors { .. }
+            | Query::Threads { .. }
+            | Query::FollowedThreads { .. }
+            | Query::Mentions { .. }
+            | Query::Badges
             | Query::Membership
             | Query::Inbox { .. }
             | Query::InboxEntry { .. }
             | Query::Recent { .. }
             | Query::ConversationCount
-            | Query::Leaves { .. } => Self::Read,
-            Query::View { .. } | Query::Details { .. } => Self::ViewDetails,
+            | Query::Leaves { .. }
+            | Query::ThreadStates { .. } => Self::Read,
+            Query::View { .. } | Query::Details { .. } | Query::Listing { is_admin: true } => {
+                Self::ViewDetails
+            }
+            Query::Listing { is_admin: false } => Self::Join,
             Query::MlsGroup | Query::Handshake { .. } => Self::ManageKeys,
             Query::Restrictions { .. } => Self::RestrictMembers,
             Query::Invites => Self::ManageInvites,

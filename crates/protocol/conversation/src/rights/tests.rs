@@ -33,8 +33,11 @@ fn a_muted_owner_can_only_read_delete_their_messages_and_leave() {
 
 #[test]
 fn a_tenant_admin_manages_the_members_of_groups_and_reads_nothing() {
-    use Action::{AddMembers, AssignRoles, RemoveAdmins, RemoveMembers, ViewDetails};
-    let expected = [ViewDetails, AddMembers, RemoveMembers, RemoveAdmins, AssignRoles];
+    use Action::{
+        AddMembers, AssignRoles, ChangeJoinPolicy, RemoveAdmins, RemoveMembers, ViewDetails,
+    };
+    let expected =
+        [ViewDetails, ChangeJoinPolicy, AddMembers, RemoveMembers, RemoveAdmins, AssignRoles];
     assert_eq!(allowed(tenant_admin()), expected);
     assert!(
         allowed(Standing { kind: Some(ConversationKind::Direct), ..tenant_admin() }).is_empty()
@@ -47,7 +50,9 @@ fn cell(standing: Standing, action: Action) -> &'static str {
     let may = |policy| check(&Standing { policy, ..standing }, action).is_ok();
     let variants = [
         (Policy { post: PostPolicy::Admins, ..usual }, "If `post_policy` is `all`"),
-        (Policy { join: JoinPolicy::Link, ..usual }, "If `join_policy` is `link`"),
+        (Policy { join: JoinPolicy::Link, ..usual }, "If `join_policy` is `link` or `open`"),
+        (Policy { join: JoinPolicy::Open, ..usual }, "If `join_policy` is `open`"),
+        (Policy { is_tenant_owned: true, ..usual }, "In the default group"),
         (Policy { is_large: true, ..usual }, "Not in channels and large groups"),
         (Policy { hides_members: true, ..usual }, "Not in channels"),
     ];

@@ -110,9 +110,14 @@ impl Plan<'_> {
             Event::SettingsChanged(it) => replace_content(&mut it.settings, &horizon.settings),
             Event::Message(message) if message.seq < first_seq => {
                 self.on_expired(message.seq);
+                self.touch(message.draft.thread.unwrap_or(message.seq));
                 return Event::expired_message(message.seq);
             }
             Event::Revised(revised) if revised.message.seq < first_seq => return blank(),
+            Event::Followed(followed) if followed.from_seq < first_seq => {
+                self.touch(followed.root);
+                return blank();
+            }
             Event::Pinned(pinned) if pinned.seq < first_seq => return blank(),
             Event::Revised(revised) => {
                 let Change { epoch, ts_ms, ver, .. } = *change;
@@ -134,7 +139,8 @@ impl Plan<'_> {
                     return trace_of(change);
                 }
                 UserEvent::Configured(it)
-                    if it.settings != horizon.inbox.settings(&it.conversation) =>
+                    if it.settings.with_default(horizon.inbox.notify)
+                        != horizon.inbox.settings(&it.conversation) =>
                 {
                     return blank();
                 }
@@ -142,7 +148,9 @@ impl Plan<'_> {
                 | UserEvent::Configured(_)
                 | UserEvent::Left(_)
                 | UserEvent::Active(_)
-                | UserEvent::Consented(_) => {}
+                | UserEvent::Consented(_)
+                | UserEvent::ThreadChanged(_)
+                | UserEvent::Mentioned(_) => {}
             },
             Event::Table(event) => match event {
                 TableEvent::Listed(it) if horizon.listed.get(&it.user) != Some(&it.since) => {
@@ -162,6 +170,7 @@ impl Plan<'_> {
             | Event::Mls(_)
             | Event::MembersChanged(_)
             | Event::InvitesChanged(_)
+            | Event::Followed(_)
             | Event::Blocked(_)
             | Event::MovedOut(_)
             | Event::MovedIn(_)
@@ -198,6 +207,8 @@ impl Plan<'_> {
     fn forget_original_text(&mut self, seq: u64) {
         self.touch(seq);
         let Some((sent, message)) = self.page.message(seq) else { return };
+        // The rows of the users whom a reply mentioned are in the bucket of its root.
+        self.touch(message.draft.thread.unwrap_or(seq));
         if let Some(entry) = self.page.sends.iter().find(|entry| entry.seq == seq) {
             self.forget_fingerprint(sent.event.request(), *entry);
         }
@@ -229,6 +240,9 @@ impl Plan<'_> {
             let partition = Partition::Sender(self.scrub.id, sender.clone());
             let key = ClusteringKey::Send(id.clone());
             self.remove(RowId { partition, kind: Kind::Dedupe, key });
+            if self.scrub.user() == Some(sender) {
+                self.remove_overflow_marker(sender.clone());
+            }
         }
     }
 }
@@ -262,6 +276,7 @@ fn without_anything(event: &Event) -> Event {
         | Event::SettingsChanged(_)
         | Event::Pinned(_)
         | Event::InvitesChanged(_)
+        | Event::Followed(_)
         | Event::Blocked(_)
         | Event::Mls(_)
         | Event::Scrubbed(_)
@@ -270,7 +285,9 @@ fn without_anything(event: &Event) -> Event {
             UserEvent::Joined(_)
             | UserEvent::Left(_)
             | UserEvent::Active(_)
-            | UserEvent::Consented(_),
+            | UserEvent::Consented(_)
+            | UserEvent::ThreadChanged(_)
+            | UserEvent::Mentioned(_),
         )
         | Event::User(UserEvent::ProfileChanged(_) | UserEvent::Configured(_))
         | Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_))

@@ -8,7 +8,7 @@ use wire::command::ScrubTarget;
 use wire::limits::LOG_FRAME_BYTES;
 use wire::{Position, UserId};
 
-use super::{Cursor, Horizon, PAGE_ROWS, Page, RowQuery, Scrub, Stage};
+use super::{Cursor, Horizon, PAGE_ROWS, Page, Scrub, Stage};
 use crate::moving::DecisionContext;
 use crate::projection::{Projection, RowId, StampedRow};
 use crate::shard::Starts;
@@ -19,6 +19,9 @@ const STEP_BYTES: usize = LOG_FRAME_BYTES * 3 / 4;
 /// The state of the conversation at its head, which may be ahead of the [`Horizon`].
 pub(crate) trait CurrentState {
     fn has_member(&self, user: &UserId) -> bool;
+
+    /// Returns whether the user's current membership includes this message.
+    fn has_member_since(&self, user: &UserId, seq: u64) -> bool;
 
     /// Returns whether a row with this stamp comes from the lost side of a fork.
     fn is_abandoned(&self, stamp: Position, starts: &Starts) -> bool;
@@ -113,7 +116,7 @@ impl<'a> Plan<'a> {
     /// Returns where to continue, or `None` after the last query.
     fn walk_rows(&mut self, mut query: usize) -> Option<Stage> {
         for (read, rows) in self.scrub.queries().iter().zip(&self.page.rows) {
-            let is_paged = matches!(read, RowQuery::Range { .. } | RowQuery::Changes { .. });
+            let is_paged = read.is_paged();
             for (index, row) in rows.iter().enumerate() {
                 self.forget_row(row);
                 if self.bytes >= STEP_BYTES || (is_paged && index + 1 == PAGE_ROWS) {

@@ -28,6 +28,12 @@ pub enum RowQuery {
     Sends(ConversationId, UserId),
 }
 
+impl RowQuery {
+    pub(super) fn is_paged(&self) -> bool {
+        matches!(self, Self::Range { .. } | Self::Changes { .. })
+    }
+}
+
 /// The place of a kind's rows.
 enum Layout {
     /// Contains only positions and the tenant, and is never scrubbed.
@@ -66,6 +72,9 @@ fn layout(kind: Kind) -> Layout {
         | Kind::Profile
         | Kind::Activity
         | Kind::Consent
+        | Kind::NewestReply
+        | Kind::UserThread
+        | Kind::UserMention
         | Kind::MlsGroup
         | Kind::Configured => state(false, false),
         Kind::Member
@@ -80,6 +89,7 @@ fn layout(kind: Kind) -> Layout {
         | Kind::ReactorIndex
         | Kind::Thread
         | Kind::Reply
+        | Kind::Follower
         | Kind::DeletedReply => Layout::BySeq,
         Kind::Mention | Kind::Reactor => Layout::ByUser,
         Kind::Change | Kind::Dedupe | Kind::Handshake => Layout::Walked,
@@ -123,7 +133,10 @@ impl Scrub {
             (Partition::first_of_bucket(from)..=to).step_by(SEQS_PER_BUCKET as usize)
         });
         let bucketed = buckets.flat_map(move |seq| {
-            Kind::ALL.into_iter().filter_map(move |kind| self.bucket_query(kind, seq))
+            // Threads come first, because they need their roots before those are removed.
+            let others = Kind::ALL.into_iter().filter(|kind| *kind != Kind::Thread);
+            let kinds = std::iter::once(Kind::Thread).chain(others);
+            kinds.filter_map(move |kind| self.bucket_query(kind, seq))
         });
         fixed.chain(sends).chain(self.beyond_head()).chain(self.handshakes()).chain(bucketed)
     }
@@ -159,7 +172,8 @@ impl Scrub {
     fn bucket_query(&self, kind: Kind, seq: u64) -> Option<RowQuery> {
         let (bucket, last) = (Partition::bucket(self.id, seq), Partition::last_of_bucket(seq));
         match layout(kind) {
-            Layout::BySeq if self.target == ScrubTarget::Everything => {
+            // Followers have no index by user, and expire independently of their root.
+            Layout::BySeq if self.target == ScrubTarget::Everything || kind == Kind::Follower => {
                 Some(self.by_seq(kind, seq, last))
             }
             Layout::BySeq => {

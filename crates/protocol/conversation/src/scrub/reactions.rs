@@ -32,7 +32,7 @@ impl Plan<'_> {
     /// Limits a count that may include the erased user to the current one. Unlike a decrement, this
     /// can be repeated. It makes the last count of each emoji exact.
     pub(super) fn correct_count(&self, reacted: &mut Reacted) {
-        let Some(loaded) = self.page.reacted.get(&reacted.seq) else { return };
+        let Some(loaded) = self.page.annotated.get(&reacted.seq) else { return };
         let is_counted = loaded.user_reactions.contains(&reacted.emoji);
         if is_counted || loaded.user_withdrawn.contains(&reacted.emoji) {
             let others = count_of(loaded, &reacted.emoji).saturating_sub(u32::from(is_counted));
@@ -44,7 +44,7 @@ impl Plan<'_> {
     pub(super) fn forget_reaction(&mut self, reacted: &Reacted, stamp: Position) -> Event {
         let Reacted { seq, emoji, active, .. } = reacted;
         let page = self.page;
-        let loaded = page.reacted.get(seq);
+        let loaded = page.annotated.get(seq);
         if *active && loaded.is_some_and(|it| it.user_withdrawn.contains(emoji)) {
             // The reactor row identifies the counts to correct, so it stays until the withdrawal is
             // forgotten. That may belong to a later generation, which has another index row.

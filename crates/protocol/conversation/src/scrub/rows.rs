@@ -5,8 +5,8 @@ use wire::command::ScrubTarget;
 
 use super::{Plan, Scrub};
 use crate::projection::{
-    ClusteringKey, DedupeRow, EntryRow, FactsRow, HandshakeRow, InboxRow, InviteRow, Kind,
-    MemberRow, MentionRow, MessageRow, MlsDeviceRow, Partition, PreviewRow, ReactorIndexRow,
+    ClusteringKey, DedupeRow, EntryRow, FactsRow, FollowerRow, HandshakeRow, InboxRow, InviteRow,
+    Kind, MemberRow, MentionRow, MessageRow, MlsDeviceRow, Partition, PreviewRow, ReactorIndexRow,
     ReactorRow, ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, ThreadRow, WholeRow,
     stamp_of_receipt,
 };
@@ -17,6 +17,20 @@ impl Scrub {
     pub(super) fn mention_to_check(&self, row: &StampedRow) -> Option<u64> {
         let ((first, last), seq) = (self.cursor.touched?, row.read::<MentionRow>()?.seq);
         (first..=last).contains(&seq).then_some(seq)
+    }
+
+    /// If this row is a thread that stays open after its root has expired, returns the root.
+    pub(super) fn outlived_root(&self, row: &StampedRow) -> Option<u64> {
+        let ThreadRow { root, last_seq, .. } = row.read::<ThreadRow>()?;
+        let first_seq = self.cursor.first_seq;
+        (root < first_seq && last_seq >= first_seq).then_some(root)
+    }
+
+    /// If this row is a follower whose thread may have expired completely, returns the root.
+    pub(super) fn thread_to_check(&self, row: &StampedRow) -> Option<u64> {
+        let ScrubTarget::Superseded { .. } = self.target else { return None };
+        let FollowerRow { root, seq, .. } = row.read::<FollowerRow>()?;
+        (seq < self.cursor.first_seq).then_some(root)
     }
 }
 
@@ -61,9 +75,11 @@ impl Plan<'_> {
                 }
             }
             Kind::Mention if user.is_none() => self.remove_ended_mention(row),
+            Kind::Follower => self.remove_ended_follower(row),
             Kind::Reactor => self.remove_with_index(row),
             // A thread stays open after its root has expired.
-            Kind::Reply | Kind::Thread if self.has_unexpired_reply(row) => {}
+            Kind::Thread if self.has_unexpired_reply(row) => self.keep_author_as_follower(row),
+            Kind::Reply if self.has_unexpired_reply(row) => {}
             // Only the rows of the user, of expired messages, or beyond the head are selected.
             Kind::Member
             | Kind::Role
@@ -95,6 +111,9 @@ impl Plan<'_> {
             | Kind::Profile
             | Kind::Activity
             | Kind::Consent
+            | Kind::NewestReply
+            | Kind::UserThread
+            | Kind::UserMention
             | Kind::MlsGroup
             | Kind::Configured => {}
         }
@@ -110,13 +129,18 @@ impl Plan<'_> {
         if let Some(sent) = row.read::<MessageRow>() {
             self.remove_request(&sent.event);
         }
-        // No change leads to a sender's overflow marker, whose partition key names them.
         if let Some(member) = row.read::<MemberRow>() {
-            let partition = Partition::Sender(member.conversation, member.user);
-            let key = ClusteringKey::Encoded(DedupeRow::OVERFLOW_MARKER.into());
-            self.remove(RowId { partition, kind: Kind::Dedupe, key });
+            self.remove_overflow_marker(member.user);
         }
         self.remove(row.id.clone());
+    }
+
+    /// The marker's partition key names the sender. It is removed even if this store has none,
+    /// because a store into which the log is restored writes its own.
+    pub(super) fn remove_overflow_marker(&mut self, sender: UserId) {
+        let partition = Partition::Sender(self.scrub.id, sender);
+        let key = ClusteringKey::Encoded(DedupeRow::OVERFLOW_MARKER.into());
+        self.remove(RowId { partition, kind: Kind::Dedupe, key });
     }
 
     /// Rewrites a row if `edit` changes it. The row keeps its `at`, and therefore its validity.
@@ -166,6 +190,37 @@ impl Plan<'_> {
         self.remove(row.id.clone());
         if let Some(reactor) = row.read::<ReactorRow>() {
             self.remove(RowId::of(&ReactorIndexRow(reactor)));
+        }
+    }
+
+    fn keep_author_as_follower(&mut self, row: &StampedRow) {
+        let Some(ThreadRow { conversation, root, at, .. }) = row.read::<ThreadRow>() else {
+            return;
+        };
+        let Some((_, message)) = self.page.message(root) else { return };
+        let user = message.sender.clone();
+        if self.state.has_member_since(&user, root) {
+            self.put(&FollowerRow {
+                conversation,
+                root,
+                user,
+                seq: root,
+                is_participant: true,
+                at,
+            });
+        }
+    }
+
+    fn remove_ended_follower(&mut self, row: &StampedRow) {
+        let Some(FollowerRow { user, .. }) = row.read::<FollowerRow>() else { return };
+        let root = self.scrub.thread_to_check(row).and_then(|seq| self.page.annotated.get(&seq));
+        let has_expired = root.is_some_and(|root| root.last_reply_seq < self.cursor.first_seq);
+        let has_ended = match self.scrub.user() {
+            Some(erased) => user == *erased,
+            None => has_expired || !(user.is_everyone() || self.state.has_member(&user)),
+        };
+        if has_ended {
+            self.remove(row.id.clone());
         }
     }
 

@@ -29,7 +29,7 @@ impl Conversation {
         now_ms: u64,
     ) -> Result<(), Refusal> {
         let Some(action) = Action::of_query(query) else { return Ok(()) };
-        let is_admin = matches!(query, Query::Details { .. });
+        let is_admin = matches!(query, Query::Details { .. } | Query::Listing { is_admin: true });
         let authority = if is_admin { Authority::TenantAdmin } else { Authority::Member };
         self.check_access(actor, &self.standing_with(&actor.user, authority, now_ms), action)
     }
@@ -73,6 +73,7 @@ impl Conversation {
             policy: Policy {
                 post: self.settings.post_policy(),
                 join: self.settings.join_policy(),
+                is_tenant_owned: self.is_tenant_owned(),
                 hides_members: kind == ConversationKind::Channel,
                 is_large: kind == ConversationKind::Channel
                     || self.members.len() > MENTION_ALL_MEMBERS,

@@ -64,6 +64,9 @@ impl Conversation {
             | UserCommand::OpenDirect { .. }
             | UserCommand::ChangeMembers { .. }
             | UserCommand::Register
+            | UserCommand::SignIn
+            | UserCommand::AdoptName(_)
+            | UserCommand::JoinOpen { .. }
             | UserCommand::ChangeSettings(_)
             | UserCommand::Leave { .. }
             | UserCommand::Invite { .. }
@@ -73,7 +76,9 @@ impl Conversation {
             | UserCommand::ChangeProfile(_)
             | UserCommand::Block { .. }
             | UserCommand::Mls(_)
-            | UserCommand::Configure { .. } => return None,
+            | UserCommand::Follow { .. }
+            | UserCommand::Configure { .. }
+            | UserCommand::ChangeThread { .. } => return None,
         };
         self.members.get(&actor.user)?;
         self.missing_message(seq, user)

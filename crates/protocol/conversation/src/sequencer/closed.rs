@@ -74,7 +74,10 @@ impl Conversation {
             MeshCommand::NoteLeft { .. }
             | MeshCommand::NoteActive { .. }
             | MeshCommand::NoteConsented { .. }
+            | MeshCommand::NoteMessage(_)
             | MeshCommand::NoteBlocked { .. }
+            | MeshCommand::NoteGroup { .. }
+            | MeshCommand::CreateDefaultGroup(_)
             | MeshCommand::NoteListed { .. } => ignored,
             // The sender of a rejected `NoteJoined` has the user removed from that conversation.
             MeshCommand::NoteJoined { .. }

@@ -61,7 +61,7 @@ pub struct Conflicts {
     epoch: Epoch,
     /// The original position of the latest change to each subject.
     latest: HashMap<Subject, StreamPosition>,
-    /// The stranded messages that the batch replies to, by their old seq.
+    /// The stranded messages that the batch replies to or follows, by their old seq.
     replied_to: HashMap<u64, SendId>,
     /// The current seq of each message that the batch refers to, once it is known.
     seqs: HashMap<SendId, Option<u64>>,
@@ -84,11 +84,10 @@ impl Conflicts {
         if let Some(message) = stranded.event.message() {
             messages.0.insert(message.seq, send_id(message));
             for seq in [message.draft.thread, message.draft.reply_to].into_iter().flatten() {
-                if let Some(id) = messages.0.get(&seq) {
-                    self.replied_to.insert(seq, id.clone());
-                    self.seqs.insert(id.clone(), None);
-                }
+                self.track_reference(seq, messages);
             }
+        } else if let Event::Followed(followed) = &stranded.event {
+            self.track_reference(followed.root, messages);
         }
         let creates_invites = matches!(stranded.event, Event::InvitesChanged(_));
         let invites = creates_invites.then_some(Subject::Invites);
@@ -99,6 +98,13 @@ impl Conflicts {
                 self.seqs.insert(id.clone(), None);
             }
             self.latest.insert(subject, StreamPosition::default());
+        }
+    }
+
+    fn track_reference(&mut self, seq: u64, messages: &StrandedMessages) {
+        if let Some(id) = messages.0.get(&seq) {
+            self.replied_to.insert(seq, id.clone());
+            self.seqs.insert(id.clone(), None);
         }
     }
 
@@ -180,7 +186,7 @@ impl Conversation {
         superseding(&stranded.event).iter().any(|subject| self.is_superseded(stranded, subject))
     }
 
-    /// Returns the current seq of the message that a stranded reply refers to as `seq`.
+    /// Returns the current seq of the message that a stranded reply or follow refers to as `seq`.
     pub(super) fn replied_seq(&self, seq: Option<u64>, first_seq: u64) -> Option<u64> {
         let seq = seq?;
         if seq < first_seq {
@@ -260,6 +266,7 @@ fn subjects(event: &Event) -> Vec<Subject> {
         }
         // These add to the state or carry a position of their own.
         Event::Created(_)
+        | Event::Followed(_)
         | Event::Message(_)
         | Event::MovedOut(_)
         | Event::MovedIn(_)

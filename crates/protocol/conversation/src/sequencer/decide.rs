@@ -9,10 +9,12 @@ use wire::change::{
 };
 use wire::codec::UnknownFields;
 use wire::command::{Actor, Amendment, Command, Draft, MeshCommand, Refusal, UserCommand};
+use wire::directory::{Catalog, group_key};
 use wire::limits::{ACTIVITIES_PER_NOTE, MEMBERS_PER_CHANGE};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, UserId};
 
 use super::closed::check_not_reserved;
+use super::directory::EntryNote;
 use super::reactions::Removal;
 use super::settings::check_name;
 use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
@@ -126,6 +128,11 @@ impl Conversation {
                 self.decide_amend(context, caller, client_msg_id, seq, amendment, stored)
             }
             UserCommand::Register => self.decide_register(context, actor),
+            UserCommand::SignIn => self.decide_sign_in(context, actor),
+            UserCommand::AdoptName(name) => self.decide_adopt_name(context, actor, name),
+            UserCommand::JoinOpen { is_automatic } => {
+                self.decide_join_open(context, &actor.user, is_automatic)
+            }
             UserCommand::ChangeSettings(settings) => self.decide_settings(context, actor, settings),
             UserCommand::Leave { barred } => Ok(self.decide_leave(context, &actor.user, &barred)),
             UserCommand::Pin { seq, pinned } => self.decide_pin(context, actor, seq, pinned),
@@ -147,6 +154,10 @@ impl Conversation {
             }
             // The driver calls `decide_mls` instead.
             UserCommand::Mls(_) => Err(Refusal::new(ErrorCode::Internal, "misrouted MLS command")),
+            UserCommand::Follow { root } => self.decide_follow(context, actor, root),
+            UserCommand::ChangeThread { last, change } => {
+                self.decide_thread_change(context, actor, last, change)
+            }
             UserCommand::Configure { conversation, change } => {
                 self.decide_configure(context, actor, conversation, change)
             }
@@ -178,11 +189,25 @@ impl Conversation {
             MeshCommand::NoteConsented { conversation, since } => {
                 self.decide_consent(context, actor, conversation, since)
             }
+            MeshCommand::NoteMessage(note) => self.decide_message_note(context, actor, note),
             MeshCommand::NoteBlocked { user, active, since } => {
                 self.decide_block(context, actor, (user, active), Some(since))
             }
-            MeshCommand::NoteListed { display_name, since } => {
-                self.decide_listed(context, actor, display_name, since)
+            MeshCommand::NoteListed { display_name, username, since } => {
+                let note = EntryNote {
+                    key: actor.user.clone(),
+                    name: Some(display_name),
+                    username,
+                    since,
+                };
+                self.decide_listed(context, actor, Catalog::Users, note)
+            }
+            MeshCommand::NoteGroup { catalog, group, name, since } => {
+                let note = EntryNote { key: group_key(group), name, username: "".into(), since };
+                self.decide_listed(context, actor, catalog, note)
+            }
+            MeshCommand::CreateDefaultGroup(name) => {
+                self.decide_default_group(context, actor, name)
             }
             MeshCommand::Write(write) => self.decide_write(context, actor, write),
             MeshCommand::Post(draft) => self.decide_send(context, caller, draft, stored),

@@ -8,8 +8,8 @@ const MEMBER_BYTES: usize = 192;
 const JOIN_BYTES: usize = 464;
 const TENURE_BYTES: usize = 512;
 const BLOCK_BYTES: usize = 224;
+const THREAD_BYTES: usize = 208;
 const CONFIGURED_BYTES: usize = 96;
-const LISTED_BYTES: usize = 512;
 
 impl Conversation {
     /// Returns an upper estimate of the memory used, in bytes. This is cheap to compute.
@@ -19,8 +19,9 @@ impl Conversation {
             + self.members.len() * MEMBER_BYTES
             + self.inbox.joins().len() * JOIN_BYTES
             + self.person.block_count() * BLOCK_BYTES
-            + self.directory.len() * LISTED_BYTES
+            + self.directory.estimated_bytes()
             + self.inbox.configured_count() * CONFIGURED_BYTES
+            + self.inbox.thread_and_mention_count() * THREAD_BYTES
             + self.location.tenures.len() * TENURE_BYTES
             + self.table.estimated_bytes()
             + self.dedupe.estimated_bytes()

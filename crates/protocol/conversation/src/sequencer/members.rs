@@ -184,7 +184,7 @@ impl Conversation {
     /// Returns the member to promote, or `None` if an owner remains or nobody qualifies.
     fn heir(&self, excluded: &BTreeSet<&UserId>, now_ms: u64) -> Option<UserId> {
         let first = self.successors(now_ms).into_iter().find(|user| !excluded.contains(user));
-        first.filter(|user| !self.is_owner(user))
+        first.filter(|user| !self.is_owner(user) && !self.is_tenant_owned())
     }
 
     /// Returns the unmuted owners, and then the possible heirs by seniority, up to one page.

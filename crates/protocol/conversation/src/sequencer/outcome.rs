@@ -62,11 +62,14 @@ impl Outcome {
             | Event::Closed(_)
             | Event::Expired(_)
             | Event::Mls(_)
+            | Event::Followed(_)
             | Event::User(
                 UserEvent::Joined(_)
                 | UserEvent::Left(_)
                 | UserEvent::Active(_)
-                | UserEvent::Consented(_),
+                | UserEvent::Consented(_)
+                | UserEvent::ThreadChanged(_)
+                | UserEvent::Mentioned(_),
             )
             | Event::Table(_)
             | Event::Unknown(_) => Self::Noted,

@@ -1,14 +1,11 @@
 //! Commands that change a user's profile, settings and blocks in their own stream.
 
-use smol_str::SmolStr;
 use wire::change::{
-    Blocked, Configured, Consented, Event, Listed, ProfileChanged, StreamPosition, TableEvent,
-    UserEvent,
+    Blocked, Configured, Consented, Event, ProfileChanged, StreamPosition, UserEvent,
 };
 use wire::command::{Actor, PersonView, PrivateData, Refusal};
 use wire::limits::{
-    BLOCKS, DISPLAY_NAME_BYTES, MARKS_LISTED, PEOPLE_PER_PART, PINNED_CONVERSATIONS,
-    STATUS_TEXT_BYTES,
+    BLOCKS, DISPLAY_NAME_BYTES, MARKS_LISTED, PINNED_CONVERSATIONS, STATUS_TEXT_BYTES,
 };
 use wire::person::{ConversationSettingsChange, ProfileChange};
 use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
@@ -26,9 +23,10 @@ use crate::rights::Counterpart;
 ///
 /// # Errors
 /// Returns `bad_request` or `too_large`, with the field name in the message.
-fn check_profile(change: &ProfileChange) -> Result<(), Refusal> {
+pub fn check_profile(change: &ProfileChange) -> Result<(), Refusal> {
     let texts = [
         ("display_name", &change.display_name, DISPLAY_NAME_BYTES),
+        ("username", &change.username, DISPLAY_NAME_BYTES),
         ("status_text", &change.status_text, STATUS_TEXT_BYTES),
     ];
     for (field, text, max_bytes) in texts {
@@ -59,6 +57,7 @@ impl Conversation {
             since: StreamPosition { epoch: self.last_epoch, ver: self.head_ver },
             conversations: consent::conversation_hashes(&self.inbox),
             marked_unread: self.inbox.marked_unread().take(MARKS_LISTED).collect(),
+            has_signed_in: self.has_signed_in(),
         };
         PersonView { profile: self.person.profile().clone(), private: is_own.then(private) }
     }
@@ -122,7 +121,7 @@ impl Conversation {
         self.person.since() != StreamPosition::default()
     }
 
-    fn profile_changed(
+    pub(super) fn profile_changed(
         &self,
         context: DecisionContext<'_>,
         by: UserId,
@@ -135,7 +134,9 @@ impl Conversation {
             profile.changed_ms = self.ts_ms(context).max(profile.changed_ms + 1);
         }
         let is_replacement = self.has_profile();
-        let has_new_name = !is_replacement || profile.display_name != before.display_name;
+        let has_new_name = !is_replacement
+            || profile.display_name != before.display_name
+            || profile.username != before.username;
         Event::User(UserEvent::ProfileChanged(ProfileChanged {
             by,
             profile,
@@ -207,33 +208,6 @@ impl Conversation {
         Ok(self.commit_own(context, actor, |_| Event::User(UserEvent::Consented(consented))))
     }
 
-    /// Decides a note that lists a user in their part of the directory.
-    pub(super) fn decide_listed(
-        &self,
-        context: DecisionContext<'_>,
-        actor: &Actor,
-        display_name: SmolStr,
-        since: StreamPosition,
-    ) -> Result<Decision, Refusal> {
-        let part = ConversationId::directory_part(&actor.tenant, &actor.user);
-        if self.id.kind != ConversationKind::People
-            || self.id.unique != ConversationId::directory_key(&actor.tenant, part)
-        {
-            return Err(Refusal::new(ErrorCode::BadRequest, "not the directory of this user"));
-        }
-        let known = self.directory.since(&actor.user);
-        if known >= Some(since) {
-            return Ok(Decision::AlreadyApplied(Outcome::Noted));
-        }
-        if known.is_none() && self.directory.len() >= PEOPLE_PER_PART {
-            let message = "the directory is full";
-            return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
-        }
-        let user = actor.user.clone();
-        let listed = Listed { user, display_name, since };
-        Ok(self.commit(context, Event::Table(TableEvent::Listed(listed))))
-    }
-
     pub(super) fn decide_configure(
         &self,
         context: DecisionContext<'_>,
@@ -247,7 +221,7 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::NotAMember, message));
         }
         let before = self.inbox.settings(&conversation);
-        let settings = change.apply_to(before);
+        let settings = change.apply_to(before).with_default(self.inbox.notify);
         if settings == before {
             return Ok(Decision::AlreadyApplied(Outcome::Configured(conversation)));
         }

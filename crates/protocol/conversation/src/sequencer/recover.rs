@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use wire::UserId;
 use wire::change::{
-    Authority, Change, Event, Joined, MembersChanged, Message, Pinned, Reacted, Revised, Role,
+    Authority, Change, Event, Followed, Joined, MembersChanged, Message, Pinned, Reacted, Revised,
+    Role,
 };
 use wire::command::Draft;
 
@@ -54,6 +55,7 @@ impl Conversation {
             | Event::MovedIn(_)
             | Event::SettingsChanged(_)
             | Event::InvitesChanged(_)
+            | Event::Followed(_)
             | Event::Blocked(_)
             | Event::Scrubbed(_)
             | Event::Closed(_)
@@ -160,6 +162,15 @@ impl Conversation {
                 let are_revoked = self.is_superseded(stranded, &Subject::Invites);
                 Event::InvitesChanged(self.recover_invites(context, changed, are_revoked)?)
             }
+            Event::Followed(followed) => {
+                self.members.get(&followed.user)?;
+                Event::Followed(Followed {
+                    user: followed.user.clone(),
+                    root: self.replied_seq(Some(followed.root), first_seq)?,
+                    from_seq: self.head_seq + 1,
+                    is_root_recovered: followed.is_root_recovered || followed.root >= first_seq,
+                })
+            }
             Event::Scrubbed(scrubbed) => Event::Scrubbed(recover_scrubbed(scrubbed)?),
             Event::Closed(closed) => Event::Closed(closed.clone()),
             Event::Mls(it) => self.recover_mls(context, &stranded.event, it, dedupe_entry)?,
@@ -257,6 +268,12 @@ impl Conversation {
             return self
                 .recover_joined(&stranded.by, invite, now_ms)
                 .filter(|_| applies(&stranded.by));
+        }
+        // Without a link or a tenant role, users can add themselves only to an open group.
+        if stranded.authority == Authority::Member
+            && stranded.added == [(stranded.by.clone(), Role::Member)]
+        {
+            return self.recover_open_join(&stranded.by, now_ms).filter(|_| applies(&stranded.by));
         }
         let add: Vec<UserId> =
             stranded.added.iter().map(|(user, _)| user.clone()).filter(applies).collect();

@@ -23,6 +23,7 @@ impl Conversation {
             TextField::Topic => self.settings.list().contains(&Setting::Topic(text)),
             TextField::DisplayName => self.person.profile().display_name == text,
             TextField::StatusText => self.person.profile().status_text == text,
+            TextField::Username => self.person.profile().username == text,
         };
         if !is_current {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
@@ -38,6 +39,7 @@ impl Conversation {
             TextField::Topic => return Ok(set(Setting::Topic(empty))),
             TextField::DisplayName => ProfileChange { display_name: Some(empty), ..rest },
             TextField::StatusText => ProfileChange { status_text: Some(empty), ..rest },
+            TextField::Username => ProfileChange { username: Some(empty), ..rest },
         };
         self.decide_profile(context, actor, &change)
     }

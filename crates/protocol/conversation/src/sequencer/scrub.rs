@@ -198,6 +198,10 @@ impl CurrentState for Conversation {
         self.members.contains_key(user)
     }
 
+    fn has_member_since(&self, user: &UserId, seq: u64) -> bool {
+        self.members.get(user).is_some_and(|member| member.joined_seq <= seq)
+    }
+
     fn is_abandoned(&self, stamp: Position, starts: &Starts) -> bool {
         self.location.is_abandoned(stamp, starts)
     }

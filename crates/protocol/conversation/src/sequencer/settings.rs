@@ -70,7 +70,7 @@ impl Settings {
     }
 
     /// Returns whether the setting already has this value.
-    fn has_value(&self, setting: &Setting) -> bool {
+    pub(super) fn has_value(&self, setting: &Setting) -> bool {
         match self.0.get(&setting.kind()) {
             Some((current, _)) => current == setting,
             None => setting.is_default(),
@@ -127,7 +127,10 @@ fn check(setting: &Setting) -> Result<(), Refusal> {
         Setting::Name(name) => check_name(name),
         Setting::Topic(topic) => check_text("topic", topic, TOPIC_BYTES),
         Setting::AvatarMediaId(id) => check_media_id(id),
-        Setting::PostPolicy(_) | Setting::JoinPolicy(_) | Setting::HistoryVisibility(_) => Ok(()),
+        Setting::PostPolicy(_)
+        | Setting::JoinPolicy(_)
+        | Setting::AutoJoin(_)
+        | Setting::HistoryVisibility(_) => Ok(()),
         Setting::Unknown(_) => {
             let message = "this node does not support this setting or value";
             Err(Refusal::new(ErrorCode::UnknownType, message))
@@ -166,6 +169,7 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::BadRequest, "the request contains no changes"));
         }
         requested.iter().try_for_each(check)?;
+        self.check_joining(&mut requested)?;
         for setting in &mut requested {
             if let Setting::Name(name) = setting {
                 *name = wire::person::without_padding(name);
@@ -187,9 +191,10 @@ impl Conversation {
     pub(super) fn initial_settings(
         &self,
         actor: &Actor,
-        requested: Vec<Setting>,
+        mut requested: Vec<Setting>,
     ) -> Result<Option<Event>, Refusal> {
         requested.iter().try_for_each(check)?;
+        self.check_joining(&mut requested)?;
         let settings = self.effective_changes(requested, |_| true);
         let changed = SettingsChanged { by: actor.user.clone(), settings, recovered_from: None };
         Ok((!changed.settings.is_empty()).then_some(Event::SettingsChanged(changed)))

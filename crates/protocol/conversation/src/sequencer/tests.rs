@@ -2,6 +2,7 @@ mod amend;
 mod channel;
 mod conflicts;
 mod invites;
+mod open;
 mod outsiders;
 mod person;
 mod pins;

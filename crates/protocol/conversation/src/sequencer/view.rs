@@ -49,6 +49,13 @@ impl Conversation {
         })
     }
 
+    /// Handles [`Query::Listing`](wire::command::Query::Listing).
+    #[must_use]
+    pub fn listing(&self, acting: RegionId, reader: &UserId) -> View {
+        let own = self.members.get_key_value(reader).map(member_view);
+        View { members: Vec::from_iter(own), pins: Vec::new(), ..self.outline(acting) }
+    }
+
     /// Fills a view with one page of the members for whom `is_listed` is true.
     fn with_members(
         &self,

@@ -71,7 +71,7 @@ impl Conversation {
             {
                 events.extend(deletion(sent, ver, self.ts_ms(context), &mut pins));
             } else if let Some(seq) = scrub.reacted_seq(entry)
-                && let Some(loaded) = page.reacted.get(&seq)
+                && let Some(loaded) = page.annotated.get(&seq)
                 && seq >= self.first_seq()
                 && seen.insert(seq)
             {

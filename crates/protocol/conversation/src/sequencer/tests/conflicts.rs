@@ -2,9 +2,10 @@
 //! a fork and its salvage must end in the same state as running the same requests in real-time
 //! order.
 
-use wire::change::{RestrictionKind, Setting};
+use wire::change::{JoinPolicy, RestrictionKind, Setting};
 
 use super::amend::{delete, edit, react, read};
+use super::open::{JOIN, set_policy};
 use super::reactions::remove;
 use super::restrictions::restrict;
 use super::succession::{as_tenant_admin, assign};
@@ -276,6 +277,19 @@ fn a_stranded_reply_follows_its_stranded_root_to_the_new_seq() {
         survivor.salvage(&lost.log[1..]);
         let Message { draft, reply_no, .. } = survivor.message(4);
         assert_eq!((draft.thread, draft.reply_to, reply_no), (Some(3), Some(3), Some(1)));
+    }
+}
+
+#[test]
+fn a_stranded_join_is_recovered_only_while_the_group_is_open() {
+    for policy in [JoinPolicy::Open, JoinPolicy::Invite] {
+        let mut lost = Side::new();
+        let mut survivor = lost.successor();
+        lost.run("ann", set_policy(JoinPolicy::Open));
+        lost.run("eve", JOIN);
+        survivor.run("ann", set_policy(policy));
+        survivor.salvage(&lost.log[1..]);
+        assert_eq!(survivor.state.members.contains_key(&user("eve")), policy == JoinPolicy::Open);
     }
 }
 

@@ -213,11 +213,11 @@ fn per_conversation_settings_survive_leaving_the_conversation() {
 #[test]
 fn a_directory_cannot_be_moved() {
     let tenant = actor("ann").tenant;
-    let part = ConversationId::directory_part(&tenant, &user("ann"));
+    let part = wire::directory::Catalog::Users.part_of(&tenant, &user("ann"));
     let key = ConversationId::directory_key(&tenant, part);
     let mut directory = Conversation::empty(id(ConversationKind::People, key));
     let since = StreamPosition { epoch: Epoch(1), ver: 2 };
-    let listed = MeshCommand::NoteListed { display_name: "Ann".into(), since };
+    let listed = MeshCommand::NoteListed { display_name: "Ann".into(), username: "".into(), since };
     assert!(matches!(run(&mut directory, "ann", listed), Decision::Commit(_)));
     let to = ShardId { home: RegionId(9), ..directory.id().shard };
     assert_eq!(code(run(&mut directory, "ann", MeshCommand::Move { to })), ErrorCode::NotFound);

@@ -8,7 +8,9 @@ use hearth_conversation::receipts::ReportedReceipt;
 use hearth_conversation::scrub::superseded_after;
 use hearth_conversation::sequencer::Conversation;
 use proptest::prelude::*;
-use wire::change::{Event, Message, PostPolicy, Reacted, Reactors, RestrictionKind, Role, Setting};
+use wire::change::{
+    Event, Message, PostPolicy, Reacted, Reactors, RestrictionKind, Role, Scrubbed, Setting,
+};
 use wire::command::{Amendment, Draft, MeshCommand, Query, ScrubTarget, UserCommand};
 use wire::{ConversationKind, InviteKey, Position, RegionId, UserId, codec};
 
@@ -51,6 +53,7 @@ fn submit(shard: &mut Shard, (kind, by, other, n): Request) {
             let of = if n < 50 { Reactors::All } else { Reactors::User(user(other)) };
             UserCommand::RemoveReactions { client_msg_id: content.client_msg_id, seq, emoji, of }
         }
+        13 if n % 3 == 0 => UserCommand::Follow { root: seq },
         13 => UserCommand::Pin { seq, pinned: n < 80 },
         14 => members(vec![user(other)], vec![]),
         15 => members(vec![], vec![user(other)]),
@@ -110,6 +113,23 @@ fn assert_consistent(shard: &mut Shard, target: &ScrubTarget) {
     let frames = shard.log.len();
     shard.scrub(target);
     assert_eq!(shard.log[frames..], []);
+}
+
+/// Leaving a group starts no scrub, so the follower rows of non-members stay until one passes them.
+/// Checks that a full scrub finds nothing else.
+fn assert_only_former_followers_remain(shard: &mut Shard) {
+    let frames = shard.log.len();
+    shard.scrub(&ScrubTarget::Superseded { after_ver: 0 });
+    for change in shard.log[frames..].iter().flat_map(|frame| &frame.changes) {
+        let Event::Scrubbed(scrubbed) = &change.event else { panic!("{change:?}") };
+        assert_eq!(*scrubbed, Scrubbed { rows: scrubbed.rows.clone(), ..Scrubbed::default() });
+        assert_ne!(scrubbed.rows, []);
+        for row in &scrubbed.rows {
+            assert_eq!((row.kind, &row.value), (Kind::Follower.code(), &None));
+            let follower = user(std::str::from_utf8(&row.key[size_of::<u64>()..]).unwrap());
+            assert!(!shard.owner.members().contains_key(&follower), "{row:?}");
+        }
+    }
 }
 
 proptest! {
@@ -186,6 +206,7 @@ proptest! {
             }
         }
         assert!(shard.rows.all::<ReactorRow>().iter().all(|row| is_live(row.seq)));
+        assert_only_former_followers_remain(&mut shard);
         assert_consistent(&mut shard, &ScrubTarget::Superseded { after_ver: 0 });
     }
 

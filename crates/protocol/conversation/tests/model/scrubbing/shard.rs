@@ -141,8 +141,8 @@ impl Rows {
             DedupeRow::read(&self.0.get(&key)?.1)
         });
         page.sends = sends.collect();
-        page.reacted =
-            scrub.reacted(&page).iter().map(|it| (it.seq, self.message(id, it))).collect();
+        page.annotated =
+            scrub.annotated(&page).iter().map(|it| (it.seq, self.message(id, it))).collect();
         page
     }
 }

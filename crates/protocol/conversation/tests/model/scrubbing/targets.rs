@@ -3,13 +3,13 @@
 use hearth_conversation::projection::{
     ClusteringKey, DedupeRow, Kind, Partition, RowId, StampedRow, SummaryRow, project,
 };
-use hearth_conversation::scrub::superseded_after;
+use hearth_conversation::scrub::{PAGE_ROWS, superseded_after};
 use hearth_conversation::sequencer::Decision;
 use wire::change::{RestrictionKind, Role, StreamPosition};
 use wire::command::{Amendment, Command, MeshCommand, ScrubTarget, UserCommand};
 use wire::limits::{LOG_FRAME_BYTES, RESTRICTIONS};
 use wire::person::ProfileChange;
-use wire::{ConversationId, ConversationKind, Epoch, ErrorCode, UserId};
+use wire::{ConversationId, ConversationKind, Epoch, ErrorCode, Position, UserId};
 
 use super::shard::{Shard, actor, amend, draft, user, write};
 
@@ -100,17 +100,24 @@ fn a_direct_conversation_with_an_erased_user_is_read_only() {
 #[test]
 fn a_directory_forgets_former_names_and_erased_users() {
     let tenant = actor("x").tenant;
-    let part = |name: &str| ConversationId::directory_part(&tenant, &user(name));
+    let part = |name: &str| wire::directory::Catalog::Users.part_of(&tenant, &user(name));
     let bob = (0..999).map(|n| format!("bob{n}")).find(|name| part(name) == part("eve")).unwrap();
     let key = ConversationId::directory_key(&tenant, part("eve"));
     let mut shard = Shard::new(ConversationKind::People, key);
     for (ver, by, name) in [(1, &*bob, "Alpha"), (2, &*bob, "Beta"), (1, "eve", "Aster")] {
-        shard.run(by, MeshCommand::NoteListed { display_name: name.into(), since: since(ver) });
+        shard.run(
+            by,
+            MeshCommand::NoteListed {
+                display_name: name.into(),
+                username: "".into(),
+                since: since(ver),
+            },
+        );
     }
     assert_forgets(&mut shard, &SUPERSEDED, &["Alpha"], "Beta");
-    assert_eq!(shard.owner.directory().find("a", 9), [("aster".into(), user("eve"))]);
+    assert_eq!(shard.owner.directory().find("a", None, 9), [("aster".into(), user("eve"))]);
     assert_forgets(&mut shard, &ScrubTarget::User(user("eve")), &["eve", "Aster"], "bob");
-    assert_eq!(shard.owner.directory().find("a", 9), []);
+    assert_eq!(shard.owner.directory().find("a", None, 9), []);
     assert_eq!(shard.replayed(u64::MAX).directory(), shard.owner.directory());
 }
 
@@ -179,6 +186,23 @@ fn an_erased_group_loses_the_overflow_markers_of_its_senders() {
 }
 
 #[test]
+fn an_erasure_covers_the_overflow_marker_that_only_a_restored_store_writes() {
+    let mut shard = Shard::group(ConversationKind::Group, &["ann", "eve"]);
+    shard.run("ann", UserCommand::Send(draft("a", "x", &["eve"])));
+    shard.run("eve", UserCommand::Send(draft("e", "y", &[])));
+    let stamp = shard.log.last().unwrap().at();
+    shard.scrub(&ScrubTarget::User(user("eve")));
+    for name in ["ann", "eve"] {
+        let partition = Partition::Sender(shard.id, user(name));
+        let key = ClusteringKey::Encoded(DedupeRow::OVERFLOW_MARKER.into());
+        let id = RowId { partition, kind: Kind::Dedupe, key };
+        shard.rows.put(StampedRow { id, stamp, value: "marker".into() });
+    }
+    assert!(!shard.rows.find("eve").contains(&Kind::Dedupe));
+    assert_eq!(shard.rows.find("marker"), [Kind::Dedupe]);
+}
+
+#[test]
 fn the_bans_of_erased_users_do_not_count_towards_the_limit() {
     let mut shard = Shard::group(ConversationKind::Group, &["ann"]);
     let (kind, until_ms) = (Some(RestrictionKind::Ban), None);
@@ -219,4 +243,31 @@ fn a_write_in_the_frame_of_a_scrub_wins() {
     shard.run("x", write("k", Some("new"), 3));
     frame.changes.extend(shard.log.pop().unwrap().changes);
     assert!(!project(&frame).iter().any(|row| row.is_removal()));
+}
+
+#[test]
+fn a_step_reads_no_threads_for_rows_that_it_cannot_reach() {
+    let mut shard = Shard::group(ConversationKind::Group, &["ann", "bob"]);
+    for n in 0..PAGE_ROWS {
+        let mentions: &[&str] = if n == 0 { &["bob"] } else { &[] };
+        shard.run("ann", UserCommand::Send(draft(&format!("m{n}"), "x", mentions)));
+    }
+    let expire = MeshCommand::Expire {
+        first_seq: shard.owner.head_seq() + 1,
+        detached: Vec::new(),
+        after_ver: 0,
+        last_stamp: Position { epoch: shard.epoch, ..Position::default() },
+    };
+    shard.run("ann", expire);
+    let (mut next, mut reads) = (Some(bytes::Bytes::new()), 0);
+    while let Some(cursor) = next {
+        let scrub = shard.resume(&SUPERSEDED, &cursor);
+        let page = shard.rows.page(shard.id, &scrub);
+        reads += page.annotated.len();
+        let step = shard.owner.decide_scrub(shard.context(), &scrub, &shard.owner.horizon(), &page);
+        shard.commit(step.changes, Vec::new());
+        next = step.next;
+    }
+    assert_eq!(reads, 1);
+    assert!(!shard.rows.find("bob").contains(&Kind::Follower));
 }

@@ -1,0 +1,119 @@
+//! The first sign-in of a user, and the notes that change the [directory](crate::directory).
+
+use bytes::Bytes;
+use smol_str::SmolStr;
+use wire::change::{Event, Listed, ListedKind, StreamPosition, TableEvent};
+use wire::command::{Actor, Refusal, TableWrite};
+use wire::directory::Catalog;
+use wire::limits::PEOPLE_PER_PART;
+use wire::person::ProfileChange;
+use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
+
+use super::person::check_profile;
+use super::{Conversation, Decision, Outcome};
+use crate::directory::SIGNED_IN_KEY;
+use crate::moving::DecisionContext;
+
+/// Marks that a `name` claim was used. Otherwise every token would restore a name that the user or
+/// a moderator has removed.
+const NAME_ADOPTED_KEY: &str = "sign-in/name";
+
+/// The new state of a catalog's entry.
+pub(super) struct EntryNote {
+    pub(super) key: UserId,
+    /// `None` removes the entry.
+    pub(super) name: Option<SmolStr>,
+    pub(super) username: SmolStr,
+    pub(super) since: StreamPosition,
+}
+
+impl Conversation {
+    pub(super) fn has_signed_in(&self) -> bool {
+        self.entry_since(SIGNED_IN_KEY).is_some()
+    }
+
+    pub(super) fn decide_sign_in(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+    ) -> Result<Decision, Refusal> {
+        self.check_own_stream(actor)?;
+        self.decide_write(context, actor, marker(SIGNED_IN_KEY, &actor.user))
+    }
+
+    pub(super) fn decide_adopt_name(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        name: SmolStr,
+    ) -> Result<Decision, Refusal> {
+        self.check_own_stream(actor)?;
+        let change = ProfileChange { display_name: Some(name), ..ProfileChange::default() };
+        check_profile(&change)?;
+        if !self.person.profile().display_name.is_empty() {
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
+        }
+        let mut decision =
+            self.decide_write(context, actor, marker(NAME_ADOPTED_KEY, &actor.user))?;
+        if let Decision::Commit(changes) = &mut decision {
+            let offset = changes.len() as u64;
+            let since = StreamPosition {
+                epoch: self.visible_epoch(context),
+                ver: self.head_ver + 1 + offset,
+            };
+            let event = self.profile_changed(context, actor.user.clone(), change, since);
+            changes.push(self.new_change(context, offset, event));
+        }
+        Ok(decision)
+    }
+
+    /// Decides a note that changes or removes an entry of this part.
+    pub(super) fn decide_listed(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        catalog: Catalog,
+        EntryNote { key, name, username, since }: EntryNote,
+    ) -> Result<Decision, Refusal> {
+        let part = catalog.part_of(&actor.tenant, &key);
+        if self.id.kind != ConversationKind::People
+            || self.id.unique != ConversationId::directory_key(&actor.tenant, part)
+        {
+            return Err(Refusal::new(ErrorCode::BadRequest, "not the directory of this entry"));
+        }
+        let known = self.directory.since(&key);
+        if known >= Some(since) {
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
+        }
+        let kind = match name {
+            None => ListedKind::Removed,
+            Some(_) if catalog == Catalog::Users => ListedKind::User,
+            Some(_) => ListedKind::Group,
+        };
+        if known.is_none() && !self.directory.has_room(kind, PEOPLE_PER_PART) {
+            return Err(Refusal::new(ErrorCode::QuotaExceeded, "the directory is full"));
+        }
+        let is_first = !self.directory.has_name(&key);
+        let listed = Listed {
+            user: key,
+            display_name: name.unwrap_or_default(),
+            since,
+            kind,
+            is_first,
+            username,
+        };
+        Ok(self.commit(context, Event::Table(TableEvent::Listed(listed))))
+    }
+}
+
+/// Returns a write that is committed only once, because its fixed etag makes any other a retry.
+fn marker(key: &str, user: &UserId) -> TableWrite {
+    TableWrite {
+        table: SmolStr::default(),
+        key: key.into(),
+        value: Some(Bytes::from(user.to_string())),
+        etag: 1,
+        if_match: None,
+        expires_ms: None,
+    }
+}

@@ -1,0 +1,84 @@
+//! Commands about followed threads and mentions. The rules are in [`crate::inbox::threads`].
+
+use wire::ErrorCode;
+use wire::change::{Event, Followed, UserEvent};
+use wire::command::{Actor, MessageNote, MessagePosition, Refusal, ThreadChange};
+
+use super::decide::stream_created;
+use super::{Conversation, Decision, Outcome};
+use crate::moving::DecisionContext;
+
+impl Conversation {
+    pub(super) fn decide_follow(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        root: u64,
+    ) -> Result<Decision, Refusal> {
+        if !(1..=self.head_seq).contains(&root) {
+            return Err(Refusal::new(ErrorCode::NotFound, "no such message"));
+        }
+        let followed = Followed {
+            user: actor.user.clone(),
+            root,
+            from_seq: self.head_seq + 1,
+            is_root_recovered: false,
+        };
+        Ok(self.commit(context, Event::Followed(followed)))
+    }
+
+    pub(super) fn decide_thread_change(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        last: MessagePosition,
+        change: ThreadChange,
+    ) -> Result<Decision, Refusal> {
+        self.check_own_stream(actor)?;
+        let changed = self.inbox.change_thread(&actor.user, last, change);
+        Ok(self.commit_all_own(
+            context,
+            actor,
+            Vec::from_iter(changed.map(UserEvent::ThreadChanged)),
+        ))
+    }
+
+    pub(super) fn decide_message_note(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        mut note: MessageNote,
+    ) -> Result<Decision, Refusal> {
+        self.check_own_stream(actor)?;
+        let message = note.message;
+        if self.person.blocks(&note.sender)
+            || !self.inbox.is_current(message.conversation, message.at)
+        {
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
+        }
+        note.added_by.take_if(|user| self.person.blocks(user));
+        let mut events = Vec::new();
+        if note.is_mention {
+            events.extend(self.inbox.new_mention(message).map(UserEvent::Mentioned));
+        }
+        events.extend(self.inbox.note_reply(&actor.user, &note).map(UserEvent::ThreadChanged));
+        Ok(self.commit_all_own(context, actor, events))
+    }
+
+    /// Like [`Conversation::commit_own`], for any number of events.
+    fn commit_all_own(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        events: Vec<UserEvent>,
+    ) -> Decision {
+        if events.is_empty() {
+            return Decision::AlreadyApplied(Outcome::Noted);
+        }
+        let created = self.facts.is_none().then(|| stream_created(actor));
+        let events = created.into_iter().chain(events.into_iter().map(Event::User));
+        let changes =
+            (0..).zip(events).map(|(offset, event)| self.new_change(context, offset, event));
+        Decision::Commit(changes.collect())
+    }
+}
