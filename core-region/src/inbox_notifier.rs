@@ -15,11 +15,13 @@ mod membership;
 mod order;
 mod pace;
 mod paced;
+mod threads;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
+use conversation::directory::signed_in_user;
 use conversation::log::LogFrame;
 use futures_util::future::{OptionFuture, join, join_all, join3};
 use lru::LruCache;
@@ -36,6 +38,7 @@ use self::membership::request;
 use self::order::NoteOrder;
 use self::pace::Pace;
 use self::paced::PacedFrames;
+use self::threads::ThreadNotes;
 use consumer::retry::retry_forever;
 use consumer::{Consumer, ConsumerContext, ConsumerError, Done};
 
@@ -60,6 +63,7 @@ pub struct InboxNotifier {
     order: NoteOrder,
     activity: ActivityNotes,
     consent: ConsentNotes,
+    threads: ThreadNotes,
 }
 
 impl InboxNotifier {
@@ -74,10 +78,11 @@ impl InboxNotifier {
             outstanding: queue::semaphore("core_inbox_updates", OUTSTANDING_MAX),
             activity: ActivityNotes::default(),
             consent: ConsentNotes::default(),
+            threads: ThreadNotes::default(),
         }
     }
 
-    /// Returns a future that sends the frame's activity and consent notes. They are sent after the
+    /// Returns a future that sends the frame's activity, consent and thread notes. They follow the
     /// rate-limited membership notes of the same conversations, because a user stream evaluates
     /// them against the membership that it knows.
     fn activity_notes(
@@ -90,15 +95,20 @@ impl InboxNotifier {
         let metadata = &self.metadata;
         let tenant = |id: ConversationId| metadata.peek(&id).map(|(tenant, _)| tenant.clone());
         let consent = self.consent.notes_for(frame, &tenant, context);
-        if activity.is_none() && consent.is_none() {
+        let threads = self.threads.notes_for(frame, context);
+        if activity.is_none() && consent.is_none() && threads.is_none() {
             return None;
         }
         let memberships_sent = self.paced.wait_until_sent(frame);
         Some(async move {
             join(memberships_sent, delayed).await;
-            let (activity, consent) =
-                join(OptionFuture::from(activity), OptionFuture::from(consent)).await;
-            activity.unwrap_or(Ok(())).and(consent.unwrap_or(Ok(())))
+            let (activity, consent, threads) = join3(
+                OptionFuture::from(activity),
+                OptionFuture::from(consent),
+                OptionFuture::from(threads),
+            )
+            .await;
+            activity.unwrap_or(Ok(())).and(consent.unwrap_or(Ok(()))).and(threads.unwrap_or(Ok(())))
         })
     }
 }
@@ -147,12 +157,7 @@ impl Consumer for InboxNotifier {
         let user_notes = user_notes.into_iter().map(|(to, actor, command)| {
             let context = context.clone();
             async move {
-                // A directory entry may be lost, but a block must not be.
-                let answer = match command {
-                    MeshCommand::NoteListed { .. } => context.request(to, actor, command).await,
-                    _ => context.request_with_retry(to, actor, command).await,
-                };
-                if let Err(refusal) = answer {
+if let Err(refusal) = context.request_with_retry(to, actor, command).await {
                     // For example, the directory is full.
                     metrics::counter!("hearth_user_updates_dropped_total").increment(1);
                     tracing::debug!(?refusal, %to, "block or profile notification rejected, skipping it");
@@ -205,6 +210,7 @@ impl InboxNotifier {
             | Event::Reacted(_)
             | Event::Pinned(_)
             | Event::InvitesChanged(_)
+            | Event::Followed(_)
             | Event::Blocked(_)
             | Event::Scrubbed(_)
             | Event::Closed(_)
@@ -251,11 +257,7 @@ impl InboxNotifier {
             if stream.kind != ConversationKind::User {
                 continue;
             }
-            let (Event::Blocked(Blocked { by, .. })
-            | Event::User(UserEvent::ProfileChanged(ProfileChanged { by, .. }))) = &change.event
-            else {
-                continue;
-            };
+            let Some(by) = &stream_user(&change.event) else { continue };
             let metadata = self.metadata_of(stream, frame.slot, context).await?;
             let Some((tenant, _)) = metadata else { continue };
             let actor = Actor { tenant: tenant.clone(), user: by.clone(), device: None };
@@ -304,6 +306,16 @@ enum NoteTarget<'a> {
     Directory,
 }
 
+/// Returns the user of a stream if this event may cause a note.
+fn stream_user(event: &Event) -> Option<UserId> {
+    if let Event::Blocked(Blocked { by, .. })
+    | Event::User(UserEvent::ProfileChanged(ProfileChanged { by, .. })) = event
+    {
+        return Some(by.clone());
+    }
+    signed_in_user(event)
+}
+
 /// Returns the commands that a change in a user stream causes in other conversations.
 fn user_stream_notes(
     change: &Change,
@@ -315,6 +327,16 @@ fn user_stream_notes(
         let note = MeshCommand::NoteBlocked { user, active, since };
         return direct.map(|direct| (direct, note)).into_iter().collect();
     }
+    if signed_in_user(&change.event).is_some() {
+        // With the lowest position, this never replaces a name.
+        let since = StreamPosition::default();
+        let note = MeshCommand::NoteListed {
+            display_name: SmolStr::default(),
+            username: SmolStr::default(),
+            since,
+        };
+        return Vec::from_iter(resolve(NoteTarget::Directory).map(|directory| (directory, note)));
+    }
     let Event::User(UserEvent::ProfileChanged(changed)) = &change.event else { return Vec::new() };
     if !changed.has_new_name {
         return Vec::new();
@@ -322,8 +344,11 @@ fn user_stream_notes(
     // A recovered name must replace the listings since the fork, so the note carries the
     // position of this change rather than that of the stranded one.
     let since = StreamPosition { epoch: change.epoch, ver: change.ver };
-    let note =
-        MeshCommand::NoteListed { display_name: changed.profile.display_name.clone(), since };
+    let note = MeshCommand::NoteListed {
+        display_name: changed.profile.display_name.clone(),
+        username: changed.profile.username.clone(),
+        since,
+    };
     resolve(NoteTarget::Directory).map(|directory| (directory, note)).into_iter().collect()
 }
 

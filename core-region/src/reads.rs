@@ -5,6 +5,7 @@
 //! The owner task has already authorized the read and set its upper bound.
 
 pub(crate) mod changes;
+pub(crate) mod following;
 pub(crate) mod inbox;
 mod later;
 pub(crate) mod reactors;
@@ -14,6 +15,7 @@ pub(crate) mod thread;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::inbox::Inbox;
 use conversation::visibility::page::PageFilter;
 use limits::{Capacity, Pool};
 use store::{Store, StoreError};
@@ -25,6 +27,7 @@ use wire::command::{Answer, InboxItem, MessageAnnotations, Refusal, View};
 use wire::limits::{HISTORY_PAGE_DEFAULT, HISTORY_PAGE_MAX, MESH_FRAME_BYTES};
 use wire::{ConversationId, ErrorCode, Slot, TenantId, UserId, codec};
 
+use self::following::{ActivityPage, RootsPage};
 use self::inbox::Recent;
 use self::later::{Bounds, LaterChanges};
 use self::reactors::ReactorsRead;
@@ -74,12 +77,21 @@ pub(crate) enum Read {
     Heads {
         user: UserId,
         blocked: Vec<UserId>,
+        inbox: Arc<Inbox>,
         lines: Vec<InboxItem>,
         next: Option<ConversationId>,
         head_ver: u64,
     },
     /// See [`wire::command::Query::Recent`].
     Recent(Box<Recent>),
+    /// See [`wire::command::Query::Badges`].
+    Badges(Box<Recent>),
+    /// See [`wire::command::Query::Threads`].
+    Threads(RootsPage),
+    /// See [`wire::command::Query::FollowedThreads`].
+    FollowedThreads(ActivityPage),
+    /// See [`wire::command::Query::Mentions`].
+    Mentions(ActivityPage),
     /// See [`wire::command::Query::Receipts`].
     Receipts(Box<ReceiptsRead>),
 }
@@ -189,6 +201,10 @@ impl Reads {
             | Read::Reactors(_)
             | Read::Heads { .. }
             | Read::Recent(_)
+            | Read::Badges(_)
+            | Read::Threads(_)
+            | Read::FollowedThreads(_)
+            | Read::Mentions(_)
             | Read::Receipts(_) => {
                 return None;
             }
@@ -212,11 +228,15 @@ impl Pages {
             Read::Changes { conversation, after_ver, limit, head_ver, view } => {
                 self.changes(conversation, after_ver, limit, head_ver, view).await
             }
-            Read::Heads { user, blocked, lines, next, head_ver } => {
-                let lines = self.with_heads(&user, &blocked, lines).await;
+            Read::Heads { user, blocked, inbox, lines, next, head_ver } => {
+                let lines = self.with_heads(&user, &blocked, &inbox, lines).await;
                 lines.map(|lines| Answer::Inbox { lines, next, head_ver })
             }
-            Read::Recent(recent) => self.recent(*recent).await,
+            Read::Recent(recent) => self.recent(*recent, false).await,
+            Read::Badges(recent) => self.recent(*recent, true).await,
+            Read::Threads(page) => self.roots(page).await,
+            Read::FollowedThreads(page) => self.followed_threads(&page).await,
+            Read::Mentions(page) => self.mentions(&page).await,
             Read::Handshake(row) => self.handshake(row).await,
             Read::Receipts(read) => self.receipts(&read).await,
         };

@@ -157,7 +157,15 @@ fn reads_inbox(query: &Query) -> bool {
     use Query::{ConversationCount, Inbox, InboxEntry, Leaves, Recent};
     matches!(
         query,
-        Inbox { .. } | Recent { .. } | ConversationCount | Leaves { .. } | InboxEntry { .. }
+        Inbox { .. }
+            | Recent { .. }
+            | ConversationCount
+            | Leaves { .. }
+            | InboxEntry { .. }
+            | Query::ThreadStates { .. }
+            | Query::FollowedThreads { .. }
+            | Query::Mentions { .. }
+            | Query::Badges
     )
 }
 
@@ -189,6 +197,7 @@ fn check_query(
             | Query::Recent { .. }
             | Query::ConversationCount
             | Query::Leaves { .. }
+            | Query::ThreadStates { .. }
             | Query::InboxEntry { .. }
             | Query::Receipts { .. }
             | Query::History { .. }
@@ -199,10 +208,15 @@ fn check_query(
             | Query::May(_)
             | Query::Successors { .. }
             | Query::Details { .. }
+            | Query::Listing { .. }
             | Query::MlsGroup
             | Query::Handshake { .. }
             | Query::Membership
             | Query::Reactors { .. }
+            | Query::Threads { .. }
+            | Query::FollowedThreads { .. }
+            | Query::Mentions { .. }
+            | Query::Badges
             | Query::Changes { .. }
             | Query::Entries { .. }
             | Query::View { .. },
@@ -231,7 +245,7 @@ fn check_query(
         }
         (Query::People { .. }, Some(actor)) => {
             check_tenant_zone(world, shard, actor)?;
-            return require_supported(world.directory_ids(&actor.tenant).contains(conversation));
+            return require_supported(world.is_directory_of(&actor.tenant, *conversation));
         }
     }
     let Some(actor) = actor else { return Ok(()) };
@@ -313,6 +327,7 @@ fn check_user_command(
         | UserCommand::Leave { .. }
         | UserCommand::Invite { .. }
         | UserCommand::Join { .. }
+        | UserCommand::JoinOpen { .. }
         | UserCommand::Restrict { .. }
         | UserCommand::RevokeInvites { .. } => id.kind.is_chat(),
         UserCommand::OpenDirect { with } => is_direct(world, id, actor, with),
@@ -324,10 +339,13 @@ fn check_user_command(
         }
         // The sequencer checks the kind of conversation, and that a user stream is the actor's.
         UserCommand::Mls(_) => id.kind.is_chat() || id.kind == ConversationKind::User,
-        UserCommand::RemoveReactions { .. } => id.kind.is_chat(),
+        UserCommand::RemoveReactions { .. } | UserCommand::Follow { .. } => id.kind.is_chat(),
         UserCommand::Register
+        | UserCommand::SignIn
+        | UserCommand::AdoptName(_)
         | UserCommand::ChangeProfile(_)
         | UserCommand::Configure { .. }
+        | UserCommand::ChangeThread { .. }
         | UserCommand::Block { since: None, .. } => {
             world.user_stream_id(&actor.tenant, &actor.user) == Some(*id)
         }
@@ -355,7 +373,8 @@ fn check_mesh_command(
         MeshCommand::NoteJoined { .. }
         | MeshCommand::NoteLeft { .. }
         | MeshCommand::NoteActive { .. }
-        | MeshCommand::NoteConsented { .. } => {
+        | MeshCommand::NoteConsented { .. }
+        | MeshCommand::NoteMessage(_) => {
             check_tenant_zone(world, shard, actor)?;
             world.user_stream_id(&actor.tenant, &actor.user) == Some(*id)
         }
@@ -390,6 +409,8 @@ fn check_mesh_command(
             let user_stream = world.user_stream_id(&actor.tenant, &actor.user);
             [user_stream, world.table_id(&actor.tenant, &write.table)].contains(&Some(*id))
         }
+        MeshCommand::NoteGroup { .. } => world.is_directory_of(&actor.tenant, *id),
+        MeshCommand::CreateDefaultGroup(_) => world.default_group_id(&actor.tenant) == Some(*id),
         MeshCommand::NoteListed { .. } => {
             check_tenant_zone(world, shard, actor)?;
             world.directory_id(&actor.tenant, &actor.user) == Some(*id)
@@ -740,7 +761,7 @@ mod tests {
         };
         let note = || -> Command {
             let (display_name, since) = ("Ann".into(), StreamPosition::default());
-            MeshCommand::NoteListed { display_name, since }.into()
+            MeshCommand::NoteListed { display_name, username: "".into(), since }.into()
         };
         let since = Some(StreamPosition::default());
         assert_eq!(code("r1/edge/1", user_stream, block(None)), None);

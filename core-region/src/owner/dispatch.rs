@@ -151,8 +151,9 @@ impl Dispatch {
                 let to = ReplyTo { outbox: from, rid };
                 self.decider.reply_unconfirmed(entry, to, Ok(Answer::Person(person)));
             }
-            OwnerRequest::Query { rid, query: Query::People { begins, limit }, .. } => {
-                let found = entry.conversation.directory().find(&begins, limit.into());
+            OwnerRequest::Query { rid, query: Query::People { begins, limit, after }, .. } => {
+                let found =
+                    entry.conversation.directory().find(&begins, after.as_ref(), limit.into());
                 let to = ReplyTo { outbox: from, rid };
                 self.decider.reply_unconfirmed(entry, to, Ok(Answer::People(found)));
             }

@@ -8,7 +8,7 @@ use conversation::projection::HandshakeRow;
 use conversation::sequencer::Conversation;
 use conversation::visibility::page::PageFilter;
 use tasks::Tasks;
-use wire::command::{Actor, Answer, Query, Refusal, View};
+use wire::command::{ActivityCursor, Actor, Answer, InboxCursor, Query, Refusal, View};
 use wire::limits::INBOX_PAGE_MAX;
 use wire::{ConversationId, ConversationKind, ErrorCode, Slot, codec};
 
@@ -16,11 +16,12 @@ use super::decide::{Decider, ReplyTo};
 use super::entry::Entry;
 use crate::input::holder;
 use crate::outbox::Outcome;
+use crate::reads::following::{ActivityPage, RootsPage};
 use crate::reads::inbox::Recent;
 use crate::reads::reactors::ReactorsPage;
 use crate::reads::receipts::ReceiptsRead;
 use crate::reads::thread::ThreadPage;
-use crate::reads::{LINES_MAX, Page, Read, Reads, count_fitting};
+use crate::reads::{LINES_MAX, Page, Read, Reads, count_fitting, page_limit};
 
 pub(super) struct Queries {
     pub(super) reads: Reads,
@@ -90,6 +91,7 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
             let view = Box::new(View { head_seq, head_ver, ..view });
             return Plan::Reply(Ok(decider.in_era(Answer::View { view, created: false })));
         }
+        Query::Listing { is_admin } => return plan_listing(decider, entry, actor, is_admin),
         // The edge resets a client whose position is beyond the head, so these heads must not be
         // stale.
         Query::History { after: Some(after), .. } if after > head_seq => {
@@ -121,11 +123,28 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
         Query::Inbox { after, limit } => return plan_inbox(entry, actor, after, limit),
         Query::Recent { after, limit, read: receipts } => {
             let Some(actor) = actor else { return Plan::Reply(Err(inbox_needs_user())) };
-            let limit = usize::from(limit.clamp(1, INBOX_PAGE_MAX));
-            let inbox = entry.conversation.inbox().clone();
-            let search = Search::new(inbox, after, limit);
-            let (stream, blocked) = (conversation, entry.conversation.person().blocked());
-            Read::Recent(Box::new(Recent { stream, actor, blocked, receipts, search, now_ms }))
+            Read::Recent(Box::new(Recent {
+                receipts,
+                ..recent(entry, actor, after, limit, now_ms)
+            }))
+        }
+        Query::Badges => {
+            let Some(actor) = actor else { return Plan::Reply(Err(inbox_needs_user())) };
+            Read::Badges(Box::new(recent(entry, actor, None, INBOX_PAGE_MAX, now_ms)))
+        }
+        Query::Threads { before, limit } => {
+            let to_seq = before.map_or(head_seq, |seq| seq.saturating_sub(1).min(head_seq));
+            let limit = page_limit(limit);
+            Read::Threads(RootsPage { conversation, first_seq: from, to_seq, limit })
+        }
+        Query::ThreadStates { conversation, roots } => {
+            return Plan::Reply(Ok(thread_states(entry, conversation, roots.as_deref())));
+        }
+        Query::FollowedThreads { after, limit } => {
+            return plan_activity(entry, actor, after, limit, Read::FollowedThreads);
+        }
+        Query::Mentions { after, limit } => {
+            return plan_activity(entry, actor, after, limit, Read::Mentions);
         }
         Query::ConversationCount => return Plan::Reply(Ok(conversation_count(entry))),
         Query::InboxEntry { candidates } => {
@@ -168,6 +187,48 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
     Plan::Read(read)
 }
 
+fn plan_listing(decider: &Decider, entry: &Entry, actor: Option<Actor>, is_admin: bool) -> Plan {
+    let Some(actor) = actor else { return Plan::Reply(Err(unsupported())) };
+    let view = entry.conversation.listing(decider.region, &actor.user);
+    let view =
+        Box::new(View { head_seq: entry.committed_seq, head_ver: entry.committed_ver, ..view });
+    let outcome = Ok(Answer::View { view, created: false });
+    // The catalogs are written from an admin's view, so that must not be stale.
+    if is_admin { Plan::Confirm(outcome) } else { Plan::Reply(outcome) }
+}
+
+fn recent(
+    entry: &Entry,
+    actor: Actor,
+    after: Option<InboxCursor>,
+    limit: u16,
+    now_ms: u64,
+) -> Recent {
+    let limit = usize::from(limit.clamp(1, INBOX_PAGE_MAX));
+    let search = Search::new(entry.conversation.inbox().clone(), after, limit);
+    let (stream, blocked) = (entry.conversation.id(), entry.conversation.person().blocked());
+    Recent { stream, actor, blocked, receipts: Vec::new(), search, now_ms }
+}
+
+fn plan_activity(
+    entry: &Entry,
+    actor: Option<Actor>,
+    after: Option<ActivityCursor>,
+    limit: u16,
+    read: fn(ActivityPage) -> Read,
+) -> Plan {
+    let Some(Actor { user, .. }) = actor else { return Plan::Reply(Err(inbox_needs_user())) };
+    let blocked = entry.conversation.person().blocked();
+    let inbox = entry.conversation.inbox().clone();
+    Plan::Read(read(ActivityPage { user, blocked, inbox, after, limit: page_limit(limit) }))
+}
+
+fn thread_states(entry: &Entry, id: ConversationId, roots: Option<&[u64]>) -> Answer {
+    let states = entry.conversation.inbox().threads_in(id);
+    let states = states.filter(|state| roots.is_none_or(|roots| roots.contains(&state.root)));
+    Answer::ThreadStates(states.copied().collect())
+}
+
 fn plan_inbox(
     entry: &Entry,
     actor: Option<Actor>,
@@ -186,7 +247,8 @@ fn plan_inbox(
         return Plan::Reply(Ok(Answer::Inbox { lines, next, head_ver }));
     }
     let blocked = entry.conversation.person().blocked();
-    Plan::Read(Read::Heads { user: actor.user, blocked, lines, next, head_ver })
+    let inbox = entry.conversation.inbox().clone();
+    Plan::Read(Read::Heads { user: actor.user, blocked, inbox, lines, next, head_ver })
 }
 
 /// Limits a read to the receipts that a session of its reader may have been sent recently.

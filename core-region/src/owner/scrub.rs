@@ -158,12 +158,12 @@ async fn read(
     });
     let sends = all(reads).await?;
     page.sends = sends.into_iter().flatten().collect();
-    let reacted = scrub.reacted(&page);
-    let reads = reacted
+    let annotated = scrub.annotated(&page);
+    let reads = annotated
         .iter()
         .map(|it| message_lookup::read(store, id, head_ver, it, is_abandoned).boxed());
     let loaded = all(reads).await?;
-    page.reacted = reacted.iter().map(|it| it.seq).zip(loaded).collect();
+    page.annotated = annotated.iter().map(|it| it.seq).zip(loaded).collect();
     Ok(page)
 }
 

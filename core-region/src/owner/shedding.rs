@@ -113,6 +113,11 @@ fn is_read(request: &OwnerRequest) -> bool {
         | Query::Restrictions { .. }
         | Query::Invites
         | Query::Reactors { .. }
+        | Query::Threads { .. }
+        | Query::FollowedThreads { .. }
+        | Query::Mentions { .. }
+        | Query::Badges
+        | Query::Listing { .. }
         | Query::People { .. } => true,
         // These precede a write.
         Query::InvitePreview { .. }
@@ -128,6 +133,7 @@ fn is_read(request: &OwnerRequest) -> bool {
         | Query::Inbox { .. }
         | Query::ConversationCount
         | Query::Leaves { .. }
+        | Query::ThreadStates { .. }
         | Query::InboxEntry { .. }
         | Query::Membership
         | Query::Person { .. }

@@ -1,10 +1,12 @@
 //! Reads the heads and read cursors for an inbox from the rows of other shards.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
+use conversation::inbox::Inbox;
 use conversation::inbox::search::{LastMessage, Search};
 use shard_client::Request;
-use store::{InboxLine, StoreError};
+use store::{InboxLine, Store, StoreError};
 use wire::change::Activity;
 use wire::command::{Actor, Answer, InboxItem, MeshCommand};
 use wire::limits::ACTIVITIES_PER_NOTE;
@@ -16,6 +18,8 @@ use consumer::retry::retry_within;
 /// Minimum number of activity times that a search must have read before they are written back to
 /// the user stream. Fewer would not save enough reads.
 const SAVE_ACTIVITY_MIN: usize = 32;
+/// Number of followed threads whose unread replies count towards a badge.
+const BADGE_THREADS_MAX: u16 = 20;
 
 /// A query for a page of an inbox, most recently active conversation first.
 pub(crate) struct Recent {
@@ -32,14 +36,19 @@ pub(crate) struct Recent {
 
 /// The lines that have been read for one page.
 #[derive(Default)]
-struct ReadLines {
-    lines: HashMap<ConversationId, InboxLine>,
+pub(super) struct ReadLines {
+    pub(super) lines: HashMap<ConversationId, InboxLine>,
     /// Whether this region's rows were not known to be current for one of the lines.
     needs_quorum: bool,
 }
 
 impl Pages {
-    pub(super) async fn recent(&self, recent: Recent) -> Result<Answer, StoreError> {
+    /// With `is_badge`, serves [`wire::command::Query::Badges`].
+    pub(super) async fn recent(
+        &self,
+        recent: Recent,
+        is_badge: bool,
+    ) -> Result<Answer, StoreError> {
         let Recent { stream, actor, blocked, receipts, mut search, now_ms } = recent;
         let mut read = ReadLines::default();
         loop {
@@ -67,12 +76,12 @@ impl Pages {
             }
         }
         let (mut lines, next) = search.page(now_ms);
-        self.fill(&actor.user, &blocked, &mut lines, read).await?;
+        self.fill(&actor.user, &blocked, search.inbox(), &mut lines, read, is_badge).await?;
         self.save_activity(stream, &actor, &search.take_notes());
         Ok(Answer::Recent { lines, next })
     }
 
-    async fn read_lines(
+    pub(super) async fn read_lines(
         &self,
         user: &UserId,
         ids: &[ConversationId],
@@ -87,6 +96,11 @@ impl Pages {
         read.needs_quorum |= needs_quorum;
         read.lines.extend(lines.into_iter().map(|line| (line.conversation, line)));
         Ok(())
+    }
+
+    /// Returns the view of the store that is as current as these lines.
+    pub(super) fn store_for(&self, read: &ReadLines) -> &Arc<dyn Store> {
+        self.heads.as_ref().map_or(&self.store, |it| it.store(read.needs_quorum))
     }
 
     /// Returns the timestamp of the last message at or before `as_of_ms`, or 0 if there is none.
@@ -135,12 +149,13 @@ impl Pages {
         &self,
         user: &UserId,
         blocked: &[UserId],
+        inbox: &Inbox,
         mut lines: Vec<InboxItem>,
     ) -> Result<Vec<InboxItem>, StoreError> {
         let ids: Vec<ConversationId> = lines.iter().map(|line| line.conversation).collect();
         let mut read = ReadLines::default();
         self.read_lines(user, &ids, &mut read).await?;
-        self.fill(user, blocked, &mut lines, read).await?;
+        self.fill(user, blocked, inbox, &mut lines, read, false).await?;
         Ok(lines)
     }
 
@@ -150,8 +165,10 @@ impl Pages {
         &self,
         user: &UserId,
         blocked: &[UserId],
+        inbox: &Inbox,
         items: &mut Vec<InboxItem>,
         mut read: ReadLines,
+        is_badge: bool,
     ) -> Result<(), StoreError> {
         // The user stream learns of an erased conversation later.
         items.retain(|item| read.lines.get(&item.conversation).is_none_or(|it| !it.is_closed));
@@ -168,14 +185,22 @@ impl Pages {
             // Messages from before the user joined count as read.
             line.read_seq = line.read_seq.max(item.read_seq);
             (item.read_seq, item.preview_ver) = (line.read_seq, line.preview_ver);
+            line.threads = inbox.thread_cursors(item.conversation);
+            line.skips_replies = is_badge;
             filled.push(item);
             lines.push(line);
         }
-        let store = self.heads.as_ref().map_or(&self.store, |it| it.store(read.needs_quorum));
+        let store = self.store_for(&read);
+        let unread = if is_badge { inbox.unread_threads(BADGE_THREADS_MAX) } else { Vec::new() };
+        let threads =
+            retry_within(READ_TIMEOUT, || store.thread_items(user, blocked, &lines, &unread))
+                .await?;
         let previews =
             retry_within(READ_TIMEOUT, || store.inbox_previews(user, blocked, &lines)).await?;
         for (item, preview) in filled.into_iter().zip(previews) {
             item.preview = preview;
+            let own = threads.iter().filter(|thread| thread.conversation == item.conversation);
+            item.preview.replies = own.map(|thread| thread.unread).sum();
         }
         Ok(())
     }

@@ -278,7 +278,9 @@ impl FollowerContext {
             taken.rows.iter().map(|row| LogFrame::from_row(row)).collect::<Result<Vec<_>, _>>()?;
         let last_ts_ms = frames.last().map(|frame| frame.ts_ms);
         let taken_frames = frames.len();
-        project_frames(&self.store, shard, &frames).await;
+        if !frames.is_empty() {
+            project_frames(&self.store, shard, &frames).await;
+        }
         if reader.cursor() != follower.consumer.cursor() {
             self.store
                 .write_mark(shard, &Mark::Follower(self.node.region), reader.cursor())

@@ -272,6 +272,7 @@ impl Replica {
             | Query::Inbox { .. }
             | Query::ConversationCount
             | Query::Leaves { .. }
+            | Query::ThreadStates { .. }
             | Query::InboxEntry { .. }
             | Query::Receipts { .. }
             | Query::Person { .. }
@@ -283,11 +284,16 @@ impl Replica {
             | Query::May(_)
             | Query::Successors { .. }
             | Query::Details { .. }
+            | Query::Listing { .. }
             | Query::MlsGroup
             | Query::Handshake { .. }
             | Query::DeviceKeys { .. }
             | Query::Membership
             | Query::Reactors { .. }
+            | Query::Threads { .. }
+            | Query::FollowedThreads { .. }
+            | Query::Mentions { .. }
+            | Query::Badges
             | Query::MayAdd { .. }
             | Query::Unknown(_) => None,
         })

@@ -27,5 +27,6 @@ mod scrub;
 mod store_shim;
 mod stored_log;
 mod takeover;
+mod threads;
 mod trims;
 mod votes;

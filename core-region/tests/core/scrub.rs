@@ -80,6 +80,22 @@ impl Job {
     }
 }
 
+/// Expires the messages before `first_seq` and removes their rows. Returns the worker.
+pub(crate) async fn expire_and_scrub(
+    harness: &Harness,
+    worker: Edge,
+    id: ConversationId,
+    first_seq: u64,
+) -> Edge {
+    let command = expire(harness, id, first_seq).await;
+    worker.request(&actor("demo", "sweep"), id, command).await.unwrap();
+    let (target, cursor) = (ScrubTarget::Superseded { after_ver: 0 }, Bytes::new());
+    let mut job = Job { worker, tenant: "demo", id, shard: id.shard, target, cursor, deleted: 0 };
+    assert!(job.run(100).await);
+    settle().await;
+    job.worker
+}
+
 /// Returns every row that the conversation's first shard has written for it in a region.
 async fn written(harness: &Harness, region: RegionId, id: ConversationId) -> Vec<StampedRow> {
     let log = harness.store(region).local().read_log(id.shard, Slot(0), 1_000).await.unwrap();

@@ -38,6 +38,8 @@ pub enum AdminCommand {
     /// Calls an operator's operation of the compliance service, such as `purge`, in the given zone
     /// or in any zone. `query` holds its URL-encoded parameters.
     Compliance { zone: Option<ZoneId>, operation: String, query: String },
+    /// Issues a reset code for an account or, without a username, the tenant's setup code.
+    AccountCode { tenant: TenantId, username: Option<String> },
     /// Searches the storage that the process can reach for data outside its tenant's zone.
     Residency,
     /// Reports which nodes run with this node's world. Deployments only.
@@ -118,6 +120,7 @@ impl CommandRoutes {
             .route("/regions/{region}/failover", post(fail_over))
             .route("/regions/{region}/failback", post(fail_back))
             .route("/compliance/{operation}", post(compliance))
+            .route("/accounts/code", post(account_code))
             .route("/residency", post(residency))
             .route("/rollout", post(rollout))
             .route("/zones/{zone}/copy-files", post(copy_files))
@@ -197,6 +200,22 @@ async fn end_sessions(
     let tenant = TenantId::new(&tenant).map_err(Problem::conflict)?;
     let user = user.as_deref().map(UserId::new).transpose().map_err(Problem::conflict)?;
     routes.execute(AdminCommand::EndSessions { tenant, user }).await
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AccountQuery {
+    tenant: Option<String>,
+    username: Option<String>,
+}
+
+async fn account_code(
+    State(routes): State<CommandRoutes>,
+    Query(AccountQuery { tenant, username }): Query<AccountQuery>,
+) -> Reply {
+    let tenant = routes.world.accounts_tenant(tenant.as_deref());
+    let tenant = tenant.map_err(|refusal| Problem::conflict(refusal.message))?;
+    routes.execute(AdminCommand::AccountCode { tenant, username }).await
 }
 
 #[derive(Deserialize)]

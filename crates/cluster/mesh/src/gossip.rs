@@ -40,8 +40,6 @@ use pool::{DropReason, Pool, Scope};
 
 /// Interval between announcements to known nodes that are not members.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between checks for silent nodes. The check also runs whenever a link changes.
-const SUSPECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A node's gossip task.
 pub(crate) struct Gossip {
@@ -76,7 +74,7 @@ impl Gossip {
         let mut draining = self.ctx.draining.subscribe();
         let mut links = self.ctx.peers.changes();
         let mut announce = tokio::time::interval(ANNOUNCE_INTERVAL);
-        let mut suspect_tick = tokio::time::interval(SUSPECT_INTERVAL);
+        let mut suspect_tick = tokio::time::interval(self.ctx.timings.health_check);
         announce.set_missed_tick_behavior(MissedTickBehavior::Delay);
         suspect_tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -16,17 +16,15 @@ use crate::handshake;
 use crate::link::Link;
 use crate::streams;
 
-/// Interval between checks for packets from the peer.
-const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between checks of a silent link, so that a peer that resumes can use its whole grace
 /// period. Also the minimum interval between reports that a link's activity has changed.
 const URGENT_INTERVAL: Duration = Duration::from_millis(25);
 /// Number of health checks between link reports to the peer. A report is also sent at the first
 /// check after a link changes.
 const CHECKS_PER_REPORT: u32 = 5;
-/// A gap between checks longer than this means that this node was suspended, not that the peer was
-/// silent.
-const SUSPENDED_MIN: Duration = Duration::from_millis(600);
+/// A gap of more than this many check intervals means that this node was suspended, not that the
+/// peer was silent.
+const SUSPENDED_CHECKS: u32 = 3;
 /// A report that cannot be written within this time is skipped.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -35,6 +33,7 @@ struct SilenceClock {
     datagrams: u64,
     received: Instant,
     checked: Instant,
+    check_interval: Duration,
 }
 
 impl SilenceClock {
@@ -43,7 +42,7 @@ impl SilenceClock {
         let since = now - self.checked;
         if datagrams != self.datagrams {
             (self.datagrams, self.received) = (datagrams, now);
-        } else if since > SUSPENDED_MIN {
+        } else if since > self.check_interval * SUSPENDED_CHECKS {
             self.received = (self.received + since).min(now);
         }
         self.checked = now;
@@ -54,11 +53,15 @@ impl SilenceClock {
 /// Serves the link until it is lost.
 pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Channel) {
     let (mut sender, mut receiver) = control.split();
-    let mut silence =
-        SilenceClock { datagrams: 0, received: Instant::now(), checked: Instant::now() };
+    let mut silence = SilenceClock {
+        datagrams: 0,
+        received: Instant::now(),
+        checked: Instant::now(),
+        check_interval: ctx.timings.health_check,
+    };
     let mut changes = ctx.peers.changes();
     let mut world = ctx.world.subscribe();
-    let [mut ticks, mut urgent] = [HEALTH_CHECK_INTERVAL, URGENT_INTERVAL].map(|period| {
+    let [mut ticks, mut urgent] = [ctx.timings.health_check, URGENT_INTERVAL].map(|period| {
         let mut interval = tokio::time::interval(period);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         interval
@@ -161,7 +164,7 @@ async fn recv_notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) ->
 fn check_health(ctx: &NodeContext, link: &Link, silence: Duration) {
     // Expire one check early, so that the peers' reports have arrived by the time a node finds its
     // own link silent.
-    let is_active = silence + HEALTH_CHECK_INTERVAL < ctx.timings.link_silent;
+    let is_active = silence + ctx.timings.health_check < ctx.timings.link_silent;
     if link.set_recently_active(is_active) != is_active {
         ctx.peers.activity.send_replace(());
         ctx.peers.notify_change();
@@ -190,7 +193,12 @@ mod tests {
     fn silence_is_not_counted_while_this_node_is_suspended() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
-        let mut silence = SilenceClock { datagrams: 0, received: start, checked: start };
+        let mut silence = SilenceClock {
+            datagrams: 0,
+            received: start,
+            checked: start,
+            check_interval: Duration::from_millis(200),
+        };
         assert_eq!(silence.silence(0, at(100)), Duration::from_millis(100));
         assert_eq!(silence.silence(0, at(200)), Duration::from_millis(200));
         // The node was suspended for ten seconds.

@@ -86,6 +86,9 @@ pub struct Timings {
     pub wide: PoolTimings,
     /// Interval between keep-alive packets on an idle link.
     pub keep_alive: Duration,
+    /// Interval between checks for silent links and nodes. Must be below 800 ms, or the link
+    /// reports that accompany every fifth check expire.
+    pub health_check: Duration,
     /// Silence after which a link is unhealthy, so that new channels prefer another route. Must be
     /// more than twice `keep_alive`.
     pub link_silent: Duration,
@@ -117,6 +120,30 @@ pub struct PoolTimings {
     pub gossip: Duration,
 }
 
+impl Timings {
+    /// Returns timings that use little CPU and detect failures slowly, for a mesh in which no node
+    /// can take over from another.
+    #[must_use]
+    pub fn without_failover() -> Self {
+        let defaults = Self::default();
+        let pool = PoolTimings {
+            probe_period: Duration::from_secs(5),
+            probe_rtt: Duration::from_secs(2),
+            suspicion: Duration::from_secs(5),
+            ..defaults.region
+        };
+        Self {
+            region: pool.clone(),
+            wide: pool,
+            keep_alive: Duration::from_secs(2),
+            health_check: Duration::from_millis(750),
+            link_silent: Duration::from_secs(6),
+            link_idle: Duration::from_secs(10),
+            ..defaults
+        }
+    }
+}
+
 impl Default for Timings {
     fn default() -> Self {
         let ms = Duration::from_millis;
@@ -134,6 +161,7 @@ impl Default for Timings {
                 gossip: ms(150),
             },
             keep_alive: ms(300),
+            health_check: ms(200),
             link_silent: ms(750),
             silence_grace: ms(400),
             link_idle: ms(3000),

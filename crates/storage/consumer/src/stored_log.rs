@@ -3,6 +3,7 @@
 //! While it commits, the owner writes [`Mark::Committed`] five times per second. A `StoredLog`
 //! polls that mark and exposes each term as a [`CommittedLog`], so a [`LogTail`] works as it does
 //! inside the owner. An idle shard costs only single-cell reads, almost all of them in this region.
+//! If the store [reports writes of the mark](Store::watch_committed), polling pauses between them.
 //!
 //! The rows, projections and cursors of a single-region shard are read in the region that serves
 //! it, because only that region is guaranteed to have them. While that region is down and not
@@ -31,6 +32,8 @@ const QUORUM_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Polling interval for the lease of a single-region shard, which detects a failover that this
 /// region would otherwise miss.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(15);
+/// Polling interval while the store reports no new mark. It covers a write that was not reported.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Delay before a row that failed to decode is read again.
 const CORRUPT_BACKOFF: Duration = Duration::from_secs(10);
 /// Maximum number of frames buffered for the reader of a stream. When the buffer is full, reading
@@ -191,8 +194,15 @@ impl StoredLog {
     }
 
     async fn poll_committed(&self, store: &Arc<dyn Store>, interval: Duration) {
+        let mut written = store.watch_committed(self.log.shard);
         while self.advance_to_mark(store, Mark::Committed, &self.committed).await {
             sleep(interval).await;
+            if let Some(written) = &mut written {
+                let known = Position { epoch: self.log.epoch, slot: *self.committed.borrow() };
+                // After a crash, nothing is reported until the shard has an owner again.
+                let is_ahead = written.wait_for(|at| *at > known || at.epoch < known.epoch);
+                let _ = tokio::time::timeout(IDLE_POLL_INTERVAL, is_ahead).await;
+            }
         }
     }
 

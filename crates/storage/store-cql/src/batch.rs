@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt as _, Shared, WeakShared};
 use parking_lot::Mutex;
+use scylla::statement::Consistency;
 use scylla::statement::batch::{Batch, BatchStatement, BatchType};
 use scylla::statement::prepared::PreparedStatement;
 use scylla::value::CqlValue;
@@ -131,6 +132,18 @@ impl Scylla {
         }
         let mut batch = Batch::new_with_statements(BatchType::Unlogged, statements.clone());
         batch.set_execution_profile_handle(Some(routing.profile.clone()));
+        batch.set_is_idempotent(true);
+        self.retry_idempotent(routing, || Box::pin(self.session.batch(&batch, rows))).await
+    }
+
+    /// Like [`Scylla::write_batch`], at a quorum in each of the zone's datacenters.
+    pub(super) async fn write_to_all_regions(
+        &self,
+        routing: &Routing,
+        Writes { statements, rows, .. }: &Writes,
+    ) -> Result<(), StoreError> {
+        let mut batch = Batch::new_with_statements(BatchType::Unlogged, statements.clone());
+        batch.set_consistency(Consistency::EachQuorum);
         batch.set_is_idempotent(true);
         self.retry_idempotent(routing, || Box::pin(self.session.batch(&batch, rows))).await
     }

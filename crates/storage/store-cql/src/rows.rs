@@ -85,7 +85,7 @@ impl Handle {
         })
     }
 
-    fn group(
+    pub(super) fn group(
         &self,
         statements: &Statements,
         rows: Vec<StampedRow>,

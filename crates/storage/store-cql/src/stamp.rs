@@ -9,7 +9,7 @@
 //!
 //! A table uses these timestamps either for all of its writes or for none.
 
-use wire::Position;
+use wire::{Epoch, Position, Slot};
 
 /// Bits for the slot: enough for a thousand frames per second for 34 years.
 const SLOT_BITS: u32 = 40;
@@ -29,10 +29,16 @@ pub(super) fn write_time(position: Position) -> Option<i64> {
     Some(ORIGIN + i64::try_from(epoch << SLOT_BITS | slot).ok()?)
 }
 
+/// The inverse of [`write_time`]. The wall-clock time of a manual write yields the last position,
+/// so that its row still outranks all others.
+pub(super) fn position_of(write_time: i64) -> Position {
+    let bits = write_time.clamp(ORIGIN, -1).abs_diff(ORIGIN);
+    Position { epoch: Epoch(bits >> SLOT_BITS), slot: Slot(bits % (1 << SLOT_BITS)) }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use wire::{Epoch, Slot};
 
     use super::*;
 
@@ -55,6 +61,7 @@ mod tests {
         ) {
             let (a, b) = (at(a.0, a.1), at(b.0, b.1));
             prop_assert_eq!(write_time(a).cmp(&write_time(b)), a.cmp(&b));
+            prop_assert_eq!(write_time(a).map(position_of), Some(a));
         }
     }
 }

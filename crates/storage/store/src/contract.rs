@@ -30,14 +30,15 @@ mod rows;
 use std::sync::Arc;
 
 use encryption::ZoneKeys;
+use tokio::sync::watch;
 use wire::{Position, RegionId, ShardId, ZoneId};
 
-pub use self::bulk::{Bulk, ExportPage};
+pub use self::bulk::{Bulk, ExportPage, ExportedRow};
 pub use self::leases::{CoreKey, Leases};
 pub use self::log::Log;
 pub use self::marks::{Mark, Marks};
 pub use self::projections::{
-    ConversationRef, Heads, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage,
+    ConversationRef, Followers, Heads, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage,
 };
 pub use self::purge::{Purge, PurgeOutcome, SettledLog};
 pub use self::rows::{ROWS_MAX, Rows};
@@ -63,6 +64,13 @@ pub trait Store: Leases + Log + Marks + Projections + 'static {
     ///
     /// A store that cannot detect such conditions returns `None`.
     fn rejects_writes(&self, _shard: ShardId) -> Option<String> {
+        None
+    }
+
+    /// Returns the highest [`Mark::Committed`] that has been written since the store was opened, or
+    /// `None` if other processes may write it too. It is only a hint for when to read the mark: the
+    /// write may have failed or still be replicating, and a cancelled write is not reported.
+    fn watch_committed(&self, _shard: ShardId) -> Option<watch::Receiver<Position>> {
         None
     }
 

@@ -42,6 +42,7 @@ mod format;
 mod generation;
 mod health;
 mod highwater;
+mod idle_flush;
 mod journal;
 mod lineage;
 mod linger;
@@ -127,8 +128,9 @@ pub struct EmbeddedOptions {
     pub linger: Duration,
     /// Size of each replica's block cache in bytes. Default: 16 MiB.
     pub cache_bytes: u64,
-    /// Memtable size of each table in bytes. A larger value slows down the next startup, which
-    /// replays memtables from the journal. Takes effect when a table is created. Default: 12 MiB.
+    /// Memtable size of the log and of the projections in bytes. A larger value slows down the next
+    /// startup, which replays memtables from the journal. Takes effect when a table is created.
+    /// Default: 12 MiB.
     pub memtable_bytes: u64,
     /// Whether to read and verify every file before opening the store. This takes about one second
     /// per gigabyte. Default: true.
@@ -460,6 +462,7 @@ fn spawn_repairs(
             if last_check.elapsed() >= REPAIR_EVERY {
                 shared.check_health();
                 shared.remove_trimmed();
+                shared.flush_idle();
                 last_check = Instant::now();
             }
             match request {

@@ -231,6 +231,18 @@ impl Rows for EncryptedRows {
     }
 }
 
+/// Decrypts a value that was read beneath this layer.
+pub(crate) async fn decrypt_row(
+    keys: &ZoneKeys,
+    id: ConversationId,
+    kind: Kind,
+    value: &[u8],
+) -> Result<Bytes, DecryptError> {
+    let mut context = Vec::new();
+    let encrypted = split(&mut context, id, kind, value);
+    Decryptor::new(keys).decrypt(&context, encrypted).await.map(Bytes::from)
+}
+
 /// Returns the plaintext prefix of a receipt's stored value: a length byte and the fields that
 /// decide between equal stamps. Stores keep the greater bytes in that case, which would otherwise
 /// be a random choice. Other rows have only a zero length byte.

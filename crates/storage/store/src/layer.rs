@@ -12,7 +12,7 @@ use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::dedupe::DedupeEntry;
 use conversation::log::LogRow;
-use conversation::projection::{ChangeEntry, InboxRow, ScrubMarkRow, StampedRow};
+use conversation::projection::{ChangeEntry, InboxRow, MemberRow, ScrubMarkRow, StampedRow};
 use conversation::scrub::RowQuery;
 use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
@@ -20,16 +20,17 @@ use encryption::ZoneKeys;
 use futures_util::future::BoxFuture;
 use smol_str::SmolStr;
 use telemetry::requests::Outcome;
-use wire::change::Recorded;
-use wire::command::{InboxPreview, MessageAnnotations};
+use tokio::sync::watch;
+use wire::change::{Recorded, ThreadState};
+use wire::command::{InboxPreview, MessageAnnotations, ThreadItem};
 use wire::receipt::Receipt;
 use wire::{
     ClientMsgId, ConversationId, Epoch, NodeId, Position, RegionId, ShardId, Slot, UserId, ZoneId,
 };
 
 use crate::contract::{
-    CoreKey, InboxLine, Leases, Log, Mark, Marks, Projections, Purge, PurgeOutcome, ReactionKey,
-    ReactorPage, ScanPage, Store, StoreError, StoredRows,
+    CoreKey, Followers, InboxLine, Leases, Log, Mark, Marks, Projections, Purge, PurgeOutcome,
+    ReactionKey, ReactorPage, ScanPage, Store, StoreError, StoredRows,
 };
 use crate::metered::Metered;
 
@@ -55,6 +56,10 @@ impl<L: Layer> Store for Layered<L> {
 
     fn rejects_writes(&self, shard: ShardId) -> Option<String> {
         self.0.below().rejects_writes(shard)
+    }
+
+    fn watch_committed(&self, shard: ShardId) -> Option<watch::Receiver<Position>> {
+        self.0.below().watch_committed(shard)
     }
 
     fn purged_before(&self, shard: ShardId) -> Position {
@@ -229,6 +234,13 @@ layer! {
         fn reads(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
         fn delivered(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
         fn inbox_previews(user: ref & UserId, blocked: ref & [UserId], lines: ref & [InboxLine]) -> Vec<InboxPreview>;
+        fn members_among(id: ConversationId, users: ref &[UserId]) -> Vec<MemberRow>;
+        fn followers(id: ConversationId, root: u64) -> Followers;
+        fn threads(id: ConversationId, to_seq: u64) -> Vec<(u64, u64)>;
+        fn thread_items(
+            user: ref &UserId, blocked: ref &[UserId], lines: ref &[InboxLine],
+            states: ref &[ThreadState]
+        ) -> Vec<ThreadItem>;
         fn inbox_lines(user: ref & UserId, ids: ref & [ConversationId]) -> Vec<InboxLine>;
     }
 }

@@ -28,17 +28,20 @@ pub mod votes;
 
 mod cell;
 mod encrypted;
+mod hashed_keys;
 mod metered;
 mod purge;
 mod quorum;
+mod row_keys;
 mod rows;
 mod trimmed;
 
-pub use contract::{Bulk, ExportPage, Purge, PurgeOutcome, SettledLog};
+pub use contract::{Bulk, ExportPage, ExportedRow, Purge, PurgeOutcome, SettledLog};
 pub use contract::{
-    ConversationRef, CoreKey, Heads, InboxLine, Leases, Log, Mark, Marks, Projections, ReactionKey,
-    ReactorPage, ScanPage, Store, StoreError,
+    ConversationRef, CoreKey, Followers, Heads, InboxLine, Leases, Log, Mark, Marks, Projections,
+    ReactionKey, ReactorPage, ScanPage, Store, StoreError,
 };
 pub use encrypted::encrypted;
+pub use hashed_keys::recover_key;
 pub use layer::{Layer, Layered, Operation};
 pub use metered::metered;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use encryption::ZoneKeys;
 use telemetry::requests::{STORE, Timer};
+use tokio::sync::watch;
 use wire::{Position, RegionId, ShardId, ZoneId};
 
 use crate::contract::{Store, StoredRows};
@@ -41,6 +42,10 @@ impl Store for Metered {
 
     fn rejects_writes(&self, shard: ShardId) -> Option<String> {
         self.0.rejects_writes(shard)
+    }
+
+    fn watch_committed(&self, shard: ShardId) -> Option<watch::Receiver<Position>> {
+        self.0.watch_committed(shard)
     }
 
     fn purged_before(&self, shard: ShardId) -> Position {

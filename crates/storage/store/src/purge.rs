@@ -15,13 +15,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conversation::projection::{ClusteringKey, DedupeRow, Kind, Partition, Projection, RowId};
+use conversation::projection::{ClusteringKey, DedupeRow, Kind, Projection, RowId};
 use parking_lot::Mutex;
-use wire::{ClientMsgId, ConversationId, Position, RegionId, ShardId, Slot, UserId};
+use wire::{Position, RegionId, ShardId, Slot};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cell::{self, Table, log_position, shard_key, zone_of};
 use crate::contract::{Purge, PurgeOutcome, SettledLog};
+use crate::row_keys;
 
 /// Number of removals after which the older half of [`Purges::recent`] is forgotten.
 const RECENT_MAX: usize = 100_000;
@@ -163,15 +164,11 @@ impl Filter {
 
 /// Parses the cell key of a dedupe row. Returns `None` for other kinds.
 fn dedupe_id(key: &[u8]) -> Option<RowId> {
-    let rest = key.get(2..)?.strip_prefix(&[Kind::Dedupe.code()])?;
-    let (conversation, rest) = rest.split_at_checked(23)?;
-    let (&length, rest) = rest.split_first()?;
-    let (sender, id) = std::str::from_utf8(rest).ok()?.split_at_checked(length.into())?;
-    let conversation = ConversationId::from_bytes(conversation).ok()?;
-    Some(RowId {
-        partition: Partition::Sender(conversation, UserId::new(sender).ok()?),
-        kind: Kind::Dedupe,
-        key: ClusteringKey::Send(ClientMsgId::new(id).ok()?),
+    let (partition, kind, key) = row_keys::parse(key)?;
+    (kind == Kind::Dedupe).then(|| RowId {
+        partition,
+        kind,
+        key: ClusteringKey::Encoded(key.into()),
     })
 }
 

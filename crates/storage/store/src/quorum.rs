@@ -27,7 +27,8 @@ use boxed_async::boxed_async;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use wire::{Durability, RegionId, ShardId, ZoneId};
+use tokio::sync::watch;
+use wire::{Durability, Position, RegionId, ShardId, ZoneId};
 
 use crate::cell::{Cell, Stored, Table};
 use crate::contract::{PurgeOutcome, StoreError};
@@ -110,6 +111,11 @@ pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
 
     /// Returns the reason why this replica should receive no new writes, if it reports one.
     fn refusal_reason(&self, _region: RegionId) -> Option<String> {
+        None
+    }
+
+    /// Returns the channel behind [`Store::watch_committed`](crate::Store::watch_committed).
+    fn committed(&self, _shard: ShardId) -> Option<watch::Sender<Position>> {
         None
     }
 

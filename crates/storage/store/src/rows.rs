@@ -4,37 +4,44 @@
 //! looking them up ([`Rows`]). This module and [`conversation::projection`] interpret them.
 
 mod floor;
+mod followers;
 mod inbox;
 mod notes;
 mod raw;
 mod reactors;
 mod receipts;
 pub(crate) mod segments;
+mod threads;
 mod unread;
+
+use std::collections::BTreeMap;
 
 use boxed_async::boxed_async;
 use conversation::dedupe::DedupeEntry;
 pub(crate) use conversation::projection::Kind;
 use conversation::projection::{
-    ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, InboxRow, MessageRow, Partition, Projection,
-    ReplyRow, RowId, ScrubMarkRow, StampedRow,
+    ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, InboxRow, MemberRow, MessageRow, Partition,
+    Projection, ReplyRow, RowId, ScrubMarkRow, StampedRow,
 };
 use conversation::scrub::RowQuery;
 use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use wire::change::Recorded;
-use wire::command::{InboxPreview, MessageAnnotations};
+use wire::change::{Recorded, ThreadState};
+use wire::command::{InboxPreview, MessageAnnotations, ThreadItem};
 use wire::receipt::Receipt;
 use wire::{ClientMsgId, ConversationId, ConversationKind, Position, ShardId, UserId};
 
 use crate::contract::{
-    ConversationRef, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage, StoreError,
+    ConversationRef, Followers, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage,
+    StoreError,
 };
 pub(crate) use crate::contract::{ROWS_MAX, Rows};
 
 /// Number of message bytes to decode before yielding to other tasks.
 const SLICE_BYTES: usize = 64 * 1024;
 
+/// Maximum number of keys in one request. Database servers reject long lists.
+const KEYS_PER_READ: usize = 64;
 /// Number of conversations per scan page.
 const SCAN_PAGE: usize = 1_000;
 /// Maximum number of concurrent reads for one query.
@@ -63,6 +70,36 @@ async fn read_one<T: Projection>(
 ) -> Result<Option<T::Read>, StoreError> {
     let found = rows.row(&RowId { partition, kind: T::KIND, key }).await?;
     found.map(|value| decode::<T>(rows, &value)).transpose()
+}
+
+/// Reads scattered rows in any order, with few requests for each partition.
+async fn read_many<T: Projection>(
+    rows: &impl Rows,
+    ids: Vec<(Partition, ClusteringKey)>,
+) -> Result<Vec<T::Read>, StoreError> {
+    let mut by_partition: BTreeMap<Partition, Vec<(Kind, ClusteringKey)>> = BTreeMap::new();
+    for (partition, key) in ids {
+        by_partition.entry(partition).or_default().push((T::KIND, key));
+    }
+    let mut reads = Vec::new();
+    for (partition, keys) in &by_partition {
+        for keys in keys.chunks(KEYS_PER_READ) {
+            reads.push(rows.rows_at(partition, keys));
+        }
+    }
+    let found = stream::iter(reads).buffered(CONCURRENT_READS_MAX).try_concat().await?;
+    found.iter().map(|(_, value)| decode::<T>(rows, value)).collect()
+}
+
+/// Reads messages in any order, without those between them.
+async fn scattered_messages(
+    rows: &impl Rows,
+    id: ConversationId,
+    seqs: &[u64],
+) -> Result<Vec<Recorded>, StoreError> {
+    let ids =
+        seqs.iter().map(|seq| (Partition::bucket(id, *seq), ClusteringKey::Number(*seq))).collect();
+    read_many::<MessageRow>(rows, ids).await
 }
 
 async fn load(
@@ -124,6 +161,8 @@ impl<S: Rows> Projections for S {
                 Kind::Inbox,
                 Kind::Activity,
                 Kind::Consent,
+                Kind::UserThread,
+                Kind::UserMention,
                 Kind::Profile,
                 Kind::Block,
                 Kind::Configured,
@@ -276,6 +315,36 @@ impl<S: Rows> Projections for S {
         let found =
             self.range_by_key(Kind::Reply, &bucket, [from, to], limit.min(ROWS_MAX)).await?;
         found.iter().map(|value| Ok(decode::<ReplyRow>(self, value)?.seq)).collect()
+    }
+
+    async fn members_among(
+        &self,
+        id: ConversationId,
+        users: &[UserId],
+    ) -> Result<Vec<MemberRow>, StoreError> {
+        followers::members_among(self, id, users).await
+    }
+
+    async fn followers(&self, id: ConversationId, root: u64) -> Result<Followers, StoreError> {
+        followers::of_thread(self, id, root).await
+    }
+
+    async fn threads(
+        &self,
+        id: ConversationId,
+        to_seq: u64,
+    ) -> Result<Vec<(u64, u64)>, StoreError> {
+        threads::in_bucket(self, id, to_seq).await
+    }
+
+    async fn thread_items(
+        &self,
+        user: &UserId,
+        blocked: &[UserId],
+        lines: &[InboxLine],
+        states: &[ThreadState],
+    ) -> Result<Vec<ThreadItem>, StoreError> {
+        threads::items(self, user, blocked, lines, states).await
     }
 
     async fn message(

@@ -140,6 +140,7 @@ impl Model<'_> {
             AdminCommand::Move { .. }
             | AdminCommand::Residency
             | AdminCommand::Rollout
+            | AdminCommand::AccountCode { .. }
             | AdminCommand::CopyFiles(_)
             | AdminCommand::EndSessions { .. }
             | AdminCommand::Compliance { .. } => {}

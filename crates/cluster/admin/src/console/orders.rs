@@ -34,6 +34,7 @@ impl CommandHandler for CommandLine {
         if let AdminCommand::EndSessions { .. }
         | AdminCommand::Compliance { .. }
         | AdminCommand::Rollout
+        | AdminCommand::AccountCode { .. }
         | AdminCommand::CopyFiles(_)
         | AdminCommand::Residency = command
         {

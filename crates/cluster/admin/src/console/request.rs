@@ -95,6 +95,9 @@ impl Request {
                 let zone = zone.and_then(|zone| world.zone(zone));
                 Self::named(operation, zone.map(|zone| zone.name.clone()))
             }
+            AdminCommand::AccountCode { tenant, .. } => {
+                Self::named("account-code", Some(tenant.to_string()))
+            }
             AdminCommand::Rollout => Self::named("rollout", None),
             AdminCommand::CopyFiles(zone) => {
                 Self::named("copy-files", world.zone(*zone).map(|zone| zone.name.clone()))

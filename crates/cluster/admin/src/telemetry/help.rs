@@ -35,10 +35,12 @@ type Metric = (&'static str, Kind, Nodes, &'static [(&'static str, Values)], &'s
 /// Sorted by name.
 #[rustfmt::skip]
 pub(super) static METRICS: &[Metric] = &[
+    ("hearth_accounts_failures_total", Counter, Core, &[("kind", Fixed(&["password", "secret", "reuse", "rate_limited"]))], "Wrong passwords, wrong codes or refresh tokens, reused refresh tokens, and attempts refused by the limits on guessing"),
     ("hearth_admin_request_seconds", Histogram, All, &[("operation", Operations(&ADMIN))], "Time to handle requests to the admin listener, other than probes and scrapes"),
     ("hearth_admin_requests_total", Counter, All, &[("operation", Operations(&ADMIN)), ("outcome", Fixed(OUTCOMES))], "Requests to the admin listener, other than probes and scrapes"),
     ("hearth_append_retries_total", Counter, Core, &[], "Log appends retried because their outcome was unknown"),
     ("hearth_automatic_failovers_total", Counter, Core, &[], "Automatic region failovers"),
+    ("hearth_backup_failures_total", Counter, Local, &[("zone", Zones)], "Scheduled backups that failed or were incomplete, and will be retried"),
     ("hearth_backup_last_success_timestamp_seconds", Gauge, Core, &[("zone", Zones)], "Completion time of the zone's last complete backup, as a Unix timestamp; 0 if there is none"),
     ("hearth_build_info", Gauge, All, &[("version", Startup)], "Always 1; the label holds the version of the program"),
     ("hearth_certificate_expiry_seconds", Gauge, All, &[("certificate", Startup)], "Earliest expiry time in a certificate chain, as a Unix timestamp: `mesh` on every node, and `edge` on an edge that serves TLS"),
@@ -167,7 +169,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_send_deadline_total", Counter, Edge, &[("outcome", Fixed(&["met", "missed"]))], "Messages, by whether they were durable within 60 s of the first attempt to send them"),
     ("hearth_send_seconds", Histogram, Edge, &[], "Time from receiving a message to its acknowledgement, including admission and attachments"),
     ("hearth_sends_total", Counter, All, &[("outcome", Fixed(SEND_OUTCOMES))], "Attempts to send a message over a WebSocket or HTTP"),
-    ("hearth_service_rejected_total", Counter, Core, &[("resource", Fixed(&["calls", "deliveries", "subscription_tests", "link_previews", "transfers", "pushes", "searchers"])), ("bound", Fixed(&["user", "tenant", "total"]))], "Requests for a bounded resource of a service that were rejected, by resource and bound: user, tenant or total"),
+    ("hearth_service_rejected_total", Counter, Core, &[("resource", Fixed(&["calls", "deliveries", "subscription_tests", "link_previews", "transfers", "pushes", "searchers", "password_hashes"])), ("bound", Fixed(&["user", "tenant", "total"]))], "Requests for a bounded resource of a service that were rejected, by resource and bound: user, tenant or total"),
     ("hearth_service_request_seconds", Histogram, Core, &[("operation", Operations(&SERVICE))], "Time to handle calls to services"),
     ("hearth_service_requests_total", Counter, Core, &[("operation", Operations(&SERVICE)), ("outcome", Fixed(OUTCOMES))], "Calls to services"),
     ("hearth_sessions_started_total", Counter, Edge, &[], "WebSocket and event stream sessions started"),

@@ -27,7 +27,8 @@ struct NamingWriter;
 impl Write for NamingWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let regions = REGIONS.get().map(Vec::as_slice).unwrap_or_default();
-        io::stderr().write_all(with_names(&String::from_utf8_lossy(line), regions).as_bytes())?;
+        // A server can outlive its terminal. `tracing` would report the error to stderr, and panic.
+        _ = io::stderr().write_all(with_names(&String::from_utf8_lossy(line), regions).as_bytes());
         Ok(line.len())
     }
 

@@ -327,7 +327,12 @@ impl Pool {
     /// Returns when the next timer or [suspicion deadline](Self::suspect_silent) is due.
     pub(super) fn next_timer(&self) -> Option<Instant> {
         let suspicions = self.suspected.iter().map(|suspicion| suspicion.until);
-        suspicions.chain(self.effects.timers.keys().next().map(|(at, _)| *at)).min()
+        // A gossip round without updates sends nothing, so it is not worth a wake-up.
+        let has_updates = self.foca.updates_backlog() > 0;
+        let mut timers = self.effects.timers.iter();
+        let next =
+            timers.find(|(_, timer)| has_updates || !matches!(timer, Timer::PeriodicGossip(_)));
+        suspicions.chain(next.map(|((at, _), _)| *at)).min()
     }
 
     /// Fires all timers that are due.

@@ -380,6 +380,9 @@ async fn replies_of_a_thread_are_found_among_other_messages(fixture: &Fixture<'_
         message.seq = seq;
         message.draft.client_msg_id = wire::ClientMsgId::new(format!("t-{seq}")).expect("valid id");
         (message.draft.thread, message.reply_no) = (Some(thread), Some(1));
+        if thread == 2 {
+            message.draft.mentions = vec![user("bob"), user("stranger")];
+        }
         let reply = change(id, seq + 1, Event::Message(message));
         written.push(reply.clone());
         put(store, id.shard, 1, 20 + n as u64, vec![reply]).await;
@@ -393,6 +396,13 @@ async fn replies_of_a_thread_are_found_among_other_messages(fixture: &Fixture<'_
     let found = store.messages_at(id, &[2, 4, 7, 9]).await.expect("readable");
     let seqs: Vec<_> = found.iter().filter_map(|it| it.event.message()).map(|it| it.seq).collect();
     assert_eq!(seqs, [2, 4, 7]);
+    for (root, last_seq, users) in
+        [(1, 5, vec![user("ann")]), (2, 7, vec![user("ann"), user("bob")])]
+    {
+        let followers = store.followers(id, root).await.expect("readable");
+        assert_eq!(followers.last_seq, last_seq);
+        assert_eq!(followers.users.into_keys().collect::<Vec<_>>(), users);
+    }
 }
 
 /// The conversation moves from a shard with a high epoch and slot to a shard with low ones.

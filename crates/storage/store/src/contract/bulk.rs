@@ -2,16 +2,51 @@
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
+use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow};
 use conversation::shard::Lease;
-use wire::{Durability, ShardId};
+use serde::{Deserialize, Serialize};
+use wire::change::RowPartition;
+use wire::{ConversationId, Durability, Position, ShardId};
 
 use super::StoreError;
+
+/// A projection row in the form that all stores share. Backups contain these.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExportedRow {
+    /// The conversation, user stream or table.
+    pub conversation: ConversationId,
+    /// The code of the row's [`Kind`].
+    pub kind: u8,
+    /// The partition and the encoded clustering key. It is `None` for a deduplication row of whose
+    /// key the store has only a hash: see [`recover_key`](crate::recover_key).
+    pub key: Option<(RowPartition, Bytes)>,
+    /// See [`StampedRow`].
+    pub stamp: Position,
+    /// The stored value, which may be encrypted.
+    pub value: Bytes,
+}
+
+impl ExportedRow {
+    /// Returns the row to import, or `None` if its key or its kind is unknown.
+    #[must_use]
+    pub fn into_row(self) -> Option<StampedRow> {
+        let (partition, key) = self.key?;
+        let partition = match partition {
+            RowPartition::Conversation => Partition::Conversation(self.conversation),
+            RowPartition::Bucket(n) => Partition::Bucket(self.conversation, n),
+            RowPartition::Sender(user) => Partition::Sender(self.conversation, user),
+        };
+        let key = ClusteringKey::Encoded(key[..].into());
+        let id = RowId { partition, kind: Kind::from_code(self.kind)?, key };
+        Some(StampedRow { id, stamp: self.stamp, value: self.value })
+    }
+}
 
 /// One page of an export.
 #[derive(Clone, Debug)]
 pub struct ExportPage {
-    /// The rows in the store's own [format](Bulk::format). Empty if the page has none.
-    pub rows: Bytes,
+    /// May be empty even if more pages follow.
+    pub rows: Vec<ExportedRow>,
     /// The cursor of the next page, or `None` on the last page.
     pub next: Option<Vec<u8>>,
 }
@@ -22,9 +57,6 @@ pub struct ExportPage {
 /// Every method can fail with a [`StoreError`].
 #[boxed_async]
 pub trait Bulk: Send + Sync {
-    /// Names the encoding of exported rows. Only a store with the same format can import them.
-    fn format(&self) -> &'static str;
-
     /// Returns a page of the projection rows of one durability class, without removed rows.
     /// Single-region rows are read in the handle's region. An export is not a snapshot: it may or
     /// may not reflect concurrent writes, and it may repeat rows.
@@ -34,8 +66,8 @@ pub trait Bulk: Send + Sync {
         cursor: Option<Vec<u8>>,
     ) -> Result<ExportPage, StoreError>;
 
-    /// Writes exported rows with their original stamps to every region of the zone. Not fsynced.
-    async fn import(&self, rows: Bytes) -> Result<(), StoreError>;
+    /// Writes the rows of any store, with their stamps, to every region of the zone. Not fsynced.
+    async fn import(&self, rows: Vec<StampedRow>) -> Result<(), StoreError>;
 
     /// Replaces a lease. No node may be using the zone.
     async fn put_lease(&self, shard: ShardId, lease: &Lease) -> Result<(), StoreError>;

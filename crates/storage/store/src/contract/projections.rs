@@ -1,15 +1,18 @@
 //! Projections: the read models derived from committed frames.
 
+use std::collections::BTreeMap;
+
 use boxed_async::boxed_async;
 use conversation::dedupe::DedupeEntry;
+use conversation::inbox::threads::ThreadCursors;
 use conversation::projection::{
-    ChangeEntry, HeadRow, InboxRow, LastMessageRow, ScrubMarkRow, StampedRow,
+    ChangeEntry, HeadRow, InboxRow, LastMessageRow, MemberRow, ScrubMarkRow, StampedRow,
 };
 use conversation::scrub::RowQuery;
 use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
 use smol_str::SmolStr;
-use wire::change::Recorded;
-use wire::command::{InboxPreview, LastMessage, MessageAnnotations};
+use wire::change::{Recorded, ThreadState};
+use wire::command::{InboxPreview, LastMessage, MessageAnnotations, ThreadItem};
 use wire::receipt::Receipt;
 use wire::{ClientMsgId, ConversationId, Epoch, Position, ShardId, UserId};
 
@@ -46,6 +49,8 @@ pub struct InboxLine {
     pub created_name: Option<SmolStr>,
     /// The media id of the group's avatar.
     pub avatar: Option<SmolStr>,
+    /// The first message of the user's membership.
+    pub joined_seq: u64,
     /// The first message that the user can see.
     pub first_seq: u64,
     /// The preview of the last message, or `None` if the message itself must be read.
@@ -60,6 +65,12 @@ pub struct InboxLine {
     pub last_uncounted_seq: u64,
     /// The other user of a direct conversation, or `None` if its members must be read.
     pub counterpart: Option<UserId>,
+    /// No message after this seq is a reply in a thread.
+    pub last_reply_seq: u64,
+    /// Set by the caller, from the user's stream.
+    pub threads: ThreadCursors,
+    /// Set by the caller if replies are not to count as unread messages.
+    pub skips_replies: bool,
 }
 
 impl InboxLine {
@@ -68,6 +79,17 @@ impl InboxLine {
     pub fn head_seq(&self) -> u64 {
         self.heads.as_ref().and_then(|heads| heads.last_message).map_or(0, |last| last.seq)
     }
+}
+
+/// The members who may follow a thread. Their user streams decide whether they do.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Followers {
+    /// Each member with their [`added_by`](wire::command::MessageNote::added_by).
+    pub users: BTreeMap<UserId, Option<UserId>>,
+    /// The epoch of the root, or 0 if its row is gone.
+    pub root_epoch: Epoch,
+    /// The seq of the latest reply, or 0 if there is none.
+    pub last_seq: u64,
 }
 
 /// One kind of reaction to a message.
@@ -182,6 +204,32 @@ pub trait Projections: Send + Sync {
         to_seq: u64,
         limit: usize,
     ) -> Result<Vec<u64>, StoreError>;
+
+    /// Returns the current members among these users. `all:` selects every member, except in a
+    /// channel that is larger than a group can be.
+    async fn members_among(
+        &self,
+        id: ConversationId,
+        users: &[UserId],
+    ) -> Result<Vec<MemberRow>, StoreError>;
+
+    /// Returns the members to whom a reply to message `root` is reported.
+    async fn followers(&self, id: ConversationId, root: u64) -> Result<Followers, StoreError>;
+
+    /// Returns the seqs of the root and the last reply of the threads whose root is `to_seq` or
+    /// earlier in the same bucket, in ascending order. Deleted replies do not count.
+    async fn threads(&self, id: ConversationId, to_seq: u64)
+    -> Result<Vec<(u64, u64)>, StoreError>;
+
+    /// Counts the unread replies of threads, in the given order. Omits the threads that the user
+    /// cannot see according to the `lines` of their conversations.
+    async fn thread_items(
+        &self,
+        user: &UserId,
+        blocked: &[UserId],
+        lines: &[InboxLine],
+        states: &[ThreadState],
+    ) -> Result<Vec<ThreadItem>, StoreError>;
 
     /// Loads a message with its reactions and reply count, for deciding a command that refers to
     /// it.

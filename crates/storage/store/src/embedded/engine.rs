@@ -28,6 +28,9 @@ const JOURNAL_BYTES: u64 = 96 * 1024 * 1024;
 /// those that it overlaps.
 const COMPACTION_BYTES_MAX: u64 = 768 * 1024 * 1024;
 
+/// Memtable size of the keyspaces that overwrite a few keys. A memtable keeps every version.
+const SMALL_MEMTABLE_BYTES: u64 = 1024 * 1024;
+
 /// Timeout for closing a newly created database.
 const CLOSE_WAIT: Duration = Duration::from_secs(10);
 
@@ -115,7 +118,9 @@ impl Engine {
             table(Table::Mark)?,
             table(Table::Projection)?,
         ];
-        let commits = db.keyspace("commit", KeyspaceCreateOptions::default)?;
+        let commits = db.keyspace("commit", || {
+            KeyspaceCreateOptions::default().max_memtable_size(SMALL_MEMTABLE_BYTES)
+        })?;
         let (open, closed) = Closed::pair();
         let trims = Trims::read(&tables[Table::Mark as usize])?;
         Ok((Self { db, tables, commits, trims, _open: open }, closed))
@@ -123,6 +128,15 @@ impl Engine {
 
     pub(super) fn table(&self, table: Table) -> &Keyspace {
         &self.tables[table as usize]
+    }
+
+    pub(super) fn keyspaces_largest_first(&self) -> [&Keyspace; 6] {
+        let [log, lease, fence, mark, projection] = &self.tables;
+        [projection, log, mark, &self.commits, lease, fence]
+    }
+
+    pub(super) fn memtable_bytes(&self) -> u64 {
+        self.db.write_buffer_size()
     }
 
     /// Returns the last commit in the database.
@@ -222,7 +236,7 @@ impl Engine {
         // The fourth file of a table starts its first compaction, which keeps the inputs until it
         // has finished.
         let compacted = self.tables.iter().map(|table| table.disk_space() / 3 * 4).sum::<u64>();
-        self.db.write_buffer_size() + compacted.min(COMPACTION_BYTES_MAX)
+        self.memtable_bytes() + compacted.min(COMPACTION_BYTES_MAX)
     }
 
     pub(super) fn sync(&self) -> Result<(), ReplicaError> {
@@ -272,7 +286,10 @@ fn options(table: Table, sizes: Sizes) -> KeyspaceCreateOptions {
         // Frames are small and read once, and compressing them would slow down the committer during
         // a flush.
         Table::Log => options.data_block_compression_policy(CompressionPolicy::disabled()),
-        _ => options,
+        Table::Projection => options,
+        Table::Lease | Table::Fence | Table::Mark => {
+            options.max_memtable_size(sizes.memtable_bytes.min(SMALL_MEMTABLE_BYTES))
+        }
     }
 }
 

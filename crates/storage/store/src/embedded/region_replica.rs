@@ -13,14 +13,15 @@ use std::time::Duration;
 use std::{fs, io};
 
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::oneshot;
-use wire::{RegionId, ZoneId};
+use tokio::sync::{oneshot, watch};
+use wire::{Position, RegionId, ShardId, ZoneId};
 
 use super::committer::{Committer, FinalMark};
 use super::engine::{Closed, Engine};
 use super::files::LABEL;
 use super::health::{Disk, Reserve, Retry};
 use super::highwater::HighWaterMark;
+use super::idle_flush::IdleFlush;
 use super::queue::Completion;
 use super::recover::Opened;
 use super::{EmbeddedOptions, RegionState, generation, migrations, recovery_of, repair};
@@ -50,6 +51,7 @@ pub(super) struct RegionReplica {
     async_writes: Arc<AtomicUsize>,
     /// True if the replica has missed a write and needs a repair.
     pub(super) behind: AtomicBool,
+    idle_flush: Mutex<IdleFlush>,
 }
 
 enum State {
@@ -80,6 +82,7 @@ impl RegionReplica {
             state: RwLock::new(State::Stopped(RegionState::Closed, Closed::fired())),
             async_writes: Arc::default(),
             behind: AtomicBool::new(false),
+            idle_flush: Mutex::default(),
         }
     }
 
@@ -272,6 +275,8 @@ pub(super) struct Shared {
     replicas: BTreeMap<RegionId, RegionReplica>,
     pub(super) zones: HashMap<ZoneId, Arc<[RegionId]>>,
     purges: Arc<Purges>,
+    /// See [`Store::watch_committed`](crate::Store::watch_committed).
+    committed: Mutex<HashMap<ShardId, watch::Sender<Position>>>,
     /// Held by a repair, a reopening or a purge. Nothing may copy back what a purge is dropping.
     pub(super) maintenance: Mutex<()>,
 }
@@ -287,8 +292,8 @@ impl Shared {
             .iter()
             .map(|(zone, regions)| (*zone, regions.as_slice().into()))
             .collect();
-        let (purges, maintenance) = Default::default();
-        Self { linger: options.linger, replicas, zones, options, purges, maintenance }
+        let (purges, committed, maintenance) = Default::default();
+        Self { linger: options.linger, replicas, zones, options, purges, committed, maintenance }
     }
 
     pub(super) fn replicas(&self) -> impl Iterator<Item = &RegionReplica> {
@@ -304,6 +309,16 @@ impl Shared {
         replica: &'a RegionReplica,
     ) -> super::recover::Recovery<'a> {
         recovery_of(&self.options, replica.region, &replica.name)
+    }
+
+    /// Advances the [`IdleFlush`] of every replica whose disk accepts writes.
+    pub(super) fn flush_idle(&self) {
+        for replica in self.replicas().filter(|replica| replica.rejects_writes().is_none()) {
+            let Ok(engine) = replica.engine() else { continue };
+            if let Err(error) = replica.idle_flush.lock().step(&engine) {
+                tracing::warn!(region = replica.region.0, %error, "failed to flush a memtable");
+            }
+        }
     }
 
     /// Repairs every open replica that is known to have missed writes.

@@ -2,16 +2,17 @@
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
+use conversation::projection::{Partition, StampedRow};
 use conversation::shard::Lease;
-use wire::{ConversationId, Durability, Position, ShardId, ZoneId};
+use wire::change::RowPartition;
+use wire::{Durability, ShardId, ZoneId};
 
 use super::{Coordinator, Replicas, Scan, Sync, Write};
-use crate::cell::{Cell, Table, zone_of, zone_range};
-use crate::contract::{Bulk, ExportPage, StoreError};
+use crate::cell::{Cell, Stored, Table, zone_range};
+use crate::contract::{Bulk, ExportPage, ExportedRow, StoreError};
+use crate::row_keys;
 
 const ROWS_PER_PAGE: usize = 512;
-/// The position of the conversation id in a key, after the zone and the kind.
-const CONVERSATION: std::ops::Range<usize> = 3..26;
 
 pub(crate) struct ZoneCells<R> {
     pub(crate) coordinator: Coordinator<R>,
@@ -24,12 +25,24 @@ impl<R> ZoneCells<R> {
     }
 }
 
+fn exported(cell_key: &[u8], stored: &Stored) -> Option<ExportedRow> {
+    let (partition, kind, key) = row_keys::parse(cell_key)?;
+    let (conversation, partition) = match partition {
+        Partition::Conversation(id) => (id, RowPartition::Conversation),
+        Partition::Bucket(id, n) => (id, RowPartition::Bucket(n)),
+        Partition::Sender(id, user) => (id, RowPartition::Sender(user)),
+    };
+    Some(ExportedRow {
+        conversation,
+        kind: kind.code(),
+        key: Some((partition, Bytes::copy_from_slice(key))),
+        stamp: stored.stamp,
+        value: stored.bytes.clone(),
+    })
+}
+
 #[boxed_async]
 impl<R: Replicas> Bulk for ZoneCells<R> {
-    fn format(&self) -> &'static str {
-        "embedded"
-    }
-
     async fn export(
         &self,
         durability: Durability,
@@ -43,27 +56,24 @@ impl<R: Replicas> Bulk for ZoneCells<R> {
         let cells = store.read_cells(&quorum, &scan).await?;
         let mut rows = Vec::new();
         for (key, stored) in cells.iter().take(ROWS_PER_PAGE) {
-            let id = key.get(CONVERSATION).and_then(|id| ConversationId::from_bytes(id).ok());
-            if id.ok_or_else(|| self.malformed())?.shard.durability == durability {
-                rows = postcard::to_extend(&(key, stored.stamp, &stored.bytes), rows)
-                    .expect("plain data in memory always serializes");
+            let row = exported(key, stored).ok_or_else(|| self.malformed())?;
+            if row.conversation.shard.durability == durability {
+                rows.push(row);
             }
         }
         let next = cells.get(ROWS_PER_PAGE).map(|(key, _)| key.to_vec());
-        Ok(ExportPage { rows: rows.into(), next })
+        Ok(ExportPage { rows, next })
     }
 
-    async fn import(&self, rows: Bytes) -> Result<(), StoreError> {
+    async fn import(&self, rows: Vec<StampedRow>) -> Result<(), StoreError> {
         let (store, zone) = (&self.coordinator, self.zone);
-        let (mut rest, mut cells) = (&rows[..], Vec::new());
-        while !rest.is_empty() {
-            let row = postcard::take_from_bytes::<(&[u8], Position, &[u8])>(rest);
-            let ((key, stamp, value), after) = row.map_err(|_| self.malformed())?;
-            if zone_of(key) != Some(zone) {
+        let mut cells = Vec::new();
+        for StampedRow { id, stamp, value } in rows {
+            if id.partition.conversation().shard.zone != zone {
                 return Err(self.malformed());
             }
-            cells.push(Cell::new(Table::Projection, key.to_vec(), stamp, value));
-            rest = after;
+            let key = row_keys::key(id.kind, &id.partition, &id.key);
+            cells.push(Cell::new(Table::Projection, key, stamp, &value));
         }
         let mut all = store.zone_majority(zone, store.region)?;
         all.needed = all.members.len();

@@ -9,6 +9,7 @@ use conversation::log::LogRow;
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
 use futures_util::future::try_join_all;
 use smol_str::SmolStr;
+use tokio::sync::watch;
 use wire::{Durability, Epoch, NodeId, Position, RegionId, ShardId, Slot, ZoneId};
 
 use super::conditional::{FailedOver, RowKey};
@@ -182,6 +183,10 @@ impl<R: Replicas> Store for Coordinator<R> {
         Arc::new(Self { replicas, region, target_region: region, is_local: true, conditional })
     }
 
+    fn watch_committed(&self, shard: ShardId) -> Option<watch::Receiver<Position>> {
+        self.replicas.committed(shard).map(|highest| highest.subscribe())
+    }
+
     fn purged_before(&self, shard: ShardId) -> Position {
         self.replicas.purges().end(shard)
     }
@@ -301,7 +306,14 @@ impl<R: Replicas> Marks for Coordinator<R> {
             | Mark::LowestBid => Sync::Disk(shard.durability),
             Mark::Committed | Mark::Consumer(_) => Sync::Memory,
         };
-        self.put(shard, vec![cell], sync).await
+        let result = self.put(shard, vec![cell], sync).await;
+        // A write that failed may still have taken effect.
+        if *mark == Mark::Committed
+            && let Some(highest) = self.replicas.committed(shard)
+        {
+            highest.send_modify(|highest| *highest = position.max(*highest));
+        }
+        result
     }
 
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError> {

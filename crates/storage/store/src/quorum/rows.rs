@@ -1,8 +1,4 @@
 //! Stores projection rows as cells.
-//!
-//! A key consists of the zone (2 bytes), the kind (1), the conversation (23), for sender partitions
-//! the length of the user id (1) and the id, and finally the clustering key. The bucket does not
-//! affect the order, so it is omitted.
 
 use std::ops::RangeInclusive;
 
@@ -10,45 +6,17 @@ use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow};
 use futures_util::future::try_join_all;
-use wire::{ConversationId, RegionId, ShardId, Slot, ZoneId};
+use wire::{ConversationId, RegionId, ShardId, Slot};
 
 use super::{Coordinator, Replicas, Scan, Sync, Write};
 use crate::cell::{Cell, Table, after_prefix};
 use crate::contract::StoreError;
+use crate::row_keys::{key, kind_prefix, parse, prefix};
 use crate::rows::{ROWS_MAX, Rows};
 
 /// Maximum number of rows per write. A replica does not split a write, and a log row may have to
 /// wait for it.
 const WRITE_ROWS_MAX: usize = 128;
-
-/// Returns the key prefix of all rows of a kind in a zone.
-fn kind_prefix(zone: ZoneId, kind: Kind) -> [u8; 3] {
-    let [high, low] = zone.0.to_be_bytes();
-    [high, low, kind.code()]
-}
-
-/// Returns the key prefix of the rows of a kind in a partition.
-fn prefix(kind: Kind, partition: &Partition) -> Vec<u8> {
-    let conversation = partition.conversation();
-    let mut key = Vec::with_capacity(40);
-    key.extend_from_slice(&kind_prefix(conversation.shard.zone, kind));
-    key.extend_from_slice(&conversation.to_bytes());
-    match partition {
-        Partition::Conversation(_) | Partition::Bucket(..) => {}
-        Partition::Sender(_, sender) => {
-            let sender = sender.as_str().as_bytes();
-            key.push(u8::try_from(sender.len()).expect("user ids are at most 128 bytes"));
-            key.extend_from_slice(sender);
-        }
-    }
-    key
-}
-
-fn key(kind: Kind, partition: &Partition, clustering_key: &ClusteringKey) -> Vec<u8> {
-    let mut key = prefix(kind, partition);
-    key.extend_from_slice(&clustering_key.to_bytes());
-    key
-}
 
 /// Returns the slot of the frame that wrote a row, or a later one. The stamp of a receipt is not a
 /// log position, so the head of its conversation in the same batch is used instead.
@@ -92,6 +60,11 @@ impl<R: Replicas> Rows for Coordinator<R> {
         let quorum = self.quorum(shard)?;
         let cell = |row: &StampedRow| {
             let key = key(row.id.kind, &row.id.partition, &row.id.key);
+            debug_assert!(
+                row.is_removal() || parse(&key).is_some_and(|it| it.0 == row.id.partition),
+                "a backup would put a {:?} row into the wrong partition",
+                row.id.kind
+            );
             if row.is_removal() {
                 let origin = (row.stamp, shard, slot_of(row, &rows));
                 self.replicas.purges().record_removal(&key, origin);

@@ -4,9 +4,10 @@
 //! property of a line should add a row there that says whether any further read is needed.
 
 use bytes::Bytes;
+use conversation::inbox::threads::ThreadCursors;
 use conversation::projection::{
     ClusteringKey, Kind, LastDeletedRow, LastMentionRow, LastReplyRow, MemberRow, MessageRow,
-    Partition, PreviewRow, ReadCursorRow, ReadReceiptRow, SummaryRow, preview_of,
+    NewestReplyRow, Partition, PreviewRow, ReadCursorRow, ReadReceiptRow, SummaryRow, preview_of,
 };
 use conversation::sequencer::LoadedConversation;
 use conversation::visibility::{Sight, Viewer, sight};
@@ -21,7 +22,7 @@ use super::{Rows, decode, decode_error, read_one};
 use crate::contract::{Heads, InboxLine, StoreError};
 
 /// The rows of a line that all members share, besides the settings.
-const SHARED_KINDS: [Kind; 9] = [
+const SHARED_KINDS: [Kind; 10] = [
     Kind::Facts,
     Kind::Closed,
     Kind::Head,
@@ -31,6 +32,7 @@ const SHARED_KINDS: [Kind; 9] = [
     Kind::Preview,
     Kind::Floor,
     Kind::LastDeleted,
+    Kind::NewestReply,
 ];
 /// The rows of a line that belong to the user.
 const MEMBER_KINDS: [Kind; 5] =
@@ -71,6 +73,7 @@ pub(super) async fn line(
     let (mut cursors, mut member) = (Vec::new(), None);
     let (mut last_mention_seq, mut last_mention_all_seq) = (0, 0);
     let (mut summary, mut last, mut deleted_seq, mut reply_seq) = (None, None, 0, 0);
+    let mut last_reply_seq = 0;
     for (kind, value) in line_rows(rows, user, id).await? {
         match kind {
             Kind::Member => member = Some(decode::<MemberRow>(rows, &value)?),
@@ -88,6 +91,7 @@ pub(super) async fn line(
             },
             Kind::LastDeleted => deleted_seq = decode::<LastDeletedRow>(rows, &value)?.seq,
             Kind::LastReply => reply_seq = decode::<LastReplyRow>(rows, &value)?.seq,
+            Kind::NewestReply => last_reply_seq = decode::<NewestReplyRow>(rows, &value)?.seq,
             Kind::Summary => summary = Some(decode::<SummaryRow>(rows, &value)?),
             Kind::Preview => last = Some(decode::<PreviewRow>(rows, &value)?),
             kind => loaded.add(kind, &value).ok_or_else(|| decode_error(rows, kind))?,
@@ -119,6 +123,10 @@ pub(super) async fn line(
         last_mention_seq,
         last_mention_all_seq,
         last_uncounted_seq: deleted_seq.max(reply_seq),
+        joined_seq,
+        last_reply_seq,
+        threads: ThreadCursors::default(),
+        skips_replies: false,
         counterpart: summary.and_then(|it| it.pair.into_iter().find(|member| member != user)),
     })
 }
@@ -147,7 +155,14 @@ pub(super) async fn inbox_preview(
     let (last, Counts { mentions, uncounted }) =
         try_join(last(rows, user, line), unread::count(rows, user, blocked, line, reserve)).await?;
     let counterpart = line.counterpart.clone();
-    Ok(InboxPreview { last, mentions, counterpart, uncounted, avatar: line.avatar.clone() })
+    Ok(InboxPreview {
+        last,
+        mentions,
+        counterpart,
+        uncounted,
+        avatar: line.avatar.clone(),
+        replies: 0,
+    })
 }
 
 async fn last(

@@ -102,11 +102,11 @@ pub(super) async fn page_annotations(
 }
 
 /// The epochs in which messages were sent, by seq.
-struct SentEpochs(BTreeMap<u64, Epoch>);
+pub(super) struct SentEpochs(BTreeMap<u64, Epoch>);
 
 impl SentEpochs {
     /// Reads nothing for multi-region durability, where a seq is never reassigned.
-    async fn read(
+    pub(super) async fn read(
         rows: &impl Rows,
         id: ConversationId,
         mut seqs: Vec<u64>,
@@ -121,7 +121,7 @@ impl SentEpochs {
     }
 
     /// Returns whether a row with this stamp describes the message that now has this seq.
-    fn is_current(&self, seq: u64, stamp: Position) -> bool {
+    pub(super) fn is_current(&self, seq: u64, stamp: Position) -> bool {
         fail::fail_point!("reused-seq-inherits", |_| true);
         self.0.get(&seq).is_none_or(|sent_epoch| !is_from_before(stamp, *sent_epoch))
     }
@@ -129,7 +129,7 @@ impl SentEpochs {
 
 /// Reads the threads whose roots are in a range of one bucket. Deleted replies do not count, and are
 /// returned with each thread in ascending order.
-async fn threads(
+pub(super) async fn threads(
     rows: &impl Rows,
     id: ConversationId,
     (from, to): (u64, u64),

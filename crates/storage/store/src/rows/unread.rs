@@ -17,7 +17,7 @@ use wire::limits::MENTIONS_COUNTED;
 use wire::message::Message;
 use wire::{ConversationId, ConversationKind, UserId};
 
-use super::{CONCURRENT_READS_MAX, ROWS_MAX, Rows, decode};
+use super::{CONCURRENT_READS_MAX, ROWS_MAX, Rows, decode, scattered_messages};
 use crate::contract::{InboxLine, Projections as _, StoreError};
 
 /// The search for messages that do not count ends after this many that do, so a lower unread count
@@ -60,24 +60,24 @@ impl Reserve {
     }
 
     /// Charges a read, and returns whether another may follow.
-    fn charge(&self, bytes: usize) -> bool {
+    pub(super) fn charge(&self, bytes: usize) -> bool {
         self.used_bytes.fetch_add(bytes, Ordering::Relaxed) < RESERVE_BYTES
             && Instant::now() < self.deadline
     }
 }
 
 /// The user for whom messages are counted.
-struct Reader<'a> {
-    user: &'a UserId,
-    viewer: Viewer<'a>,
+pub(super) struct Reader<'a> {
+    pub(super) user: &'a UserId,
+    pub(super) viewer: Viewer<'a>,
 }
 
 impl Reader<'_> {
-    fn is_mentioned(&self, message: &Message) -> bool {
+    pub(super) fn is_mentioned(&self, message: &Message) -> bool {
         self.counts(message) && self.user.is_mentioned_in(&message.draft.mentions)
     }
 
-    fn counts(&self, message: &Message) -> bool {
+    pub(super) fn counts(&self, message: &Message) -> bool {
         self.viewer.notices(message) && message.sender != *self.user
     }
 }
@@ -90,21 +90,26 @@ pub(super) async fn count(
     reserve: &Reserve,
 ) -> Result<Counts, StoreError> {
     let reader = Reader { user, viewer: Viewer { blocked, ..Viewer::member(user) } };
-    let uncounted = find_uncounted(rows, &reader, line, reserve).await?;
-    let mentions = count_mentions(rows, &reader, line, &uncounted).await?;
+    let (uncounted, skipped) = find_uncounted(rows, &reader, line, reserve).await?;
+    let in_threads = count_noted_mentions(rows, &reader, line).await?;
+    let others = count_mentions(rows, &reader, line, &uncounted).await?;
+    let mentions = MENTIONS_COUNTED.min(in_threads + others);
     let narrow = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    Ok(Counts { mentions: narrow(mentions), uncounted: narrow(uncounted.len()) })
+    Ok(Counts { mentions: narrow(mentions), uncounted: narrow(uncounted.len() + skipped) })
 }
 
-/// Returns the seqs after the read cursor that do not count as unread.
+/// Returns the seqs after the read cursor that do not count as unread, and the number of further
+/// replies that the line skips.
 async fn find_uncounted(
     rows: &impl Rows,
     reader: &Reader<'_>,
     line: &InboxLine,
     reserve: &Reserve,
-) -> Result<HashSet<u64>, StoreError> {
+) -> Result<(HashSet<u64>, usize), StoreError> {
     let last_seq = last_blocked_seq(rows, &reader.viewer, line).await?.max(line.last_uncounted_seq);
-    let mut to = last_seq.min(line.head_seq());
+    let last_skipped_seq = if line.skips_replies { line.last_reply_seq } else { 0 };
+    let mut skipped = 0;
+    let mut to = last_seq.max(last_skipped_seq).min(line.head_seq());
     let (mut uncounted, mut counted, mut bytes) = (HashSet::new(), 0, 0);
     while to > line.read_seq && counted < COUNTED_MAX {
         let from = to.saturating_sub(SCAN_PAGE).max(line.read_seq) + 1;
@@ -112,6 +117,7 @@ async fn find_uncounted(
         for message in page.iter().filter_map(|change| change.event.message()) {
             if reader.counts(message) {
                 counted += 1;
+                skipped += usize::from(line.skips_replies && message.draft.thread.is_some());
             } else {
                 uncounted.insert(message.seq);
             }
@@ -124,7 +130,7 @@ async fn find_uncounted(
         }
         to = from - 1;
     }
-    Ok(uncounted)
+    Ok((uncounted, skipped))
 }
 
 /// Returns a seq after which no message is from a blocked user.
@@ -164,8 +170,43 @@ async fn last_blocked_seq(
     Ok(last_seq)
 }
 
-/// Counts the unread messages that currently mention the user. An edit or deletion may have removed
-/// a mention.
+/// Returns whether a message mentions the user, unless they have read or unfollowed its thread.
+fn is_open_mention(reader: &Reader<'_>, line: &InboxLine, message: &Message) -> bool {
+    let dismissed_seq = message.draft.thread.and_then(|root| line.threads.dismissed.get(&root));
+    reader.is_mentioned(message) && dismissed_seq.is_none_or(|seq| message.seq > *seq)
+}
+
+/// Counts the unread mentions in threads that the user's stream has recorded. The conversation's
+/// cursor does not apply to them.
+async fn count_noted_mentions(
+    rows: &impl Rows,
+    reader: &Reader<'_>,
+    line: &InboxLine,
+) -> Result<usize, StoreError> {
+    let seqs: Vec<u64> = line
+        .threads
+        .mentions
+        .range(line.first_seq..)
+        .rev()
+        .map(|(seq, _)| *seq)
+        .take(MENTION_READS_MAX)
+        .collect();
+    let mut count = 0;
+    for batch in seqs.chunks(MENTIONS_COUNTED) {
+        for change in scattered_messages(rows, line.conversation, batch).await? {
+            count += usize::from(
+                change.event.message().is_some_and(|it| is_open_mention(reader, line, it)),
+            );
+        }
+        if count >= MENTIONS_COUNTED {
+            break;
+        }
+    }
+    Ok(count)
+}
+
+/// Counts the other unread messages that currently mention the user. An edit or deletion may have
+/// removed a mention.
 async fn count_mentions(
     rows: &impl Rows,
     reader: &Reader<'_>,
@@ -186,7 +227,7 @@ async fn count_mentions(
             seqs.sort_unstable();
             seqs.dedup();
         }
-        seqs.retain(|seq| !uncounted.contains(seq));
+        seqs.retain(|seq| !uncounted.contains(seq) && !line.threads.mentions.contains_key(seq));
         for batch in seqs.rchunks(MENTIONS_COUNTED) {
             let runs = batch.chunk_by(|seq, next| seq + 1 == *next);
             let pages: Vec<_> =
@@ -194,8 +235,9 @@ async fn count_mentions(
             reads += pages.len();
             for change in stream::iter(pages).buffered(CONCURRENT_READS_MAX).try_concat().await? {
                 bytes += change.bytes().len();
-                count +=
-                    usize::from(change.event.message().is_some_and(|it| reader.is_mentioned(it)));
+                count += usize::from(
+                    change.event.message().is_some_and(|it| is_open_mention(reader, line, it)),
+                );
             }
             if count >= MENTIONS_COUNTED || reads >= MENTION_READS_MAX || bytes >= MENTION_BYTES_MAX
             {

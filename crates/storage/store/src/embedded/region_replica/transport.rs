@@ -7,8 +7,8 @@ use std::time::Duration;
 use boxed_async::boxed_async;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt, ready};
-use tokio::sync::oneshot;
-use wire::{RegionId, ZoneId};
+use tokio::sync::{oneshot, watch};
+use wire::{Position, RegionId, ShardId, ZoneId};
 
 use super::{Completion, RegionReplica, RegionState, Shared};
 use crate::cell::{Stored, Table};
@@ -84,6 +84,10 @@ impl Replicas for Arc<Shared> {
             self.measure_disks();
         }
         replica.rejects_writes()
+    }
+
+    fn committed(&self, shard: ShardId) -> Option<watch::Sender<Position>> {
+        Some(self.committed.lock().entry(shard).or_default().clone())
     }
 
     fn distance(&self, from: RegionId, to: RegionId) -> Duration {

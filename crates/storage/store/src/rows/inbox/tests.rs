@@ -1,4 +1,5 @@
-//! Counts the requests that an inbox line costs. Each call of [`Rows`] is one CQL request.
+//! Counts the requests that an inbox line or a followed thread costs. Each call of [`Rows`] is one
+//! CQL request.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -8,7 +9,9 @@ use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::log::LogFrame;
 use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow, project};
-use wire::change::{Change, Created, Event, Message, Role, Setting, SettingsChanged};
+use wire::change::{
+    Change, Created, Event, Message, Role, Setting, SettingsChanged, StreamPosition, ThreadState,
+};
 use wire::command::Draft;
 use wire::{
     ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, RegionId, ShardId, Slot,
@@ -18,7 +21,7 @@ use wire::{
 use crate::contract::{Projections as _, StoreError};
 use crate::rows::Rows;
 
-/// Serves point reads and counts them. Every other read fails.
+/// Serves and counts point reads, ranges and member lists. Every other read fails.
 struct Counted {
     rows: BTreeMap<RowId, Bytes>,
     requests: AtomicUsize,
@@ -54,30 +57,42 @@ impl Rows for Counted {
     async fn rows_of(
         &self,
         _: ConversationId,
-        _: &[Kind],
+        kinds: &[Kind],
     ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
-        Err(StoreError::Closed)
+        if kinds != [Kind::Member] {
+            return Err(StoreError::Closed);
+        }
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        let members = self.rows.iter().filter(|(id, _)| id.kind == Kind::Member);
+        Ok(members.map(|(id, value)| (id.kind, value.clone())).collect())
     }
 
     async fn range_by_number(
         &self,
-        _: Kind,
-        _: &Partition,
-        _: RangeInclusive<u64>,
-        _: usize,
+        kind: Kind,
+        bucket: &Partition,
+        numbers: RangeInclusive<u64>,
+        limit: usize,
     ) -> Result<Vec<(u64, Bytes)>, StoreError> {
-        Err(StoreError::Closed)
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        let id = |n| RowId { partition: bucket.clone(), kind, key: ClusteringKey::Number(n) };
+        Ok(numbers.filter_map(|n| Some((n, self.rows.get(&id(n))?.clone()))).take(limit).collect())
     }
 
     async fn range_by_key(
         &self,
-        _: Kind,
-        _: &Partition,
-        _: [Vec<u8>; 2],
-        _: usize,
+        kind: Kind,
+        bucket: &Partition,
+        keys: [Vec<u8>; 2],
+        limit: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        Ok(Vec::new())
+        let [from, to] = keys;
+        let range = from..to;
+        let found = self.rows.iter().filter(|(id, _)| {
+            id.kind == kind && id.partition == *bucket && range.contains(&id.key.to_bytes())
+        });
+        Ok(found.map(|(_, value)| value.clone()).take(limit).collect())
     }
 
     async fn keys(&self, _: Kind, _: &Partition, _: usize) -> Result<Vec<Vec<u8>>, StoreError> {
@@ -154,5 +169,67 @@ async fn a_line_whose_preview_has_not_arrived_reads_its_message() {
 
 #[tokio::test]
 async fn an_unread_mention_of_everyone_in_a_channel_triggers_the_search_for_mentions() {
-    assert_eq!(requests_with(ConversationKind::Channel, &[], vec![UserId::everyone()]).await, 4);
+    assert_eq!(requests_with(ConversationKind::Channel, &[], vec![UserId::everyone()]).await, 5);
+}
+
+/// Returns the requests, the unread count and the number of followers of a thread in which each of
+/// `users` users has replied. Only the first `members` of them are members.
+async fn thread_cost(users: u32, members: u32) -> (usize, u32, usize) {
+    let user = |n: u32| UserId::new(format!("u{n}")).unwrap();
+    let shard =
+        ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
+    let conversation = ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] };
+    let (tenant, epoch) = (TenantId::new("t").unwrap(), Epoch(1));
+    let members = (0..=members).map(|n| (user(n), Role::Member)).collect();
+    let mut events = vec![Event::Created(Created { tenant, name: None, by: user(0), members })];
+    for n in 0..=users {
+        let thread = (n > 0).then_some(1);
+        events.push(Event::Message(Message {
+            seq: u64::from(n) + 1,
+            sender: user(n),
+            device: None,
+            draft: Draft { thread, ..Draft::text(ClientMsgId::new("m").unwrap(), "hello") },
+            recovered: false,
+            reply_no: thread.map(|_| n),
+            withheld_from: None,
+            revision: None,
+            unknown: Default::default(),
+        }));
+    }
+    let changes = (1..)
+        .zip(events)
+        .map(|(ver, event)| Change { conversation, ver, epoch, ts_ms: 5, event }.into());
+    let frame =
+        LogFrame { epoch, slot: Slot(0), ts_ms: 5, changes: changes.collect(), receipts: vec![] };
+    let rows = project(&frame).into_iter().map(|row| (row.id, row.value)).collect();
+    let store = Counted { rows, requests: AtomicUsize::new(0) };
+    let at = StreamPosition { epoch, ver: 3 };
+    let state = ThreadState {
+        conversation,
+        root: 1,
+        following: Some(true),
+        chosen_at: at,
+        read_seq: 0,
+        last_seq: 2,
+        ts_ms: 5,
+        at,
+    };
+    let lines = store.inbox_lines(&user(0), &[conversation]).await.unwrap();
+    let items = store.thread_items(&user(0), &[], &lines, &[state]).await.unwrap();
+    let requests = store.requests.load(Ordering::Relaxed);
+    (requests, items[0].unread, store.followers(conversation, 1).await.unwrap().users.len())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_thread_has_a_bounded_cost_and_a_bounded_number_of_followers() {
+    assert_eq!(thread_cost(100, 100).await, (7, 100, 101));
+    assert_eq!(thread_cost(5_000, 5_000).await, (7, 1_000, 1_001));
+}
+
+#[tokio::test(start_paused = true)]
+async fn newer_rows_of_non_members_displace_no_follower() {
+    for users in [2_500, 17_000] {
+        let (.., followers) = thread_cost(users, 100).await;
+        assert_eq!(followers, 101);
+    }
 }
