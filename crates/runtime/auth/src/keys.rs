@@ -19,26 +19,6 @@ use crate::{AUDIENCE, DEV_ISSUER, private};
 const DEV_FILE: &str = "dev.pem";
 const STREAM_FILE: &str = "stream.pem";
 
-/// The signing keys of a local mesh, stored in one directory.
-#[derive(Clone, Debug)]
-pub struct Keys {
-    /// Signs identity tokens for any tenant.
-    pub dev: DevIssuer,
-    /// Signs stream tokens.
-    pub stream: StreamKey,
-}
-
-impl Keys {
-    /// Loads the keys from a directory, creating the directory (mode 0700) and any missing keys
-    /// (mode 0600). Processes that call this concurrently get the same keys.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be read, written or parsed, or is readable by other users.
-    pub fn load_or_create(dir: &Path) -> Result<Self, KeyError> {
-        Ok(Self { dev: DevIssuer::load_or_create(dir)?, stream: StreamKey::load_or_create(dir)? })
-    }
-}
-
 /// An Ed25519 public key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PublicKey(pub [u8; 32]);
@@ -57,10 +37,11 @@ impl PublicKey {
 pub struct DevIssuer(Signer);
 
 impl DevIssuer {
-    /// Loads or creates the key like [`Keys::load_or_create`].
+    /// Loads the key from a directory, creating the directory (mode 0700) and the key (mode 0600)
+    /// if they are missing. Processes that call this concurrently get the same key.
     ///
     /// # Errors
-    /// See [`Keys::load_or_create`].
+    /// Fails if the file cannot be read, written or parsed, or is readable by other users.
     pub fn load_or_create(dir: &Path) -> Result<Self, KeyError> {
         Signer::load_or_create(&dir.join(DEV_FILE)).map(Self)
     }
@@ -152,15 +133,15 @@ pub struct DevClaims<'a> {
     pub email: Option<&'a str>,
 }
 
-/// Signs stream tokens and bot tokens. All edges of a mesh share the same key.
+/// Signs stream, bot and account tokens. All edges of a mesh share the same key.
 #[derive(Clone, Debug)]
 pub struct StreamKey(Signer);
 
 impl StreamKey {
-    /// Loads or creates the key like [`Keys::load_or_create`].
+    /// Loads or creates the key like [`DevIssuer::load_or_create`].
     ///
     /// # Errors
-    /// See [`Keys::load_or_create`].
+    /// See [`DevIssuer::load_or_create`].
     pub fn load_or_create(dir: &Path) -> Result<Self, KeyError> {
         Signer::load_or_create(&dir.join(STREAM_FILE)).map(Self)
     }

@@ -38,7 +38,7 @@ pub mod verifier;
 
 pub use error::{AuthError, KeyError};
 pub use jwks::Jwks;
-pub use keys::{DevClaims, DevIssuer, Keys, PublicKey, StreamKey};
+pub use keys::{DevClaims, DevIssuer, PublicKey, StreamKey};
 pub use mapping::ClaimMapping;
 pub use resume::ResumeTicket;
 pub use verifier::{
@@ -51,6 +51,8 @@ pub const AUDIENCE: &str = "hearth";
 pub const DEV_ISSUER: &str = "hearth-dev";
 /// The issuer of bot tokens.
 pub const BOT_ISSUER: &str = "hearth-bots";
+/// The issuer of the tokens of built-in accounts.
+pub const ACCOUNT_ISSUER: &str = "hearth-accounts";
 /// The issuer of stream tokens.
 pub const MESH_ISSUER: &str = "hearth-mesh";
 /// Maximum lifetime of a stream token, in seconds.

@@ -145,3 +145,13 @@ fn has_one_of(claims: &Value, name: &str, allowed: &[String]) -> bool {
         Value::Null | Value::Number(_) | Value::Object(_) => false,
     }
 }
+
+/// Returns the `name` claim (OpenID Connect Core, section 5.1) without the characters that a display
+/// name cannot have. An unusable claim does not invalidate the token.
+pub(crate) fn name_claim(claims: &Value) -> Option<String> {
+    let mut name = claims["name"].as_str()?.replace(wire::ids::is_unprintable, " ");
+    while name.len() > wire::limits::DISPLAY_NAME_BYTES {
+        name.pop();
+    }
+    (!wire::person::is_invisible(&name)).then_some(name)
+}

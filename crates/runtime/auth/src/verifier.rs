@@ -1,6 +1,7 @@
 //! Validates tokens and identifies their users. Edges do this before processing any other part of a
 //! request.
 
+mod account;
 mod bot;
 #[cfg(feature = "fuzzing")]
 mod fuzzing;
@@ -22,9 +23,11 @@ use crate::discovery::Metadata;
 use crate::error::{AuthError, KeyError};
 use crate::jwks::{Fingerprint, Jwks};
 use crate::keys::{PublicKey, StreamKey};
-use crate::mapping::{ClaimMapping, email_claim, email_source};
+use crate::mapping::{ClaimMapping, email_claim, email_source, name_claim};
 use crate::signatures::SignatureCache;
-use crate::{BOT_ISSUER, DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES};
+use crate::{
+    ACCOUNT_ISSUER, BOT_ISSUER, DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES,
+};
 
 /// The `typ` and `aud` of stream tokens.
 const STREAM_TYPE: &str = "hearth-stream+jwt";
@@ -73,6 +76,10 @@ pub struct Claims {
     pub device: Option<DeviceId>,
     /// The user's roles in the tenant, such as `tenant_admin`. Bots and stream tokens have none.
     pub roles: Vec<String>,
+    /// The version of those roles, as Unix milliseconds. Only built-in accounts have one.
+    pub roles_ms: Option<u64>,
+    /// The `name` claim, reduced to a valid display name.
+    pub name: Option<String>,
     /// The `email` claim, if the token has one.
     pub email: Option<EmailClaim>,
     /// Equal for tokens of one issuer and client that all have, or all lack, the `email` scope.
@@ -137,6 +144,8 @@ impl std::fmt::Debug for StreamToken {
 #[derive(Clone, Debug)]
 pub struct Verifier {
     tenants: HashSet<TenantId>,
+    /// The tenants that have built-in accounts.
+    accounts: HashSet<TenantId>,
     /// Identity providers by `iss`.
     issuers: HashMap<String, Vec<TenantIssuer>>,
     /// Keys fetched through discovery, by `iss`.
@@ -180,8 +189,8 @@ impl Verifier {
             let providers = issuers.entry(provider.issuer.clone()).or_default();
             let is_duplicate =
                 providers.iter().any(|it| it.mapping.require == provider.mapping.require);
-            let is_reserved =
-                [BOT_ISSUER, DEV_ISSUER, MESH_ISSUER].contains(&provider.issuer.as_str());
+            let is_reserved = [ACCOUNT_ISSUER, BOT_ISSUER, DEV_ISSUER, MESH_ISSUER]
+                .contains(&provider.issuer.as_str());
             if is_duplicate || is_reserved {
                 return Err(KeyError::Issuer(provider.issuer));
             }
@@ -193,6 +202,7 @@ impl Verifier {
         let mut verifier = Self {
             tenants: options.tenants.into_iter().collect(),
             issuers,
+            accounts: HashSet::new(),
             fetched: HashMap::new(),
             trusted: HashSet::new(),
             signatures: SignatureCache::default(),
@@ -239,7 +249,12 @@ impl Verifier {
             keys.map(|key| SignedBy::new(&it.issuer, Some(&it.tenant), key))
         });
         let bots = self.stream_keys.fingerprints().map(|key| SignedBy::new(BOT_ISSUER, None, key));
-        dev.map(|key| SignedBy::new(DEV_ISSUER, None, key)).chain(providers).chain(bots).collect()
+        let accounts = self.accounts.iter().flat_map(|tenant| {
+            let keys = self.stream_keys.fingerprints();
+            keys.map(move |key| SignedBy::new(ACCOUNT_ISSUER, Some(tenant), key))
+        });
+        let dev = dev.map(|key| SignedBy::new(DEV_ISSUER, None, key));
+        dev.chain(providers).chain(bots).chain(accounts).collect()
     }
 
     /// Returns the key that signs data passed between edges by way of clients.
@@ -309,7 +324,9 @@ impl Verifier {
             (TokenKind::Identity, DEV_ISSUER) => {
                 (self.dev.as_ref().ok_or(AuthError::Issuer)?, &*DEV_MAPPING)
             }
-            (TokenKind::Identity, BOT_ISSUER) => (&self.stream_keys, &*DEV_MAPPING),
+            (TokenKind::Identity, ACCOUNT_ISSUER | BOT_ISSUER) => {
+                (&self.stream_keys, &*DEV_MAPPING)
+            }
             (TokenKind::Identity, _) => return self.provider(iss, claims),
         };
         let tenant = TenantId::deserialize(&claims["tenant"]).map_err(|_| AuthError::Malformed)?;
@@ -407,6 +424,15 @@ impl Verifier {
         if is_reserved || (kind == TokenKind::Identity && user.is_bot() != is_bot_issuer) {
             return Err(AuthError::Claim("sub"));
         }
+        let is_account_issuer = claims["iss"] == ACCOUNT_ISSUER;
+        let is_account = user.is_account() && self.accounts.contains(&tenant);
+        if kind == TokenKind::Identity
+            && claims["iss"] != DEV_ISSUER
+            && is_account != is_account_issuer
+        {
+            return Err(AuthError::Claim("sub"));
+        }
+        let account_claim = |name: &str| claims[name].as_u64().filter(|_| is_account_issuer);
         let roles = if user.is_bot() { Vec::new() } else { mapping.granted_roles(claims) };
         let payload = Payload::deserialize(claims).map_err(|_| MALFORMED_CLAIM)?;
         let device = payload
@@ -440,6 +466,7 @@ impl Verifier {
         };
         let issued = match kind {
             TokenKind::Identity => {
+                let issued_ms = account_claim("login_ms").unwrap_or(issued_ms);
                 let device_ms = if device.is_some() { issued_ms } else { now_ms };
                 Issued { user_ms: issued_ms, device_ms }
             }
@@ -456,6 +483,8 @@ impl Verifier {
             user,
             device,
             roles,
+            roles_ms: account_claim("roles_ms"),
+            name: name_claim(claims),
             email: email_claim(claims, issued_ms),
             email_source: email_source(claims),
             issued,

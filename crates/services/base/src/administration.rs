@@ -1,4 +1,4 @@
-//! Membership changes that rest on the role `tenant_admin` instead of a role in the group. Shard
+//! Changes to a group that rest on the role `tenant_admin` instead of a role in the group. Shard
 //! owners do not accept them from edges, so each one has an audit entry.
 
 use std::collections::BTreeSet;
@@ -7,13 +7,14 @@ use boxed_async::boxed_async;
 use conversation::rights::Action;
 use serde_json::{Value, json};
 use wire::change::Authority;
+use wire::client::http::ChangeSettings;
 use wire::command::{Administration, Answer, MeshCommand, Query, Refusal};
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
 
-use crate::audit;
 use crate::call::{Call, Reply};
 use crate::context::ServiceContext;
 use crate::suspensions::Barred;
+use crate::{audit, groups};
 
 const AUDIT_ACTION: &str = "group.administer";
 /// An audit entry names at most this many users of each list.
@@ -34,15 +35,49 @@ pub async fn administer(context: &ServiceContext, mut call: Call) -> Result<Repl
         return Err(Refusal::new(ErrorCode::Internal, "unexpected response from the group"));
     };
     let in_tenant = Barred::load_with_bots(context, &admin.tenant).await?;
-    if in_tenant.has_conversation(id) {
-        let message = "the conversation is read-only, because its erasure is pending";
-        return Err(Refusal::new(ErrorCode::Forbidden, message));
-    }
+    check_writable(&in_tenant, id)?;
     barred.retain(|user| in_tenant.has_user(&admin.tenant, user));
     let command = MeshCommand::Administer { authority: Authority::TenantAdmin, change, barred };
     let apply = Box::pin(context.command(id, admin.clone(), command));
     audit::perform(context, &admin, AUDIT_ACTION, detail, apply).await?;
     Ok(Reply::empty())
+}
+
+/// Like [`administer`], for settings. When it returns, the directory reflects them.
+#[boxed_async]
+pub async fn change_settings(context: &ServiceContext, mut call: Call) -> Result<Reply, Refusal> {
+    call.require(Action::AdministerGroups)?;
+    let request: ChangeSettings = call.json().await?;
+    let admin = call.actor()?;
+    let id = context.conversation(&admin.tenant, call.path(0)?)?;
+    context.query(id, Some(admin.clone()), Query::Listing { is_admin: true }).await?;
+    check_writable(&Barred::load(context, &admin.tenant).await?, id)?;
+    if request.auto_join == Some(true) {
+        groups::check_auto_join_quota(context, &admin.tenant, id).await?;
+    }
+    let mut detail = json!(request);
+    // The audit log outlives an erasure, so it records only that content was changed.
+    for field in ["name", "topic", "avatar_media_id"] {
+        if let Some(content) = detail.get_mut(field) {
+            *content = Value::Bool(true);
+        }
+    }
+    detail["conversation_id"] = json!(id);
+    let change = Administration::ChangeSettings(request.into_settings());
+    let command =
+        MeshCommand::Administer { authority: Authority::TenantAdmin, change, barred: Vec::new() };
+    let apply = Box::pin(context.command(id, admin.clone(), command));
+    audit::perform(context, &admin, AUDIT_ACTION, detail, apply).await?;
+    groups::refresh(context, &admin.tenant, id).await?;
+    Ok(Reply::empty())
+}
+
+fn check_writable(barred: &Barred, id: ConversationId) -> Result<(), Refusal> {
+    if barred.has_conversation(id) {
+        let message = "the conversation is read-only, because its erasure is pending";
+        return Err(Refusal::new(ErrorCode::Forbidden, message));
+    }
+    Ok(())
 }
 
 /// Returns the `detail` of a membership change. It names users by subject, which an erasure keeps.

@@ -59,7 +59,7 @@ pub trait Handler: Send + Sync + 'static {
     /// Returns how many of a link's [channels](mesh::CHANNELS_PER_LINK) the clients of this service
     /// may use. All services together must leave a quarter of them for the shards.
     fn channels_max(&self) -> usize {
-        54
+        48
     }
 }
 

@@ -8,11 +8,12 @@ use std::time::Duration;
 use boxed_async::boxed_async;
 use consumer::TailedFrame;
 use futures_util::stream::BoxStream;
-use mesh::Mesh;
+use mesh::{Membership, Mesh};
 use net::Net;
 use shard_client::calls::{self, Body, Response};
 use store::Store;
 use tasks::{Backoff, Tasks};
+use tokio::sync::watch;
 use topology::{MeshId, World};
 use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Command, Query, Refusal};
@@ -109,6 +110,12 @@ impl ServiceContext {
             owners,
             tenants,
         }
+    }
+
+    /// Returns the live nodes, as reported by gossip.
+    #[must_use]
+    pub fn membership(&self) -> watch::Receiver<Arc<Membership>> {
+        self.mesh.membership()
     }
 
     /// Sends a command to the conversation's owner. The command may still be committed if the

@@ -2,7 +2,7 @@
 //! repeats those that a backup lacks.
 //!
 //! The ledger is neither encrypted nor purged, so a decision must never contain a user id, a device
-//! id, a secret or message content.
+//! id, a readable secret or message content.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use wire::change::{
 };
 use wire::command::Refusal;
 use wire::person::{PushPreview, ShowPresence};
-use wire::revocation::TokenRevocation;
+use wire::revocation::{AccountScope, TokenRevocation};
 use wire::service::CallHead;
 use wire::{ConversationId, ErrorCode, InviteKey, Subject, TenantId, UserId};
 
@@ -99,6 +99,23 @@ pub enum Decision {
         by: Person,
         action: Action,
     },
+    /// A logout, a new password or a role change of a built-in account.
+    Account {
+        subject: Subject,
+        scope: AccountScope,
+        /// The hash of a new password, encrypted with a key that is erased with the account.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        encrypted_hash: Option<String>,
+    },
+    /// A new reset code, which replaces the account's earlier one.
+    ResetCode {
+        subject: Subject,
+    },
+    /// The number of an invitation's uses, or `None` for its revocation.
+    Invitation {
+        id: String,
+        uses: Option<u32>,
+    },
 }
 
 /// A deletion or a loss of access in the hooks service.
@@ -174,6 +191,7 @@ pub enum GroupSetting {
     NoAvatar,
     PostPolicy(PostPolicy),
     JoinPolicy(JoinPolicy),
+    AutoJoin(bool),
     HistoryVisibility(HistoryVisibility),
 }
 
@@ -182,6 +200,7 @@ pub enum GroupSetting {
 #[serde(rename_all = "snake_case")]
 pub enum UserSetting {
     NoName,
+    NoUsername,
     NoAvatar,
     NoStatus,
     ReadReceipts(bool),
@@ -227,6 +246,10 @@ impl Decision {
             Self::Revocation(Revocation::Demotion { .. }) => "subscription_demotions",
             Self::Revocation(Revocation::BotTakeover { .. }) => "bot_takeovers",
             Self::TokenRevocation(_) => "token_revocations",
+            Self::Account { scope: AccountScope::Login(_), .. } => "logouts",
+            Self::Account { scope: AccountScope::AllExcept(_), .. } => "password_changes",
+            Self::Account { scope: AccountScope::Roles(_), .. } => "account_roles",
+            Self::ResetCode { .. } | Self::Invitation { .. } => "account_codes",
             Self::DeviceRemoval { .. } => "device_removals",
             Self::DeviceDeletion { .. } => "device_deletions",
             Self::Conversation { action, .. } => match action {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use shard_client::calls;
 use topology::World;
 use wire::command::Refusal;
-use wire::service::{CallHead, NAMES};
+use wire::service::{ACCOUNTS, CallHead, NAMES};
 use wire::{ErrorCode, NodeId, NodeRole, RegionId, TenantId, ZoneId};
 
 use crate::call::{Call, Forget, Forgotten, Handler, Reply, Target, bad_request};
@@ -68,6 +68,11 @@ impl ServiceContext {
             let scope = if TABLES_ONLY.contains(&name) { Scope::Zone } else { Scope::Region };
             (name, nodes.covering(name, scope))
         });
+        let mut services = services.to_vec();
+        // Only the nodes of the simulator lack this service.
+        if self.mesh.offers(&self.node, ACCOUNTS) == Some(true) {
+            services.push((ACCOUNTS, vec![self.node.clone()]));
+        }
         let (tenant, target, erasure_id) = (tenant.clone(), target.clone(), erasure_id.to_owned());
         let request = Request::Forget(Forget { tenant, zone: zone.id, target, erasure_id });
         self.call_all(&services, &request).await

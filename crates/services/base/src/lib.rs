@@ -11,8 +11,9 @@
 //! | [`decisions`] | the decisions that a restore must not undo |
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
 //! | [`bots`] | the creators of a tenant's bots |
+//! | [`staff`] | the tenant roles of built-in accounts, and the protection of the last admin |
 //! | [`succession`] | passes on the groups of an owner who can no longer use their account |
-//! | [`administration`] | applies and audits a tenant admin's changes to the members of any group |
+//! | [`administration`] | applies and audits a tenant admin's changes to any group |
 //! | [`revocations`] | the revoked tokens, which edges reject |
 //! | [`erasure_grace`] | the users and conversations whose erasure can still be cancelled |
 //! | [`legal_holds`] | delays the removal of files until legal holds have copied them |
@@ -23,7 +24,7 @@
 //! | [`known_urls`] | separates calls to valid secret URLs from possible guesses |
 //! | [`pools`] | shares bounded resources between tenants and users |
 //! | [`egress`] | the client for all outbound HTTP requests |
-//! | [`folding`] | compares words regardless of case, accents and spelling variants |
+//! | [`groups`] | lists groups in the directory, and creates a tenant's default group |
 //! | `worker` | runs consumers outside the cores, with one lease per shard |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -38,8 +39,8 @@ pub mod decisions;
 mod edges;
 pub mod egress;
 pub mod erasure_grace;
-pub mod folding;
 pub mod forget;
+pub mod groups;
 pub mod journal;
 pub mod known_urls;
 pub mod legal_holds;
@@ -50,6 +51,7 @@ pub mod profiles;
 mod progress;
 pub mod revocations;
 pub mod server;
+pub mod staff;
 pub mod succession;
 pub mod suspensions;
 pub mod table;
@@ -63,6 +65,7 @@ pub use consumer::{
     Consumer, ConsumerContext, ConsumerError, Consumers, Done, TailedFrame, follow,
 };
 pub use context::{FoundingRecord, ServiceContext, ServiceContextOptions};
+pub use conversation::folding;
 pub use egress::{Egress, EgressError, UrlSource, retry_after};
 pub use forget::Unfinished;
 pub use nodes::registers;

@@ -15,7 +15,7 @@ use telemetry::queue;
 use telemetry::requests::{Outcome, SERVICE};
 use topology::{ServeDecision, World};
 use wire::command::Refusal;
-use wire::service::{CallHead, STORED_LISTS};
+use wire::service::{CallHead, NAMES};
 use wire::stream::CallFrame;
 use wire::{ErrorCode, NodeId, NodeRole, RegionId, TenantId, UserId};
 
@@ -67,7 +67,7 @@ struct Slots(Mutex<HashMap<String, Pool<TenantId, Client>>>);
 pub fn start(context: &ServiceContext, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
     let channels: usize = handlers.values().map(|handler| handler.channels_max()).sum();
     debug_assert!(channels <= mesh::CHANNELS_PER_LINK as usize / 4 * 3, "shards need channels too");
-    let enabled = handlers.keys().filter(|name| **name != STORED_LISTS);
+    let enabled = handlers.keys().filter(|name| NAMES.contains(*name));
     nodes::register(context, &enabled.map(ToString::to_string).collect());
     let server = Arc::new(Server { context: context.clone(), handlers, slots: Slots::default() });
     context.tasks.spawn_until_stop("calls", async move {

@@ -147,6 +147,12 @@ impl Suspensions {
         Ok(())
     }
 
+    /// Returns a user's suspension if it is in force.
+    pub async fn find(&self, user: &UserId, now_ms: u64) -> Result<Option<Suspension>, Refusal> {
+        let stored = self.table.get::<Suspension>(&format!("{USER_PREFIX}{user}")).await?;
+        Ok(stored.filter(|it| it.is_in_force(now_ms)))
+    }
+
     /// Returns the suspensions that are in force, ordered by user id.
     pub async fn list(&self, now_ms: u64) -> Result<Vec<Suspension>, Refusal> {
         let all = self.table.list::<Suspension>(USER_PREFIX).await?.into_iter();

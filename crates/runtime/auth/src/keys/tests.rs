@@ -6,11 +6,11 @@ use super::*;
 fn keys_are_created_once_and_readable_only_by_their_owner() {
     let data = tempfile::tempdir().unwrap();
     let dir = data.path().join("keys");
-    let created = Keys::load_or_create(&dir).unwrap();
-    let reloaded = Keys::load_or_create(&dir).unwrap();
-    assert_eq!(created.dev.public_key(), reloaded.dev.public_key());
-    assert_eq!(created.stream.public_key(), reloaded.stream.public_key());
-    assert_ne!(created.dev.public_key(), created.stream.public_key());
+    let dev = DevIssuer::load_or_create(&dir).unwrap().public_key();
+    let stream = StreamKey::load_or_create(&dir).unwrap().public_key();
+    assert_eq!(dev, DevIssuer::load_or_create(&dir).unwrap().public_key());
+    assert_eq!(stream, StreamKey::load_or_create(&dir).unwrap().public_key());
+    assert_ne!(dev, stream);
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode(&dir), 0o700);
     let mut files: Vec<String> = fs::read_dir(&dir)
@@ -56,9 +56,6 @@ fn a_missing_or_corrupt_key_is_reported() {
 
 #[test]
 fn debug_output_does_not_reveal_the_private_key() {
-    let output = format!(
-        "{:?}",
-        Keys { dev: DevIssuer::from_seed([5; 32]), stream: StreamKey::from_seed([6; 32]) }
-    );
+    let output = format!("{:?}", (DevIssuer::from_seed([5; 32]), StreamKey::from_seed([6; 32])));
     assert!(!output.contains("[5, 5") && !output.contains("private"), "{output}");
 }

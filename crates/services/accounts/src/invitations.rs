@@ -1,0 +1,204 @@
+//! Invitations. The setup code is an invitation without a grantor, which works while there is no
+//! admin.
+
+use std::collections::{BTreeSet, HashMap};
+
+use boxed_async::boxed_async;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use service::decisions::{self, Decision};
+use service::erasure_grace::Targets;
+use service::staff::Staff;
+use service::{Call, Reply, audit, bad_request};
+use tasks::clock::unix_ms;
+use wire::client::accounts::{
+    AccountCode, CreateInvitation, INVITATION_TTL_S_MAX, INVITATION_USES_MAX, InvitationEntry,
+    InvitationResponse, InvitationsResponse,
+};
+use wire::command::Refusal;
+use wire::{ErrorCode, Subject, UserId};
+
+use crate::account::Grantor;
+use crate::credentials::{digest, new_secret};
+use crate::grantors::Admin;
+use crate::tables::{Accounts, INVITATIONS, Page};
+
+const TTL_S_DEFAULT: u32 = 7 * 86_400;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Invitation {
+    pub(crate) grantor: Option<Grantor>,
+    pub(crate) max_uses: u32,
+    pub(crate) uses: u32,
+    /// The registrations that hold a use which `uses` does not count yet.
+    pub(crate) reserved: BTreeSet<Subject>,
+    created_ms: u64,
+    expires_at_ms: u64,
+}
+
+impl Invitation {
+    fn new(grantor: Option<Grantor>, max_uses: u32, ttl_s: u32) -> Self {
+        let created_ms = unix_ms();
+        let expires_at_ms = created_ms + u64::from(ttl_s) * 1_000;
+        Self { grantor, max_uses, uses: 0, reserved: BTreeSet::new(), created_ms, expires_at_ms }
+    }
+
+    fn is_open(&self) -> bool {
+        self.uses < self.max_uses && unix_ms() < self.expires_at_ms
+    }
+}
+
+impl Accounts<'_> {
+    /// Changes an invitation atomically, if it exists.
+    pub(crate) async fn update_invitation(
+        &self,
+        id: &str,
+        mut change: impl FnMut(&mut Invitation),
+    ) -> Result<Option<Invitation>, Refusal> {
+        let Some(known) = self.read::<Invitation>(INVITATIONS, id).await? else { return Ok(None) };
+        let apply = |mut stored: Option<Invitation>| {
+            if let Some(invitation) = &mut stored {
+                change(invitation);
+            }
+            Ok(stored)
+        };
+        self.table(INVITATIONS, id).expiring(Some(known.expires_at_ms)).update(id, apply).await
+    }
+}
+
+#[boxed_async]
+impl Accounts<'_> {
+    /// `POST /v1/invitations`
+    pub(crate) async fn invite(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let admin = Admin::of(&call)?;
+        let CreateInvitation { max_uses, ttl_s } = call.json().await?;
+        let max_uses = bounded("max_uses", max_uses.unwrap_or(1), INVITATION_USES_MAX)?;
+        let ttl_s = bounded("ttl_s", ttl_s.unwrap_or(TTL_S_DEFAULT), INVITATION_TTL_S_MAX)?;
+        let invitation = Invitation::new(Some(self.grantor(&admin).await?), max_uses, ttl_s);
+        let code = new_secret();
+        let invitation_id = digest(&code);
+        let detail = json!({"invitation_id": invitation_id, "max_uses": max_uses});
+        let store = self.store_invitation(&invitation_id, &invitation);
+        audit::perform(self.context, &admin.actor, "invitation.create", detail, store).await?;
+        let AccountCode { code, url, expires_at_ms } =
+            self.with_link(&call.head.public_url, "invitation", code, invitation.expires_at_ms);
+        Ok(Reply::json(201, &InvitationResponse { invitation_id, code, url, expires_at_ms }))
+    }
+
+    /// `GET /v1/invitations`
+    pub(crate) async fn list_invitations(&self, call: Call) -> Result<Reply, Refusal> {
+        Admin::of(&call)?;
+        let query = call.parameters()?;
+        let Page { mut entries, next } = self.page::<Invitation>(INVITATIONS, query).await?;
+        entries.retain(|(_, invitation)| invitation.is_open());
+        let staff = Staff::load(self.context, self.tenant).await?;
+        let mut invitations = Vec::new();
+        let mut checked = HashMap::new();
+        for (invitation_id, invitation) in entries {
+            let Invitation { grantor, max_uses, uses, created_ms, expires_at_ms, .. } = invitation;
+            let Some(grantor) = grantor else { continue };
+            let key = (grantor.subject.clone(), grantor.admin_since_ms, grantor.issued_ms);
+            let is_admin = match checked.get(&key) {
+                Some(&is_admin) => is_admin,
+                None => self.remaining_admin(&grantor, &staff).await?.is_some(),
+            };
+            checked.insert(key, is_admin);
+            if is_admin {
+                invitations.push(InvitationEntry {
+                    invitation_id,
+                    uses,
+                    max_uses,
+                    created_ms,
+                    expires_at_ms,
+                });
+            }
+        }
+        Ok(Reply::json(200, &InvitationsResponse { invitations, next }))
+    }
+
+    /// `DELETE /v1/invitations/{id}`
+    pub(crate) async fn revoke_invitation(&self, call: Call) -> Result<Reply, Refusal> {
+        let admin = Admin::of(&call)?;
+        let id = call.path(0)?.to_owned();
+        if self.read::<Invitation>(INVITATIONS, &id).await?.is_none() {
+            return Err(Refusal::new(ErrorCode::NotFound, "no such invitation"));
+        }
+        let (detail, end) = (json!({"invitation_id": id}), self.end_invitation(&id));
+        audit::perform(self.context, &admin.actor, "invitation.revoke", detail, end).await?;
+        Ok(Reply::empty())
+    }
+
+    /// Replaces the setup code. Returns `None` if an admin exists.
+    pub(crate) async fn issue_setup(
+        &self,
+        public_url: &str,
+    ) -> Result<Option<AccountCode>, Refusal> {
+        if Targets::load(self.context, self.tenant).await?.has_tenant {
+            return Err(Refusal::new(ErrorCode::Erased, "this tenant awaits its erasure"));
+        }
+        let code = new_secret();
+        let id = digest(&code);
+        let mut replaced = None;
+        let replace = |staff: &mut Staff, admins: &[UserId]| {
+            if admins.is_empty() {
+                replaced = staff.setup.replace(id.clone()).filter(|old| *old != id);
+            }
+            Ok(())
+        };
+        if Staff::update(self.context, self.tenant, replace).await?.setup.as_ref() != Some(&id) {
+            return Ok(None);
+        }
+        if let Some(replaced) = replaced {
+            self.end_invitation(&replaced).await?;
+        }
+        let invitation = Invitation::new(None, 1, TTL_S_DEFAULT);
+        self.audit(unix_ms(), None, "account.setup", json!({"invitation_id": id})).await?;
+        self.store_invitation(&id, &invitation).await?;
+        Ok(Some(self.with_link(public_url, "setup", code, invitation.expires_at_ms)))
+    }
+
+    /// Returns an invitation if it can be used now.
+    pub(crate) async fn usable_invitation(&self, id: &str) -> Result<Option<Invitation>, Refusal> {
+        let invitation = self.read::<Invitation>(INVITATIONS, id).await?;
+        let Some(invitation) = invitation.filter(Invitation::is_open) else { return Ok(None) };
+        let is_usable = if let Some(grantor) = &invitation.grantor {
+            self.may_grant(grantor).await?
+        } else {
+            let staff = Staff::load(self.context, self.tenant).await?;
+            staff.setup.as_deref() == Some(id)
+                && staff.active_admins(self.context, self.tenant).await?.is_empty()
+        };
+        Ok(is_usable.then_some(invitation))
+    }
+
+    /// Turns the reservation of a completed registration into a use. Idempotent.
+    pub(crate) async fn count_use(&self, id: &str, subject: &Subject) -> Result<(), Refusal> {
+        let count = |it: &mut Invitation| it.uses += u32::from(it.reserved.remove(subject));
+        let Some(invitation) = self.update_invitation(id, count).await? else { return Ok(()) };
+        if invitation.uses >= invitation.max_uses {
+            return self.end_invitation(id).await;
+        }
+        let decision = Decision::Invitation { id: id.to_owned(), uses: Some(invitation.uses) };
+        decisions::record(self.context, self.tenant, unix_ms(), decision).await
+    }
+
+    async fn store_invitation(&self, id: &str, invitation: &Invitation) -> Result<(), Refusal> {
+        self.table(INVITATIONS, id)
+            .expiring(Some(invitation.expires_at_ms))
+            .put(id, invitation)
+            .await
+    }
+
+    async fn end_invitation(&self, id: &str) -> Result<(), Refusal> {
+        let decision = Decision::Invitation { id: id.to_owned(), uses: None };
+        decisions::record(self.context, self.tenant, unix_ms(), decision).await?;
+        self.table(INVITATIONS, id).delete(id).await
+    }
+}
+
+fn bounded(field: &str, value: u32, max: u32) -> Result<u32, Refusal> {
+    if (1..=max).contains(&value) {
+        return Ok(value);
+    }
+    Err(bad_request(format!("{field} must be between 1 and {max}")))
+}

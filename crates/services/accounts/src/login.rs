@@ -1,0 +1,159 @@
+//! Refresh token rotation with reuse detection (RFC 9700, section 4.14.2).
+//!
+//! A token is `SUBJECT.SECRET.GENERATION.TAG`. The secret is the same throughout a login, and only
+//! its hash is stored. The tag needs both the secret and a stored key, so neither an old token nor
+//! the store alone yields a new token. Because tokens are derived:
+//!
+//! - concurrent refreshes get the same successor;
+//! - a token of any age is recognised without a list;
+//! - a store that was restored from a backup accepts the tokens that were issued since.
+
+use data_encoding::HEXLOWER;
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+use wire::revocation::{Cutoffs, Issued};
+use wire::{DeviceId, RegionId, Subject};
+
+use crate::credentials::{digest, new_secret};
+
+/// A replaced token still works for this long, for other tabs and lost responses.
+const GRACE_MS: u64 = 30_000;
+const IDLE_MS: u64 = 14 * 86_400_000;
+const LIFETIME_MS: u64 = 30 * 86_400_000;
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Login {
+    /// The hash of the secret.
+    pub(crate) id: String,
+    pub(crate) device: DeviceId,
+    pub(crate) region: RegionId,
+    /// Unique within the account. Revocations take it as the time of issue of all its tokens.
+    pub(crate) started_ms: u64,
+    pub(crate) refreshed_ms: u64,
+    key: String,
+    generation: u64,
+    /// For each recent second, the first generation that was replaced in it.
+    replaced: Vec<(u64, u64)>,
+}
+
+pub(crate) struct RefreshToken {
+    pub(crate) subject: Subject,
+    pub(crate) secret: String,
+    generation: u64,
+    tag: Vec<u8>,
+}
+
+impl RefreshToken {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.splitn(4, '.');
+        Some(Self {
+            subject: parts.next()?.parse().ok()?,
+            secret: parts.next()?.to_owned(),
+            generation: parts.next()?.parse().ok()?,
+            tag: HEXLOWER.decode(parts.next()?.as_bytes()).ok()?,
+        })
+    }
+}
+
+impl Login {
+    pub(crate) fn new(secret: &str, device: DeviceId, region: RegionId, started_ms: u64) -> Self {
+        Self {
+            id: digest(secret),
+            device,
+            region,
+            started_ms,
+            refreshed_ms: started_ms,
+            key: new_secret(),
+            generation: 0,
+            replaced: Vec::new(),
+        }
+    }
+
+    /// Returns the current refresh token.
+    pub(crate) fn token(&self, subject: &Subject, secret: &str) -> String {
+        let signed = format!("{secret}.{}", self.generation);
+        let tag = hmac::sign(&self.hmac_key(), signed.as_bytes());
+        format!("{subject}.{signed}.{}", HEXLOWER.encode(tag.as_ref()))
+    }
+
+    /// Returns whether a token of any generation belongs to this login.
+    pub(crate) fn has_issued(&self, token: &RefreshToken) -> bool {
+        let signed = format!("{}.{}", token.secret, token.generation);
+        self.id == digest(&token.secret)
+            && hmac::verify(&self.hmac_key(), signed.as_bytes(), &token.tag).is_ok()
+    }
+
+    pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
+        now_ms >= (self.refreshed_ms + IDLE_MS).min(self.started_ms + LIFETIME_MS)
+    }
+
+    pub(crate) fn is_revoked(&self, cutoffs: Option<&Cutoffs>) -> bool {
+        let issued = Issued { user_ms: self.started_ms, device_ms: self.started_ms };
+        cutoffs.is_some_and(|it| it.token_cause(Some(&self.device), issued).is_some())
+    }
+
+    /// Replaces one of this login's tokens. Returns `false` if that has happened too long ago.
+    pub(crate) fn rotate(&mut self, token: &RefreshToken, now_ms: u64) -> bool {
+        self.replaced.retain(|(replaced_ms, _)| now_ms <= replaced_ms + GRACE_MS);
+        if token.generation < self.generation {
+            return self.replaced.first().is_some_and(|(_, oldest)| token.generation >= *oldest);
+        }
+        match self.replaced.last_mut() {
+            Some((replaced_ms, _)) if *replaced_ms / 1_000 >= now_ms / 1_000 => {
+                *replaced_ms = now_ms.max(*replaced_ms);
+            }
+            Some(_) | None => self.replaced.push((now_ms, token.generation)),
+        }
+        self.generation = token.generation.saturating_add(1);
+        self.refreshed_ms = now_ms;
+        true
+    }
+
+    fn hmac_key(&self) -> hmac::Key {
+        hmac::Key::new(hmac::HMAC_SHA256, self.key.as_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn login() -> Login {
+        Login::new("secret", DeviceId::new("phone").unwrap(), RegionId(1), 0)
+    }
+
+    fn current(login: &Login) -> RefreshToken {
+        RefreshToken::parse(&login.token(&digest("").parse().unwrap(), "secret")).unwrap()
+    }
+
+    #[test]
+    fn each_replaced_token_has_its_own_grace_period() {
+        let mut login = login();
+        let [first, second] = [0, 20_000].map(|now_ms| {
+            let token = current(&login);
+            assert!(login.rotate(&token, now_ms));
+            token
+        });
+        assert!(login.rotate(&first, 30_000) && !login.rotate(&first, 30_001));
+        assert!(login.rotate(&second, 50_000) && !login.rotate(&second, 50_001));
+        assert_eq!(login.generation, 2);
+    }
+
+    #[test]
+    fn a_backup_accepts_a_later_token_but_not_a_forged_one() {
+        let mut login = login();
+        let (mut backup, first) = (login.clone(), current(&login));
+        assert!(login.rotate(&first, 0));
+        assert!(backup.has_issued(&current(&login)) && backup.rotate(&current(&login), 1));
+        assert!(!backup.rotate(&first, 2));
+        assert!(!backup.has_issued(&RefreshToken { generation: 2, ..first }));
+    }
+
+    #[test]
+    fn a_login_expires_when_it_is_idle_and_when_it_is_old() {
+        let mut login = login();
+        assert!(!login.has_expired(IDLE_MS - 1) && login.has_expired(IDLE_MS));
+        assert!(login.rotate(&current(&login), LIFETIME_MS - 1));
+        assert!(!login.has_expired(LIFETIME_MS - 1) && login.has_expired(LIFETIME_MS));
+    }
+}

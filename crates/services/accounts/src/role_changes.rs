@@ -1,0 +1,132 @@
+//! Carries a role change to the edges and the ledger, even after a crash. An intent is stored before
+//! the change. A node that finds it publishes the user's current roles, which is correct whether or not
+//! the change was made.
+
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use service::staff::{self, Staff};
+use service::{ServiceContext, Table};
+use tasks::Backoff;
+use tasks::clock::unix_ms;
+use wire::command::Refusal;
+use wire::revocation::{AccountScope, TokenRevocation};
+use wire::service::CallHead;
+use wire::{Subject, UserId};
+
+use crate::account::Account;
+use crate::credentials::new_secret;
+use crate::tables::Accounts;
+
+/// The request that stored an intent has either changed the roles or failed after this time.
+const INTENT_MS: u64 = 120_000;
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+const RECOVERY_TRIES: usize = 10;
+const RECOVERY_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+#[derive(Serialize, Deserialize)]
+struct Intent {
+    subject: Subject,
+    created_ms: u64,
+}
+
+/// Completes interrupted role changes when this node starts, and whenever the live nodes change.
+pub(crate) async fn recover(context: ServiceContext) {
+    let mut membership = context.membership();
+    loop {
+        let known = membership.borrow().clone();
+        recover_tenants(&context).await;
+        tokio::time::sleep(RECOVERY_INTERVAL_MIN).await;
+        if membership.wait_for(|current| *current != known).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn recover_tenants(context: &ServiceContext) {
+    for tenant in context.world.tenants_with_accounts() {
+        let zone = context.world.tenancy(&tenant).map(|tenancy| tenancy.zone);
+        if !context.world.zones_of(context.node.region).any(|it| Some(it.id) == zone) {
+            continue;
+        }
+        let accounts = Accounts { context, tenant: &tenant };
+        let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
+        for _ in 0..RECOVERY_TRIES {
+            let outcome = accounts.complete_role_changes().await;
+            if !outcome.is_err_and(|refusal| refusal.code.is_retryable()) {
+                break;
+            }
+            backoff.pause().await;
+        }
+    }
+}
+
+#[boxed_async]
+impl Accounts<'_> {
+    /// Stores an intent, and returns its key.
+    pub(crate) async fn begin_role_change(&self, user: &UserId) -> Result<String, Refusal> {
+        let key = new_secret();
+        let intent = Intent { subject: self.subject(user), created_ms: unix_ms() };
+        self.intents().put(&key, &intent).await?;
+        Ok(key)
+    }
+
+    pub(crate) async fn end_role_change(&self, key: &str) {
+        // If this fails, the same roles are published again.
+        _ = self.intents().delete(key).await;
+    }
+
+    /// Covers a change that failed without a crash. The caller's request must not depend on it.
+    pub(crate) async fn try_to_complete_role_changes(&self) {
+        _ = tokio::time::timeout(ATTEMPT_TIMEOUT, self.complete_role_changes()).await;
+    }
+
+    async fn complete_role_changes(&self) -> Result<(), Refusal> {
+        let intents = self.intents().list::<Intent>("").await?;
+        for (key, Intent { subject, created_ms }) in intents {
+            let is_abandoned = unix_ms() > created_ms + INTENT_MS;
+            let staff = Staff::load(self.context, self.tenant).await?;
+            if let Some(account) = self.find(&subject).await?
+                && account.roles_ms < staff.changed_ms
+            {
+                self.publish_roles(&account.user, &staff).await?;
+            }
+            if is_abandoned {
+                self.end_role_change(&key).await;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn publish_roles(
+        &self,
+        user: &UserId,
+        staff: &Staff,
+    ) -> Result<TokenRevocation, Refusal> {
+        let (roles, changed_ms) = (staff.roles_of(user), staff.changed_ms);
+        let lacks_role = !staff::is_admin(&roles);
+        let revocation = self.revoke(user, AccountScope::Roles(roles), None, changed_ms).await?;
+        if lacks_role {
+            // The user may never present a token again, so no edge would report the demotion.
+            let report = json!({user.as_str(): {"issued_ms": changed_ms, "lacks_role": true}});
+            let head = CallHead::new("hooks", "note_roles", self.tenant.clone());
+            self.notify(head, report.to_string()).await?;
+        }
+        self.mark_published(user, changed_ms).await?;
+        Ok(revocation)
+    }
+
+    pub(crate) async fn mark_published(&self, user: &UserId, ts_ms: u64) -> Result<(), Refusal> {
+        let mark = |account: &mut Account| {
+            account.roles_ms = account.roles_ms.max(ts_ms);
+            Ok(())
+        };
+        self.update(user, mark).await.map(drop)
+    }
+
+    fn intents(&self) -> Table {
+        self.context.table(self.tenant, "accounts/role-changes")
+    }
+}
