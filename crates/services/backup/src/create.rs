@@ -17,11 +17,12 @@ use crate::files::Copier;
 use crate::inventory::Inventory;
 use crate::logs::{self, Start};
 use crate::manifest::{self, Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
+use crate::owner::Claimant;
 use crate::progress::Progress;
 use crate::repository::{LATEST, PROGRESS, Repository, is_outage};
 use crate::segment::{Check, Writer};
 use crate::zone::ZoneAccess;
-use crate::{fork, owner, rollback, status};
+use crate::{decisions, fork, owner, rollback, status};
 
 const ATTEMPTS_MAX: u32 = 5;
 /// A chain is extended for at most this long, which bounds the log that a restore replays.
@@ -45,6 +46,14 @@ pub struct CreateOptions {
     pub copies: BTreeMap<String, PathBuf>,
     /// Whether the store is a stopped copy, whose original may have run since.
     pub is_snapshot: bool,
+    /// See [`Manifest::was_stopped`].
+    pub is_stopped: bool,
+    /// Whether to avoid reading the manifests of older chains. Such a backup expires no decisions,
+    /// so the caller must also make ordinary ones.
+    #[serde(default)]
+    pub is_routine: bool,
+    #[serde(default)]
+    pub claimant: Claimant,
 }
 
 /// Returns a unique id that starts with the current time in UTC.
@@ -66,10 +75,27 @@ pub async fn create(
     settings: &Settings,
 ) -> anyhow::Result<Summary> {
     status::ensure_restored(&*zone.raw, &zone.zone).await?;
-    let identity = Box::pin(owner::claim(zone, repository)).await?;
-    Box::pin(ensure_not_behind(zone, repository, identity, options)).await?;
+    let mut parent = Box::pin(find_routine_parent(zone, repository, options)).await?;
+    let identity = if let Some(newest) = &parent {
+        Box::pin(ensure_not_behind(zone, newest, options)).await?;
+        newest.manifest().writer
+    } else {
+        let identity = Box::pin(owner::claim(zone, repository, &options.claimant)).await?;
+        // A damaged backup must not prevent its replacement.
+        if let Ok(Some(newest)) = Box::pin(Backup::newest_unverified(repository, identity)).await {
+            Box::pin(ensure_not_behind(zone, &newest, options)).await?;
+        }
+        identity
+    };
     Box::pin(fork::on_backup(zone, repository, identity, options.copy)).await?;
-    let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
+    Box::pin(decisions::on_backup(zone, repository, options.is_routine)).await?;
+    if parent.is_none() {
+        parent = Box::pin(find_parent(zone, repository, options)).await?;
+    }
+    let left_behind = match parent {
+        Some(_) => None,
+        None => Box::pin(owner::left_behind(zone, repository, identity)).await?,
+    };
     let mut attempts = 1;
     let backup = loop {
         let attempt =
@@ -89,7 +115,9 @@ pub async fn create(
     repository.put(LATEST, options.id.clone().into()).await?;
     repository.delete(PROGRESS).await?;
     status::record_backup(zone, &backup).await?;
-    Ok(backup.manifest().summary())
+    let mut summary = backup.manifest().summary();
+    summary.warnings.extend(left_behind);
+    Ok(summary)
 }
 
 /// Refuses an older copy of the repository's owner. Its backup would become the newest one, and a
@@ -97,15 +125,10 @@ pub async fn create(
 /// a rollback or an accepted loss, which starts an era.
 async fn ensure_not_behind(
     zone: &ZoneAccess,
-    repository: &Repository,
-    identity: Identity,
+    newest: &Backup,
     options: &CreateOptions,
 ) -> anyhow::Result<()> {
-    // A damaged backup must not prevent its replacement.
-    let Ok(Some(newest)) = Backup::newest_unverified(repository, identity).await else {
-        return Ok(());
-    };
-    let (manifest, destination) = (newest.manifest(), repository.describe(""));
+    let (manifest, destination) = (newest.manifest(), newest.repository.describe(""));
     let (id, era) = (&manifest.id, zone.era().await?);
     if era > manifest.era {
         ensure!(
@@ -117,7 +140,7 @@ async fn ensure_not_behind(
         return Ok(());
     }
     ensure!(
-        era == manifest.era && Box::pin(rollback::has_frames_of(zone, &newest)).await?,
+        era == manifest.era && Box::pin(rollback::has_frames_of(zone, newest)).await?,
         "this mesh is an older copy: it lacks changes that backup {id} in {destination} has. \
          Restore that backup, or back this mesh up to a new destination"
     );
@@ -153,6 +176,22 @@ pub(crate) async fn discard(
     Ok(true)
 }
 
+/// Returns the parent of a routine backup, unless the ownership needs a full check.
+async fn find_routine_parent(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    options: &CreateOptions,
+) -> anyhow::Result<Option<Backup>> {
+    if !options.is_routine {
+        return Ok(None);
+    }
+    let Some(parent) = Box::pin(find_parent(zone, repository, options)).await? else {
+        return Ok(None);
+    };
+    let is_owner = Box::pin(owner::is_unchanged_since(zone, repository, parent.manifest())).await?;
+    Ok(is_owner.then_some(parent))
+}
+
 async fn find_parent(
     zone: &ZoneAccess,
     repository: &Repository,
@@ -185,7 +224,7 @@ impl Attempt<'_> {
             id: id.to_owned(),
             zone: zone.zone.name.clone(),
             zones: options.zones.clone(),
-            store: zone.bulk.format().to_owned(),
+            was_stopped: options.is_stopped,
             founding: zone.founding.clone(),
             parent: parent.map(|parent| parent.manifest().id.clone()),
             base_ms: parent.map_or(0, |parent| parent.manifest().base_ms),
@@ -219,8 +258,7 @@ impl Attempt<'_> {
             }
         };
         let positions = starts.iter().map(|(shard, start)| (*shard, start.position())).collect();
-        let mut inventory =
-            Inventory::new(self.writer("inventory"), positions, zone.zone.backups_kept);
+        let mut inventory = Inventory::new(self.writer("inventory"), positions, &zone.zone);
         match parent {
             Some(parent) => inventory.read_parent(parent).await?,
             None => Box::pin(inventory.read_tables(zone, &unlocked)).await?,
@@ -261,6 +299,11 @@ impl Attempt<'_> {
         manifest.required = Box::pin(fork::write_keys(repository, id)).await?;
         owner::confirm(repository, identity).await?;
         manifest.write(repository).await?;
+        if let Some(parent) = parent
+            && options.is_routine
+        {
+            return Box::pin(parent.open_child(id)).await;
+        }
         // A concurrent prune may have removed a part of the chain.
         Backup::open(repository, Some(id), check).await
     }

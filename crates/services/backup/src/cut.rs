@@ -62,6 +62,10 @@ impl Causes {
             UserEvent::Joined(joined) => raise(&mut self.vers, joined.conversation, joined.at_ver),
             UserEvent::Left(left) => raise(&mut self.vers, left.conversation, left.at_ver),
             UserEvent::Consented(it) => raise(&mut self.vers, it.conversation, it.since.ver),
+            UserEvent::Mentioned(it) => raise(&mut self.vers, it.conversation, it.at.ver),
+            UserEvent::ThreadChanged(it) => {
+                raise(&mut self.vers, it.state.conversation, it.state.at.ver);
+            }
             UserEvent::Active(active) => {
                 for activity in &active.conversations {
                     raise(&mut self.seqs, activity.conversation, activity.seq);

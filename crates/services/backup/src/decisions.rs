@@ -1,5 +1,7 @@
 //! Merges the [decisions](compliance::decisions) of the regions' ledgers and of their mirror.
 
+mod admins;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::bail;
@@ -42,6 +44,8 @@ pub struct Later {
     pub final_erasures: u64,
     /// The tenants that those erase as a whole.
     pub erased_tenants: Vec<TenantId>,
+    /// The tenants with accounts in which no admin of the backup is certain to remain.
+    pub tenants_without_admin: Vec<TenantId>,
 }
 
 /// The intact objects that were found anywhere, by key.
@@ -52,20 +56,26 @@ pub(crate) struct Decisions {
 }
 
 /// Completes the mirror, and deletes the decisions that precede every backup that may still exist.
-pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<()> {
+/// A routine backup deletes none, because it does not know the oldest backup.
+pub(crate) async fn on_backup(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    is_routine: bool,
+) -> anyhow::Result<()> {
     let kept_ms = u64::try_from(zone.zone.backups_kept.as_millis()).unwrap_or(u64::MAX);
-    let backups = manifest::all(repository).await?.into_iter().map(|it| it.as_of_ms());
+    let manifests = if is_routine { Vec::new() } else { manifest::all(repository).await? };
+    let backups = manifests.into_iter().map(|it| it.as_of_ms());
     let oldest_ms = backups.fold(unix_ms().saturating_sub(kept_ms), u64::min);
     let is_expired = |key: &String| !is_needed(key, oldest_ms);
     for key in spare_keys(repository).await? {
-        if is_expired(&key) {
+        if !is_routine && is_expired(&key) {
             repository.delete(&format!("{SPARES}/{key}")).await?;
         }
     }
     let mut mirrored = BTreeSet::from_iter(repository.list(LEDGER).await?);
     mirrored.retain(|key| time_of(key).is_some());
     for key in &mirrored {
-        if is_expired(key) {
+        if !is_routine && is_expired(key) {
             repository.delete(key).await?;
         }
     }
@@ -80,7 +90,7 @@ pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> any
             restored_ms.max().is_some_and(|ms| unix_ms() < ms + REPLAY_WITHIN_MS);
         for key in keys {
             if is_expired(&key) {
-                if !may_be_replaying {
+                if !is_routine && !may_be_replaying {
                     ledger.delete(&Path::parse(&key)?).await?;
                 }
             } else if !mirrored.contains(&key) {
@@ -162,8 +172,10 @@ impl Decisions {
         erasures: &BTreeMap<String, Bytes>,
         skip: Option<&Skip>,
     ) -> anyhow::Result<Later> {
-        let (markers, total) = self.markers(zone, backup, era, erasures, skip)?;
+        let (markers, mut total) = self.markers(zone, backup, era, erasures, skip)?;
         self.objects.extend(markers);
+        total.tenants_without_admin =
+            Box::pin(admins::tenants_without_admin(zone, &self.objects, erasures)).await?;
         self.write_ledgers(zone).await.map(|()| total)
     }
 

@@ -3,13 +3,14 @@
 //! The stream `files` has the content of new and changed objects. The stream `index` has the
 //! changes to the set of current objects. Only that set is held in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use futures_util::{TryStreamExt as _, stream};
-use object_store::{Attribute, GetResult, ObjectMeta, ObjectStoreExt as _};
+use media::inventory::Headers;
+use object_store::{GetResult, ObjectMeta, ObjectStoreExt as _};
 use objects::{Path, ShortHash, Storage};
 use ring::digest::{Context, SHA256, digest};
 use serde::{Deserialize, Serialize};
@@ -44,8 +45,6 @@ struct Header {
     place: String,
     key: String,
     version: Hash,
-    content_type: String,
-    disposition: String,
 }
 
 fn hash(text: &str) -> Hash {
@@ -198,16 +197,8 @@ impl<'a> Copier<'a> {
         object: GetResult,
         version: Hash,
     ) -> anyhow::Result<ShortHash> {
-        let attribute = |name: Attribute, default: &str| {
-            object.attributes.get(&name).map_or(default, |value| &**value).to_owned()
-        };
-        let header = Header {
-            place: place.name.clone(),
-            key: object.meta.location.to_string(),
-            version,
-            content_type: attribute(Attribute::ContentType, "application/octet-stream"),
-            disposition: attribute(Attribute::ContentDisposition, "attachment"),
-        };
+        let header =
+            Header { place: place.name.clone(), key: object.meta.location.to_string(), version };
         self.contents.push(&header).await?;
         let mut chunks = objects::stream(object);
         let mut hash = Context::new(&SHA256);
@@ -333,11 +324,15 @@ pub(crate) async fn check_empty(places: &[Place]) -> anyhow::Result<()> {
 }
 
 /// Writes the current objects of a backup. Those that an interrupted restore has written are kept.
-pub(crate) async fn restore(backup: &Backup, places: &[Place]) -> anyhow::Result<()> {
+pub(crate) async fn restore(
+    backup: &Backup,
+    places: &[Place],
+    headers: &HashMap<String, Headers>,
+) -> anyhow::Result<()> {
     let index = read_index(backup).await?;
     let mut reader = backup.read(|manifest| &manifest.files);
     while let Some(header) = reader.next::<Header>().await? {
-        let Header { place, key, version, content_type, disposition } = header;
+        let Header { place, key, version } = header;
         let mut chunks = Box::pin(stream::try_unfold(&mut reader, next_chunk));
         if index.get(&name_of(&place, &key)).is_some_and(|entry| entry.version == version) {
             let Some(Place { storage, .. }) = places.iter().find(|it| it.name == place) else {
@@ -345,7 +340,10 @@ pub(crate) async fn restore(backup: &Backup, places: &[Place]) -> anyhow::Result
             };
             let path = Path::parse(&key)?;
             if found(storage.objects.head(&path).await)?.is_none() {
-                let writer = storage.writer(path, &content_type, &disposition);
+                let writer = match headers.get(&key) {
+                    Some(it) => storage.writer(path, &it.content_type, &it.disposition),
+                    None => storage.writer(path, "application/octet-stream", "attachment"),
+                };
                 let written = Box::pin(writer.put_stream(&mut chunks)).await;
                 written.with_context(|| format!("cannot restore {place}/{key}"))?;
                 continue;

@@ -58,7 +58,7 @@ pub(crate) async fn on_backup(
     for (key, entry) in unmirrored(zone, repository).await? {
         repository.put(&key, entry).await?;
     }
-    Box::pin(decisions::on_backup(zone, repository)).await
+    Ok(())
 }
 
 async fn repair_from_spares(repository: &Repository) -> anyhow::Result<()> {
@@ -308,7 +308,7 @@ async fn reserve_era(
             others_ms.extend(created_ms.filter(|ms| *ms != own.as_of_ms()));
         }
     }
-    if own.store == "embedded" && era_min.is_none() {
+    if own.is_of_local_mesh() && era_min.is_none() {
         for _ in 0..UNRECORDED_ERAS_MAX {
             last = next_era(highest, last).unwrap_or(Era::MAX);
         }

@@ -12,10 +12,11 @@ use anyhow::Context as _;
 use compliance::inventory::Item as Kept;
 use conversation::log::LogFrame;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use media::inventory::ReadyFile;
+use media::inventory::{Headers, ReadyFile, ReadyObject};
 use objects::ShortHash;
 use serde::{Deserialize, Serialize};
 use store::Store;
+use topology::world::Zone;
 use wire::change::{Event, Stored};
 use wire::{ConversationId, ConversationKind, Position, ShardId, TenantId};
 
@@ -49,16 +50,16 @@ pub(crate) struct Inventory<'a> {
     /// The items reflect each log before this position.
     positions: HashMap<ShardId, Position>,
     changes: Writer<'a>,
-    backups_kept: Duration,
+    zone: &'a Zone,
 }
 
 impl<'a> Inventory<'a> {
     pub(crate) fn new(
         changes: Writer<'a>,
         positions: HashMap<ShardId, Position>,
-        backups_kept: Duration,
+        zone: &'a Zone,
     ) -> Self {
-        Self { items: BTreeMap::new(), positions, changes, backups_kept }
+        Self { items: BTreeMap::new(), positions, changes, zone }
     }
 
     pub(crate) async fn read_parent(&mut self, parent: &Backup) -> anyhow::Result<()> {
@@ -158,7 +159,8 @@ impl<'a> Inventory<'a> {
     async fn apply(&mut self, entry: &Stored) -> anyhow::Result<()> {
         let key = format!("{}/{}/{}", entry.tenant, entry.table, entry.key);
         let item = if media::inventory::is_record(entry) {
-            media::inventory::ready_file(entry).map(|file| file.map(Item::File))
+            media::inventory::ready_file(entry, self.zone.is_encrypted)
+                .map(|file| file.map(Item::File))
         } else {
             compliance::inventory::item(entry).map(|item| item.map(Item::Compliance))
         };
@@ -184,7 +186,7 @@ impl<'a> Inventory<'a> {
             if let Item::Compliance(Kept::Hold { id }) = item {
                 holds.insert(id);
             } else if let Item::Compliance(Kept::Lost { key, since_ms }) = item
-                && Duration::from_millis(now_ms.saturating_sub(*since_ms)) > self.backups_kept
+                && Duration::from_millis(now_ms.saturating_sub(*since_ms)) > self.zone.backups_kept
             {
                 lost.insert(key);
             }
@@ -193,7 +195,7 @@ impl<'a> Inventory<'a> {
         for item in self.items.values() {
             match item {
                 Item::File(file) => {
-                    for (key, hash) in &file.objects {
+                    for ReadyObject { key, hash, .. } in &file.objects {
                         let (hash, message) = (Some(*hash), file.message);
                         objects.push(Expected { key, hash, message, is_optional: false });
                     }
@@ -224,4 +226,16 @@ impl<'a> Inventory<'a> {
     pub(crate) async fn finish(self) -> anyhow::Result<Vec<Segment>> {
         self.changes.finish().await
     }
+}
+
+/// Returns the headers of a backup's attachments and thumbnails, by their keys.
+pub(crate) async fn headers(backup: &Backup) -> anyhow::Result<HashMap<String, Headers>> {
+    let mut changes = backup.read(|manifest| &manifest.inventory);
+    let mut headers = HashMap::new();
+    while let Some((_, item)) = changes.next::<(String, Option<Item>)>().await? {
+        if let Some(Item::File(file)) = item {
+            headers.extend(file.objects.into_iter().filter_map(|it| Some((it.key, it.headers?))));
+        }
+    }
+    Ok(headers)
 }

@@ -3,8 +3,8 @@
 //! A full backup scans the projection rows while they change, and then copies the shard logs from
 //! before the scan up to a consistent cut. Projection is idempotent, so replaying those frames
 //! repairs whatever the scan missed, as with a PostgreSQL base backup and its WAL. An incremental
-//! backup adds only the frames and files since its parent. Data is copied in its stored form, so an
-//! encrypted zone stays encrypted.
+//! backup adds only the frames and files since its parent. Values are copied in their stored form,
+//! so an encrypted zone stays encrypted. The format is the same for all stores.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -16,6 +16,7 @@
 //! | `files` | copies the objects of the media and compliance services |
 //! | `inventory` | tracks the files that a complete backup must have |
 //! | `progress` | scans the rows, and saves the checkpoints of a full backup |
+//! | `rows` | imports the rows into either store |
 //! | `create`, `prune`, `restore` | the commands |
 //! | `fork` | raises the epochs of a restored zone, and preserves its erasure ledger |
 //! | `decisions` | mirrors, expires and restores the other decisions in the ledger |
@@ -37,6 +38,7 @@ mod prune;
 mod repository;
 mod restore;
 pub mod rollback;
+mod rows;
 mod segment;
 pub mod status;
 mod zone;
@@ -45,7 +47,8 @@ pub use create::{CreateOptions, create, new_id};
 pub use decisions::{Later, Skip, merge_ledgers};
 pub use fork::read_mirror;
 pub use manifest::{Backup, Manifest, Settings, Summary, list};
-pub use prune::{Pruned, prune};
+pub use owner::{Claimant, NotOwner, check_destination};
+pub use prune::{Pruned, has_expired, prune};
 pub use repository::{Location, Repository};
 pub use restore::{Repeated, RestoreOptions, needs_restore, restore};
 pub use segment::Check;

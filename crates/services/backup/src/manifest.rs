@@ -21,7 +21,7 @@ pub(crate) const CHAIN_LENGTH_MAX: usize = 1_000;
 const CONCURRENT_CHECKS_MAX: usize = 4;
 const CONCURRENT_READS_MAX: usize = 32;
 
-/// The configuration files of a local mesh, by their path in its data directory.
+/// The configuration files of a mesh, by their path in a data directory.
 pub type Settings = BTreeMap<String, Bytes>;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -30,8 +30,8 @@ pub struct Manifest {
     pub zone: String,
     /// All zones that the same command backed up.
     pub zones: Vec<String>,
-    /// The [format](store::Bulk::format) of the rows.
-    pub store: String,
+    /// Whether the source was a local mesh that was not running. A deployment may have been either.
+    pub was_stopped: bool,
     /// The founding record of the mesh.
     pub founding: topology::Founding,
     /// The backup that this one extends, or `None` for a full backup.
@@ -102,11 +102,20 @@ pub struct Summary {
     pub created_ms: u64,
     /// See [`Manifest::missing`].
     pub complete: bool,
+    /// Why expired backups were not deleted after this one was created. It is also a warning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prune_error: Option<String>,
     /// Starts with the reasons for which the backup is incomplete.
     pub warnings: Vec<String>,
 }
 
 impl Manifest {
+    /// Returns whether the source was a local mesh and not a deployment.
+    #[must_use]
+    pub fn is_of_local_mesh(&self) -> bool {
+        self.directory.is_some()
+    }
+
     /// Returns the time before which every acknowledged change is included.
     #[must_use]
     pub fn as_of_ms(&self) -> u64 {
@@ -124,6 +133,7 @@ impl Manifest {
             incremental: self.parent.is_some(),
             created_ms: self.created_ms,
             complete: self.missing.is_empty(),
+            prune_error: None,
             warnings: self.missing.iter().chain(&self.warnings).cloned().collect(),
         }
     }
@@ -186,12 +196,7 @@ fn check_format(manifest: &[u8], repository: &Repository, id: &str) -> anyhow::R
     Ok(())
 }
 
-/// Returns the ID and the undecoded manifest of each finished backup.
-async fn read_all(repository: &Repository) -> anyhow::Result<Vec<(String, Bytes)>> {
-    read_many(repository, repository.ids().await?).await
-}
-
-/// Skips the IDs that have no manifest.
+/// Returns the undecoded manifests with their IDs. Skips the IDs that have none.
 async fn read_many(
     repository: &Repository,
     ids: Vec<String>,
@@ -214,8 +219,15 @@ async fn read_ahead(repository: &Repository, newest: &Manifest) -> BTreeMap<Stri
 
 /// Returns the intact manifests, oldest first. Fails if one has another format.
 pub(crate) async fn all(repository: &Repository) -> anyhow::Result<Vec<Manifest>> {
+    since(repository, "").await
+}
+
+/// Like [`all`], without the backups whose ID sorts before `first`.
+pub(crate) async fn since(repository: &Repository, first: &str) -> anyhow::Result<Vec<Manifest>> {
+    let mut ids = repository.ids().await?;
+    ids.retain(|id| id.as_str() >= first);
     let mut manifests = Vec::new();
-    for (id, bytes) in read_all(repository).await? {
+    for (id, bytes) in read_many(repository, ids).await? {
         check_format(&bytes, repository, &id)?;
         manifests.extend(Manifest::decode(&bytes, repository, &id).ok());
     }
@@ -226,7 +238,7 @@ pub(crate) async fn all(repository: &Repository) -> anyhow::Result<Vec<Manifest>
 /// Returns the highest epoch of each intact backup. Backups of another format are skipped: their
 /// data cannot have been carried over, so their epochs belong to an unrelated history.
 pub(crate) async fn highest_epochs(repository: &Repository) -> anyhow::Result<Vec<Epoch>> {
-    let manifests = read_all(repository).await?;
+    let manifests = read_many(repository, repository.ids().await?).await?;
     let intact =
         manifests.iter().filter_map(|(id, bytes)| Manifest::decode(bytes, repository, id).ok());
     Ok(intact.map(|manifest| manifest.highest_epoch).collect())
@@ -264,6 +276,20 @@ impl Backup {
             .try_collect::<()>()
             .await?;
         Ok(backup)
+    }
+
+    /// Opens a new child of this backup. Verifies the chain again only if it is no longer the
+    /// newest one, which is never pruned.
+    pub(crate) async fn open_child(&self, id: &str) -> anyhow::Result<Self> {
+        let repository = &self.repository;
+        let latest = repository.get(LATEST).await?.unwrap_or_default();
+        if latest != self.manifest().id {
+            return Self::open(repository, Some(id), Check::Sizes).await;
+        }
+        let bytes = repository.get(&key(id)).await?.unwrap_or_default();
+        let mut chain = self.chain.clone();
+        chain.push(Manifest::decode(&bytes, repository, id)?);
+        Ok(Self { repository: repository.clone(), chain })
     }
 
     /// Returns a mesh's newest backup that has an intact manifest, for a comparison with a store. It

@@ -5,17 +5,19 @@
 //! only one of two concurrent claimants succeeds.
 
 use anyhow::{Context as _, ensure};
-use compliance::backup_owner::{Identity, OWNERS};
+use compliance::backup_owner::{Claim, Identity, OWNERS};
+use serde::{Deserialize, Serialize};
 use store::StoreError;
 use wire::Era;
 
+use crate::manifest::Manifest;
 use crate::repository::Repository;
 use crate::zone::{ZoneAccess, retry};
 use crate::{manifest, status};
 
 /// The reason why a destination rejects a mesh. Nothing was written to it.
 #[derive(Debug, thiserror::Error)]
-enum NotOwner {
+pub enum NotOwner {
     #[error("the destination belongs to another mesh: choose an empty one for this mesh")]
     Foreign,
     #[error(
@@ -25,8 +27,33 @@ enum NotOwner {
     Superseded,
 }
 
-/// Makes the zone the owner of a repository, and returns its identity.
-pub(crate) async fn claim(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<Identity> {
+/// The kind of mesh that claims a destination.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub enum Claimant {
+    #[default]
+    LocalMesh,
+    Deployment {
+        /// The newest backup of a server that has run after its move, whose changes are abandoned.
+        supersede: Option<String>,
+    },
+}
+
+/// Checks that a zone can be backed up to a repository, without claiming it.
+///
+/// # Errors
+/// Fails if the repository belongs to another mesh, or is not writable.
+pub async fn check_destination(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<()> {
+    const PROBE: &str = "write-probe";
+    Box::pin(check_owner(zone, repository)).await?;
+    repository.put(PROBE, PROBE.into()).await?;
+    repository.delete(PROBE).await
+}
+
+/// Returns the zone's identity and the current claim, if the zone may become the owner.
+async fn check_owner(
+    zone: &ZoneAccess,
+    repository: &Repository,
+) -> anyhow::Result<(Identity, Option<Claim>)> {
     let manifests = manifest::all(repository).await?;
     let identity = identity(zone).await?;
     let claim = repository.claim().await?;
@@ -38,8 +65,21 @@ pub(crate) async fn claim(zone: &ZoneAccess, repository: &Repository) -> anyhow:
     if claim.is_none() && manifests.is_empty() {
         check_other_zones(zone, repository).await?;
     }
+    Ok((identity, claim))
+}
+
+/// Makes the zone the owner of a repository, and returns its identity.
+pub(crate) async fn claim(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    claimant: &Claimant,
+) -> anyhow::Result<Identity> {
+    let (identity, claim) = Box::pin(check_owner(zone, repository)).await?;
     if claim.as_ref().is_none_or(|claim| claim.owner != identity) {
         if identity.era > Era(0) {
+            if let Claimant::Deployment { supersede } = claimant {
+                Box::pin(check_move(zone, repository, supersede.as_deref())).await?;
+            }
             status::record_takeover(zone, repository).await?;
         }
         let number = claim.map_or(1, |claim| claim.number + 1);
@@ -47,6 +87,70 @@ pub(crate) async fn claim(zone: &ZoneAccess, repository: &Repository) -> anyhow:
         confirm(repository, identity).await?;
     }
     Ok(identity)
+}
+
+/// Fails if the zone was restored from a stopped server that has made a backup since. A takeover
+/// would lock out the only copy with the later changes. The restore of a running server's backup
+/// has already warned of that loss.
+async fn check_move(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    supersede: Option<&str>,
+) -> anyhow::Result<()> {
+    let mut manifests = manifest::all(repository).await?;
+    let Some(newest) = manifests.pop() else { return Ok(()) };
+    let id = newest.id.as_str();
+    if supersede == Some(id) {
+        return Ok(());
+    }
+    manifests.retain(|it| it.was_stopped && it.writer == newest.writer);
+    for earlier in &manifests {
+        ensure!(
+            !status::is_restored_from(zone, &earlier.id).await?,
+            "the old server has made backup {id} after the one that was restored here, so its \
+             destination was not taken over. Stop it and repeat the move into an empty target, or \
+             pass `--supersede {id}` to abandon its later changes"
+        );
+    }
+    Ok(())
+}
+
+/// Returns whether the zone wrote the newest backup and holds the claim, and no other mesh has
+/// written since. The older manifests were checked before that backup.
+pub(crate) async fn is_unchanged_since(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    newest: &Manifest,
+) -> anyhow::Result<bool> {
+    let identity = identity(zone).await?;
+    let claim = repository.claim().await?;
+    // The IDs of one second are in random order.
+    let second = newest.id.split_once('-').unwrap_or_default().0;
+    let recent = manifest::since(repository, second).await?;
+    Ok(newest.writer == identity
+        && claim.is_some_and(|claim| claim.owner == identity)
+        && recent.iter().all(|manifest| manifest.writer == identity))
+}
+
+/// Returns a warning if the previous owner's newest backup is not the one that was restored here.
+/// After a planned move, that shows that the old server has run again.
+pub(crate) async fn left_behind(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    identity: Identity,
+) -> anyhow::Result<Option<String>> {
+    if identity.era == Era(0) {
+        return Ok(None);
+    }
+    let newest = manifest::all(repository).await?.pop().filter(|it| it.writer != identity);
+    let Some(Manifest { id, .. }) = newest else { return Ok(None) };
+    let is_restored = status::is_restored_from(zone, &id).await?;
+    Ok((!is_restored).then(|| {
+        format!(
+            "this mesh was not restored from {id}, the last backup of the mesh that it replaces, \
+             and may lack changes of that one. Make sure that the old mesh is stopped"
+        )
+    }))
 }
 
 /// Fails unless the repository still belongs to this identity.

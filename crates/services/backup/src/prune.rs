@@ -14,6 +14,20 @@ pub struct Pruned {
     pub warning: Option<String>,
 }
 
+/// Returns whether a backup started at least `keep` ago, without reading any manifest.
+///
+/// # Errors
+/// Fails if the repository cannot be listed.
+pub async fn has_expired(
+    repository: &Repository,
+    keep: Duration,
+    now: Duration,
+) -> anyhow::Result<bool> {
+    let expired = id_prefix(now.saturating_sub(keep).as_secs() * 1000);
+    let ids = repository.ids().await?;
+    Ok(ids.iter().filter_map(|id| id.split_once('-')).any(|(time, _)| time <= expired.as_str()))
+}
+
 /// Deletes the chains whose full backup is older than `keep`, and the remains of interrupted
 /// backups. The chain of the newest backup is always kept.
 ///

@@ -4,15 +4,14 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, bail, ensure};
-use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use wire::Durability;
 
 use crate::decisions::{Later, Skip};
 use crate::manifest::{Backup, State};
 use crate::status::{self, Phase};
-use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
-use crate::{files, fork, logs};
+use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess};
+use crate::{files, fork, inventory, logs, rows};
 
 /// For each restored zone, the numbers of the later decisions that its nodes will repeat.
 pub type Repeated = BTreeMap<String, Later>;
@@ -88,17 +87,11 @@ async fn pending_zones<'a>(
 }
 
 fn check_match(zone: &ZoneAccess, backup: &Backup, state: &State) -> anyhow::Result<()> {
-    let (manifest, format) = (backup.manifest(), zone.bulk.format());
-    ensure!(
-        manifest.store == format,
-        "a backup of the {} store cannot be restored into the {format} store",
-        manifest.store
-    );
     let shards = zone.shards();
     if let Some(missing) = state.shards.iter().find(|state| !shards.contains(&state.shard)) {
         bail!("the backup has the shard {}, which the world file does not define", missing.shard);
     }
-    for name in &manifest.places {
+    for name in &backup.manifest().places {
         ensure!(
             zone.places.iter().any(|place| place.name == *name),
             "the backup has files of {name}, but the services file has no storage for them"
@@ -130,10 +123,11 @@ async fn write(zone: &ZoneAccess, backup: &Backup, state: State) -> anyhow::Resu
         zone.raw.swap_key_record(zone.zone.id, None, record).await?;
     }
     let unlocked = zone.unlocked().await?;
-    let mut pages = backup.read(|manifest| &manifest.rows);
-    while let Some(rows) = pages.next::<Bytes>().await? {
-        retry(|| zone.bulk.import(rows.clone())).await?;
-    }
+    let has_hashed_keys = Box::pin(rows::import(zone, backup)).await?;
     logs::replay(zone, &unlocked, backup, &state.shards).await?;
-    files::restore(backup, &zone.places).await
+    if has_hashed_keys {
+        Box::pin(rows::import_hashed(zone, &*unlocked, backup)).await?;
+    }
+    let headers = inventory::headers(backup).await?;
+    files::restore(backup, &zone.places, &headers).await
 }

@@ -135,9 +135,13 @@ pub async fn ensure_restored(store: &dyn Store, zone: &Zone) -> anyhow::Result<(
     Ok(())
 }
 
-fn restore_mark(backup: &Backup, phase: Phase) -> Position {
-    let hash = u64::from_str_radix(&checksum(backup.manifest().id.as_bytes())[..10], 16);
+fn restore_mark(backup_id: &str, phase: Phase) -> Position {
+    let hash = u64::from_str_radix(&checksum(backup_id.as_bytes())[..10], 16);
     Position { epoch: Epoch(phase as u64), slot: Slot(hash.expect("a checksum is hexadecimal")) }
+}
+
+pub(crate) async fn is_restored_from(zone: &ZoneAccess, id: &str) -> Result<bool, StoreError> {
+    Ok(read(&*zone.raw, &zone.zone, RESTORE).await? == restore_mark(id, Phase::Finished))
 }
 
 /// Returns how far this backup has been restored. Fails if the zone holds another one.
@@ -146,8 +150,9 @@ pub(crate) async fn restore_phase(
     backup: &Backup,
 ) -> anyhow::Result<Option<Phase>> {
     let mark = read(&*zone.raw, &zone.zone, RESTORE).await?;
-    let phase =
-        [Phase::Started, Phase::Finished].into_iter().find(|it| restore_mark(backup, *it) == mark);
+    let phase = [Phase::Started, Phase::Finished]
+        .into_iter()
+        .find(|it| restore_mark(&backup.manifest().id, *it) == mark);
     ensure!(
         phase.is_some() || mark == Position::default(),
         "zone {} is not empty: it holds data from another backup",
@@ -163,7 +168,7 @@ pub(crate) async fn set_restore_phase(
 ) -> Result<(), StoreError> {
     for &region in &zone.zone.regions {
         let replica = zone.raw.local().at(region);
-        write(&*replica, &zone.zone, RESTORE, restore_mark(backup, phase)).await?;
+        write(&*replica, &zone.zone, RESTORE, restore_mark(&backup.manifest().id, phase)).await?;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod owners;
 mod races;
 mod resumption;
+mod routine;
 
 use std::fs;
 use std::path::PathBuf;

@@ -38,3 +38,25 @@ async fn another_mesh_cannot_add_a_zone_to_a_destination() {
     let repository = location.create(&stranger.zone.kms.egress, &stranger.zone.zone).await.unwrap();
     assert_refused(&stranger, &repository, "belongs to another mesh").await;
 }
+
+#[tokio::test]
+async fn a_move_does_not_lock_out_a_server_that_has_run_again_unless_that_is_confirmed() {
+    let server = Site::used().await;
+    let repository = &server.repository;
+    let options = CreateOptions { id: new_id(), is_stopped: true, ..CreateOptions::default() };
+    Box::pin(create(&server.zone, repository, &options, &Settings::new())).await.unwrap();
+    let deployment = server.restored().await;
+    server.back_up().await;
+    let superseding = |supersede| CreateOptions {
+        id: new_id(),
+        claimant: Claimant::Deployment { supersede },
+        ..CreateOptions::default()
+    };
+    let options = superseding(None);
+    let refused = Box::pin(create(&deployment.zone, repository, &options, &Settings::new())).await;
+    assert!(refused.unwrap_err().to_string().contains("--supersede"));
+
+    let options = superseding(Some(server.back_up().await.backup_id));
+    Box::pin(create(&deployment.zone, repository, &options, &Settings::new())).await.unwrap();
+    assert_refused(&server, repository, "superseded").await;
+}

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use boxed_async::boxed_async;
-use bytes::Bytes;
 use conversation::log::LogRow;
+use conversation::projection::StampedRow;
 use conversation::shard::{Lease, Voters};
 use store::{Bulk, ExportPage, Layer, Layered, StoreError};
 use wire::change::{Home, Joined, MovedIn, StreamPosition, UserEvent};
@@ -21,10 +21,6 @@ struct WritesDuringScan {
 
 #[boxed_async]
 impl Bulk for WritesDuringScan {
-    fn format(&self) -> &'static str {
-        self.below.format()
-    }
-
     async fn export(
         &self,
         class: Durability,
@@ -39,7 +35,7 @@ impl Bulk for WritesDuringScan {
         self.below.export(class, cursor).await
     }
 
-    async fn import(&self, rows: Bytes) -> Result<(), StoreError> {
+    async fn import(&self, rows: Vec<StampedRow>) -> Result<(), StoreError> {
         self.below.import(rows).await
     }
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use boxed_async::boxed_async;
-use bytes::Bytes;
+use conversation::projection::StampedRow;
 use conversation::shard::Lease;
 use store::{Bulk, ExportPage, StoreError};
 
@@ -23,10 +23,6 @@ struct FailsOnce {
 
 #[boxed_async]
 impl Bulk for FailsOnce {
-    fn format(&self) -> &'static str {
-        self.below.format()
-    }
-
     async fn export(
         &self,
         class: Durability,
@@ -39,11 +35,11 @@ impl Bulk for FailsOnce {
             return Err(StoreError::Closed);
         }
         let page = self.below.export(class, cursor).await?;
-        self.bytes.fetch_add(page.rows.len(), Ordering::SeqCst);
+        self.bytes.fetch_add(postcard::to_stdvec(&page.rows).unwrap().len(), Ordering::SeqCst);
         Ok(page)
     }
 
-    async fn import(&self, rows: Bytes) -> Result<(), StoreError> {
+    async fn import(&self, rows: Vec<StampedRow>) -> Result<(), StoreError> {
         self.below.import(rows).await
     }
 
