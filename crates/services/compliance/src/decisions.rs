@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 use topology::world::Zone;
 use wire::command::Refusal;
 use wire::service::CallHead;
-use wire::{ConversationId, ErrorCode, RegionId, TenantId, ZoneId};
+use wire::{ConversationId, ErrorCode, RegionId, Subject, TenantId, ZoneId};
 
 pub(crate) use self::recorder::Recorder;
 use crate::archive::{collect, prefix};
@@ -137,6 +137,12 @@ impl Area {
     pub fn of_tenant(self, zone: ZoneId, tenant: &TenantId) -> String {
         prefix(&self.of_zone(zone), tenant)
     }
+}
+
+/// Returns the user whom an erasure concerns, if any.
+#[must_use]
+pub fn erased_subject(erasure_id: &str) -> Option<Subject> {
+    erasure_id.parse::<ErasureId>().ok()?.subject()
 }
 
 /// Returns the key of an object in a directory.

@@ -6,9 +6,10 @@ mod id;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
+use boxed_async::boxed_async;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
-use service::Table;
+use service::{ServiceContext, Table};
 use wire::command::Refusal;
 use wire::service::LateJoin;
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
@@ -194,21 +195,29 @@ pub(crate) async fn is_erased(
 
 /// Returns `erased` once the erasure of the whole tenant is final.
 pub(crate) async fn require_tenant(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
-    if is_tenant_erased(shared, tenant).await? {
+    if is_tenant_erased(&shared.context, tenant).await? {
         return Err(Refusal::new(ErrorCode::Erased, "this tenant has been erased"));
     }
     Ok(())
 }
 
 /// Returns whether the erasure of the whole tenant can no longer be cancelled.
-pub(crate) async fn is_tenant_erased(shared: &Shared, tenant: &TenantId) -> Result<bool, Refusal> {
+///
+/// # Errors
+/// Fails if the tenant's tables are unavailable.
+#[boxed_async]
+pub async fn is_tenant_erased(
+    context: &ServiceContext,
+    tenant: &TenantId,
+) -> Result<bool, Refusal> {
     let id = ErasureId::of_tenant(tenant);
     // An erasure is in the next of these places before it leaves the previous one.
-    let schedule = shared.context.table(tenant, service::erasure_grace::TABLE);
+    let schedule = context.table(tenant, service::erasure_grace::TABLE);
     let scheduled = Buckets::<serde_json::Value>::new(schedule).get(&id).await?;
-    let records = shared.context.table(tenant, &table_name(&id));
+    let records = context.table(tenant, &table_name(&id));
+    let jobs = Buckets::<Job>::new(context.table(tenant, LateJoin::TABLE));
     Ok(scheduled.is_some_and(|it| it["phase"] == "Due")
-        || Queue::new(shared, tenant).jobs.get(&id).await?.is_some()
+        || jobs.get(&id).await?.is_some()
         || records.get::<IgnoredAny>(&id.to_string()).await?.is_some())
 }
 

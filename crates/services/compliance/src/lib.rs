@@ -39,6 +39,7 @@ use objects::Scope;
 use service::{Service, ServiceContext, StartError};
 
 pub use crate::erasure::{parse_time, stored_lists};
+pub use crate::erasure_queue::is_tenant_erased;
 use crate::jobs::{Job, Scheduler};
 pub use crate::verify::{VerifyError, verify};
 

@@ -71,8 +71,10 @@ impl Replay<'_> {
         let markers = decisions::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;
         let (last, lost_ms) = (markers.last(), shared.config.losses.get(tenant).copied());
         let Some(restored_ms) = last.map(|it| it.restored_ms).max(lost_ms) else { return Ok(()) };
-        if let Some(last) = last {
-            erasure::announce_restore(shared, tenant, last.restored_ms);
+        let lost_periods: Vec<_> =
+            markers.iter().map(|it| (it.backup_ms, it.restored_ms)).collect();
+        if last.is_some() {
+            erasure::announce_restore(shared, tenant, lost_periods.clone());
         }
         if self.local_progress().await?.restored_ms >= restored_ms {
             return Ok(());
@@ -102,7 +104,8 @@ impl Replay<'_> {
             replayed = replay => replayed?,
             lost = self.renew(restored_ms) => return Err(lost),
         }
-        shared.context.table(tenant, TABLE).put(KEY, &Progress { restored_ms, lease: None }).await
+        let progress = Progress { restored_ms, lease: None, lost_periods };
+        shared.context.table(tenant, TABLE).put(KEY, &progress).await
     }
 
     /// Reads this region's replica, so that an ordinary restart does not depend on other regions.
@@ -251,7 +254,12 @@ impl Replay<'_> {
             retry(shared, TABLE, tenant, || self.dismiss_stand_in(id, None)).await;
         }
         let is_cached = entries.iter().any(|it| {
-            matches!(it.decision, Decision::Suspension { .. } | Decision::TokenRevocation(_))
+            matches!(
+                it.decision,
+                Decision::Suspension { .. }
+                    | Decision::TokenRevocation(_)
+                    | Decision::Account { .. }
+            )
         });
         let caches_expired = sleep(if is_cached { CACHE_LAG } else { Duration::ZERO });
         // Notes carry blocks to the direct conversations, and removals to the inboxes.

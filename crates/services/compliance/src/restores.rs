@@ -29,6 +29,10 @@ pub(crate) struct Progress {
     pub(crate) restored_ms: u64,
     /// Present from the start of a replay to its end.
     pub(crate) lease: Option<Lease>,
+    /// For each restore, the time of its backup and its own time. Edges that cannot reach this
+    /// service need them to refuse the tokens of lost logins.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) lost_periods: Vec<(u64, u64)>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

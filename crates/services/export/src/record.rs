@@ -119,6 +119,7 @@ fn payload(world: &World, change: &Change) -> Payload {
         }
         // Invite links are secret and blocks are private, so only their `ver` is exported.
         Event::InvitesChanged(_)
+        | Event::Followed(_)
         | Event::Blocked(_)
         | Event::MovedOut(_)
         | Event::Scrubbed(_)

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use wire::change::Stored;
 
 use crate::id::MediaId;
+use crate::name::stored_disposition;
 use crate::record::{Record, Reference};
 use crate::storage::Keys;
 use crate::ticket::Variant;
@@ -12,10 +13,25 @@ use crate::ticket::Variant;
 /// A file that can be downloaded. At least one region must have each of its objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadyFile {
-    /// The keys and hashes of the file and of its thumbnail.
-    pub objects: Vec<(String, ShortHash)>,
+    /// The file and its thumbnail.
+    pub objects: Vec<ReadyObject>,
     /// The conversation and seq of a message with this file.
     pub message: Option<(wire::ConversationId, u64)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadyObject {
+    pub key: String,
+    pub hash: ShortHash,
+    /// `None` in an encrypted zone, where they would reveal the file's name.
+    pub headers: Option<Headers>,
+}
+
+/// The headers of a presigned download. A bucket stores them with the object, but a folder does not.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Headers {
+    pub content_type: String,
+    pub disposition: String,
 }
 
 /// Returns whether a table entry is the record of a file, or its deletion.
@@ -28,7 +44,7 @@ pub fn is_record(entry: &Stored) -> bool {
 ///
 /// # Errors
 /// Fails if the record is malformed.
-pub fn ready_file(entry: &Stored) -> serde_json::Result<Option<ReadyFile>> {
+pub fn ready_file(entry: &Stored, is_encrypted: bool) -> serde_json::Result<Option<ReadyFile>> {
     let (Some(id), Some(value)) = (MediaId::parse(&entry.key), &entry.value) else {
         return Ok(None);
     };
@@ -40,7 +56,13 @@ pub fn ready_file(entry: &Stored) -> serde_json::Result<Option<ReadyFile>> {
         Reference::Pending { .. } | Reference::Avatar { .. } => None,
     });
     let object = |variant: Variant| {
-        Some((key(variant), ShortHash::new(&content.checksums_of(variant)?.sha256)))
+        let content_type = content.type_of(variant)?.to_owned();
+        let disposition = stored_disposition(&record.declared.name, &content_type);
+        Some(ReadyObject {
+            key: key(variant),
+            hash: ShortHash::new(&content.checksums_of(variant)?.sha256),
+            headers: (!is_encrypted).then_some(Headers { content_type, disposition }),
+        })
     };
     let objects = [Variant::Full, Variant::Thumbnail].into_iter().filter_map(object).collect();
     Ok(Some(ReadyFile { objects, message }))

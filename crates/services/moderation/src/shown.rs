@@ -28,6 +28,7 @@ pub(crate) enum Field {
     DisplayName,
     StatusText,
     Reaction,
+    Username,
 }
 
 /// The subject of one report.
@@ -62,6 +63,7 @@ impl<'a> Shown<&'a Message> {
             | Event::MovedIn(_)
             | Event::Pinned(_)
             | Event::InvitesChanged(_)
+            | Event::Followed(_)
             | Event::Blocked(_)
             | Event::Scrubbed(_)
             | Event::Closed(_)
@@ -72,6 +74,8 @@ impl<'a> Shown<&'a Message> {
                 | UserEvent::Left(_)
                 | UserEvent::Active(_)
                 | UserEvent::Consented(_)
+                | UserEvent::ThreadChanged(_)
+                | UserEvent::Mentioned(_)
                 | UserEvent::Configured(_),
             )
             | Event::Table(_)
@@ -125,16 +129,21 @@ fn setting(setting: &Setting, by: &UserId) -> Option<Label> {
         Setting::AvatarMediaId(_)
         | Setting::PostPolicy(_)
         | Setting::JoinPolicy(_)
+        | Setting::AutoJoin(_)
         | Setting::HistoryVisibility(_)
         | Setting::Unknown(_) => None,
     }
 }
 
 fn profile(changed: &ProfileChanged) -> Vec<Label> {
-    let Profile { display_name, status_text, avatar_media_id: _, changed_ms: _ } = &changed.profile;
+    let Profile { display_name, status_text, avatar_media_id: _, changed_ms: _, username } =
+        &changed.profile;
     let mut labels = Vec::new();
     if changed.requested.display_name.is_some() {
         labels.push(Label::new(Field::DisplayName, display_name, &changed.by));
+    }
+    if changed.requested.username.is_some() {
+        labels.push(Label::new(Field::Username, username, &changed.by));
     }
     if changed.requested.status_text.is_some() {
         labels.push(Label::new(Field::StatusText, status_text, &changed.by));

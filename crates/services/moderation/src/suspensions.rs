@@ -9,7 +9,7 @@ use serde_json::json;
 use service::decisions::{self, Decision, Person};
 use service::succession::Succession;
 use service::suspensions::{Suspension, Suspensions};
-use service::{Call, Reply, ServiceContext, audit};
+use service::{Call, Reply, ServiceContext, audit, staff};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal};
 use wire::{ErrorCode, UserId};
@@ -44,8 +44,9 @@ pub(crate) async fn suspend(
     let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
     let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
     let suspensions = Suspensions::new(context, &moderator.tenant);
-    audit::perform(context, moderator, "user.suspend", detail, suspensions.suspend(&suspension))
-        .await?;
+    let suspend = suspensions.suspend(&suspension);
+    let suspend = Box::pin(audit::perform(context, moderator, "user.suspend", detail, suspend));
+    staff::unless_last_admin(context, &moderator.tenant, &suspension.user_id, suspend).await?;
     let user = person(context, moderator, &suspension.user_id)?;
     let decision = Decision::Suspension { user, until_ms };
     decisions::record(context, &moderator.tenant, ts_ms, decision).await?;

@@ -15,7 +15,7 @@ use tasks::clock::unix_ms;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::Slot;
-use wire::change::{Change, Event};
+use wire::change::{Change, Event, UserEvent};
 use wire::limits::CHANNEL_MEMBERS;
 
 use crate::hold::{Hold, Holds};
@@ -114,6 +114,9 @@ fn is_expired(frame_ms: u64, now_ms: u64) -> bool {
 }
 
 fn is_relevant(change: &Change) -> bool {
+    if let Event::User(UserEvent::ThreadChanged(changed)) = &change.event {
+        return changed.is_receipt || changed.state.dismissed_seq() >= changed.state.last_seq;
+    }
     change.conversation.kind.is_chat()
         && matches!(
             change.event,

@@ -12,6 +12,7 @@ use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::ConversationId;
 use wire::command::Refusal;
+use wire::message::Message;
 
 use crate::budget::{Class, Deferred};
 use crate::notification::{Content, Kind, Notification};
@@ -57,12 +58,13 @@ pub(crate) async fn notify(
     else {
         return suppressed("obsolete");
     };
-    let badge = notification.badge;
+    let (badge, thread) = (notification.badge, notification.thread);
     let has_text = recipient.receives_text(&notification);
     let charge = |state: &mut UserState| {
-        state
-            .charge(message_ref, class, budget, unix_ms())
-            .inspect(|_| state.note_sent(badge, has_text, unix_ms()))
+        let kind = state.charge(message_ref, class, budget, unix_ms())?;
+        state.note_sent(badge, has_text, unix_ms());
+        state.note_thread(message_ref, thread);
+        Some(kind)
     };
     let Some(kind) = recipient.update_state(charge).await? else {
         return suppressed("budget");
@@ -94,7 +96,9 @@ pub(crate) async fn send_deferred(recipient: &Recipient, now_ms: u64) -> Result<
         let message_ref = (deferred.conversation, seq);
         let charge = |state: &mut UserState| {
             state.note_sent(notification.badge, recipient.receives_text(&notification), now_ms);
-            state.charge_deferred(message_ref, class, budget, now_ms)
+            let is_paid = state.charge_deferred(message_ref, class, budget, now_ms);
+            state.note_thread(message_ref, notification.thread);
+            is_paid
         };
         if !recipient.update_state(charge).await? {
             return Ok(());
@@ -117,7 +121,9 @@ async fn compose_deferred(
     )?;
     let user = &recipient.actor.user;
     messages.extend(newest);
-    messages.retain(|(_, it)| it.seq >= from_seq && it.seq > received_seq && it.sender != *user);
+    messages.retain(|(_, it)| {
+        it.seq >= from_seq && !is_received(it, received_seq) && it.sender != *user
+    });
     // Messages in their grace period may yet be received, and get a round of their own.
     let due_ms = unix_ms().saturating_sub(recipient.shared.config.grace_ms.into());
     if messages.iter().all(|(ts_ms, it)| *ts_ms > due_ms && it.seq > from_seq) {
@@ -165,10 +171,17 @@ async fn recompose(recipient: &Recipient, push: &Push) -> Result<Option<Notifica
         recipient.message(conversation, seq),
         recipient.received_seq(conversation)
     )?;
-    let Some(message) = message.filter(|_| received_seq < seq) else { return Ok(None) };
+    let Some(message) = message.filter(|it| !is_received(it, received_seq)) else {
+        return Ok(None);
+    };
     let missed = [Candidate::new(&message)];
     let Some(chosen) = recipient.choose(conversation, &missed).await? else { return Ok(None) };
     recipient.compose(Kind::Message, &chosen).await
+}
+
+/// Reading the conversation also advances the stored delivery cursor, so it cannot cancel a reply.
+fn is_received(message: &Message, received_seq: u64) -> bool {
+    message.draft.thread.is_none() && message.seq <= received_seq
 }
 
 async fn send_to_all(

@@ -159,11 +159,16 @@ async fn read(recipient: &Recipient, items: &[Item], now_ms: u64) -> Result<Vec<
         let Some(row) = recipient.inbox_item(id, 1).await? else { continue };
         let mut messages = Vec::new();
         for item in items {
-            if item.conversation != id || !item.is_waiting() || item.seq <= row.read_seq {
+            if item.conversation != id || !item.is_waiting() {
                 continue;
             }
             let Some(message) = recipient.message(id, item.seq).await? else { continue };
             let candidate = [Candidate::new(&message)];
+            let state = recipient.thread_states(id, &candidate).await?.pop();
+            let is_unfollowed = state.is_some_and(|it| it.following == Some(false));
+            if is_unfollowed || item.seq <= state.map_or(row.read_seq, |it| it.read_seq) {
+                continue;
+            }
             let chosen = policy::choose(&candidate, user, row.settings, &blocked, now_ms);
             if chosen.is_some_and(|it| it.class(id, user) != Class::Other) {
                 messages.push((*item, message));

@@ -16,5 +16,12 @@ pub(crate) fn conversation(number: usize) -> ConversationId {
 
 pub(crate) fn candidate(seq: u64, sender: &str, mentions: &[&str]) -> Candidate {
     let mentions = mentions.iter().map(|it| user(it)).collect();
-    Candidate { seq, sender: user(sender), mentions, keeps_cursor: false }
+    Candidate {
+        seq,
+        sender: user(sender),
+        mentions,
+        keeps_cursor: false,
+        thread: None,
+        added_by: None,
+    }
 }

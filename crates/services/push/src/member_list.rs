@@ -1,10 +1,10 @@
 //! Selects the members of a conversation whose push settings need to be looked up. Performs no I/O.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use wire::{ConversationId, UserId};
 
-use crate::schedule::{Candidate, Round};
+use crate::schedule::{Candidate, Followers, Round};
 
 /// In a conversation with more members than this, each member is looked up at most once per
 /// cooldown.
@@ -117,29 +117,33 @@ impl MemberList {
         }
     }
 
-    /// Returns the members to look up, each with the messages that they missed, and starts their
-    /// cooldown.
-    pub(crate) fn select<'a>(
+    /// Returns the members to look up, each with their `joined_seq`, and starts their cooldown.
+    /// Replies to followers neither start a cooldown nor wait for one.
+    pub(crate) fn select(
         &mut self,
-        round: &'a Round,
+        round: &Round,
+        followers: &Followers,
         is_registered: impl Fn(&UserId) -> bool,
         now_ms: u64,
-    ) -> Vec<(UserId, &'a [Candidate])> {
-        let mentioned: HashSet<_> = round.candidates.iter().flat_map(|it| &it.mentions).collect();
+    ) -> Vec<(UserId, u64)> {
+        let mut exempt: HashSet<_> = round.candidates.iter().flat_map(|it| &it.mentions).collect();
+        exempt.extend(followers.values().flat_map(BTreeMap::keys));
         let has_cooldown =
-            self.len() > SMALL_MEMBERS_MAX && !mentioned.iter().any(|user| user.is_everyone());
+            self.len() > SMALL_MEMBERS_MAX && !exempt.iter().any(|user| user.is_everyone());
         let mut selected = Vec::new();
         for (user, member) in &mut self.members {
-            if has_cooldown && now_ms < member.cooldown_until_ms && !mentioned.contains(user) {
+            if has_cooldown && now_ms < member.cooldown_until_ms && !exempt.contains(user) {
                 continue;
             }
-            let missed = round.missed_by(user, member.joined_seq);
-            if let Some(newest) = missed.last()
-                && is_registered(user)
+            if is_registered(user)
+                && let Some(newest) =
+                    round.missed_by(user, member.joined_seq, followers).next_back()
             {
                 member.notified_seq = newest.seq;
-                member.cooldown_until_ms = now_ms + COOLDOWN_MS;
-                selected.push((user.clone(), missed));
+                if newest.thread.is_none() {
+                    member.cooldown_until_ms = now_ms + COOLDOWN_MS;
+                }
+                selected.push((user.clone(), member.joined_seq));
             }
         }
         selected
@@ -164,7 +168,9 @@ mod tests {
         let mut large = list(1_000);
         let mut lookups = |round: Round, now_ms| {
             large.apply(&round);
-            large.select(&round, |user| user.as_str().ends_with('0'), now_ms).len()
+            large
+                .select(&round, &Followers::new(), |user| user.as_str().ends_with('0'), now_ms)
+                .len()
         };
         assert_eq!(lookups(round(&[]), 0), 100);
         assert_eq!(lookups(round(&[]), 1), 0);
@@ -181,7 +187,7 @@ mod tests {
         let round = Round { members: members.into(), ..round(&[]) };
         small.apply(&round);
         for now_ms in 0..2 {
-            let selected = small.select(&round, |_| true, now_ms);
+            let selected = small.select(&round, &Followers::new(), |_| true, now_ms);
             assert_eq!(selected.iter().map(|(it, _)| it.as_str()).collect::<Vec<_>>(), ["early"]);
         }
         assert!(small.select_for_deletion(1).contains(&user("u0")), "a recall reaches a leaver");

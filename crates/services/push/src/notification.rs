@@ -64,6 +64,9 @@ pub(crate) struct Notification {
     conversation_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) seq: Option<u64>,
+    /// The seq of the root, if the message is a reply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) thread: Option<u64>,
     /// The collapse id. A notification replaces an earlier one with the same tag.
     pub(crate) tag: String,
     pub(crate) badge: u32,
@@ -138,7 +141,16 @@ impl Notification {
         };
         if let Some(subject) = kind.own_subject() {
             let (tag, content) = (tag(subject), Content::default());
-            return Self { kind, reason, conversation_id: None, seq: None, tag, badge, content };
+            return Self {
+                kind,
+                reason,
+                conversation_id: None,
+                seq: None,
+                thread: None,
+                tag,
+                badge,
+                content,
+            };
         }
         let id = conversation.to_string();
         Self {
@@ -147,6 +159,7 @@ impl Notification {
             tag: tag(&id),
             conversation_id: Some(id),
             seq: Some(seq),
+            thread: None,
             badge,
             content,
         }

@@ -4,6 +4,7 @@ use conversation::visibility::Viewer;
 use topology::World;
 use topology::world::{Transit, Zone};
 use wire::UserId;
+use wire::change::ThreadState;
 use wire::command::InboxItem;
 use wire::person::{ConversationSettings, Notify, PushPreview};
 
@@ -28,9 +29,25 @@ pub(crate) fn choose<'a>(
     }
 }
 
+/// Returns `false` for a reply that the user has read or does not follow. Their `states` may not
+/// reflect the reply yet.
+pub(crate) fn passes_threads(
+    candidate: &Candidate,
+    user: &UserId,
+    states: &[ThreadState],
+    blocked: &[UserId],
+) -> bool {
+    let Some(root) = candidate.thread else { return true };
+    let state = states.iter().find(|state| state.root == root);
+    let is_involved = candidate.added_by.as_ref().is_some_and(|by| !blocked.contains(by));
+    let follows = state.and_then(|state| state.following).unwrap_or(is_involved);
+    state.is_none_or(|state| state.read_seq < candidate.seq)
+        && (follows || user.is_mentioned_in(&candidate.mentions))
+}
+
 /// Counts the unread messages that the user's notification settings include.
 pub(crate) fn unread(item: &InboxItem, now_ms: u64) -> u64 {
-    let all = item.unread();
+    let all = item.unread() + u64::from(item.preview.replies);
     match level(item.settings, now_ms) {
         Notify::All => all,
         Notify::Mentions => all.min(item.preview.mentions.into()),
@@ -45,7 +62,7 @@ pub(crate) fn badge(items: &[InboxItem], now_ms: u64) -> u32 {
 }
 
 fn level(settings: ConversationSettings, now_ms: u64) -> Notify {
-    if now_ms < settings.muted_until_ms { Notify::None } else { settings.notify }
+    if now_ms < settings.muted_until_ms { Notify::None } else { settings.level() }
 }
 
 /// Returns a zone's default preview level. Providers may store pushes anywhere, so a pinned zone

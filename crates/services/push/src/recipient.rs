@@ -11,8 +11,8 @@ use serde_json::Value;
 use service::Table;
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
+use wire::change::ThreadState;
 use wire::command::{Actor, Answer, InboxItem, PersonView, PrivateData, Query, Refusal};
-use wire::limits::INBOX_PAGE_MAX;
 use wire::message::{Body, Message};
 use wire::person::PushPreview;
 use wire::{ConversationId, ErrorCode, UserId};
@@ -80,13 +80,31 @@ impl Recipient {
         }
         let (private, item) = tokio::try_join!(self.private(), self.inbox_item(conversation, 0))?;
         let settings = item.map(|item| item.settings).unwrap_or_default();
-        let chosen = policy::choose(missed, user, settings, &private.blocked, unix_ms());
+        let states = self.thread_states(conversation, missed).await?;
+        let mut missed = missed.to_vec();
+        missed.retain(|it| policy::passes_threads(it, user, &states, &private.blocked));
+        let chosen = policy::choose(&missed, user, settings, &private.blocked, unix_ms());
         Ok(chosen.map(|it| ChosenMessage {
             conversation,
             seq: it.seq,
             class: it.class(conversation, user),
             preview: private.settings.push_preview,
         }))
+    }
+
+    /// Returns the user's states of the threads of these messages.
+    pub(crate) async fn thread_states(
+        &self,
+        conversation: ConversationId,
+        messages: &[Candidate],
+    ) -> Result<Vec<ThreadState>, Refusal> {
+        let roots: Vec<u64> = messages.iter().filter_map(|it| it.thread).collect();
+        if roots.is_empty() {
+            return Ok(Vec::new());
+        }
+        let query = Query::ThreadStates { conversation, roots: Some(roots) };
+        let answer = self.query_user_stream(&self.actor.user, query).await?;
+        if let Answer::ThreadStates(states) = answer { Ok(states) } else { Err(decode_error()) }
     }
 
     /// Builds the notification. Returns `None` if the message has since been read or deleted, or if
@@ -100,13 +118,17 @@ impl Recipient {
         let (message, inbox) = tokio::try_join!(self.message(conversation, seq), self.inbox())?;
         // A new member's inbox may not contain the conversation yet.
         let item = inbox.iter().find(|item| item.conversation == conversation);
-        let Some(message) = message.filter(|_| item.is_none_or(|item| item.read_seq < seq)) else {
+        let is_unread = item.is_none_or(|item| item.read_seq < seq);
+        // The cursor of a reply's thread was checked when it was chosen.
+        let Some(message) = message.filter(|it| is_unread || it.draft.thread.is_some()) else {
             return Ok(None);
         };
         let content = self.content(item.and_then(|it| it.name.as_deref()), &message).await?;
         // A badge of 0 would clear the notification on iOS.
         let badge = policy::badge(&inbox, unix_ms()).max(1);
-        Ok(Some(Notification::new(kind, conversation, seq, badge, content).limited_to(preview)))
+        let mut notification = Notification::new(kind, conversation, seq, badge, content);
+        notification.thread = message.draft.thread;
+        Ok(Some(notification.limited_to(preview)))
     }
 
     /// Returns whether the zone and the tenant allow message text in a push.
@@ -165,8 +187,7 @@ impl Recipient {
 
     /// Returns the most recently active conversations. Only these count towards the badge.
     pub(crate) async fn inbox(&self) -> Result<Vec<InboxItem>, Refusal> {
-        let query = Query::Recent { after: None, limit: INBOX_PAGE_MAX, read: Vec::new() };
-        let answer = self.query_user_stream(&self.actor.user, query).await?;
+        let answer = self.query_user_stream(&self.actor.user, Query::Badges).await?;
         if let Answer::Recent { lines, .. } = answer { Ok(lines) } else { Err(decode_error()) }
     }
 

@@ -85,7 +85,7 @@ impl Device {
     /// A registration ends with its token, and with the device for which it was made.
     pub(crate) fn is_revoked(&self, id: &DeviceId, cutoffs: &Cutoffs) -> bool {
         self.registered_ms < cutoffs.removed_ms(id)
-            || cutoffs.cause(self.token_device.as_ref(), self.issued).is_some()
+            || cutoffs.token_cause(self.token_device.as_ref(), self.issued).is_some()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runs a round, which is the due work of one conversation: finds the registered members and starts
 //! a task for each.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use crate::delivery::{self, ORDER_TIMEOUT, edit, recall};
 use crate::hold::Hold;
 use crate::member_list::MemberList;
 use crate::recipient::Recipient;
-use crate::schedule::{Candidate, Round};
+use crate::schedule::{Followers, Round};
 use crate::shared::{Shared, abandon, decode_error, retrying, unavailable};
 use crate::{digest, stalled};
 
@@ -42,6 +43,9 @@ impl RoundRunner<'_> {
         round: &Round,
         cached: Option<MemberList>,
     ) -> Option<MemberList> {
+        if let Err(refusal) = Box::pin(self.clear_threads(round)).await {
+            abandon(&refusal);
+        }
         let mut list = cached.filter(|_| !round.has_moved);
         if let Some(list) = &mut list {
             list.apply(round);
@@ -72,7 +76,8 @@ impl RoundRunner<'_> {
         self.context.wait_projected(self.slot).await;
         let readers = round.reads.iter().filter(|(user, _)| roster.contains(user));
         let readers: Vec<_> = readers.map(|(user, seq)| (user.clone(), *seq)).collect();
-        self.for_each(tenant, readers, |recipient, seq| recall::on_read(recipient, id, seq)).await;
+        self.for_each(tenant, readers, |recipient, seq| recall::on_read(recipient, id, None, seq))
+            .await;
         if round.candidates.is_empty() && !round.has_revisions() {
             return Ok(());
         }
@@ -94,9 +99,12 @@ impl RoundRunner<'_> {
         let update =
             |recipient, mentioning| edit::on_edits(recipient, id, edited.clone(), mentioning);
         self.for_each(tenant, affected, update).await;
-        let selected = list.select(round, |user| roster.contains(user), unix_ms());
-        let notify =
-            |recipient, missed: &[Candidate]| delivery::notify(recipient, id, missed.to_vec());
+        let followers = self.followers(round).await?;
+        let selected = list.select(round, &followers, |user| roster.contains(user), unix_ms());
+        let notify = |recipient: Recipient, joined_seq: u64| {
+            let missed = round.missed_by(&recipient.actor.user, joined_seq, &followers).collect();
+            delivery::notify(recipient, id, missed)
+        };
         self.for_each(tenant, selected, notify).await;
         if has_webhook || (has_personal && self.shared.mailer(tenant).is_some()) {
             let unread: Vec<_> = list
@@ -117,6 +125,34 @@ impl RoundRunner<'_> {
             self.for_each(tenant, users, |recipient, ()| recall::on_deletion(recipient, id)).await;
         }
         Ok(())
+    }
+
+    /// Clears the notifications of the threads that a user has read or unfollowed.
+    async fn clear_threads(&self, round: &Round) -> Result<(), Refusal> {
+        let Shared { context, rosters, config, .. } = &**self.shared;
+        let (now, grace) = (Instant::now(), Duration::from_millis(config.grace_ms.into()));
+        let since = now.checked_sub(grace).unwrap_or(now);
+        for changed in round.threads.values() {
+            let (id, root) = (changed.state.conversation, changed.state.root);
+            let tenant = &retrying(|| context.tenant_of_chat(id)).await?;
+            if retrying(|| rosters.as_of(tenant, since)).await?.contains(&changed.user) {
+                let reader = vec![(changed.user.clone(), changed.state.dismissed_seq())];
+                let clear = |recipient, seq| recall::on_read(recipient, id, Some(root), seq);
+                self.for_each(tenant, reader, clear).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn followers(&self, round: &Round) -> Result<Followers, Refusal> {
+        let (store, id) = (&self.shared.context.store, self.id);
+        let roots: BTreeSet<u64> = round.candidates.iter().filter_map(|it| it.thread).collect();
+        let mut followers = Followers::new();
+        for root in roots {
+            let read = || async move { store.followers(id, root).await.map_err(unavailable) };
+            followers.insert(root, retrying(read).await?.users);
+        }
+        Ok(followers)
     }
 
     async fn for_each<T, F>(

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::mem::take;
 
-use wire::change::Event;
+use wire::change::{Event, ThreadChanged, UserEvent};
 use wire::message::Message;
 use wire::receipt::Receipt;
 use wire::{ConversationId, ConversationKind, UserId};
@@ -26,13 +26,24 @@ pub(crate) struct Candidate {
     pub(crate) mentions: Vec<UserId>,
     /// Whether the sender's read cursor stays, as it does for a thread reply or recovered message.
     pub(crate) keeps_cursor: bool,
+    /// The seq of the root, if the message is a reply.
+    pub(crate) thread: Option<u64>,
+    /// The recipient's [`added_by`](wire::command::MessageNote::added_by), once they are selected.
+    pub(crate) added_by: Option<UserId>,
 }
 
 impl Candidate {
     pub(crate) fn new(message: &Message) -> Self {
         let (sender, mentions) = (message.sender.clone(), message.draft.mentions.clone());
         let keeps_cursor = message.draft.thread.is_some() || message.recovered;
-        Self { seq: message.seq, sender, mentions, keeps_cursor }
+        Self {
+            seq: message.seq,
+            sender,
+            mentions,
+            keeps_cursor,
+            thread: message.draft.thread,
+            added_by: None,
+        }
     }
 
     pub(crate) fn class(&self, conversation: ConversationId, user: &UserId) -> Class {
@@ -46,6 +57,9 @@ impl Candidate {
     }
 }
 
+/// The possible followers of the threads in a round, by root.
+pub(crate) type Followers = HashMap<u64, BTreeMap<UserId, Option<UserId>>>;
+
 /// The due work of one conversation.
 #[derive(Default)]
 pub(crate) struct Round {
@@ -53,6 +67,10 @@ pub(crate) struct Round {
     pub(crate) candidates: Vec<Candidate>,
     /// The highest seq that each member has read, or received on an attended device.
     pub(crate) delivered: HashMap<UserId, u64>,
+    /// Like `delivered`, for replies. Reading or writing in the conversation does not advance it.
+    pub(crate) received: HashMap<UserId, u64>,
+    /// For a user stream, the last change of each thread that was read or unfollowed.
+    pub(crate) threads: HashMap<(ConversationId, u64), ThreadChanged>,
     /// The highest seq of each member's read receipts.
     pub(crate) seen: HashMap<UserId, u64>,
     /// The lowest seq that has been deleted or has expired since the last round.
@@ -161,6 +179,9 @@ impl<H: Clone> Pending<H> {
             members.extend(changed.removed.iter().map(|user| (user.clone(), None)));
         } else if let Event::MovedIn(_) = event {
             self.next.has_moved = true;
+        } else if let Event::User(UserEvent::ThreadChanged(changed)) = event {
+            let key = (changed.state.conversation, changed.state.root);
+            self.next.threads.insert(key, changed.clone());
         }
     }
 
@@ -171,6 +192,9 @@ impl<H: Clone> Pending<H> {
         if receipt.read {
             advance(&mut self.next.seen, &receipt.user, receipt.seq);
             advance(&mut self.next.reads, &receipt.user, receipt.seq);
+        } else if !receipt.away && self.next.seen.get(&receipt.user) < Some(&receipt.seq) {
+            // A read receipt precedes the delivery receipt that it implies.
+            advance(&mut self.next.received, &receipt.user, receipt.seq);
         }
     }
 
@@ -178,7 +202,7 @@ impl<H: Clone> Pending<H> {
         advance(&mut self.next.delivered, &candidate.sender, candidate.seq);
         let is_evictable = |index: &usize| {
             let (tick, older) = &self.candidates[*index];
-            *tick == self.tick && older.mentions.is_empty()
+            *tick == self.tick && older.mentions.is_empty() && older.thread == candidate.thread
         };
         if let Some(index) =
             self.candidates.len().checked_sub(CANDIDATES_PER_TICK).filter(is_evictable)
@@ -218,6 +242,7 @@ impl<H: Clone> Pending<H> {
             && reads.is_empty()
             && members.is_empty()
             && !has_moved
+            && self.next.threads.is_empty()
             && !self.next.has_revisions()
         {
             return None;
@@ -235,6 +260,7 @@ impl<H: Clone> Pending<H> {
                 ahead.map(|(user, seq)| (user.clone(), *seq)).collect()
             };
             (self.next.delivered, self.next.seen) = (ahead(&round.delivered), ahead(&round.seen));
+            self.next.received = ahead(&round.received);
         }
         self.is_running = true;
         Some((round, hold))
@@ -265,14 +291,29 @@ impl Round {
         let unread = late
             .iter()
             .chain(&self.candidates)
-            .filter(|it| it.seq > seen_seq && it.sender != *user);
+            .filter(|it| (it.seq > seen_seq || it.thread.is_some()) && it.sender != *user);
         unread.filter(|it| it.class(id, user) != Class::Other).map(|it| it.seq).collect()
     }
 
-    /// Returns the candidates that none of this member's attended devices has received.
-    pub(crate) fn missed_by(&self, user: &UserId, joined_seq: u64) -> &[Candidate] {
-        let from_seq = self.delivered.get(user).map_or(0, |seq| seq + 1).max(joined_seq);
-        &self.candidates[self.candidates.partition_point(|it| it.seq < from_seq)..]
+    /// Returns the candidates that none of this member's attended devices has received, without the
+    /// replies that cannot concern them.
+    pub(crate) fn missed_by(
+        &self,
+        user: &UserId,
+        joined_seq: u64,
+        followers: &Followers,
+    ) -> impl DoubleEndedIterator<Item = Candidate> {
+        let (delivered, received) = (self.delivered.get(user), self.received.get(user));
+        let missed = move |it: &Candidate| {
+            let Some(root) = it.thread else {
+                return (delivered < Some(&it.seq)).then(|| it.clone());
+            };
+            let follower = followers.get(&root).and_then(|users| users.get(user));
+            let is_concerned = follower.is_some() || user.is_mentioned_in(&it.mentions);
+            (is_concerned && it.sender != *user && received < Some(&it.seq))
+                .then(|| Candidate { added_by: follower.cloned().flatten(), ..it.clone() })
+        };
+        self.candidates.iter().filter(move |it| it.seq >= joined_seq).filter_map(missed)
     }
 }
 
@@ -282,7 +323,7 @@ mod tests {
     use crate::fixtures::{candidate, conversation, user};
 
     fn missed(round: &Round, name: &str) -> Vec<u64> {
-        round.missed_by(&user(name), 1).iter().map(|it| it.seq).collect()
+        round.missed_by(&user(name), 1, &Followers::new()).map(|it| it.seq).collect()
     }
 
     #[test]
@@ -320,7 +361,7 @@ mod tests {
                 ["ann", "bob", "eve"].map(|it| missed(&round, it)),
                 [vec![], vec![], vec![seq]]
             );
-            assert!(round.missed_by(&user("newcomer"), 3).is_empty());
+            assert!(round.missed_by(&user("newcomer"), 3, &Followers::new()).next().is_none());
             assert!(schedule.due(99).is_empty(), "rounds do not overlap");
             schedule.finish(id);
         }

@@ -49,6 +49,8 @@ struct Shown {
     /// Devices that were in their quiet hours at this time do not show it.
     since_ms: u64,
     edits: u8,
+    /// The seq of the root, if the message is a reply.
+    thread: Option<u64>,
 }
 
 impl UserState {
@@ -120,7 +122,7 @@ impl UserState {
         if self.shown.len() >= SHOWN_MAX {
             self.shown.remove(0);
         }
-        self.shown.push(Shown { conversation, seq, since_ms: now_ms, edits: 0 });
+        self.shown.push(Shown { conversation, seq, since_ms: now_ms, edits: 0, thread: None });
     }
 
     fn shown(&self, conversation: ConversationId) -> Option<&Shown> {
@@ -139,6 +141,25 @@ impl UserState {
     /// Returns when that notification was sent, or 0.
     pub(crate) fn shown_ms(&self, conversation: ConversationId) -> u64 {
         self.shown(conversation).map_or(0, |it| it.since_ms)
+    }
+
+    /// Records the thread of a message, if it is shown.
+    pub(crate) fn note_thread(&mut self, message_ref: MessageRef, thread: Option<u64>) {
+        let shown = self.shown.iter_mut().find(|it| (it.conversation, it.seq) == message_ref);
+        if let Some(shown) = shown {
+            shown.thread = thread;
+        }
+    }
+
+    /// Limits the cursor of a thread, or of the conversation itself, so that it does not cover a
+    /// notification from elsewhere.
+    pub(crate) fn limit_cursor(
+        &self,
+        (conversation, read_seq): MessageRef,
+        thread: Option<u64>,
+    ) -> MessageRef {
+        let other = self.shown(conversation).filter(|it| it.thread != thread);
+        (conversation, other.map_or(read_seq, |it| read_seq.min(it.seq - 1)))
     }
 
     /// Records a push that shows a message.

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer};
-use service::folding;
+use service::folding::{self, is_hangul, with_digraphs};
 use tantivy::tokenizer::{self, RawTokenizer, Stemmer, TextAnalyzer};
 use unicode_normalization::UnicodeNormalization as _;
 use unicode_segmentation::UnicodeSegmentation as _;
@@ -18,9 +18,6 @@ use unicode_segmentation::UnicodeSegmentation as _;
 const WORD_CHARS_MAX: usize = 64;
 /// The Arabic definite article, alone and after a conjunction or a preposition.
 const ARABIC_ARTICLES: [&str; 6] = ["ال", "وال", "بال", "كال", "فال", "لل"];
-/// The German and Scandinavian spellings for keyboards that lack these letters.
-const DIGRAPHS: [(char, &str); 5] =
-    [('ä', "ae"), ('ö', "oe"), ('ü', "ue"), ('ø', "oe"), ('å', "aa")];
 /// The spellings of the symbols that start a name, and their indexed forms.
 const SIGILS: [(&str, &str); 7] =
     [(".", "."), ("#", "#"), ("＃", "#"), ("@", "@"), ("＠", "@"), ("$", "$"), ("--", "--")];
@@ -189,11 +186,6 @@ fn word_ranges(graphemes: impl Iterator<Item = (Range<usize>, char)>) -> Vec<Ran
     word_ranges
 }
 
-/// Korean attaches particles to its words, so it is searched by syllable.
-fn is_hangul(c: char) -> bool {
-    matches!(u32::from(c), 0x1100..=0x11ff | 0xac00..=0xd7ff | 0xffa0..=0xffdc)
-}
-
 fn is_emoji(c: char) -> bool {
     matches!(u32::from(c), 0x231a..=0x23ff | 0x2600..=0x27bf | 0x2b05..=0x2b55 | 0x1_f000..=0x1_faff)
 }
@@ -217,13 +209,6 @@ fn stem(stemmer: &mut TextAnalyzer, word: &str) -> Option<String> {
 fn without_article(word: &str) -> Option<String> {
     let noun = ARABIC_ARTICLES.iter().find_map(|article| word.strip_prefix(article))?;
     (noun.chars().count() > 2).then(|| noun.to_owned())
-}
-
-fn with_digraphs(word: &str) -> Option<String> {
-    let replace = |word: String, (letter, digraph): &(char, &str)| word.replace(*letter, digraph);
-    (!word.is_ascii())
-        .then(|| DIGRAPHS.iter().fold(word.to_owned(), replace))
-        .filter(|it| it != word)
 }
 
 /// Folds a word that is already in lower case. Some ligatures expand to several words.

@@ -176,6 +176,7 @@ fn decided_by(change: &Change) -> Option<&UserId> {
             (change.conversation.kind == ConversationKind::User).then_some(&it.by)
         }
         Event::Created(_)
+        | Event::Followed(_)
         | Event::Message(_)
         | Event::MovedOut(_)
         | Event::MovedIn(_)

@@ -11,6 +11,7 @@ pub(super) fn of_group(setting: &Setting) -> Option<GroupSetting> {
         Setting::AvatarMediaId(id) => id.is_empty().then_some(GroupSetting::NoAvatar),
         Setting::PostPolicy(it) => Some(GroupSetting::PostPolicy(*it)),
         Setting::JoinPolicy(it) => Some(GroupSetting::JoinPolicy(*it)),
+        Setting::AutoJoin(it) => Some(GroupSetting::AutoJoin(*it)),
         Setting::HistoryVisibility(it) => Some(GroupSetting::HistoryVisibility(*it)),
         Setting::Name(_) | Setting::Unknown(_) => None,
     }
@@ -19,6 +20,7 @@ pub(super) fn of_group(setting: &Setting) -> Option<GroupSetting> {
 pub(super) fn of_user(change: &ProfileChange) -> Vec<UserSetting> {
     let all = [
         (change.display_name.as_deref() == Some("")).then_some(UserSetting::NoName),
+        (change.username.as_deref() == Some("")).then_some(UserSetting::NoUsername),
         (change.avatar_media_id.as_deref() == Some("")).then_some(UserSetting::NoAvatar),
         (change.status_text.as_deref() == Some("")).then_some(UserSetting::NoStatus),
         change.read_receipts.map(UserSetting::ReadReceipts),
@@ -36,6 +38,7 @@ pub(crate) fn group_command(setting: GroupSetting) -> Administration {
         GroupSetting::NoAvatar => Setting::AvatarMediaId("".into()),
         GroupSetting::PostPolicy(it) => Setting::PostPolicy(it),
         GroupSetting::JoinPolicy(it) => Setting::JoinPolicy(it),
+        GroupSetting::AutoJoin(it) => Setting::AutoJoin(it),
         GroupSetting::HistoryVisibility(it) => Setting::HistoryVisibility(it),
     }])
 }
@@ -44,6 +47,7 @@ pub(crate) fn user_command(setting: UserSetting) -> UserCommand {
     let mut change = ProfileChange::default();
     match setting {
         UserSetting::NoName => change.display_name = Some("".into()),
+        UserSetting::NoUsername => change.username = Some("".into()),
         UserSetting::NoAvatar => change.avatar_media_id = Some("".into()),
         UserSetting::NoStatus => change.status_text = Some("".into()),
         UserSetting::ReadReceipts(it) => change.read_receipts = Some(it),

@@ -9,7 +9,7 @@ use conversation::rights::Action;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use service::journal::EntryId;
-use service::{Call, Reply, bad_request};
+use service::{Call, Reply, bad_request, staff};
 use tasks::clock::unix_ms;
 use wire::command::{Query, Refusal};
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
@@ -209,8 +209,29 @@ impl Api<'_> {
         Ok(Request { erasure_id, target, requested_ms: unix_ms(), delay_ms })
     }
 
-    /// Queues the job before any other write, so that it completes an interrupted request.
     async fn accept(
+        &self,
+        job: Job,
+        by: UserId,
+        unknown_user_ids: Option<Vec<UserId>>,
+    ) -> Result<Reply, Refusal> {
+        let (context, user) = (&self.shared.context, job.user.clone());
+        let is_immediate = job.request.delay_ms == 0;
+        let start = Box::pin(self.start(job, by, unknown_user_ids));
+        let Some(user) = user else { return start.await };
+        let erase = async {
+            let reply = start.await?;
+            // The user would otherwise count as an admin until the job has closed their stream.
+            if is_immediate {
+                staff::forget(context, self.tenant, &user).await?;
+            }
+            Ok(reply)
+        };
+        staff::unless_last_admin(context, self.tenant, &user, erase).await
+    }
+
+    /// Queues the job before any other write, so that it completes an interrupted request.
+    async fn start(
         &self,
         job: Job,
         by: UserId,

@@ -42,6 +42,8 @@ struct List {
     refreshed_at: Option<Instant>,
     /// The time of the last restore in the ledger. It is set before the first poll succeeds.
     restored_ms: u64,
+    /// For each restore, the time of its backup and its own time.
+    lost_periods: Vec<(u64, u64)>,
     store: StoreState,
     /// Whether erasures that this region has missed are being applied. Only new edges wait for it.
     is_catching_up: bool,
@@ -82,6 +84,7 @@ struct Page {
     /// The time since [`List::refreshed_at`].
     age: Option<Duration>,
     restored_ms: u64,
+    lost_periods: Vec<(u64, u64)>,
     more: bool,
     restoring: bool,
 }
@@ -142,6 +145,7 @@ impl Gate {
                 pending: list.pending.clone(),
                 age: list.refreshed_at.map(|at| at.elapsed()),
                 restored_ms: list.restored_ms,
+                lost_periods: list.lost_periods.clone(),
                 more: to < length,
                 restoring,
             })
@@ -156,6 +160,7 @@ impl Gate {
             pending: Pending::default(),
             refreshed_at: None,
             restored_ms: 0,
+            lost_periods: Vec::new(),
             store: StoreState::Current,
             is_catching_up: false,
             reader: Arc::default(),
@@ -163,9 +168,13 @@ impl Gate {
     }
 }
 
-/// Makes the edges discard the subjects that they received before a restore.
-pub(crate) fn announce_restore(shared: &Shared, tenant: &TenantId, restored_ms: u64) {
-    shared.erasures.gate.with(tenant, |list| list.restored_ms = restored_ms);
+/// Makes the edges discard the subjects that they received before a restore, and refuse the tokens
+/// of the logins that it has lost. The periods are in the order of their restores.
+pub(crate) fn announce_restore(shared: &Shared, tenant: &TenantId, lost_periods: Vec<(u64, u64)>) {
+    shared.erasures.gate.with(tenant, |list| {
+        list.restored_ms = lost_periods.last().map_or(0, |(_, restored_ms)| *restored_ms);
+        list.lost_periods = lost_periods;
+    });
 }
 
 pub(super) async fn poll(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {

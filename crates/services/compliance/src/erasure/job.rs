@@ -223,6 +223,9 @@ impl Run<'_> {
 
     async fn clear(&self) -> Result<(), Blocked> {
         self.walk.scrub(self.job.request.target, ScrubTarget::Everything).await?;
+        if let Some(id) = self.id.conversation().filter(|id| id.kind.has_roles()) {
+            service::groups::forget(&self.shared.context, self.tenant, id).await?;
+        }
         // The services' tables and the queue of late joins could still be lost with a region.
         self.settle().await?;
         let Some(subject) = self.id.subject() else { return Ok(()) };

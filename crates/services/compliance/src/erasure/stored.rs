@@ -27,6 +27,7 @@ use super::records::{INDEX, Listed, Step};
 use super::scheduled::{Pending, Scheduled};
 use crate::barrier::Blocked;
 use crate::erasure_queue::ErasureId;
+use crate::restores;
 
 /// After this time, the region's own replica is read instead.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -73,6 +74,7 @@ impl Handler for StoredLists {
             "erasure.poll" => self.erasures(&tenant, cursor).boxed(),
             "poll_suspensions" => self.suspensions(&tenant).boxed(),
             "administer" => return administration::administer(&self.0, call).await,
+            "administer_settings" => return administration::change_settings(&self.0, call).await,
             _ => return self.serve_revocations(call).await,
         };
         let (checked, reply) = tokio::join!(self.require_checked(&tenant), reply);
@@ -120,17 +122,25 @@ impl StoredLists {
     async fn erasures(&self, tenant: &TenantId, cursor: Option<String>) -> Result<Reply, Refusal> {
         let segment: u64 = cursor.and_then(|it| it.parse().ok()).unwrap_or(0);
         let name = format!("{INDEX}/{segment}");
-        let (journal, schedule) = tokio::try_join!(
+        let (journal, schedule, replay) = tokio::try_join!(
             self.read::<Listed>(tenant, &name),
             self.read::<BTreeMap<ErasureId, Scheduled>>(tenant, erasure_grace::TABLE),
+            self.read::<restores::Progress>(tenant, restores::TABLE),
         )?;
         let started = journal.values.iter().filter(|it| it.step != Step::Scheduled);
         let subjects: Vec<_> = started.filter_map(|it| it.id.rejected()).collect();
         let pending = Pending::new(schedule.ver, schedule.values.into_iter().flatten().collect());
         let more = !journal.values.is_empty();
         let cursor = if more { (segment + 1).to_string() } else { String::new() };
-        let page =
-            json!({"cursor": cursor, "subjects": subjects, "pending": pending, "more": more});
+        let lost_periods: Vec<_> =
+            replay.values.into_iter().flat_map(|it| it.lost_periods).collect();
+        let page = json!({
+            "cursor": cursor,
+            "subjects": subjects,
+            "pending": pending,
+            "more": more,
+            "lost_periods": lost_periods,
+        });
         Ok(Reply::json(200, &page))
     }
 

@@ -172,8 +172,8 @@ async fn is_tenant_data(
         let table = row.stored.table.as_str();
         return Ok(context.world.table_id(tenant, table) == Some(id) && !is_evidence(table));
     }
-    if let Some(row) = rows.listed.first() {
-        return Ok(context.world.directory_id(tenant, &row.listed.user) == Some(id));
+    if !rows.listed.is_empty() {
+        return Ok(context.world.is_directory_of(tenant, id));
     }
     if id.kind != ConversationKind::Direct {
         return Ok(false);

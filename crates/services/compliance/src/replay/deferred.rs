@@ -102,7 +102,10 @@ fn has_ended(entry: &Entry) -> bool {
 /// Returns `None` for a removal, because a new profile has nothing to remove.
 fn topic_of(setting: UserSetting) -> Option<&'static str> {
     match setting {
-        UserSetting::NoName | UserSetting::NoAvatar | UserSetting::NoStatus => None,
+        UserSetting::NoName
+        | UserSetting::NoUsername
+        | UserSetting::NoAvatar
+        | UserSetting::NoStatus => None,
         UserSetting::ReadReceipts(_) => Some("read_receipts"),
         UserSetting::ShowLastSeen(_) => Some("show_last_seen"),
         UserSetting::PushPreview(_) => Some("push_preview"),

@@ -5,7 +5,8 @@ use service::decisions::{Decision, Entry, Person, REPEAT_OPERATION, Revocation};
 use service::suspensions::{Suspension, Suspensions};
 use wire::UserId;
 use wire::command::{Actor, Refusal};
-use wire::service::{CallHead, Caller};
+use wire::revocation::TokenRevocation;
+use wire::service::{ACCOUNTS, CallHead, Caller};
 
 use super::Replay;
 use crate::archive::found;
@@ -68,12 +69,13 @@ impl Replay<'_> {
                 self.delegate("hooks", admin, entry).await
             }
             Decision::Revocation(_) => self.delegate("hooks", None, entry).await,
-            Decision::TokenRevocation(revocation) => {
-                let erasure = ErasureId::User(revocation.subject.clone());
-                if Grace::new(shared, tenant).has_started(&erasure).await? {
-                    return Ok(());
-                }
-                service::revocations::add(&shared.context, tenant, &revocation).await
+            Decision::TokenRevocation(revocation) => self.revoke_tokens(revocation).await,
+            Decision::Account { subject, scope, .. } => {
+                self.revoke_tokens(TokenRevocation::for_account(subject, scope, ts_ms)).await?;
+                self.delegate(ACCOUNTS, None, entry).await
+            }
+            Decision::ResetCode { .. } | Decision::Invitation { .. } => {
+                self.delegate(ACCOUNTS, None, entry).await
             }
             Decision::DeviceRemoval { user, .. } => match self.resolve(&user).await? {
                 Some(user) => self.delegate("push", Some(self.actor(user)), entry).await,
@@ -101,6 +103,14 @@ impl Replay<'_> {
 
     pub(super) fn actor(&self, user: UserId) -> Actor {
         Actor { tenant: self.tenant.clone(), user, device: None }
+    }
+
+    async fn revoke_tokens(&self, revocation: TokenRevocation) -> Result<(), Refusal> {
+        let erasure = ErasureId::User(revocation.subject.clone());
+        if Grace::new(self.shared, self.tenant).has_started(&erasure).await? {
+            return Ok(());
+        }
+        service::revocations::add(&self.shared.context, self.tenant, &revocation).await
     }
 
     async fn suspend(

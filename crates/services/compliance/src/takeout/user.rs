@@ -7,9 +7,10 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use service::{Body, ServiceContext};
 use wire::client::person::{ConversationSettingsPayload, MePayload, UserPayload};
+use wire::client::thread::ThreadPayload;
 use wire::command::{Actor, Answer, InboxItem, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
-use wire::service::{CallHead, Caller};
+use wire::service::{ACCOUNTS, CallHead, Caller};
 use wire::{ConversationId, Subject, UserId};
 
 use super::build::Build;
@@ -42,12 +43,20 @@ pub(super) async fn write(
     let inbox = inbox(context, &actor, stream).await?;
     let mut about = person(context, &actor, stream).await?;
     about["devices"] = devices.clone();
+    if user.is_account() {
+        let head = CallHead::new(ACCOUNTS, "export.admin", tenant.clone());
+        let head = CallHead { path: vec![user.to_string()], ..head };
+        let account = collect(context.call(head, service::body("")).await?.body).await?;
+        about["account"] = serde_json::from_slice(&account).map_err(failed)?;
+    }
     let (mut memberships, mut titles) = (Vec::new(), BTreeMap::new());
     for id in ids {
         let item = inbox.get(&id);
         let counterpart = Box::pin(counterpart(build, &actor, item)).await?;
         titles.insert(id.to_string(), title(id, item, counterpart.as_ref()));
-        memberships.push(membership(id, item, counterpart.as_ref()));
+        let mut membership = membership(id, item, counterpart.as_ref());
+        membership["threads"] = json!(Box::pin(threads(context, &actor, stream, id)).await?);
+        memberships.push(membership);
     }
     about["conversations"] = memberships.into();
     zip.add("user.json", service::body(format!("{about:#}\n"))).await?;
@@ -167,6 +176,18 @@ async fn inbox(
             return Ok(items);
         }
     }
+}
+
+async fn threads(
+    context: &ServiceContext,
+    actor: &Actor,
+    stream: ConversationId,
+    conversation: ConversationId,
+) -> Result<Vec<ThreadPayload>, Refusal> {
+    let query = Query::ThreadStates { conversation, roots: None };
+    let answer = context.query(stream, Some(actor.clone()), query).await?;
+    let Answer::ThreadStates(states) = answer else { return Err(failed("unexpected response")) };
+    Ok(states.iter().map(ThreadPayload::from).collect())
 }
 
 /// The other user in a direct conversation.

@@ -50,6 +50,7 @@ impl EventType {
             | Event::Expired(_) => Some(Self::Updated),
             Event::Created(_)
             | Event::InvitesChanged(_)
+            | Event::Followed(_)
             | Event::MovedOut(_)
             | Event::MovedIn(_)
             | Event::Blocked(_)

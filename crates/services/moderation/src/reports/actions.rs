@@ -116,12 +116,13 @@ pub(crate) async fn remove(
         None => (by, Command::from(MeshCommand::Remove { client_msg_id, seq })),
         Some(Field::GroupName) => (by, reset(TextField::GroupName, text?)),
         Some(Field::Topic) => (by, reset(TextField::Topic, text?)),
-        Some(Field::DisplayName | Field::StatusText | Field::Reaction)
+        Some(Field::DisplayName | Field::Username | Field::StatusText | Field::Reaction)
             if author.user.is_erased() =>
         {
             return Ok(());
         }
         Some(Field::DisplayName) => (author, reset(TextField::DisplayName, text?)),
+        Some(Field::Username) => (author, reset(TextField::Username, text?)),
         Some(Field::StatusText) => (author, reset(TextField::StatusText, text?)),
         Some(Field::Reaction) => {
             let amendment = Amendment::React { emoji: text?.into(), active: false };

@@ -13,31 +13,35 @@ use crate::retry_queue::{Push, RetryQueue};
 use crate::shared::retrying;
 use crate::user_state::UserState;
 
-/// Clears the notification for a conversation that the user has read.
+/// Clears the notification for a conversation, or for one of its threads, that the user has read.
 pub(crate) async fn on_read(
     recipient: Recipient,
     conversation: ConversationId,
+    thread: Option<u64>,
     read_seq: u64,
 ) -> Result<(), Refusal> {
-    let (mut entries, message_ref) =
-        (retrying(|| recipient.entries()).await?, (conversation, read_seq));
+    let mut entries = retrying(|| recipient.entries()).await?;
+    let message_ref = entries.state.limit_cursor((conversation, read_seq), thread);
     if !entries.state.may_clear(message_ref) {
         return Ok(());
     }
     let (mut inbox, now_ms) = (retrying(|| recipient.inbox()).await?, unix_ms());
     // The receipt's row may not have reached the region of the user's stream yet.
-    for item in inbox.iter_mut().filter(|item| item.conversation == conversation) {
+    for item in
+        inbox.iter_mut().filter(|item| thread.is_none() && item.conversation == conversation)
+    {
         item.read_seq = item.read_seq.max(read_seq);
     }
     let unread_in =
         inbox.iter().rfind(|it| policy::unread(it, now_ms) > 0).map(|it| it.conversation);
     let badge = policy::badge(&inbox, now_ms);
     if entries.state.apply_read(message_ref, unread_in) {
-        let notification = without_content(Kind::Clear, message_ref, badge);
+        let mut notification = without_content(Kind::Clear, message_ref, badge);
+        notification.thread = thread;
         send_to_all(&recipient, &entries, message_ref, &notification).await?;
     }
     let read = |state: &mut UserState| {
-        if state.apply_read(message_ref, unread_in) {
+        if state.apply_read(state.limit_cursor(message_ref, thread), unread_in) {
             state.badge = badge;
         }
     };
