@@ -6,6 +6,7 @@ pub(crate) mod connections;
 pub(crate) mod counted_stream;
 mod credits;
 pub(crate) mod handshakes;
+pub(crate) mod logins;
 pub(crate) mod min_rate;
 pub(crate) mod pacing;
 pub(crate) mod page_memory;
@@ -30,6 +31,7 @@ use crate::env::Env;
 use crate::problem::Refused;
 use addresses::{AddressLimiter, AddressPermit, LimitExceeded};
 use handshakes::{HandshakeLimiter, HandshakePermit};
+use logins::LoginQueues;
 use pacing::{Paced, Pacing};
 use page_memory::{PageBudget, Reservation};
 use rates::{RateLimits, RequestKind};
@@ -56,6 +58,7 @@ pub(crate) struct Admission {
     pub(crate) addresses: Arc<AddressLimiter>,
     pub(crate) residency: Arc<Residency>,
     pub(crate) rates: RateLimits,
+    pub(crate) logins: LoginQueues,
     pub(crate) page_memory: PageBudget,
     pub(crate) shedding: Arc<Shedding>,
     pacing: Pacing,
@@ -73,6 +76,7 @@ impl Admission {
             addresses: AddressLimiter::new(limits),
             residency: Residency::new(env.clone()),
             rates: RateLimits::new(&env.world),
+            logins: LoginQueues::new(),
             page_memory: PageBudget::new(limits.page_memory_bytes),
             shedding,
             pacing: Pacing::new(),

@@ -2,8 +2,10 @@
 //! frames. Bodies are defined in `wire::client::http`, and every error is a [problem
 //! document](crate::problem).
 
+mod accounts;
 mod administration;
 mod around;
+mod backups;
 mod bans;
 mod bots;
 mod browsers;
@@ -11,6 +13,7 @@ mod changes;
 mod config;
 mod conversations;
 mod devices;
+mod directory;
 mod forward;
 mod group_ids;
 mod groups;
@@ -20,7 +23,6 @@ mod key_packages;
 mod limits;
 mod messages;
 mod mls;
-mod own_membership;
 mod page;
 mod people;
 mod presence;
@@ -29,6 +31,7 @@ mod services;
 mod sign_out;
 mod signals;
 mod successors;
+mod threads;
 mod token;
 mod unread;
 mod web;
@@ -47,6 +50,7 @@ use crate::shared::Shared;
 
 /// Builds the router for the API and for the routes of the transports.
 pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Router {
+    let has_hsts = browsers::needs_hsts(&shared.env.public_url);
     transports
         .route("/v1/ws/token", post(token::stream_token))
         .route("/v1/conversations", post(conversations::open))
@@ -63,7 +67,8 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .route("/v1/devices/{device_id}", delete(devices::remove))
         .route("/v1/conversations/{id}/receipts", get(receipts::receipts).post(signals::receipt))
         .route("/v1/conversations/{id}/typing", post(signals::typing))
-        .route("/v1/groups", post(conversations::create_group))
+        .route("/v1/groups", get(groups::list).post(conversations::create_group))
+        .route("/v1/groups/{id}/join", post(groups::join))
         .route("/v1/groups/{id}", get(conversations::view).patch(groups::change_settings))
         .route("/v1/groups/{id}/leave", post(groups::leave))
         .route("/v1/groups/{id}/permissions", get(bans::permissions))
@@ -80,6 +85,14 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         )
         .route("/v1/conversations/{id}/pins/{seq}", put(groups::pin).delete(groups::unpin))
         .route("/v1/conversations/{id}/threads/{seq}/messages", get(messages::thread))
+        .route("/v1/conversations/{id}/threads", get(threads::list))
+        .route("/v1/conversations/{id}/threads/{seq}", get(threads::state))
+        .route(
+            "/v1/conversations/{id}/threads/{seq}/follow",
+            put(threads::follow).delete(threads::unfollow),
+        )
+        .route("/v1/threads", get(threads::followed))
+        .route("/v1/mentions", get(threads::mentions))
         .route("/v1/conversations/{id}/changes", get(changes::changes))
         .route("/v1/groups/{id}/members", post(conversations::change_members))
         .route("/v1/messages", post(messages::send))
@@ -96,9 +109,11 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .route("/v1/blocks", get(people::blocks))
         .route("/v1/blocks/{user}", put(people::block).delete(people::unblock))
         .route("/v1/limits", get(limits::limits))
+        .route("/v1/backups", get(backups::status))
         .route("/v1/config", get(config::config))
         .route("/v1/dev/token", post(config::dev_token))
         .merge(encryption_routes())
+        .merge(accounts::router())
         .merge(services::router())
         .fallback(web::file)
         .method_not_allowed_fallback(|| async {
@@ -106,7 +121,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
             refused.status(StatusCode::METHOD_NOT_ALLOWED).into_response()
         })
         .layer(middleware::from_fn(browsers::require_single_host))
-        .layer(middleware::map_response(browsers::forbid_caching))
+        .layer(middleware::map_response_with_state(has_hsts, browsers::add_policies))
         .layer(browsers::cors(&shared))
         .with_state(shared)
 }

@@ -23,6 +23,7 @@ mod seen;
 mod settings;
 mod signals;
 mod stored_receipts;
+mod threads;
 mod watches;
 
 use std::collections::HashMap;
@@ -312,8 +313,9 @@ impl Interest {
             entry.last_revision_ver = entry.last_revision_ver.max(ver);
         }
         entry.note_restriction(&delivery.change);
-        // Text from after a removal requires two later changes: the removal and an edit.
-        let event = if ver + 2 <= entry.replay_ver {
+        // The owner takes the head before it reads, so even the last replayed change can have text
+        // from after a removal.
+        let event = if ver <= entry.replay_ver {
             encoder.encode_replayed(delivery)
         } else {
             encoder.encode(delivery)
@@ -351,8 +353,7 @@ impl Interest {
             return self.rewatch(&conversation);
         }
         if let Some(entry) = self.conversations.get_mut(&conversation) {
-            // The owner takes the head before it reads, so a removal and an edit may lie between.
-            entry.replay_ver = entry.replay_ver.max(head_ver + 2);
+            entry.replay_ver = entry.replay_ver.max(head_ver);
         }
         for delivery in changes {
             self.deliver(delivery, encoder, effects);

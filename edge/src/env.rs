@@ -62,6 +62,11 @@ impl Env {
         nodes.filter_map(|node| self.mesh.offers(&node, STORED_LISTS)).max() == Some(false)
     }
 
+    /// Returns whether a conversation's erasure is in its grace period.
+    pub(crate) fn is_read_only(&self, tenant: &TenantId, id: &ConversationId) -> bool {
+        self.read_only.read().get(tenant).is_some_and(|all| all.contains(id))
+    }
+
     /// Records an owner's report, and returns whether it is new.
     pub(crate) fn record_restore(&self, zone: ZoneId, restore: Restore) -> bool {
         self.restores.send_if_modified(|restores| {

@@ -354,8 +354,9 @@ mod tests {
         let body = parse::<CreateGroup>(format!(r#"{{"{long}":1}}"#).as_bytes()).err().unwrap();
         let uri = format!("/v1/inbox?{long}=1").parse().unwrap();
         let parameters = Parameters::<NoParams>::from_uri(&uri).err().unwrap();
-        for detail in [body.detail, parameters.detail] {
-            assert!(detail.contains("x`, ") && detail.len() < 300, "{detail}");
+        for (detail, end) in [(body.detail, "expected one of `name`"), (parameters.detail, "x`, ")]
+        {
+            assert!(detail.contains(end) && detail.len() < 300, "{detail}");
         }
     }
 }

@@ -12,6 +12,8 @@
 //! | `api` | the HTTP API and the web client's files |
 //! | `transport` | WebSocket, MQTT, server-sent events and long polling |
 //! | `extract`, `shared` | request extractors and handler state for `api` and `transport` |
+//! | `sign_in` | lists a new user in the directory, and adds them to the `auto_join` groups |
+//! | `own_membership` | waits until a user's inbox shows their own join or leave |
 //! | `session` | session lifecycle and client frames, independent of the transport |
 //! | `attachments`, `known_users` | checks that both `api` and `session` apply to commands |
 //! | `backfill` | catches a session up from history |
@@ -52,6 +54,7 @@ mod maintenance;
 mod mls;
 mod options;
 mod outbox;
+mod own_membership;
 mod presence;
 mod problem;
 mod region;
@@ -59,6 +62,7 @@ mod route;
 mod send_metrics;
 mod session;
 mod shared;
+mod sign_in;
 mod start;
 mod transport;
 
@@ -70,10 +74,11 @@ use std::time::Duration;
 pub use auth::issuers::{Document, Fetch, FetchError};
 pub use env::{EdgeUrls, MqttAddress};
 pub use listener::proxies::{Proxies, ProxyHeader};
+pub use listener::redirect::redirect_to_https;
 pub use listener::tls::{Tls, TlsError};
 pub use options::Limits;
 pub use route::LinkStatus;
-pub use shared::Origins;
+pub use shared::{Backups, Origins};
 pub use start::{EdgeContext, EdgeOptions, MqttListener};
 
 use limits::overload::Work;

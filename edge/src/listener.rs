@@ -8,6 +8,7 @@ mod deadlines;
 mod http2;
 mod measurement;
 pub(crate) mod proxies;
+pub(crate) mod redirect;
 mod service;
 mod spans;
 pub(crate) mod tickets;

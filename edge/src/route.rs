@@ -233,12 +233,7 @@ impl<F: Feed> Route<F> {
         reply: Reply,
     ) -> Reply {
         let OwnerRequest::Command(actor, command, _) = &*request else { return reply };
-        let is_read_only = self
-            .env
-            .read_only
-            .read()
-            .get(&actor.tenant)
-            .is_some_and(|it| it.contains(conversation));
+        let is_read_only = self.env.is_read_only(&actor.tenant, conversation);
         if !is_read_only || matches!(command, UserCommand::Mls(_)) {
             return reply;
         }

@@ -1,7 +1,12 @@
 //! The state of the HTTP handlers: one handle for each component. Layers below `api` and
 //! `transport` hold only the handles they need.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use parking_lot::Mutex;
+use wire::ZoneId;
+use wire::client::http::BackupsResponse;
 
 use crate::admission::Admission;
 use crate::auth::Auth;
@@ -12,15 +17,20 @@ use crate::presence::Presences;
 use crate::region::Region;
 use crate::route::Route;
 use crate::session::Sessions;
+use crate::sign_in::SignIns;
 
 /// Returns whether web pages from an origin (`https://host:port`) may use this edge.
 pub type Origins = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+/// The state of each zone that this process backs up on a schedule.
+pub type Backups = Arc<Mutex<BTreeMap<ZoneId, BackupsResponse>>>;
 
 pub(crate) struct Shared {
     pub(crate) env: Arc<Env>,
     pub(crate) auth: Arc<Auth>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) sessions: Arc<Sessions>,
+    pub(crate) sign_ins: Arc<SignIns>,
     pub(crate) presences: Arc<Presences>,
     pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) route: Arc<Route<Dispatcher>>,
@@ -30,4 +40,5 @@ pub(crate) struct Shared {
     /// The files of the web client.
     pub(crate) web: static_files::Bundle,
     pub(crate) origins: Origins,
+    pub(crate) backups: Backups,
 }

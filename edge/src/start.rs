@@ -27,7 +27,8 @@ use crate::presence::Presences;
 use crate::region::{self, Region};
 use crate::send_metrics::SendMetrics;
 use crate::session::{Sessions, erasure, peers, revocation};
-use crate::shared::{Origins, Shared};
+use crate::shared::{Backups, Origins, Shared};
+use crate::sign_in::SignIns;
 use crate::{api, maintenance, transport};
 
 /// The node-level resources that [`crate::Edge::start`] needs.
@@ -70,6 +71,8 @@ pub struct EdgeOptions {
     pub web: static_files::Bundle,
     /// The origins that CORS and WebSocket upgrades allow.
     pub origins: Origins,
+    /// The state that `GET /v1/backups` reports.
+    pub backups: Backups,
     /// The development key of a local mesh. If set, loopback clients can get a token for any user.
     pub dev_login: Option<auth::DevIssuer>,
     /// The cache shared with the region's other edges. The edge keeps working while it is
@@ -90,6 +93,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
         fetch,
         web,
         origins,
+        backups,
         dev_login,
         regional,
         limits,
@@ -129,6 +133,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
         auth,
         admission,
         sessions,
+        sign_ins: SignIns::new(&route),
         presences,
         dispatcher,
         route,
@@ -137,6 +142,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
         mls: crate::mls::Verifier::default(),
         web,
         origins,
+        backups,
     });
 
     let router = api::router(shared.clone(), transport::routes(listener::into_stream));

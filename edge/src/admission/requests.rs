@@ -108,6 +108,8 @@ impl RequestPools {
 
 /// Request extension: what a request holds until its response is complete.
 pub(crate) struct RequestPermits {
+    /// The client's IPv4 address or IPv6 /64.
+    pub(crate) address: IpAddr,
     pools: Arc<RequestPools>,
     connection: Arc<Connection>,
     /// Whether the connection is a proxy's, and therefore belongs to no user.
@@ -138,8 +140,10 @@ impl RequestPermits {
         address: IpAddr,
         is_shared: bool,
     ) -> Arc<Self> {
-        let holder = Holder::Address(prefix_of(address));
+        let address = prefix_of(address);
+        let holder = Holder::Address(address);
         Arc::new(Self {
+            address,
             pools: pools.clone(),
             connection: connection.clone(),
             is_shared,

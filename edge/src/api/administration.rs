@@ -1,8 +1,9 @@
 //! A tenant admin's access to every group and channel.
 
 use conversation::rights::{self, Action};
+use serde::Serialize;
 use shard_client::calls;
-use wire::command::{Administration, Answer, Query, Refusal};
+use wire::command::{Answer, Query, Refusal};
 use wire::service::{CallHead, Caller, STORED_LISTS};
 use wire::{ConversationId, ErrorCode, UserId};
 
@@ -19,7 +20,7 @@ pub(super) fn view_query(user: &User, members_after: Option<UserId>) -> Query {
     if administers(user) { Query::Details { members_after } } else { Query::View { members_after } }
 }
 
-/// Returns whether the user's tenant role may overcome the rejection of a membership change.
+/// Returns whether the user's tenant role may overcome the rejection of a change.
 pub(super) fn overrides(user: &User, id: ConversationId, refusal: &Refusal) -> bool {
     let lacks_right = [ErrorCode::Forbidden, ErrorCode::NotAMember].contains(&refusal.code);
     lacks_right && id.kind.has_roles() && administers(user)
@@ -30,15 +31,16 @@ pub(super) async fn apply(
     shared: &Shared,
     user: &User,
     id: ConversationId,
-    change: Administration,
+    operation: &str,
+    change: &impl Serialize,
 ) -> Result<Answer, Refusal> {
     let roles = user.claims.roles.iter().map(Into::into).collect();
     let head = CallHead {
         caller: Some(Caller { actor: user.actor.clone(), roles }),
         path: vec![id.to_string()],
-        ..CallHead::new(STORED_LISTS, "administer", user.actor.tenant.clone())
+        ..CallHead::new(STORED_LISTS, operation, user.actor.tenant.clone())
     };
-    let body = serde_json::to_vec(&change).map_err(|_| internal())?;
+    let body = serde_json::to_vec(change).map_err(|_| internal())?;
     calls::call(&shared.env.world, &shared.env.mesh, head, calls::body(body)).await?;
     shared.route.query(id, Some(user.actor.clone()), view_query(user, None)).await
 }

@@ -1,16 +1,19 @@
-//! Middleware for every request: `Host` header validation (RFC 9112), CORS and caching.
+//! Middleware for every request: `Host` header validation (RFC 9112), CORS, caching and HSTS.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use http::header::{CACHE_CONTROL, CONTENT_RANGE, HOST, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::header::{
+    CACHE_CONTROL, CONTENT_RANGE, HOST, RETRY_AFTER, STRICT_TRANSPORT_SECURITY, WWW_AUTHENTICATE,
+};
 use http::uri::Authority;
-use http::{HeaderValue, Method, Version};
+use http::{HeaderValue, Method, Uri, Version};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
+use super::config::is_local_host;
 use crate::extract::allows_origin;
 use crate::problem::Refused;
 use crate::shared::Shared;
@@ -49,8 +52,19 @@ pub(super) async fn require_single_host(request: Request, next: Next) -> Respons
     .into_response()
 }
 
-/// Keeps a response out of caches, unless its route has chosen a policy.
-pub(super) async fn forbid_caching(mut response: Response) -> Response {
+/// Returns whether browsers should use only HTTPS for the edge's host (RFC 6797). That applies to
+/// all of its ports, so it would break other servers on `localhost`.
+pub(super) fn needs_hsts(public_url: &str) -> bool {
+    let Ok(url) = public_url.parse::<Uri>() else { return false };
+    url.scheme_str() == Some("https") && !url.host().is_some_and(is_local_host)
+}
+
+/// Adds HSTS, and keeps a response out of caches unless its route has chosen a policy.
+pub(super) async fn add_policies(State(has_hsts): State<bool>, mut response: Response) -> Response {
+    if has_hsts {
+        let one_year = HeaderValue::from_static("max-age=31536000");
+        response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, one_year);
+    }
     response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     response
 }

@@ -63,6 +63,8 @@ pub(super) async fn config(
         IssuerEntry { name, issuer, client_id, scopes, resource, signup_url }
     });
     let services = service::NAMES.iter().filter(|name| is_offered(&shared.env.mesh, name));
+    let accounts = shared.env.world.tenants_with_accounts();
+    let services = services.chain((!accounts.is_empty()).then_some(&service::ACCOUNTS));
     let dev_login = shared.auth.dev_login.is_some() && local.is_some() && is_direct(&uri, &headers);
     let dev_tenants = shared.env.world.tenants.iter().filter(|_| dev_login);
     Ok(JsonResponse(ConfigResponse {
@@ -70,6 +72,7 @@ pub(super) async fn config(
         edges: edges.collect(),
         dev_login,
         dev_tenants: dev_tenants.map(|tenant| tenant.id.to_string()).collect(),
+        accounts: accounts.iter().map(ToString::to_string).collect(),
         issuers: issuers.collect(),
         features: FEATURES.iter().chain(services).map(ToString::to_string).collect(),
     }))
@@ -136,7 +139,7 @@ fn is_forwarding_header(name: &HeaderName) -> bool {
         || ["forwarded", "client-ip", "connecting-ip"].into_iter().any(|part| name.contains(part))
 }
 
-fn is_local_host(host: &str) -> bool {
+pub(super) fn is_local_host(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
         || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }

@@ -15,12 +15,12 @@ use wire::command::{Actor, Administration, Answer, Query, Refusal, UserCommand};
 use wire::{ClientMsgId, ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
 use super::group_ids::NewGroup;
-use super::own_membership::{self, Membership};
-use super::{administration, successors};
+use super::{administration, directory, successors};
 use crate::admission::pacing::{MEMBER_CHANGE_WEIGHT, Paced};
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, User, UserQuery, user_id, user_ids};
 use crate::known_users;
+use crate::own_membership::{self, Membership};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -60,8 +60,13 @@ pub(crate) async fn open(
         existing => {
             let existing = existing?;
             // The other user may have opened it a moment ago.
-            own_membership::wait_for_inbox(&shared, &user.actor, &existing, Membership::Joined)
-                .await;
+            own_membership::wait_for_inbox(
+                &shared.route,
+                &user.actor,
+                &existing,
+                Membership::Joined,
+            )
+            .await;
             let (group, _) = group_payload(&shared, Ok(existing))?;
             Box::pin(copy_blocks(&shared, id, &user.actor, &peer)).await?;
             return Ok(JsonResponse(group).into_response());
@@ -77,7 +82,8 @@ pub(crate) async fn open(
         return Err(Refused::new(ErrorCode::Blocked, detail));
     }
     let open = UserCommand::OpenDirect { with: peer.clone() };
-    let answer = own_membership::change(&shared, id, &user.actor, open, Membership::Joined).await;
+    let answer =
+        own_membership::change(&shared.route, id, &user.actor, open, Membership::Joined).await;
     let (group, created) = group_payload(&shared, answer)?;
     Box::pin(copy_blocks(&shared, id, &user.actor, &peer)).await?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
@@ -144,6 +150,7 @@ pub(crate) async fn create_group(
     Json(request): Json<CreateGroup>,
 ) -> Result<(StatusCode, JsonResponse<GroupPayload>), Refused> {
     let settings = request.settings();
+    directory::check_settings(&shared, &user.actor, &settings)?;
     let key = request.client_group_id.as_deref().map(ClientMsgId::new).transpose();
     let key = key.map_err(|_| {
         Refused::bad_request("client_group_id: must be 1 to 64 of A-Z, a-z, 0-9, _ and -")
@@ -182,7 +189,7 @@ pub(crate) async fn create_group(
     let id = if is_home_fixed { id } else { group.reserve(&shared, id).await? };
     let command = UserCommand::CreateGroup { name: name.into(), members, settings };
     let answer =
-        own_membership::change(&shared, id, &user.actor, command, Membership::Joined).await;
+        own_membership::change(&shared.route, id, &user.actor, command, Membership::Joined).await;
     Ok((StatusCode::CREATED, JsonResponse(group_payload(&shared, answer)?.0)))
 }
 
@@ -309,10 +316,10 @@ pub(crate) async fn change_members(
     let mut answer = shared.route.command(id, user.actor.clone(), command).await;
     if answer.as_ref().is_err_and(|refusal| administration::overrides(&user, id, refusal)) {
         let change = Administration::ChangeMembers { add, remove, roles };
-        answer = Box::pin(administration::apply(&shared, &user, id, change)).await;
+        answer = Box::pin(administration::apply(&shared, &user, id, "administer", &change)).await;
     }
     if let (Ok(answer), Some(expected)) = (&answer, joined.or(left)) {
-        own_membership::wait_for_inbox(&shared, &user.actor, answer, expected).await;
+        own_membership::wait_for_inbox(&shared.route, &user.actor, answer, expected).await;
     }
     Ok(JsonResponse(group_payload(&shared, answer)?.0))
 }

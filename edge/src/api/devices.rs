@@ -1,5 +1,5 @@
 //! `GET /v1/devices` and `DELETE /v1/devices/{device_id}`: a user's devices as known to this
-//! region, and their push registrations.
+//! region, and those with a push registration or a login.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use shard_client::calls;
 use wire::client::http::DeviceView;
 use wire::command::Actor;
 use wire::limits::HTTP_BODY_BYTES;
-use wire::service::{CallHead, Caller, DEVICES_HEADER};
+use wire::service::{ACCOUNTS, CallHead, Caller, DEVICES_HEADER};
 use wire::{DeviceId, ErrorCode, UserId};
 
 use crate::client::mqtt::table_write;
 use crate::extract::{PathParams, User};
 use crate::problem::Refused;
 use crate::route::OwnerRequest;
-use crate::session::revocation;
+use crate::session::revocation::{self, Removal};
 use crate::shared::Shared;
 
 /// Retry delay while the region cache is unavailable.
@@ -87,8 +87,25 @@ async fn known_devices(shared: &Shared, actor: &Actor) -> Result<Vec<Device>, Re
             None => devices.push(Device { view, push: None }),
         }
     }
+    for view in Box::pin(logged_in(shared, actor)).await? {
+        if !devices.iter().any(|device| device.view.device_id == view.device_id) {
+            devices.push(Device { view, push: None });
+        }
+    }
     devices.sort_by_key(|device| Reverse(device.view.last_seen_ms));
     Ok(devices)
+}
+
+/// Returns the devices on which a built-in account has a login, the most recently used first.
+async fn logged_in(shared: &Shared, actor: &Actor) -> Result<Vec<DeviceView>, Refused> {
+    if !actor.user.is_account() || !shared.env.world.has_accounts(&actor.tenant) {
+        return Ok(Vec::new());
+    }
+    let caller = Some(Caller { actor: actor.clone(), roles: Vec::new() });
+    let head = CallHead { caller, ..CallHead::new(ACCOUNTS, "devices", actor.tenant.clone()) };
+    let mut reply = calls::call(&shared.env.world, &shared.env.mesh, head, calls::body("")).await?;
+    let body = calls::read(&mut reply.body, HTTP_BODY_BYTES).await?;
+    serde_json::from_slice(&body).map_err(|_| unavailable())
 }
 
 /// Revokes the device's tokens, deletes its push registration, key packages and stored MQTT session,
@@ -101,12 +118,14 @@ pub(crate) async fn remove(
 ) -> Result<StatusCode, Refused> {
     let device = DeviceId::new(device).map_err(|error| Refused::bad_request(error.to_string()))?;
     let user = UserKey { tenant: actor.tenant.clone(), user: actor.user.clone() };
-    if actor.device.as_ref() == Some(&device) {
+    let is_remote = actor.device.as_ref() != Some(&device);
+    if !is_remote {
         // A device that removes itself has no token with which to retry after the revocation.
         Box::pin(super::key_packages::delete_device(&shared, &actor, &device)).await?;
     }
+    let removal = Removal { device: device.clone(), is_remote };
     // The tokens go first, so that the device cannot recreate what is deleted next.
-    Box::pin(revocation::revoke(&shared.sessions, &user, Some(device.clone()), None)).await?;
+    Box::pin(revocation::revoke(&shared.sessions, &user, Some(removal), None)).await?;
     let unregistered =
         call_push(&shared, &actor, "unregister", vec![device.to_string()], Bytes::new());
     let left = Box::pin(super::key_packages::delete_device(&shared, &actor, &device));

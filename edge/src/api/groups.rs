@@ -1,21 +1,114 @@
-//! Group settings, pinned messages, and leaving a group.
+//! Group settings, pinned messages, and finding, joining and leaving groups.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json as JsonResponse;
 use axum::extract::State;
+use conversation::rights::{self, Action};
+use futures_util::future::try_join_all;
 use http::StatusCode;
+use serde::Deserialize;
+use wire::change::Setting;
+use wire::client::directory::{GroupEntry, GroupsResponse};
 use wire::client::event::GroupPayload;
 use wire::client::http::ChangeSettings;
-use wire::command::UserCommand;
+use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
+use wire::directory::Catalog;
+use wire::limits::{DIRECTORY_PAGE_DEFAULT, DIRECTORY_PAGE_MAX};
+use wire::{ConversationId, ErrorCode};
 
-use super::conversations::group_payload;
-use super::own_membership::{self, Membership};
-use super::successors;
+use super::conversations::{charge_added_members, check_conversation_quota, group_payload};
+use super::{administration, directory, successors};
 use crate::admission::rates::RequestKind;
-use crate::extract::{self, Json, PathParam, PathParams, User, conversation};
-use crate::problem::Refused;
+use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, conversation};
+use crate::own_membership::{self, Membership};
+use crate::problem::{Refused, internal};
+use crate::route::unavailable;
 use crate::shared::Shared;
+
+/// A group's home counts as unreachable after this time.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ListParams {
+    #[serde(default)]
+    query: String,
+    cursor: Option<String>,
+    limit: Option<u16>,
+    #[serde(default)]
+    all: bool,
+}
+
+/// `GET /v1/groups`
+pub(crate) async fn list(
+    State(shared): State<Arc<Shared>>,
+    UserQuery(user, ListParams { query, cursor, limit, all }): UserQuery<ListParams>,
+) -> Result<JsonResponse<GroupsResponse>, Refused> {
+    if all {
+        rights::check_tenant(&user.claims.roles, Action::AdministerGroups)?;
+    }
+    let catalog = if all { Catalog::Groups } else { Catalog::OpenGroups };
+    let limit = extract::limit(limit, DIRECTORY_PAGE_DEFAULT, DIRECTORY_PAGE_MAX)?;
+    let (keys, next) =
+        directory::page(&shared, &user.actor, catalog, &query, cursor.as_deref(), limit).await?;
+    shared.sign_ins.settled(&user.actor).await;
+    let mut reads = Vec::new();
+    for key in keys {
+        let id: ConversationId = key.as_str().parse().map_err(|_| internal())?;
+        if all || !shared.env.is_read_only(&user.actor.tenant, &id) {
+            reads.push(read_entry(&shared, &user.actor, id, all));
+        }
+    }
+    let groups = try_join_all(reads).await?.into_iter().flatten().collect();
+    Ok(JsonResponse(GroupsResponse { groups, next }))
+}
+
+/// Returns `None` if the group is erased, or if the actor may not join it. An unreachable group
+/// fails only an admin's list, which must be complete.
+async fn read_entry(
+    shared: &Shared,
+    actor: &Actor,
+    id: ConversationId,
+    is_admin: bool,
+) -> Result<Option<GroupEntry>, Refusal> {
+    let omitted = [ErrorCode::NotFound, ErrorCode::Forbidden];
+    let answer = shared.route.query(id, Some(actor.clone()), Query::Listing { is_admin });
+    let answer = tokio::time::timeout(LISTING_TIMEOUT, answer).await;
+    match answer.unwrap_or_else(|_| Err(unavailable())) {
+        Ok(Answer::View { view, .. }) => Ok(Some(GroupEntry::new(&view))),
+        Ok(_) => Err(internal()),
+        Err(refusal) if omitted.contains(&refusal.code) => Ok(None),
+        Err(refusal) if refusal.code == ErrorCode::HomeUnavailable && !is_admin => Ok(None),
+        Err(refusal) => Err(refusal),
+    }
+}
+
+/// `POST /v1/groups/{id}/join`
+pub(crate) async fn join(
+    State(shared): State<Arc<Shared>>,
+    user: User,
+    path: PathParam,
+) -> Result<JsonResponse<GroupPayload>, Refused> {
+    let id = path.conversation(&shared, &user)?;
+    let actor = &user.actor;
+    directory::check_enabled(&shared, actor)?;
+    charge_added_members(&shared, &user, std::slice::from_ref(&actor.user))?;
+    if let Err(exceeded) = check_conversation_quota(&shared, actor).await {
+        // This may be the retry of the join that reached the quota.
+        shared
+            .route
+            .query(id, Some(actor.clone()), Query::Membership)
+            .await
+            .map_err(|_| exceeded)?;
+    }
+    shared.admission.rates.acquire_for_tenant(&actor.tenant)?;
+    let command = UserCommand::JoinOpen { is_automatic: false };
+    let answer =
+        own_membership::change(&shared.route, id, actor, command, Membership::Joined).await;
+    Ok(JsonResponse(group_payload(&shared, answer)?.0))
+}
 
 /// `PATCH /v1/groups/{id}`
 pub(crate) async fn change_settings(
@@ -26,8 +119,19 @@ pub(crate) async fn change_settings(
 ) -> Result<JsonResponse<GroupPayload>, Refused> {
     let id = path.conversation(&shared, &user)?;
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
-    let command = UserCommand::ChangeSettings(request.into_settings());
-    let answer = shared.route.command(id, user.actor, command).await;
+    let settings = request.clone().into_settings();
+    directory::check_settings(&shared, &user.actor, &settings)?;
+    // Other requests would fail anyway, and leave entries in the audit log.
+    let may_override = settings.iter().all(Setting::concerns_joining)
+        || request.auto_join.is_some()
+        || shared.env.world.default_group_id(&user.actor.tenant) == Some(id);
+    let command = UserCommand::ChangeSettings(settings);
+    let mut answer = shared.route.command(id, user.actor.clone(), command).await;
+    if may_override && answer.as_ref().is_err_and(|it| administration::overrides(&user, id, it)) {
+        answer =
+            Box::pin(administration::apply(&shared, &user, id, "administer_settings", &request))
+                .await;
+    }
     Ok(JsonResponse(group_payload(&shared, answer)?.0))
 }
 
@@ -39,9 +143,10 @@ pub(crate) async fn leave(
 ) -> Result<StatusCode, Refused> {
     let id = path.conversation(&shared, &user)?;
     shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
+    shared.sign_ins.settled(&user.actor).await;
     let barred = Box::pin(successors::barred(&shared, &user.actor, id, &[])).await?;
     let leave = UserCommand::Leave { barred };
-    own_membership::change(&shared, id, &user.actor, leave, Membership::Left).await?;
+    own_membership::change(&shared.route, id, &user.actor, leave, Membership::Left).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -38,6 +38,7 @@ pub(crate) async fn inbox(
     let user_stream =
         user_stream.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
     let after = cursor.map(|Cursor(after)| after);
+    shared.sign_ins.settled(&user.actor).await;
     let answer = shared.dispatcher.read_recent(user_stream, &user.actor, after, limit).await?;
     let Answer::Recent { mut lines, next } = answer else { return Err(internal().into()) };
     if lines.is_empty() && cursor.is_none() {

@@ -16,9 +16,9 @@ use wire::limits::INVITE_MS_DEFAULT;
 use wire::{ErrorCode, InviteCode, UserId};
 
 use super::conversations::{charge_added_members, check_conversation_quota, group_payload};
-use super::own_membership::{self, Membership};
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, PathParams, User, conversation};
+use crate::own_membership::{self, Membership};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -121,7 +121,7 @@ pub(crate) async fn join(
     let command = UserCommand::Join { key: code.key() };
     let id = code.conversation;
     let answer =
-        own_membership::change(&shared, id, &user.actor, command, Membership::Joined).await;
+        own_membership::change(&shared.route, id, &user.actor, command, Membership::Joined).await;
     Ok(JsonResponse(group_payload(&shared, answer)?.0))
 }
 

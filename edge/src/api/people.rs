@@ -7,24 +7,24 @@ use std::time::Duration;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use conversation::{consent, people};
-use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::StatusCode;
-use limits::overload::Work;
 use serde::Deserialize;
 use wire::client::person::{
     BlocksResponse, ConversationSettingsPayload, MePayload, PatchConversationSettings, PatchMe,
     UserPayload, UsersResponse,
 };
 use wire::command::{Actor, Answer, PersonView, Query, Refusal, UserCommand};
-use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_RESULTS_MAX};
-use wire::person::{Profile, fold_case};
+use wire::directory::Catalog;
+use wire::limits::{DIRECTORY_PAGE_DEFAULT, DIRECTORY_PAGE_MAX, PEOPLE_RESULTS_DEFAULT};
+use wire::person::Profile;
 use wire::presence::Privacy;
 use wire::{ConversationId, ErrorCode, UserId};
 
 use super::devices::call_push;
+use super::directory;
 use crate::auth::roles::EmailReport;
-use crate::extract::{Json, PathParam, PathParams, User, UserQuery, user_id, user_list};
+use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, user_id, user_list};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -62,16 +62,23 @@ pub(super) async fn person(
     }
 }
 
-fn me_response(user: &UserId, person: &PersonView) -> Result<JsonResponse<MePayload>, Refused> {
-    MePayload::from_view(user, person).map(JsonResponse).ok_or_else(|| internal().into())
+fn me_response(
+    user: &UserId,
+    roles: &[String],
+    person: &PersonView,
+) -> Result<JsonResponse<MePayload>, Refused> {
+    let payload = MePayload::from_view(user, person).ok_or_else(internal)?;
+    Ok(JsonResponse(MePayload { roles: roles.to_vec(), ..payload }))
 }
 
 /// `GET /v1/users/me`
 pub(crate) async fn me(
     State(shared): State<Arc<Shared>>,
-    User { actor, .. }: User,
+    User { actor, claims }: User,
 ) -> Result<JsonResponse<MePayload>, Refused> {
-    me_response(&actor.user, &*person(&shared, &actor, actor.user.clone()).await?)
+    shared.sign_ins.settled(&actor).await;
+    let view = person(&shared, &actor, actor.user.clone()).await?;
+    me_response(&actor.user, &claims.roles, &view)
 }
 
 /// `PATCH /v1/users/me`
@@ -94,7 +101,7 @@ pub(crate) async fn change_me(
                 let body = serde_json::json!({"claim": claim}).to_string().into();
                 Box::pin(call_push(&shared, &actor, "update_email", Vec::new(), body)).await?;
             }
-            me_response(&user, &person)
+            me_response(&user, &claims.roles, &person)
         }
         _ => Err(internal().into()),
     }
@@ -152,18 +159,22 @@ pub(crate) async fn user(
 pub(crate) struct UsersParams {
     ids: Option<String>,
     query: Option<String>,
+    limit: Option<u16>,
+    cursor: Option<String>,
 }
 
 /// `GET /v1/users?ids=` and `GET /v1/users?query=`
 pub(crate) async fn users(
     State(shared): State<Arc<Shared>>,
-    UserQuery(viewer, UsersParams { ids, query }): UserQuery<UsersParams>,
+    UserQuery(viewer, params): UserQuery<UsersParams>,
 ) -> Result<JsonResponse<UsersResponse>, Refused> {
-    let ids = match (ids, query) {
-        (Some(ids), None) => user_list("ids", &ids)?,
-        (None, Some(prefix)) => find(&shared, &viewer.actor, &prefix).await?,
-        (None, None) | (Some(_), Some(_)) => {
-            return Err(Refused::bad_request("exactly one of ids and query is required"));
+    let (ids, next) = match &params {
+        UsersParams { ids: None, .. } => find(&shared, &viewer.actor, &params).await?,
+        UsersParams { ids: Some(ids), query: None, limit: None, cursor: None } => {
+            (user_list("ids", ids)?, None)
+        }
+        UsersParams { ids: Some(_), .. } => {
+            return Err(Refused::bad_request("ids cannot be combined with other parameters"));
         }
     };
     let profiles = Profiles::new(&shared, &viewer).await?;
@@ -180,39 +191,23 @@ pub(crate) async fn users(
     let reads: Vec<_> = ids.into_iter().map(read).collect();
     let users: Vec<Option<UserPayload>> =
         stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
-    Ok(JsonResponse(UsersResponse { users: users.into_iter().flatten().collect() }))
+    Ok(JsonResponse(UsersResponse { users: users.into_iter().flatten().collect(), next }))
 }
 
-/// Searches the tenant's directory for users whose name or ID has the given prefix.
-async fn find(shared: &Arc<Shared>, actor: &Actor, prefix: &str) -> Result<Vec<UserId>, Refused> {
-    if !shared.env.world.has_directory(&actor.tenant) {
-        return Err(Refused::new(
-            ErrorCode::Forbidden,
-            "the user directory is disabled for your tenant",
-        ));
-    }
-    if prefix.len() > DISPLAY_NAME_BYTES {
-        let message = format!("query: more than {DISPLAY_NAME_BYTES} bytes");
-        return Err(Refused::new(ErrorCode::TooLarge, message));
-    }
-    let prefix = fold_case(prefix.trim_start());
-    if prefix.is_empty() {
-        return Err(Refused::bad_request("query: empty"));
-    }
-    shared.admission.shedding.admit(Work::Reads)?;
-    let search = |part: ConversationId| {
-        let query = Query::People { begins: prefix.clone(), limit: PEOPLE_RESULTS_MAX };
-        shared.route.query(part, Some(actor.clone()), query)
-    };
-    let searches: Vec<_> =
-        shared.env.world.directory_ids(&actor.tenant).into_iter().map(search).collect();
-    let mut found = Vec::new();
-    for answer in try_join_all(searches).await? {
-        let Answer::People(users) = answer else { return Err(internal().into()) };
-        found.extend(users);
-    }
-    found.sort_unstable();
-    Ok(found.into_iter().take(PEOPLE_RESULTS_MAX.into()).map(|(_, user)| user).collect())
+/// Returns one page of the tenant's users, and the cursor of the next.
+async fn find(
+    shared: &Shared,
+    actor: &Actor,
+    params: &UsersParams,
+) -> Result<(Vec<UserId>, Option<String>), Refused> {
+    let query = params.query.as_deref().unwrap_or_default();
+    let default = if query.is_empty() { DIRECTORY_PAGE_DEFAULT } else { PEOPLE_RESULTS_DEFAULT };
+    let limit = extract::limit(params.limit, default, DIRECTORY_PAGE_MAX)?;
+    let cursor = params.cursor.as_deref();
+    let (mut users, next) =
+        directory::page(shared, actor, Catalog::Users, query, cursor, limit).await?;
+    users.retain(|user| !shared.auth.erased.rejects_user(&actor.tenant, user));
+    Ok((users, next))
 }
 
 /// `GET /v1/blocks`

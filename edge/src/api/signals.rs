@@ -25,10 +25,14 @@ pub(crate) async fn receipt(
     State(shared): State<Arc<Shared>>,
     user: User,
     path: PathParam,
-    Json(PostReceipt { kind, seq }): Json<PostReceipt>,
+    Json(PostReceipt { kind, seq, thread }): Json<PostReceipt>,
 ) -> Result<StatusCode, Refused> {
     let (id, actor) = (path.conversation(&shared, &user)?, &user.actor);
     shared.admission.rates.acquire(actor, RequestKind::Frame)?;
+    if let Some(root) = thread {
+        shared.dispatcher.send_thread_receipt(actor, id, root, kind, seq).await?;
+        return Ok(StatusCode::NO_CONTENT);
+    }
     let settings = async {
         if kind != ReceiptKind::Read {
             return Ok(None);

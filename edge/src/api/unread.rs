@@ -31,7 +31,8 @@ pub(crate) async fn unread(
         for item in lines.iter().filter(|item| !item.settings.is_muted(now_ms)) {
             totals.unread += item.unread();
             totals.mentions += u64::from(item.preview.mentions);
-            totals.conversations += u64::from(item.unread() > 0 || item.settings.marked_unread);
+            let is_unread = item.unread() > 0 || item.preview.mentions > 0;
+            totals.conversations += u64::from(is_unread || item.settings.marked_unread);
         }
         if next.is_none() {
             return Ok(JsonResponse(totals));

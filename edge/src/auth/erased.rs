@@ -34,6 +34,8 @@ pub(super) struct TenantErasures {
     is_used: AtomicBool,
     /// The time of the last restore that `subjects` reflects.
     restored_ms: AtomicU64,
+    /// For each restore, the time of its backup and its own time.
+    pub(super) lost_periods: RwLock<HashSet<(u64, u64)>>,
     everyone: OnceLock<Subject>,
 }
 

@@ -58,6 +58,8 @@ struct Page {
     /// The time of the last restore, or 0 if the node knows of none.
     #[serde(default)]
     restored_ms: u64,
+    #[serde(default)]
+    lost_periods: Vec<(u64, u64)>,
 }
 
 /// The targets of all erasures that are in their grace period.
@@ -135,6 +137,7 @@ impl Auth {
             let page = calls::read(&mut response.body, PAGE_BYTES_MAX).await?;
             let page: Page = serde_json::from_slice(&page).map_err(|_| internal())?;
             list.reset_if_restored(page.restored_ms, &page.subjects);
+            list.lost_periods.write().extend(page.lost_periods.iter().copied());
             self.erased.extend(tenant, &page.subjects);
             let current_at = page.age.and_then(|age| sent_at.checked_sub(age));
             // Without the new cursor, the next poll returns the ignored list again.

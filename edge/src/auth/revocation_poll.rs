@@ -13,6 +13,7 @@ use futures_util::{StreamExt as _, stream};
 use serde::de::DeserializeOwned;
 use shard_client::calls;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use wire::client::accounts::TOKEN_TTL_S;
 use wire::command::Refusal;
 use wire::revocation::{Cause, PARTITION_OPERATION, Partition, VERSIONS_OPERATION, Versions};
 use wire::service::{CallHead, STORED_LISTS};
@@ -43,8 +44,9 @@ impl Auth {
     pub(crate) fn check_revocation(&self, claims: &Claims) -> Result<(), Refusal> {
         let Claims { tenant, user, device, issued, .. } = claims;
         let cutoffs = self.revocations.of(tenant, user);
-        let cause = cutoffs.and_then(|cutoffs| cutoffs.cause(device.as_ref(), *issued));
+        let cause = cutoffs.and_then(|cutoffs| cutoffs.token_cause(device.as_ref(), *issued));
         let message = match cause.filter(|_| !self.erased.contains_user(tenant, user)) {
+            None if self.may_have_lost_login(claims) => "the login is newer than a restored backup",
             None => return Ok(()),
             Some(Cause::SignedOut) => "the token was revoked",
             Some(Cause::DeviceRemoved) => "the token was revoked when its device was removed",
@@ -52,6 +54,22 @@ impl Auth {
         let code = ErrorCode::Unauthenticated;
         metrics::counter!("hearth_edge_auth_failures_total", "code" => code.as_str()).increment(1);
         Err(Refusal::new(code, message))
+    }
+
+    /// Returns whether an account's login started between a backup and its restore, and the token
+    /// also precedes that restore. If the backup has the login after all, a refresh proves it.
+    fn may_have_lost_login(&self, claims: &Claims) -> bool {
+        let Claims { tenant, user, issued, session_exp_ms, .. } = claims;
+        if !user.is_account() || !self.env.world.has_accounts(tenant) {
+            return false;
+        }
+        // A stream token has this expiry from its identity token.
+        let signed_ms = session_exp_ms.saturating_sub(TOKEN_TTL_S * 1_000);
+        let list = self.erased.of(tenant);
+        let periods = list.lost_periods.read();
+        periods.iter().any(|&(backup_ms, restored_ms)| {
+            (backup_ms..restored_ms).contains(&issued.user_ms) && signed_ms < restored_ms
+        })
     }
 
     /// Waits until the revocations of a tenant, whose zone has been checked, are being followed.

@@ -76,9 +76,24 @@ impl Revocations {
         }
     }
 
+    /// Replaces the roles of an account's token if they have changed since it was issued.
+    pub(crate) fn update_roles(&self, claims: &mut Claims) {
+        if let Some(known_ms) = claims.roles_ms
+            && let Some(cutoffs) = self.of(&claims.tenant, &claims.user)
+            && let Some((changed_ms, roles)) = cutoffs.roles_after(known_ms)
+        {
+            claims.roles.clone_from(roles);
+            claims.roles_ms = Some(*changed_ms);
+        }
+    }
+
     /// Dates a token no later than its first use at this edge. Otherwise, a token from a provider
     /// whose clock is fast could outlive a later revocation.
     pub(crate) fn correct_date(&self, claims: &mut Claims, now_ms: u64) {
+        // The date of an account's token identifies its login.
+        if claims.roles_ms.is_some() {
+            return;
+        }
         let Claims { tenant, user, device, exp_ms, issued, kind, .. } = claims;
         let mut postdated = self.postdated.lock();
         let is_postdated = issued.user_ms > now_ms;

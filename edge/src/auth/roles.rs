@@ -104,7 +104,7 @@ impl RoleReports {
         let seen_ms = tasks::clock::unix_ms();
         let minute = is_admin.then_some(seen_ms / 60_000);
         let key = Subject::of(&claims.tenant, &claims.user);
-        let issued_ms = claims.issued.user_ms;
+        let issued_ms = claims.issued.user_ms.max(claims.roles_ms.unwrap_or(0));
         let token = Reported {
             minute,
             issued_ms,

@@ -38,6 +38,8 @@ pub(crate) enum Subject {
     Profile,
     Block(UserId),
     Conversation(ConversationId),
+    Thread(ConversationId, u64),
+    ThreadReceipt(ConversationId, u64),
 }
 
 impl Recent {
@@ -87,7 +89,11 @@ impl Recent {
                 return note(joined.conversation, Some(joined.joined_seq), joined.at_ver);
             }
             UserEvent::Left(left) => return note(left.conversation, None, left.at_ver),
-            UserEvent::Active(_) | UserEvent::Consented(_) => return,
+            UserEvent::Active(_) | UserEvent::Consented(_) | UserEvent::Mentioned(_) => return,
+            UserEvent::ThreadChanged(it) if it.is_receipt => {
+                Subject::ThreadReceipt(it.state.conversation, it.state.root)
+            }
+            UserEvent::ThreadChanged(it) => Subject::Thread(it.state.conversation, it.state.root),
             UserEvent::ProfileChanged(_) => Subject::Profile,
             UserEvent::Configured(configured) => Subject::Conversation(configured.conversation),
         };

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use conversation::visibility::Sight;
 use serde::Serialize;
 use topology::World;
-use wire::change::{Blocked, Change, Configured, Event, ProfileChanged, Role, UserEvent};
+use wire::change::{
+    Blocked, Change, Configured, Event, ProfileChanged, Role, ThreadChanged, UserEvent,
+};
 use wire::client::Envelope;
 use wire::client::event::{
     DeletedPayload, EditedPayload, GroupPayload, JoinedPayload, LeftPayload, MemberPayload,
-    MessagePayload, ReactionPayload, SettingsPayload, UpdatedPayload,
+    MessagePayload, ReactionPayload, ReceiptKind, ReceiptPayload, SettingsPayload, UpdatedPayload,
 };
 use wire::client::mls::{Encryption, MlsEvent};
 use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload};
+use wire::client::thread::ThreadPayload;
 use wire::command::View;
 use wire::{ConversationId, UserId};
 
@@ -104,16 +107,33 @@ impl Payloads<'_> {
                 let payload = ConversationSettingsPayload::from(*settings);
                 self.user_event("conversation.settings", Some(conversation), payload)
             }
+            Event::User(UserEvent::ThreadChanged(changed)) => self.thread_changed(changed),
             Event::MovedIn(_) => self.updated(moved_payload(self.names, change, self.view()?)),
             // Nobody sees these whole.
             Event::Created(_)
             | Event::InvitesChanged(_)
+            | Event::Followed(_)
             | Event::MovedOut(_)
             | Event::Closed(_)
             | Event::User(_)
             | Event::Table(_)
             | Event::Unknown(_) => self.updated(self.position()),
         })
+    }
+
+    fn thread_changed(&self, changed: &ThreadChanged) -> Encoded {
+        let state = &changed.state;
+        let conversation = Some(&state.conversation);
+        if !changed.is_receipt {
+            return self.user_event("thread.updated", conversation, ThreadPayload::from(state));
+        }
+        let receipt = ReceiptPayload {
+            user_id: changed.user.to_string(),
+            kind: ReceiptKind::Read,
+            seq: state.read_seq,
+            thread: Some(state.root),
+        };
+        self.user_event("receipt", conversation, receipt)
     }
 
     fn view(&self) -> Option<&View> {

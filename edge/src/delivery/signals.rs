@@ -85,6 +85,6 @@ fn encode(delivery: &SignalDelivery) -> Option<(Lane, Encoded)> {
 }
 
 fn encode_receipt(delivery: &SignalDelivery, kind: ReceiptKind, seq: u64) -> Encoded {
-    let payload = ReceiptPayload { user_id: delivery.user.to_string(), kind, seq };
+    let payload = ReceiptPayload { user_id: delivery.user.to_string(), kind, seq, thread: None };
     frame::notice("receipt", Some(delivery.conversation.to_string()), payload)
 }

@@ -38,7 +38,8 @@ impl Dispatcher {
         let mut frames = Vec::new();
         for member in members {
             let event = |kind, seq| {
-                let payload = ReceiptPayload { user_id: member.user_id.to_string(), kind, seq };
+                let payload =
+                    ReceiptPayload { user_id: member.user_id.to_string(), kind, seq, thread: None };
                 frame::notice("receipt", Some(id.to_string()), payload)
             };
             let read_seq = member.read_seq.unwrap_or(0);

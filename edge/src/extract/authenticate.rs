@@ -91,8 +91,9 @@ pub(crate) async fn authenticate_token(
     let weight = extensions.get().map_or(1, |RequestWeight(weight)| *weight);
     shared.admission.pace(&actor, Paced::Requests, weight).await;
     shared.admission.admit(&actor, endpoint, extensions)?;
-    if check_access(shared, &claims, extensions).await? == Access::Full {
+    if check_access(shared, &mut claims, extensions).await? == Access::Full {
         shared.auth.report_roles(&claims);
+        shared.sign_ins.observe(&claims).await;
     }
     Ok(claims)
 }
@@ -113,7 +114,12 @@ pub(crate) async fn reauthenticate(
     if !shared.auth.verifier().trusts(claims.signed_by) {
         return Err(invalid_token(auth::AuthError::Key));
     }
-    Box::pin(check_access(shared, claims, extensions)).await.map(|_| ())
+    let mut current = claims.clone();
+    Box::pin(check_access(shared, &mut current, extensions)).await?;
+    if !claims.roles.iter().all(|role| current.roles.contains(role)) {
+        return Err(Refused::new(ErrorCode::Forbidden, "a role was removed during the request"));
+    }
+    Ok(())
 }
 
 #[derive(PartialEq, Eq)]
@@ -123,10 +129,10 @@ enum Access {
     Erased,
 }
 
-/// Checks the revocations and the account.
+/// Checks the revocations and the account, and updates the roles.
 async fn check_access(
     shared: &Shared,
-    claims: &auth::Claims,
+    claims: &mut auth::Claims,
     extensions: &Extensions,
 ) -> Result<Access, Refused> {
     let actor = actor_of(claims);
@@ -137,6 +143,7 @@ async fn check_access(
     loaded?;
     // The request may have waited for its turn, for the list or for the end of a restore.
     shared.auth.check_revocation(claims)?;
+    shared.auth.revocations.update_roles(claims);
     match account {
         Ok(()) => Ok(Access::Full),
         Err(refusal) if refusal.code == ErrorCode::Erased => {

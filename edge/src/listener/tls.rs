@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use rustls::crypto::ring::default_provider;
-use rustls::server::NoServerSessionStorage;
+use rustls::server::{ClientHello, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use rustls::{HandshakeKind, ServerConfig, version};
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tasks::clock::unix_time;
 use tokio_rustls::TlsAcceptor;
 
@@ -20,6 +21,8 @@ const SEND_BYTES_MAX: usize = 16 * 1024;
 
 /// The ALPN protocol ID of HTTP/2.
 const HTTP_2: &[u8] = b"h2";
+/// The ALPN protocol ID with which a CA validates a TLS-ALPN-01 challenge (RFC 8737).
+const ACME_TLS: &[u8] = b"acme-tls/1";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HttpVersion {
@@ -34,6 +37,7 @@ pub struct Tls {
     config: Arc<ServerConfig>,
     /// The same configuration with the ALPN protocol of MQTT.
     mqtt: Arc<ServerConfig>,
+    certificate: Option<Arc<CertifiedKey>>,
     /// The earliest expiry in the certificate chain, in Unix seconds.
     expires_s: i64,
     lifetime_s: u64,
@@ -51,7 +55,10 @@ pub enum TlsError {
     /// The certificate has expired, so clients would reject it.
     #[error("the certificate has expired, or an intermediate has")]
     Expired,
-    /// The key does not match the certificate, or its type is unsupported.
+    /// The key belongs to another certificate.
+    #[error("the key does not match the certificate")]
+    Mismatch,
+    /// The certificate or the type of the key is unsupported.
     #[error("certificate and key: {0}")]
     Unusable(#[from] rustls::Error),
     /// The ticket secrets are invalid.
@@ -83,17 +90,70 @@ impl Tls {
             return Err(TlsError::Expired);
         }
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| TlsError::Key)?;
+        let certificate = match CertifiedKey::from_der(chain, key, &default_provider()) {
+            Err(rustls::Error::InconsistentKeys(_)) => return Err(TlsError::Mismatch),
+            certificate => Arc::new(certificate?),
+        };
+        Ok(Self { expires_s, lifetime_s, ..Self::new(Some(certificate), tickets)? })
+    }
+
+    /// Returns the configuration of an edge that awaits its first certificate. Handshakes fail.
+    ///
+    /// # Errors
+    /// Fails if the operating system provides no randomness.
+    pub fn without_certificate() -> Result<Self, TlsError> {
+        Self::new(None, None)
+    }
+
+    fn new(
+        certificate: Option<Arc<CertifiedKey>>,
+        tickets: Option<&str>,
+    ) -> Result<Self, TlsError> {
         let secrets = secrets(tickets)?;
+        let resolver = Resolver { certificate: certificate.clone(), challenge: None };
         let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
             .with_protocol_versions(&[&version::TLS13, &version::TLS12])?
             .with_no_client_auth()
-            .with_single_cert(chain, key)?;
+            .with_cert_resolver(Arc::new(resolver));
         config.alpn_protocols = vec![HTTP_2.to_vec(), b"http/1.1".to_vec()];
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.ticketer = Arc::new(Tickets::new(&secrets).ok_or(TlsError::Randomness)?);
         let mut mqtt = config.clone();
         mqtt.alpn_protocols = vec![b"mqtt".to_vec()];
-        Ok(Self { config: Arc::new(config), mqtt: Arc::new(mqtt), expires_s, lifetime_s })
+        Ok(Self {
+            config: Arc::new(config),
+            mqtt: Arc::new(mqtt),
+            certificate,
+            expires_s: 0,
+            lifetime_s: 0,
+        })
+    }
+
+    /// Returns a configuration that also presents the PEM certificate of an ACME challenge to a CA.
+    ///
+    /// # Errors
+    /// Fails if the certificate or its key is malformed.
+    pub fn with_acme_challenge(&self, certificate: &str, key: &str) -> Result<Self, TlsError> {
+        let leaf = CertificateDer::from_pem_slice(certificate.as_bytes());
+        let leaf = leaf.map_err(|_| TlsError::Certificate)?;
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| TlsError::Key)?;
+        let key = default_provider().key_provider.load_private_key(key)?;
+        // `from_der` would reject the critical extension of a challenge.
+        let challenge = Some(Arc::new(CertifiedKey::new(vec![leaf], key)));
+        let mut config = ServerConfig::clone(&self.config);
+        config.cert_resolver =
+            Arc::new(Resolver { certificate: self.certificate.clone(), challenge });
+        config.alpn_protocols.push(ACME_TLS.to_vec());
+        Ok(Self { config: Arc::new(config), ..self.clone() })
+    }
+
+    /// Returns whether the certificate names a host or an IP address.
+    #[must_use]
+    pub fn covers(&self, host: &str) -> bool {
+        let leaf = self.certificate.as_ref().and_then(|it| it.cert.first());
+        let leaf = leaf.and_then(|leaf| ParsedCertificate::try_from(leaf).ok());
+        let (Some(leaf), Ok(name)) = (leaf, ServerName::try_from(host)) else { return false };
+        rustls::client::verify_server_name(&leaf, &name).is_ok()
     }
 
     /// Returns the earliest expiry in the certificate chain, in Unix seconds.
@@ -112,6 +172,20 @@ impl Tls {
         #[expect(clippy::cast_precision_loss, reason = "exact for the next 285 million years")]
         metrics::gauge!("hearth_certificate_expiry_seconds", "certificate" => "edge")
             .set(self.expires_s as f64);
+    }
+}
+
+/// Selects the certificate of a handshake.
+#[derive(Debug)]
+struct Resolver {
+    certificate: Option<Arc<CertifiedKey>>,
+    challenge: Option<Arc<CertifiedKey>>,
+}
+
+impl ResolvesServerCert for Resolver {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let is_validation = hello.alpn().is_some_and(|protocols| protocols.eq([ACME_TLS]));
+        if is_validation { self.challenge.clone() } else { self.certificate.clone() }
     }
 }
 
@@ -170,7 +244,8 @@ impl TlsTerminator {
             Err(_) => ("timeout", None),
         };
         metrics::counter!("hearth_edge_tls_handshakes_total", "outcome" => outcome).increment(1);
-        let stream = stream?;
+        // The validation of a challenge ends with its handshake.
+        let stream = stream.filter(|it| it.get_ref().1.alpn_protocol() != Some(ACME_TLS))?;
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP_2);
         Some((
             net::Stream::boxed(stream),

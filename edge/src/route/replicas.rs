@@ -87,6 +87,10 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Recent { .. }
         | Answer::ConversationCount(_)
         | Answer::Leaves(_)
+        | Answer::Threads { .. }
+        | Answer::ThreadStates(_)
+        | Answer::FollowedThreads { .. }
+        | Answer::Mentions { .. }
         | Answer::Receipts { .. }
         | Answer::Invited { .. }
         | Answer::Restrictions { .. }

@@ -171,7 +171,24 @@ fn dispatch(
         RequestBody::Typing { conversation, active } => {
             outcome = handle_typing(sessions, session, id, conversation, active);
         }
-        RequestBody::Receipt { conversation, kind, seq } => {
+        RequestBody::Receipt { conversation, kind, seq, thread: Some(root) } => {
+            session.begin_requests(1);
+            let (dispatcher, session) = (sessions.dispatcher.clone(), session.clone());
+            sessions.env.tasks.spawn_until_stop("receipt", async move {
+                let actor = &session.actor;
+                let sent =
+                    dispatcher.send_thread_receipt(actor, conversation, root, kind, seq).await;
+                timer.finish(Outcome::of(&sent));
+                if let Err(refusal) = sent {
+                    let conversation_id = Some(conversation.to_string());
+                    let echo = Echo { re: id, conversation_id, ..Echo::default() };
+                    session.outbox.respond(frame::error(echo, refusal));
+                }
+                session.end_requests(1);
+            });
+            return handled;
+        }
+        RequestBody::Receipt { conversation, kind, seq, thread: None } => {
             if check_signal(sessions, session, id, conversation) {
                 sessions.dispatcher.send_receipt(session, conversation, kind, seq);
             } else {
@@ -331,6 +348,7 @@ async fn renew_token(
     }
     sessions.auth.revocations.correct_date(&mut claims, unix_ms());
     sessions.auth.check_revocation(&claims)?;
+    sessions.auth.revocations.update_roles(&mut claims);
     sessions.auth.report_roles(&claims);
     let expires_at_ms = sessions.env.limits.session_ends_ms(claims.session_exp_ms, unix_ms());
     session.renew(expires_at_ms, claims.signed_by);

@@ -32,7 +32,14 @@ const NOTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A sweep visits every session, so a series of revocations shares one.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Revokes the tokens that name `device`, or all tokens of the user. `admin` is audited.
+/// The device whose tokens are revoked.
+pub(crate) struct Removal {
+    pub(crate) device: DeviceId,
+    /// See [`TokenRevocation::is_remote_removal`].
+    pub(crate) is_remote: bool,
+}
+
+/// Revokes the tokens that name a removed device, or all tokens of the user. `admin` is audited.
 ///
 /// `iat` counts whole seconds, so two tokens from one second cannot be ordered. The revocation
 /// therefore covers the current second, and this function returns only when that has passed.
@@ -42,14 +49,22 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn revoke(
     sessions: &Sessions,
     key: &UserKey,
-    device: Option<DeviceId>,
+    removal: Option<Removal>,
     admin: Option<UserId>,
 ) -> Result<(), Refusal> {
     let env = &sessions.env;
     let UserKey { tenant, user } = key.clone();
+    let is_remote_removal = removal.as_ref().is_some_and(|it| it.is_remote);
+    let device = removal.map(|it| it.device);
     let before_ms = (unix_ms() / 1_000 + 1) * 1_000;
     if !env.lacks_stored_lists(&tenant) {
-        let request = Request { user: user.clone(), device: device.clone(), before_ms, admin };
+        let request = Request {
+            user: user.clone(),
+            device: device.clone(),
+            before_ms,
+            admin,
+            is_remote_removal,
+        };
         let body = calls::body(serde_json::to_vec(&request).map_err(|_| internal())?);
         let head = CallHead::new(STORED_LISTS, ADD_OPERATION, tenant.clone());
         Box::pin(calls::call(&env.world, &env.mesh, head, body)).await?;
@@ -138,7 +153,7 @@ impl Sessions {
         let actor = &session.actor;
         let Some(cutoffs) = self.auth.revocations.of(&actor.tenant, &actor.user) else { return };
         let device = actor.device.as_ref().filter(|_| session.has_device_id);
-        let cause = cutoffs.cause(device, session.issued);
+        let cause = cutoffs.token_cause(device, session.issued);
         match cause.filter(|_| session.outbox.closing().is_none()) {
             None => {}
             Some(Cause::SignedOut) => {

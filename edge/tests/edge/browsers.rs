@@ -45,7 +45,7 @@ async fn every_status_has_cors_headers_for_allowed_origins_only() {
         ("/v1/inbox?limit=0", format!("authorization: Bearer {token}\r\n"), 400),
         ("/v1/inbox", String::new(), 401),
         ("/v1/nowhere", String::new(), 404),
-        ("/v1/groups", String::new(), 405),
+        ("/v1/messages", String::new(), 405),
     ] {
         let allowed = format!("host: x\r\norigin: {ALLOWED_ORIGIN}\r\n{authorization}");
         let response = request(&harness, "GET", path, &allowed).await;
@@ -112,7 +112,7 @@ async fn head_omits_the_body_and_a_wrong_method_lists_the_allowed_ones() {
     assert_eq!(header(&head, "content-length"), header(&get, "content-length"));
     let wrong = http(edge, "DELETE", "/v1/inbox", Some(&token), "").await;
     assert_eq!((wrong.status, header(&wrong, "allow")), (405, Some("GET,HEAD")));
-    let wrong = http(edge, "GET", "/v1/groups", Some(&token), "").await;
+    let wrong = http(edge, "GET", "/v1/messages", Some(&token), "").await;
     assert_eq!((wrong.status, header(&wrong, "allow")), (405, Some("POST")));
 }
 

@@ -257,7 +257,7 @@ async fn every_error_is_a_problem_document_with_a_code() {
         ("GET", "/v1/media/1", "", 404, "not_found"),
         ("GET", "/v1/poll?cursor=nonsense", "", 400, "bad_request"),
         ("DELETE", "/v1/inbox", "", 405, "bad_request"),
-        ("GET", "/v1/groups", "", 405, "bad_request"),
+        ("GET", "/v1/messages", "", 405, "bad_request"),
         ("POST", "/v1/groups", "", 400, "bad_request"),
         ("POST", "/v1/groups", "{", 400, "bad_request"),
         ("POST", "/v1/groups", &deep, 400, "bad_request"),

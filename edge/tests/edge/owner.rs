@@ -407,8 +407,12 @@ impl Homes {
             let blocked = Refusal::new(wire::ErrorCode::Blocked, "blocked");
             return if is_blocked { Err(blocked) } else { Ok(Answer::Noted) };
         }
-        if let Query::People { begins, limit } = &query {
-            return Ok(Answer::People(home.state.directory().find(begins, (*limit).into())));
+        if let Query::People { begins, limit, after } = &query {
+            return Ok(Answer::People(home.state.directory().find(
+                begins,
+                after.as_ref(),
+                (*limit).into(),
+            )));
         }
         if let Some(actor) = actor {
             home.state.readable_by(&actor.tenant, &actor.user)?;
@@ -492,7 +496,13 @@ impl Homes {
             | Query::InvitePreview { .. }
             | Query::May(_)
             | Query::Details { .. }
+            | Query::Listing { .. }
             | Query::Reactors { .. }
+            | Query::Threads { .. }
+            | Query::FollowedThreads { .. }
+            | Query::Mentions { .. }
+            | Query::Badges
+            | Query::ThreadStates { .. }
             | Query::MayAdd { .. }
             | Query::Unknown(_) => {
                 return Err(Refusal::new(wire::ErrorCode::UnknownType, "not known here"));

@@ -231,7 +231,7 @@ fn an_unusable_certificate_is_rejected_with_the_reason() {
     let refused = |chain: &str, key: &str, tickets| Tls::from_pem(chain, key, tickets).unwrap_err();
     assert!(matches!(refused("", key, None), TlsError::Certificate));
     assert!(matches!(refused(pem, "", None), TlsError::Key));
-    assert!(matches!(refused(pem, &other.key, None), TlsError::Unusable(_)));
+    assert!(matches!(refused(pem, &other.key, None), TlsError::Mismatch));
     assert!(matches!(refused(&old, key, None), TlsError::Expired));
     for tickets in ["", "short", &format!("{SECRET}\nshort"), &format!("{SECRET}\n").repeat(5)] {
         assert!(matches!(refused(pem, key, Some(tickets)), TlsError::Tickets), "{tickets:?}");

@@ -21,7 +21,8 @@ use crate::outbox::encoded::Encoded;
 use crate::shared::Shared;
 use crate::transport::reader::{Next, OpenSession, Reader};
 
-const KINDS: [&str; 4] = ["receipt", "user.updated", "user.blocked", "conversation.settings"];
+const KINDS: [&str; 5] =
+    ["receipt", "thread.updated", "user.updated", "user.blocked", "conversation.settings"];
 /// The lag of the time in a cursor, which allows for events in transit and for clock skew.
 const MARGIN_MS: u64 = 5_000;
 /// Maximum number of digests in a cursor. The event of a displaced one may be repeated.
@@ -135,8 +136,10 @@ impl Signals {
         }
         let Ok(event) = serde_json::from_str::<Value>(json) else { return true };
         let payload = &event["payload"];
+        let is_thread = kind.as_str() == "thread.updated";
+        let root = &payload[if is_thread { "seq" } else { "thread" }];
         let subject = digest(&format!(
-            "{kind}{}{}{}",
+            "{kind}{root}{}{}{}",
             event["conversation_id"], payload["user_id"], payload["kind"]
         ));
         if self.recovery.is_none() && self.overtaken.contains(&subject) {
@@ -145,7 +148,9 @@ impl Signals {
         if self.recovery.is_some() && self.overtaken.len() < RECEIPTS_MAX {
             self.overtaken.push(subject);
         }
-        self.cursor.insert(subject, digest(&payload.to_string()), unix_ms())
+        // Successive replies cause events with equal payloads.
+        let value = if is_thread { &event["id"] } else { payload };
+        self.cursor.insert(subject, digest(&value.to_string()), unix_ms())
     }
 }
 

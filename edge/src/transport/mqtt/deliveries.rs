@@ -233,7 +233,7 @@ impl Deliveries {
                 None
             }
             "conversation.joined" | "conversation.left" => of_user().or_else(of_conversation),
-            "conversation.settings" => of_user(),
+            "conversation.settings" | "thread.updated" => of_user(),
             _ if frame.conversation_id.is_none() => of_user(),
             _ => of_conversation().filter(|(_, options)| !(options.no_local && is_local())),
         }

@@ -2,6 +2,7 @@
 //! (for a group or channel) every region knows the stream's new head, so that their next inbox read
 //! shows it at any edge.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,7 +10,8 @@ use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::stream::ToReplica;
 use wire::{ConversationId, NodeId};
 
-use crate::shared::Shared;
+use crate::delivery::dispatcher::Dispatcher;
+use crate::route::Route;
 
 /// After this time the request succeeds anyway, because the change itself is committed.
 const WAIT_MAX: Duration = Duration::from_secs(3);
@@ -19,38 +21,38 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The actor's membership after a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Membership {
+pub(crate) enum Membership {
     Joined,
     Left,
 }
 
 /// Runs a command that adds or removes the actor, and waits for their inbox.
-pub(super) async fn change(
-    shared: &Shared,
+pub(crate) async fn change(
+    route: &Arc<Route<Dispatcher>>,
     id: ConversationId,
     actor: &Actor,
     command: UserCommand,
     expected: Membership,
 ) -> Result<Answer, Refusal> {
-    let answer = shared.route.command(id, actor.clone(), command).await?;
-    wait_for_inbox(shared, actor, &answer, expected).await;
+    let answer = route.command(id, actor.clone(), command).await?;
+    wait_for_inbox(route, actor, &answer, expected).await;
     Ok(answer)
 }
 
 /// Waits until the actor's inbox is consistent with the view in `answer`, or newer.
-pub(super) async fn wait_for_inbox(
-    shared: &Shared,
+pub(crate) async fn wait_for_inbox(
+    route: &Arc<Route<Dispatcher>>,
     actor: &Actor,
     answer: &Answer,
     expected: Membership,
 ) {
     let Answer::View { view, .. } = answer else { return };
-    let Some(stream) = shared.env.world.user_stream_id(&actor.tenant, &actor.user) else { return };
+    let Some(stream) = route.env.world.user_stream_id(&actor.tenant, &actor.user) else { return };
     let recorded = async {
         let mut pause = PAUSE_MIN;
         loop {
             let query = Query::InboxEntry { candidates: vec![view.conversation] };
-            match shared.route.query(stream, Some(actor.clone()), query).await {
+            match route.query(stream, Some(actor.clone()), query).await {
                 Ok(Answer::InboxEntry { conversation: Some(_), is_member, at_ver, head_ver })
                     if at_ver >= view.head_ver || is_member == (expected == Membership::Joined) =>
                 {
@@ -58,10 +60,10 @@ pub(super) async fn wait_for_inbox(
                     if !view.conversation.kind.has_roles() {
                         return;
                     }
-                    let replicas = shared.route.all_replicas(&shared.route.homes.shard_of(&stream));
+                    let replicas = route.all_replicas(&route.homes.shard_of(&stream));
                     let mut waits = Vec::new();
                     for replica in replicas {
-                        waits.push(wait_for_replica(shared, replica, actor, stream, head_ver));
+                        waits.push(wait_for_replica(route, replica, actor, stream, head_ver));
                     }
                     join_all(waits).await;
                     return;
@@ -81,7 +83,7 @@ pub(super) async fn wait_for_inbox(
 /// Waits until a replica knows that the actor's stream has reached `ver`, after which it serves no
 /// older inbox. Returns early if the replica is down, or cut off from the stream's owner.
 async fn wait_for_replica(
-    shared: &Shared,
+    route: &Arc<Route<Dispatcher>>,
     replica: NodeId,
     actor: &Actor,
     stream: ConversationId,
@@ -93,15 +95,15 @@ async fn wait_for_replica(
             rid: 1,
             reader: actor.clone(),
             conversation: stream,
-            shard: shared.route.homes.shard_of(&stream),
+            shard: route.homes.shard_of(&stream),
             query: Query::InboxEntry { candidates: Vec::new() },
             at_least_ver: 0,
         };
-        let mut members = shared.env.mesh.membership();
+        let mut members = route.env.mesh.membership();
         let down = async { members.wait_for(|it| !it.is_alive(&replica)).await.is_ok() };
         let answer = tokio::select! {
             biased;
-            answer = shared.route.query_replica(&replica, read) => answer,
+            answer = route.query_replica(&replica, read) => answer,
             _ = down => None,
         };
         if !matches!(answer, Some(Answer::InboxEntry { head_ver, .. }) if head_ver < ver) {
