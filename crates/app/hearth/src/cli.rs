@@ -31,7 +31,7 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    Up(local_mesh::Options),
+    Up(Box<local_mesh::Options>),
     Token(token::Options),
     Chat(tui::Options),
     Replay(bench::replay::Options),
@@ -103,7 +103,7 @@ impl Cli {
     /// Returns the command's error.
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self.command {
-            Command::Up(options) => local_mesh::run(options, bench::replay::demo::run),
+            Command::Up(options) => local_mesh::run(*options, bench::replay::demo::run),
             Command::Token(options) => token::run(&options),
             Command::Chat(options) => tui::run(options),
             Command::Replay(options) => bench::replay::run(options),

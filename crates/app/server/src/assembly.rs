@@ -98,7 +98,9 @@ impl Node {
                 let (service_context, consumers) = services
                     .start(world.clone(), mesh_id, founding, mesh.clone(), store.clone(), net)
                     .await?;
-                let consumers = consumers.with(InboxNotifier::factory());
+                let consumers = consumers
+                    .with(InboxNotifier::factory())
+                    .with(service::groups::GroupLister::factory(service_context.clone()));
                 let options = CoreOptions::new(id.clone(), world, mesh.clone(), store, consumers);
                 (
                     Component::Core(Core::start(CoreOptions { limits, ..options })),

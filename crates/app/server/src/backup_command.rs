@@ -2,17 +2,19 @@
 //! mesh. A running local mesh makes the backup itself, on a request to its control API.
 
 mod deployment;
+mod settings;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use backup::{
-    Backup, Check, CreateOptions, Later, Location, Repository, RestoreOptions, Skip, Summary,
+    Backup, Check, Claimant, CreateOptions, Later, Location, Repository, RestoreOptions, Skip,
+    Summary,
 };
 use clap::{Args, Subcommand};
 use compliance::decisions::Counts;
-use control_api::discovery::DataDir;
+use control_api::discovery::{DataDir, URL_FILE};
 use control_api::out;
 use http_body_util::BodyExt as _;
 use serde_json::json;
@@ -43,10 +45,14 @@ pub enum Command {
     /// Check that the newest backup of each zone is complete and that all its checksums match
     #[command(after_help = "Example:\n  hearth backup verify --from s3://eu-backups/hearth")]
     Verify(Inspect),
-    /// Verify a backup and restore it into an empty data directory or empty keyspaces
+    /// Verify a backup of either store and restore it into an empty data directory or empty keyspaces
     #[command(after_help = "Example:\n  hearth backup restore --from file:///var/backups/hearth \
         --data /var/lib/hearth")]
     Restore(Restore),
+    /// Write the world file and the keys of a backup to a directory, for a new deployment
+    #[command(after_help = "Example:\n  hearth backup settings --from file:///var/backups/hearth \
+        --out config")]
+    Settings(Extract),
     /// Delete old backups. The newest one, and those that it extends, are always kept
     #[command(after_help = "Example:\n  hearth backup prune --from s3://eu-backups --keep-days 7")]
     Prune(Prune),
@@ -66,6 +72,10 @@ pub struct Create {
     /// Check only the sizes of the backups that this one extends, instead of reading them
     #[arg(long)]
     quick: bool,
+    /// After a move from one server, take the destination over although that server has since made
+    /// this backup, whose changes are abandoned
+    #[arg(long, value_name = "ID", requires = "config")]
+    supersede: Option<String>,
     #[command(flatten)]
     mesh: Mesh,
     /// Print one JSON object per zone
@@ -104,6 +114,15 @@ pub struct Restore {
     /// Skip only the decisions of this tenant
     #[arg(long, value_name = "NAME", requires = "skip_decisions_since")]
     tenant: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub struct Extract {
+    #[command(flatten)]
+    selection: Selection,
+    /// Directory for the files. No existing file is overwritten
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
 }
 
 #[derive(Args, Debug)]
@@ -162,6 +181,7 @@ pub fn run(command: Command) -> anyhow::Result<()> {
         Command::List(options) => block_on(list(options)),
         Command::Verify(options) => block_on(verify(options)),
         Command::Restore(options) => block_on(restore(options)),
+        Command::Settings(options) => block_on(extract(options)),
         Command::Prune(options) => block_on(prune(options)),
     };
     outcome.map_err(concise)
@@ -205,8 +225,17 @@ impl Create {
             zones = vec![zone.clone()];
         }
         let extend = (!self.full).then_some(check(self.quick));
-        let options =
-            CreateOptions { id: backup::new_id(), zones, extend, ..CreateOptions::default() };
+        let claimant = match self.mesh.config {
+            Some(_) => Claimant::Deployment { supersede: self.supersede.clone() },
+            None => Claimant::LocalMesh,
+        };
+        let options = CreateOptions {
+            id: backup::new_id(),
+            zones,
+            extend,
+            claimant,
+            ..CreateOptions::default()
+        };
         let mut failures = Vec::new();
         for zone in &options.zones {
             let (to, options) = (self.to.clone(), options.clone());
@@ -286,11 +315,24 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
                            contains stay in force: choose an older one with --backup";
             summary.warnings.push(warning.to_owned());
         }
+        let manifest = backup.manifest();
+        if mesh.config.is_some() && manifest.is_of_local_mesh() && !manifest.was_stopped {
+            let warning = "it was made while the server was running, so later changes are missing. \
+                           For a move without loss, see docs/guides/growing.md";
+            summary.warnings.push(warning.to_owned());
+        }
         print("restored", &summary, selection.source.json)?;
         if !selection.source.json && !summary.repeated.is_empty() {
             let counts = describe(&summary.repeated);
             out::line(format!("  later decisions, repeated when the nodes start: {counts}"))?;
         }
+    }
+    if mesh.config.is_none() && mesh.data.path()?.join(URL_FILE).exists() {
+        out::note(
+            "hearth: start the server as before, with --url and --backup-to, which takes the \
+             destination over. In a drill, leave out --backup-to",
+        );
+        return Ok(());
     }
     let target = match &mesh.config {
         Some(file) => format!(" --config {}", file.display()),
@@ -306,7 +348,7 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
 
 /// Names the effects of a restore that an operator may not expect.
 fn warnings_about(later: &Later, is_skipping: bool) -> Vec<String> {
-    let Later { repeated, skipped, final_erasures, erased_tenants } = later;
+    let Later { repeated, skipped, final_erasures, erased_tenants, tenants_without_admin } = later;
     let mut warnings = Vec::new();
     if *final_erasures > 0 {
         let hint = if is_skipping || *final_erasures == erased_tenants.len() as u64 {
@@ -322,6 +364,13 @@ fn warnings_about(later: &Later, is_skipping: bool) -> Vec<String> {
         warnings.push(format!(
             "all of tenant {tenant} is erased again. Skipping that needs --tenant {tenant}, and a \
              --skip-decisions-since before its request"
+        ));
+    }
+    for tenant in tenants_without_admin {
+        warnings.push(format!(
+            "tenant {tenant} may have no admin account: the backup has none, or all were later \
+             demoted, suspended or erased. If so, run `hearth admin account setup --tenant \
+             {tenant}` after the start"
         ));
     }
     if repeated.contains_key("retention_policies") {
@@ -344,6 +393,16 @@ fn parse_time(text: &str) -> Result<u64, String> {
     let now_ms = tasks::clock::unix_ms();
     let time_ms = compliance::parse_time(text, now_ms).map_err(|error| error.message)?;
     if time_ms > now_ms { Err("this time is in the future".to_owned()) } else { Ok(time_ms) }
+}
+
+async fn extract(options: Extract) -> anyhow::Result<()> {
+    let chosen = Box::pin(options.selection.open(Check::Sizes)).await?;
+    let paths = Box::pin(settings::extract(&chosen, &options.out)).await?;
+    if options.selection.source.json {
+        let files: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
+        return Ok(out::json(&json!({ "files": files }))?);
+    }
+    Ok(paths.iter().try_for_each(|path| out::line(format_args!("wrote {}", path.display())))?)
 }
 
 async fn prune(options: Prune) -> anyhow::Result<()> {

@@ -37,10 +37,20 @@ impl BackupRequest {
             .await
             .map_err(concise)?;
         let (keep, now) = (zone.zone.backups_kept, tasks::clock::unix_time());
-        summary.warnings.extend(match Box::pin(backup::prune(&repository, keep, now)).await {
-            Ok(pruned) => pruned.warning,
-            Err(error) => Some(format!("expired backups were not deleted: {error:#}")),
-        });
+        if self.options.is_routine
+            && summary.complete
+            && !Box::pin(backup::has_expired(&repository, keep, now)).await.unwrap_or(true)
+        {
+            return Ok(summary);
+        }
+        match Box::pin(backup::prune(&repository, keep, now)).await {
+            Ok(pruned) => summary.warnings.extend(pruned.warning),
+            Err(error) => {
+                let error = concise(error).to_string();
+                summary.warnings.push(format!("expired backups were not deleted: {error}"));
+                summary.prune_error = Some(error);
+            }
+        }
         Ok(summary)
     }
 }

@@ -31,19 +31,22 @@ pub(crate) struct UpLimits {
     pub(crate) reserve: Reserve,
 }
 
-impl Default for UpLimits {
-    fn default() -> Self {
-        let edge = edge::Limits { limit_loopback: false, ..edge::Limits::default() };
-        Self { edge, core: core_region::Limits::default(), reserve: Reserve::default() }
-    }
-}
-
 impl UpLimits {
-    pub(crate) fn read(path: &Path) -> Result<Self, LoadError> {
+    /// Without remote clients, all of them share the loopback address, so it is exempt by default.
+    pub(crate) fn read(path: Option<&Path>, has_remote_clients: bool) -> Result<Self, LoadError> {
+        let Some(path) = path else {
+            let edge =
+                edge::Limits { limit_loopback: has_remote_clients, ..edge::Limits::default() };
+            return Ok(Self {
+                edge,
+                core: core_region::Limits::default(),
+                reserve: Reserve::default(),
+            });
+        };
         config::load(path, |root| {
             let LimitsFile { mut edge, core, store } = root.read()?;
-            // All clients of a local mesh connect over loopback, so it is exempt by default.
-            edge.limit_loopback &= root.table("edge")?.contains("limit_loopback");
+            edge.limit_loopback &=
+                has_remote_clients || root.table("edge")?.contains("limit_loopback");
             let reserve = Reserve { bytes: store.reserve_bytes, ..Reserve::default() };
             Some(Self { edge, core, reserve })
         })
@@ -58,7 +61,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("limits.toml");
         std::fs::write(&path, text).unwrap();
-        UpLimits::read(&path).map_err(|error| error.to_string())
+        UpLimits::read(Some(&path), false).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -5,7 +5,11 @@
 //! tasks and sockets abruptly, like a process crash. The state that nodes share is in
 //! [`resources`]. Other commands locate the mesh through the files in [`data`] and operate it
 //! through [`control`].
+//!
+//! With `--url` it is a production server: one edge serves the [`site`], [`acme`] provides its
+//! certificate, and [`schedule`] makes backups.
 
+mod acme;
 pub(crate) mod backups;
 mod banner;
 mod certificates;
@@ -16,16 +20,21 @@ mod data;
 mod doctor;
 pub(crate) mod export;
 mod external_files;
+mod first_run;
 mod growth;
 mod losses;
 mod node;
 mod region;
+mod reload;
 mod replica;
 mod residency;
 mod resources;
+mod schedule;
 mod scrape;
+mod site;
 mod witnesses;
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -37,14 +46,18 @@ use anyhow::{Context as _, bail};
 use control_api::discovery::{DataDir, LocalMesh, LocalRegion, LocalTenant, Ready};
 use control_api::out;
 use net::Net as _;
+use nix::sys::stat::{Mode, umask};
 use serde_json::Value;
 use store::embedded::{Finding, OpenReport};
-use tasks::{Signals, Tasks};
+use tasks::{Signal, Signals, Tasks};
 use wire::{NodeId, NodeRole, RegionId};
 
 use self::data::Data;
+use self::first_run::Setup;
 use self::region::Region;
 use self::resources::{ResourceOptions, Resources};
+use self::schedule::Schedule;
+use self::site::{Security, Site, SiteOptions};
 use crate::assembly::{Node, panic_problem};
 use crate::limits::UpLimits;
 use crate::services::Services;
@@ -53,20 +66,29 @@ use crate::traces::{self, Endpoint, Exporter};
 /// Timeout for all shards to get an owner at startup.
 const SERVING_WAIT: Duration = Duration::from_secs(60);
 
-/// Run a complete multi-region mesh on this machine, using the embedded store
+/// Run a multi-region demo on this machine, or with --url a production server for a team
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  hearth up\n  hearth up --world six-regions --data /tmp/six --wan\n\nCtrl-C shuts the mesh down gracefully. After a crash, run the same command again to \
+    after_help = "Examples:\n  hearth up\n  hearth up --world six-regions --data /tmp/six --wan\n  hearth up --url https://chat.example.org --data /srv/hearth --backup-to /mnt/backups\n\nCtrl-C shuts the mesh down gracefully. After a crash, run the same command again to \
         recover from the data directory."
 )]
 pub struct Options {
     /// World file that defines the regions, zones and tenants, or a built-in world: three-regions,
     /// six-regions or one-region [default: the world last used with this data directory, otherwise
-    /// three-regions]
+    /// three-regions, or with --url one region and the tenant team]
     #[arg(long, value_name = "FILE")]
     world: Option<PathBuf>,
     #[command(flatten)]
     data: DataDir,
+    #[command(flatten)]
+    site: SiteOptions,
+    /// Make incremental backups in file:///DIRECTORY, or in s3://, gs:// or az:// followed by
+    /// BUCKET/PREFIX, and delete the expired ones
+    #[arg(long, value_name = "URL")]
+    backup_to: Option<backup::Location>,
+    /// Seconds between backups
+    #[arg(long, value_name = "SECONDS", default_value_t = 900, requires = "backup_to", value_parser = clap::value_parser!(u64).range(1..=604_800))]
+    backup_every: u64,
     /// Simulate the world's inter-region latency on mesh links and store replication
     #[arg(long)]
     wan: bool,
@@ -94,8 +116,8 @@ pub struct Options {
     /// Disable push, search, media, hooks, moderation and compliance (erasure, retention and purges)
     #[arg(long, conflicts_with = "services")]
     no_services: bool,
-    /// Enable the development login although the world has an issuer. It gives every client that
-    /// connects over loopback, even through a proxy, a token for any user and role
+    /// Enable the development login although the world has an issuer or accounts. It gives every
+    /// client that connects over loopback, even through a proxy, a token for any user and role
     #[arg(long, conflicts_with = "no_dev_login")]
     dev_login: bool,
     /// Disable the development login although the world has no issuer. `hearth token` still works
@@ -123,9 +145,11 @@ pub type DemoTraffic = fn(&Path, Traffic) -> anyhow::Result<TrafficCheck>;
 struct LocalWorld {
     resources: Arc<Resources>,
     regions: Vec<Arc<Region>>,
+    /// Ends the pause after a failed order of a certificate.
+    acme_retry: tokio::sync::Notify,
 }
 
-/// Runs the mesh until Ctrl-C, SIGTERM, or its terminal closes.
+/// Runs the mesh until Ctrl-C or SIGTERM. A demo also stops when its terminal closes.
 ///
 /// # Errors
 /// Fails if the mesh cannot start.
@@ -138,45 +162,17 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     if options.supervised {
         control_api::interrupt::terminate_when_stdin_closes()?;
     }
+    let site = options.site.site()?.map(Arc::new);
+    if site.is_some() {
+        umask(Mode::S_IRWXG | Mode::S_IRWXO);
+    }
     admin::telemetry::init(
         admin::telemetry::LogFormat::Text,
-        if options.json { "warn" } else { "error" },
+        if options.json || site.is_some() { "warn" } else { "error" },
     );
     admin::telemetry::metrics();
     let mut data = Data::open(&options.data.path()?)?;
-    let (world, founding) = data.world(options.world.as_deref())?;
-    admin::telemetry::name_regions(&world);
-    crate::authority::warn_without_system_roots();
-    crate::founding::warn_of_two_region_zones(&world);
-    crate::gauges::declare(&world, &world.nodes());
-    let world_dir =
-        options.world.as_deref().and_then(Path::parent).unwrap_or(data.dir()).to_owned();
-    let ports = control.block_on(data.ports(&world))?;
-    let limits = options.limits.as_deref().map(UpLimits::read).transpose()?.unwrap_or_default();
-    let Options { wan, tls, accept_loss, redis, .. } = &options;
-    let mut services = Services::read(options.services.as_deref())?;
-    services.egress.is_local_mesh = true;
-    let services = if options.no_services { services } else { services.with_defaults() };
-    // A world with an issuer has real users, and a local proxy makes each of them a loopback peer.
-    let has_issuer = world.tenants.iter().any(|tenant| !tenant.providers.is_empty());
-    let (services_file, limits_file) = (options.services.as_deref(), options.limits.as_deref());
-    external_files::ExternalFiles::new(&world, &world_dir, services_file, limits_file)?
-        .save(data.dir())?;
-    let settings = ResourceOptions {
-        limits,
-        services,
-        world_dir: &world_dir,
-        world_file: options.world.as_deref(),
-        wan: *wan,
-        tls: *tls,
-        dev_login: options.dev_login || !(has_issuer || options.no_dev_login),
-        accept_loss,
-        redis,
-    };
-    let (mut resources, report) = Resources::open(&data, world, founding, ports, &settings)?;
-    print_recovery_findings(&report);
-    control.block_on(resources.unlock())?;
-    control.block_on(losses::settle(&mut resources, &report, accept_loss))?;
+    let (resources, schedule) = open(&control, &mut data, &options, site)?;
     let (otlp, trace_ratio) = (options.otlp.clone(), options.trace_ratio);
     let telemetry = traces::Config { otlp, trace_ratio, ..traces::Config::default() };
     let traces =
@@ -187,7 +183,7 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     let mesh = Arc::new(LocalWorld::new(resources));
     let started = mesh.regions.iter().try_for_each(|region| region.start());
     let outcome = match started {
-        Ok(()) => control.block_on(serve(&mesh, &data, &options, traffic, &mut signals)),
+        Ok(()) => control.block_on(serve(&mesh, &data, &options, traffic, schedule, &mut signals)),
         Err(error) => Err(error),
     };
     let stopped = control.block_on(mesh.stop());
@@ -195,6 +191,75 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     control.shutdown_timeout(Duration::from_secs(1));
     mesh.resources.store.close();
     outcome.and(stopped)
+}
+
+/// Checks the configuration, and opens the store. The checks that need no world come
+/// first, so that a mistake leaves a new directory empty.
+fn open(
+    control: &tokio::runtime::Runtime,
+    data: &mut Data,
+    options: &Options,
+    site: Option<Arc<Site>>,
+) -> anyhow::Result<(Resources, Option<Schedule>)> {
+    let url = site.as_ref().map(|site| site.url.origin.as_str());
+    data.check_purpose(url, schedule::earlier_option(data.dir()).as_deref())?;
+    // This also keeps the port from being assigned to another listener.
+    let _reserved = site.as_ref().map(|site| control.block_on(site.reserve())).transpose()?;
+    let has_remote_clients = site.as_deref().is_some_and(Site::has_remote_clients);
+    let limits = UpLimits::read(options.limits.as_deref(), has_remote_clients)?;
+    let mut services = Services::read(options.services.as_deref())?;
+    services.egress.is_local_mesh = url.is_none();
+    let services = match url {
+        Some(url) => services.for_site(url),
+        None if options.no_services => services,
+        None => services.with_defaults(),
+    };
+    let schedule = match &options.backup_to {
+        Some(to) => {
+            Some(control.block_on(Schedule::new(to, options.backup_every, data, &services))?)
+        }
+        None => None,
+    };
+    let (world, founding) = match url {
+        Some(url) => data.production_world(options.world.as_deref(), url)?,
+        None => data.world(options.world.as_deref())?,
+    };
+    admin::telemetry::name_regions(&world);
+    crate::authority::warn_without_system_roots();
+    crate::founding::warn_of_two_region_zones(&world);
+    crate::gauges::declare(&world, &world.nodes());
+    let world_dir =
+        options.world.as_deref().and_then(Path::parent).unwrap_or(data.dir()).to_owned();
+    let ports = control.block_on(data.ports(&world))?;
+    let Options { wan, tls, accept_loss, redis, .. } = options;
+    // A world with an issuer has real users, and a local proxy makes each of them a loopback peer.
+    let has_sign_in =
+        world.tenants.iter().any(|tenant| tenant.accounts || !tenant.providers.is_empty());
+    let (services_file, limits_file) = (options.services.as_deref(), options.limits.as_deref());
+    external_files::ExternalFiles::new(&world, &world_dir, services_file, limits_file)?
+        .save(data.dir())?;
+    let settings = ResourceOptions {
+        limits,
+        services,
+        world_dir: &world_dir,
+        world_file: options.world.as_deref(),
+        site,
+        wan: *wan,
+        tls: *tls,
+        dev_login: options.dev_login || !(has_sign_in || options.no_dev_login),
+        accept_loss,
+        redis,
+    };
+    let (mut resources, report) = Resources::open(data, world, founding, ports, &settings)?;
+    print_recovery_findings(&report);
+    control.block_on(resources.unlock())?;
+    control.block_on(losses::settle(&mut resources, &report, accept_loss))?;
+    if let Some(schedule) = &schedule {
+        control.block_on(schedule.attach(&resources))?;
+    } else if let Some(hint) = schedule::resumption_hint(data.dir()) {
+        tracing::warn!(%hint, "scheduled backups are now off");
+    }
+    Ok((resources, schedule))
 }
 
 fn zone_and_server(text: &str) -> Result<(String, String), String> {
@@ -218,6 +283,7 @@ async fn serve(
     data: &Data,
     options: &Options,
     traffic: DemoTraffic,
+    schedule: Option<Schedule>,
     signals: &mut Signals,
 ) -> anyhow::Result<()> {
     let tasks = Tasks::new("up");
@@ -239,9 +305,13 @@ async fn serve(
         let listener =
             sockets.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
         let (handle, supervised) = (Arc::clone(region), tasks.clone());
+        let whole = Arc::clone(mesh);
         let readiness = Arc::new(move || {
             let mut problems = handle.problems();
             problems.extend(supervised.panicked().into_iter().map(panic_problem));
+            if whole.lacks_certificate() {
+                problems.push("the edge has no valid certificate".to_owned());
+            }
             Readiness::from_reasons(problems)
         });
         let handle = Arc::clone(region);
@@ -259,15 +329,12 @@ async fn serve(
             hosts,
         })?;
     }
-    tokio::select! {
-        served = mesh.wait_until_served() => served?,
-        _ = signals.next() => return Ok(()),
-    }
-    tokio::select! {
-        () = mesh.finish_growth() => {}
-        _ = signals.next() => return Ok(()),
-    }
-    let local = LocalMesh {
+    let Some(setups) = mesh.unless_stopped(signals, Box::pin(mesh.prepare_to_serve(&tasks))).await
+    else {
+        return Ok(());
+    };
+    let setups = setups?;
+    let mut local = LocalMesh {
         pid: std::process::id(),
         control: format!("http://{bind}"),
         control_token: token,
@@ -279,12 +346,27 @@ async fn serve(
     local
         .publish(data.dir())
         .with_context(|| format!("cannot write to {}", data.dir().display()))?;
-    if options.json {
-        out::json(&ready(&local))?;
-    } else {
-        banner::print(mesh, &local, data.dir(), options.wan)?;
+    // `hearth doctor` already works, and a restored server takes no backups over until it can serve.
+    if mesh.unless_stopped(signals, Box::pin(mesh.wait_for_certificate())).await.is_none() {
+        return Ok(local.unpublish(data.dir())?);
     }
-    signals.next().await;
+    if let Some(site) = &mesh.resources.site {
+        site.start_redirect(&tasks).await;
+    }
+    if let Some(schedule) = schedule {
+        tasks.spawn_until_stop("backups", schedule.run(Arc::clone(&mesh.resources)));
+    }
+    if options.json {
+        out::json(&ready(mesh, &local, setups.first()))?;
+    } else {
+        banner::print(mesh, &local, data.dir(), &setups)?;
+    }
+    while mesh.handle(signals.next().await).await.is_continue() {
+        local.tenants = mesh.tenants();
+        if let Err(error) = local.publish(data.dir()) {
+            tracing::warn!(%error, "cannot update the discovery file");
+        }
+    }
     if !options.json {
         out::note("shutting down: closing sessions and flushing shards");
     }
@@ -293,13 +375,16 @@ async fn serve(
     Ok(())
 }
 
-fn ready(local: &LocalMesh) -> Ready {
+fn ready(mesh: &LocalWorld, local: &LocalMesh, setup: Option<&Setup>) -> Ready {
     Ready {
         ready: true,
         tenant: local.tenants.first().map(|tenant| tenant.name.clone()).unwrap_or_default(),
         tenants: local.tenants.clone(),
         regions: local.regions.clone(),
         ca: local.ca.clone(),
+        url: mesh.resources.site.as_ref().map(|site| site.url.origin.clone()),
+        setup_code: setup.map(|setup| setup.code.clone()),
+        setup_url: setup.map(|setup| setup.url.clone()),
     }
 }
 
@@ -321,7 +406,64 @@ impl LocalWorld {
             Arc::new(Region::new(&resources, region.id, info))
         });
         let regions = regions.collect();
-        Self { resources, regions }
+        Self { resources, regions, acme_retry: tokio::sync::Notify::new() }
+    }
+
+    /// Starts the renewal of the certificate, waits for the shards, and returns the set-up links.
+    async fn prepare_to_serve(self: &Arc<Self>, tasks: &Tasks) -> anyhow::Result<Vec<Setup>> {
+        if let Some(Site { security: Security::Acme(authority), .. }) =
+            self.resources.site.as_deref()
+        {
+            let mesh = Arc::clone(self);
+            let install = Box::new(move |tls: edge::Tls| mesh.set_tls(tls));
+            let renewer = acme::Renewer::new(authority, &self.resources.data_dir, install)?;
+            let mesh = Arc::clone(self);
+            tasks.spawn_until_stop("acme", async move {
+                renewer.run(&mesh.acme_retry, |error| mesh.set_certificate_error(error)).await;
+            });
+        }
+        self.wait_until_served().await?;
+        self.finish_growth().await;
+        Ok(Box::pin(self.prepare_tenants(&[])).await)
+    }
+
+    async fn wait_for_certificate(&self) {
+        while self.lacks_certificate() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Handles signals during a step of the start. Returns `None` if one stops the mesh.
+    async fn unless_stopped<T>(
+        &self,
+        signals: &mut Signals,
+        mut step: impl Future<Output = T> + Unpin,
+    ) -> Option<T> {
+        loop {
+            tokio::select! {
+                output = &mut step => return Some(output),
+                signal = signals.next() => self.handle(signal).await.continue_value()?,
+            }
+        }
+    }
+
+    fn lacks_certificate(&self) -> bool {
+        self.resources
+            .tls()
+            .is_some_and(|tls| tls.expires_at() <= tasks::clock::unix_time().as_secs())
+    }
+
+    /// Breaks if the signal stops the mesh.
+    async fn handle(&self, signal: Signal) -> ControlFlow<()> {
+        if signal == Signal::Stop || self.resources.site.is_none() {
+            return ControlFlow::Break(());
+        }
+        let prepared = self.resources.world.tenants_with_accounts();
+        self.reload();
+        for setup in Box::pin(self.prepare_tenants(&prepared)).await {
+            out::note(format_args!("to create the new tenant's first admin, open {}", setup.url));
+        }
+        ControlFlow::Continue(())
     }
 
     /// Stops all nodes gracefully. The edges of all regions stop first, because they may be waiting
@@ -381,7 +523,7 @@ impl LocalWorld {
     }
 
     fn tenants(&self) -> Vec<LocalTenant> {
-        let world = &self.resources.world;
+        let world = self.resources.record.world();
         let tenants = world.tenants.iter().map(|tenant| LocalTenant {
             name: tenant.id.to_string(),
             zone: world.zone(tenant.zone).map(|zone| zone.name.clone()).unwrap_or_default(),

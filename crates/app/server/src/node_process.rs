@@ -38,7 +38,7 @@ mod peers;
 mod proxies;
 mod redis;
 pub(crate) mod region_change;
-mod reload;
+pub(crate) mod reload;
 mod reports;
 mod scrape;
 mod status;
@@ -63,6 +63,7 @@ use store_cql::Scylla;
 use tasks::{Signal, Signals, Tasks};
 use tokio::sync::watch;
 use topology::Addresses;
+use wire::client::http::BackupsResponse;
 use wire::version::Features;
 
 use self::config::{CoreConfig, EdgeConfig, Role};
@@ -433,6 +434,8 @@ impl Process {
         let addresses = shared.addresses.subscribe();
         let (extra_origins, known_addresses) =
             (config.edge.origins.clone(), shared.addresses.subscribe());
+        let external = BackupsResponse { external: true, ..BackupsResponse::default() };
+        let backups = shared.context.world.zones.iter().map(|zone| (zone.id, external.clone()));
         let options = edge::EdgeOptions {
             tls: tls::read(&config.edge, &shared.context)?
                 .inspect(|tls| shared.expiries.set_edge(tls)),
@@ -449,6 +452,7 @@ impl Process {
             }),
             fetch: Some(crate::assembly::fetch),
             web: crate::pages::chat(),
+            backups: Arc::new(Mutex::new(backups.collect())),
             dev_login: None,
             verifier: Arc::new(trust.verifier(&shared.context.world, &shared.context)?),
         };

@@ -2,6 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use ::store::conformance;
 use anyhow::{Context as _, bail};
@@ -10,7 +11,7 @@ use control_api::out;
 use futures_util::FutureExt as _;
 use serde_json::json;
 use store_cql::ScyllaOptions;
-use store_cql::schema::{SchemaIssue, Step};
+use store_cql::schema::{Schema, SchemaError, SchemaIssue, Step};
 use store_cql::scratch::Scratch;
 use topology::World;
 
@@ -78,7 +79,7 @@ async fn execute(options: Options) -> anyhow::Result<()> {
     match &options.verb {
         Verb::Plan(_) => print_steps(&world, &schema.plan().await?, common.json),
         Verb::Apply(_) => {
-            let applied = schema.apply().await?;
+            let applied = apply(&schema).await?;
             if applied.is_empty() && !common.json {
                 out::line("the schema is up to date")?;
             }
@@ -86,6 +87,23 @@ async fn execute(options: Options) -> anyhow::Result<()> {
         }
         Verb::Check(_) => report_issues(&schema.check().await?, common.json),
         Verb::Test(_) => test(&store_options, common.json).await,
+    }
+}
+
+/// Applies the missing steps, and reports periodically what a slow run is waiting for.
+pub(crate) async fn apply(schema: &Schema<'_>) -> Result<Vec<Step>, SchemaError> {
+    const NOTE_INTERVAL: Duration = Duration::from_secs(15);
+    let started = Instant::now();
+    let mut applying = Box::pin(schema.apply());
+    loop {
+        if let Ok(outcome) = tokio::time::timeout(NOTE_INTERVAL, &mut applying).await {
+            return outcome;
+        }
+        out::note(format_args!(
+            "hearth: still applying the schema after {} s. Each table waits for schema agreement \
+             among the database servers, which `nodetool describecluster` shows",
+            started.elapsed().as_secs()
+        ));
     }
 }
 

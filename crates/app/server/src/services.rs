@@ -19,7 +19,7 @@ use service::{Egress, Service, ServiceContext, ServiceContextOptions, StartError
 use store::Store;
 use topology::World;
 use topology::world::Zone;
-use wire::service::STORED_LISTS;
+use wire::service::{ACCOUNTS, STORED_LISTS};
 use wire::version::Features;
 use wire::{RegionId, ZoneId};
 
@@ -74,6 +74,21 @@ impl Services {
         self
     }
 
+    /// Applies the defaults of `hearth up --url`, where user-supplied URLs reach no private address.
+    pub(crate) fn for_site(mut self, url: &str) -> Self {
+        self.egress.allow.get_or_insert_default();
+        let push = self.push.get_or_insert_default();
+        if url.starts_with("https://") {
+            push.webpush.subject.get_or_insert_with(|| url.to_owned());
+        }
+        // Otherwise an email would link to the URL that its recipient last used.
+        let of_tenants = push.tenants.values_mut().filter_map(|tenant| tenant.smtp.as_mut());
+        for smtp in of_tenants.chain(push.smtp.as_mut()) {
+            smtp.public_url.get_or_insert_with(|| url.to_owned());
+        }
+        self.with_defaults()
+    }
+
     /// Returns the configuration for one core of `hearth up`. Each region needs one search index,
     /// so only its first core runs search.
     pub(crate) fn for_local_core(
@@ -98,6 +113,7 @@ impl Services {
     pub(crate) fn advertise(&self, features: &mut Features) {
         self.enabled().for_each(|(name, _)| features.offer(name));
         features.offer(STORED_LISTS);
+        features.offer(ACCOUNTS);
     }
 
     /// Starts the enabled services and their request handlers. The caller must run the returned
@@ -142,6 +158,7 @@ impl Services {
             }
         }
         handlers.insert(STORED_LISTS, compliance::stored_lists(context.clone()));
+        handlers.insert(ACCOUNTS, accounts::handler(context.clone()));
         service::server::start(&context, handlers);
         storage::report_unusable_buckets(&self, &context);
         Ok((context, consumers))

@@ -1,6 +1,7 @@
 //! `hearth admin`: sets up a deployment's certificate authority, edge signing keys, database schema
 //! and example configuration files.
 
+mod account;
 mod ca;
 mod erasure;
 mod keys;
@@ -21,6 +22,8 @@ use server::{encryption_command, schema_command};
                         check --config core.toml"
 )]
 pub(crate) enum Command {
+    #[command(subcommand)]
+    Account(account::Command),
     #[command(subcommand)]
     Ca(ca::Command),
     #[command(subcommand)]
@@ -67,6 +70,7 @@ pub(crate) enum Kind {
 /// Returns the subcommand's error.
 pub(crate) fn run(command: Command) -> anyhow::Result<()> {
     match command {
+        Command::Account(command) => control_api::runtime::block_on(account::run(command)),
         Command::Ca(command) => ca::run(&command),
         Command::Keys(command) => keys::run(&command),
         Command::Schema(options) => schema_command::run(options),

@@ -49,6 +49,7 @@ impl Node {
             | AdminCommand::Undrain(_)
             | AdminCommand::Residency
             | AdminCommand::Rollout
+            | AdminCommand::AccountCode { .. }
             | AdminCommand::CopyFiles(_)
             | AdminCommand::Kill(_)
             | AdminCommand::Restore(_)
@@ -86,6 +87,28 @@ impl Node {
         let subject = user.map(|user| wire::Subject::of(tenant, user).to_string());
         tracing::info!(%tenant, subject, sessions, "sessions ended by an admin command");
         Ok(EndedSessions { sessions })
+    }
+
+    /// Executes [`AdminCommand::AccountCode`]. The link starts with `public_url`.
+    ///
+    /// # Errors
+    /// Fails outside the tenant's zone, for an unknown username, or if the tenant is already set up.
+    pub(crate) async fn account_code(
+        &self,
+        tenant: &TenantId,
+        username: Option<&str>,
+        public_url: &str,
+    ) -> anyhow::Result<Value> {
+        let services = self.services.as_ref().filter(|services| {
+            services.world.zone_of(tenant).is_some_and(|it| it.regions.contains(&self.id.region))
+        });
+        let services =
+            services.context("this command needs a running core in the tenant's zone")?;
+        if compliance::is_tenant_erased(services, tenant).await? {
+            return Err(anyhow!("this tenant has been erased"));
+        }
+        let code = accounts::operator_code(services, tenant, username, public_url).await;
+        Ok(json!(code.map_err(|refusal| anyhow!("{}", refusal.message))?))
     }
 
     async fn move_conversation(

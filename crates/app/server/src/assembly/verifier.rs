@@ -59,7 +59,8 @@ pub(crate) fn verifier(
         }
     }
     let tenants = world.tenants.iter().map(|tenant| tenant.id.clone()).collect();
-    Ok(Verifier::new(VerifierOptions { tenants, issuers, dev, stream })?)
+    let verifier = Verifier::new(VerifierOptions { tenants, issuers, dev, stream })?;
+    Ok(verifier.with_accounts(world.tenants_with_accounts()))
 }
 
 fn read(jwks: topology::Jwks, world_dir: &Path) -> anyhow::Result<Jwks> {

@@ -12,6 +12,7 @@ use wire::RegionId;
 
 use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
 use crate::founding::{self, cluster::ClusterRecord};
+use crate::local_mesh::backups::WORLD;
 use crate::node_process::config::CoreConfig;
 use crate::node_process::{read_world, store};
 use crate::services::Services;
@@ -19,6 +20,8 @@ use crate::services::Services;
 pub(super) struct Deployment {
     config: CoreConfig,
     world: Arc<World>,
+    /// The content of the world file.
+    world_file: Vec<u8>,
     region: RegionId,
     cluster: Scylla,
 }
@@ -27,10 +30,11 @@ impl Deployment {
     pub(super) async fn connect(file: &Path) -> anyhow::Result<Self> {
         let config = CoreConfig::read(file)?;
         let world = Arc::new(read_world(&config.common.who.world)?);
+        let world_file = std::fs::read(&config.common.who.world)?;
         let region = world.parse_node_name(&config.common.who.node)?.region;
         let options = store::options(&config, &world, region)?;
         let cluster = Box::pin(store::connect_once(&options, &config)).await?;
-        Ok(Self { config, world, region, cluster })
+        Ok(Self { config, world, world_file, region, cluster })
     }
 
     pub(super) fn zones(&self) -> Vec<String> {
@@ -43,10 +47,11 @@ impl Deployment {
             founding.context("no node has run on these keyspaces: check [store] prefix")?;
         let (zone, mut warnings) =
             Box::pin(self.zone(&request.zone, &founding, Purpose::Backup)).await?;
-        let warning = "the configuration files, certificates and keys of a deployment are not \
-                       included: keep copies elsewhere";
+        let warning = "apart from its world, the configuration files, certificates and keys of a \
+                       deployment are not included: keep copies elsewhere";
         warnings.push(warning.to_owned());
-        request.execute(&zone, warnings, &Settings::new()).await
+        let settings = Settings::from([(WORLD.to_owned(), self.world_file.clone().into())]);
+        request.execute(&zone, warnings, &settings).await
     }
 
     pub(super) async fn restore(
@@ -72,7 +77,7 @@ impl Deployment {
             founding::ensure_same_mesh(&target, &founding)?;
         }
         if self.cluster.store().await.is_err() {
-            Box::pin(self.cluster.schema().apply()).await?;
+            crate::schema_command::apply(&self.cluster.schema()).await?;
         }
         let mut zones = Vec::new();
         for backup in backups {
@@ -120,7 +125,7 @@ impl Deployment {
         founding: &Founding,
         purpose: Purpose,
     ) -> anyhow::Result<(ZoneAccess, Vec<String>)> {
-        let Self { config, world, region, cluster } = self;
+        let Self { config, world, region, cluster, .. } = self;
         let zone = self.own_zone(name)?;
         let mut access = ZoneAccess {
             world: world.clone(),

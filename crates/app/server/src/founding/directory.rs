@@ -14,7 +14,7 @@ use wire::TenantId;
 
 use super::{StoredCopy, compare, decode, encode, found};
 
-const FILE: &str = "founding";
+pub(crate) const FILE: &str = "founding";
 
 /// Compares a world with the record, and returns the record unless the directory is new. Writes
 /// nothing.
@@ -76,19 +76,47 @@ pub(crate) fn save(dir: &Path, world: &World, record: &Founding) -> anyhow::Resu
 /// Changes the record while the mesh runs.
 #[derive(Clone)]
 pub(crate) struct Writer {
-    pub(crate) dir: PathBuf,
-    pub(crate) world: Arc<World>,
+    dir: PathBuf,
+    /// The world as last reloaded. The lock also guards the files, which all nodes share.
+    world: Arc<Mutex<Arc<World>>>,
 }
 
-/// All nodes of a local mesh share the files.
-static WRITING: Mutex<()> = Mutex::new(());
+impl Writer {
+    pub(crate) fn new(dir: PathBuf, world: Arc<World>) -> Self {
+        Self { dir, world: Arc::new(Mutex::new(world)) }
+    }
+
+    pub(crate) fn world(&self) -> Arc<World> {
+        self.world.lock().clone()
+    }
+
+    /// Returns the current record.
+    pub(crate) fn read(&self) -> anyhow::Result<Founding> {
+        self.extended(&self.world.lock())
+    }
+
+    /// Records and saves a reloaded world, unless it contradicts the record.
+    pub(crate) fn replace_world(&self, world: &Arc<World>, text: &str) -> anyhow::Result<()> {
+        let mut current = self.world.lock();
+        let record = self.extended(world)?;
+        auth::private::replace(&self.dir.join("world.toml"), text.as_bytes())?;
+        save(&self.dir, world, &record)?;
+        *current = Arc::clone(world);
+        Ok(())
+    }
+
+    fn extended(&self, world: &World) -> anyhow::Result<Founding> {
+        let stored = check(&self.dir, world)?.context("the data directory has been emptied")?;
+        Ok(stored.extended(world))
+    }
+}
 
 #[boxed_async]
 impl service::FoundingRecord for Writer {
     async fn mark_erased(&self, tenant: &TenantId) -> Result<(), String> {
         let (Self { dir, world }, tenant) = (self.clone(), tenant.clone());
         let mark = move || {
-            let _writing = WRITING.lock();
+            let world = world.lock();
             let mut record = open(&dir, &world)?;
             record.mark_erased(&world, &tenant);
             save(&dir, &world, &record)

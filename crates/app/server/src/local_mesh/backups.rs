@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail, ensure};
 use auth::private::TEMP_PREFIX;
 use backup::{Backup, Settings, Summary, ZoneAccess};
-use control_api::discovery::LocalMesh;
+use control_api::discovery::{LocalMesh, URL_FILE};
 use control_api::out;
 use kms::Kms;
 use store::embedded::Embedded;
@@ -25,21 +25,23 @@ use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
 use crate::founding;
 use crate::services::Services;
 
-const WORLD: &str = "world.toml";
+pub(crate) const WORLD: &str = "world.toml";
+pub(crate) const STREAM_KEY: &str = "keys/stream.pem";
 /// The files with which a restored mesh keeps its addresses and accepts the same tokens.
 const SETTINGS: &[&str] = &[
     WORLD,
+    URL_FILE,
     "ports.json",
     "kms.toml",
     "keys/dev.pem",
-    "keys/stream.pem",
+    STREAM_KEY,
     "keys/ca.pem",
     "keys/ca.key.pem",
     "keys/edge-ca.pem",
     "keys/edge-ca.key.pem",
 ];
 /// Those of [`SETTINGS`] that every mesh has. A restored mesh would generate different ones.
-const EXPECTED_KEYS: &[&str] = &["keys/stream.pem", "keys/ca.pem", "keys/ca.key.pem"];
+const EXPECTED_KEYS: &[&str] = &[STREAM_KEY, "keys/ca.pem", "keys/ca.key.pem"];
 /// Entries without user data that the target of a restore may have, besides `REGION/ledger`.
 const ALLOWED_IN_TARGET: &[&str] = &["hearth.lock", "keys", "kms.toml", "lost+found"];
 
@@ -53,7 +55,7 @@ pub(crate) struct LocalData {
     /// See [`witnesses::may_be_snapshot`].
     is_snapshot: bool,
     /// The lock of the directory, unless a mesh in this process holds it.
-    _lock: Option<Data>,
+    lock: Option<Data>,
 }
 
 /// Runs a backup for the control API, on its own thread so that the admin listeners stay
@@ -74,13 +76,13 @@ impl LocalData {
     pub(super) fn of_running(resources: &Resources) -> anyhow::Result<Self> {
         Ok(Self {
             dir: resources.data_dir.clone(),
-            world: resources.world.clone(),
+            world: resources.record.world(),
             // A tenant may have been erased since the start.
-            founding: founding::directory::open(&resources.data_dir, &resources.world)?,
+            founding: resources.record.read()?,
             store: resources.store.clone(),
             services: resources.services.clone().with_defaults(),
             is_snapshot: false,
-            _lock: None,
+            lock: None,
         })
     }
 
@@ -122,7 +124,7 @@ impl LocalData {
         );
         let dir = std::path::absolute(data.dir())?;
         founding::directory::save(&dir, &world, &founding)?;
-        Ok(Self { dir, world, founding, store, services, is_snapshot, _lock: Some(data) })
+        Ok(Self { dir, world, founding, store, services, is_snapshot, lock: Some(data) })
     }
 
     async fn zone(
@@ -195,6 +197,7 @@ impl LocalData {
         request.options.directory = witnesses::last_record(&self.dir);
         request.options.copy = copies::id(&self.dir);
         request.options.copies = witnesses::other_copies(&self.dir, self.founding.mesh_id);
+        request.options.is_stopped = self.lock.is_some();
         request.options.is_snapshot = self.is_snapshot;
         request.execute(&zone, warnings, &settings).await
     }
@@ -213,7 +216,7 @@ fn folders_in(region_dir: PathBuf) -> Folders {
     Folders { services: region_dir.join("services"), ledger_parent: region_dir, creates: true }
 }
 
-fn generated_key(zone: &str) -> String {
+pub(crate) fn generated_key(zone: &str) -> String {
     format!("keys/zone-{zone}.key")
 }
 
@@ -230,19 +233,15 @@ pub(crate) async fn restore(
 ) -> anyhow::Result<backup::Repeated> {
     let mut backups: Vec<&Backup> = backups.iter().collect();
     backups.sort_by_key(|backup| backup.manifest().summary().created_ms);
-    let (mut settings, mut marker) = (Settings::new(), String::new());
-    for backup in &backups {
-        let (manifest, mut files) = (backup.manifest(), backup.settings().await?);
-        // A backup must not be able to write to arbitrary paths.
-        files.retain(|name, _| setting_names(&manifest.zone).contains(name));
-        settings.append(&mut files);
-        marker += &format!("{} {}\n", manifest.zone, manifest.id);
-    }
-    let world = settings.get(WORLD).context("the backup is of a deployment: use --config")?;
-    let text = with_removed_tenants(String::from_utf8_lossy(world).into_owned(), &backups);
-    let world = World::parse(&text);
-    settings.insert(WORLD.to_owned(), text.into_bytes().into());
+    let settings = read_settings(&backups).await?;
+    let line = |backup: &&Backup| format!("{} {}\n", backup.manifest().zone, backup.manifest().id);
+    let marker: String = backups.iter().map(line).collect();
+    let world = World::parse(&String::from_utf8_lossy(&settings[WORLD]));
     let world = Arc::new(world.map_err(|errors| anyhow::anyhow!("the backup's world: {errors}"))?);
+    ensure!(
+        world.retired.is_empty(),
+        "the backup's world has a retired region, which only a deployment supports: use --config"
+    );
     let founding = founding::of_backups(backups.iter().copied(), &world)?;
     for (name, content) in settings.iter().filter(|(name, _)| name.starts_with("keys/")) {
         let is_other = fs::read(dir.join(name)).is_ok_and(|found| found[..] != content[..]);
@@ -281,9 +280,40 @@ pub(crate) async fn restore(
             ));
         }
     }
+    if zones.iter().any(|(_, backup)| !backup.manifest().is_of_local_mesh()) {
+        out::note(
+            "hearth: start this directory with `hearth up --url URL`. Without --url it becomes a \
+             demo, whose development key can sign in as anyone",
+        );
+    }
+    if !dir.join(STREAM_KEY).exists() {
+        out::note(format_args!(
+            "warning: the backup has no token key. Copy the edges' stream.pem to {} before the \
+             first start, or the tokens of all bots become invalid",
+            dir.join(STREAM_KEY).display()
+        ));
+    }
     fs::remove_file(dir.join(RESTORE_MARKER))?;
     fs::File::open(dir)?.sync_all()?;
     Ok(repeated)
+}
+
+/// Returns the configuration files of backups, which always include [`WORLD`]. The newest version
+/// of each file wins.
+pub(crate) async fn read_settings(backups: &[&Backup]) -> anyhow::Result<Settings> {
+    let mut backups = backups.to_vec();
+    backups.sort_by_key(|backup| backup.manifest().summary().created_ms);
+    let mut settings = Settings::new();
+    for backup in &backups {
+        let mut files = backup.settings().await?;
+        // A backup must not be able to write to arbitrary paths.
+        files.retain(|name, _| setting_names(&backup.manifest().zone).contains(name));
+        settings.append(&mut files);
+    }
+    let world = settings.get(WORLD).context("the backup has no world file")?;
+    let text = with_removed_tenants(String::from_utf8_lossy(world).into_owned(), &backups);
+    settings.insert(WORLD.to_owned(), text.into_bytes().into());
+    Ok(settings)
 }
 
 /// Adds the tenants that the newest backup's world lacks, but whose data is in an older backup of

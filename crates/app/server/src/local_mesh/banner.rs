@@ -8,19 +8,54 @@ use control_api::discovery::{LocalMesh, data_argument};
 use control_api::out;
 
 use super::LocalWorld;
+use super::first_run::Setup;
+use super::site::Site;
 
 /// Prints the banner.
 ///
 /// # Errors
 /// Fails if stdout cannot be written.
-pub(super) fn print(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::Result<()> {
+pub(super) fn print(
+    mesh: &LocalWorld,
+    local: &LocalMesh,
+    dir: &Path,
+    setups: &[Setup],
+) -> io::Result<()> {
+    if let Some(site) = &mesh.resources.site {
+        out::line(format_args!("\n  Hearth is up at {}", site.url.origin))?;
+        setup_links(setups)?;
+        return production(mesh, site, local, dir);
+    }
     if mesh.resources.dev_login.is_some() {
         pages(local)?;
     } else {
         out::line("\n  Hearth is up. The development login is off; --dev-login enables it.")?;
     }
-    overview(mesh, local, dir, wan)?;
+    setup_links(setups)?;
+    overview(mesh, local, dir, local.wan)?;
     commands(local, dir)
+}
+
+fn setup_links(setups: &[Setup]) -> io::Result<()> {
+    if !setups.is_empty() {
+        out::line("\n  To create the first admin, open this link. Keep it secret until then:\n")?;
+    }
+    setups.iter().try_for_each(|setup| out::line(format_args!("    {}", setup.url)))
+}
+
+fn production(mesh: &LocalWorld, site: &Site, local: &LocalMesh, dir: &Path) -> io::Result<()> {
+    let interval_s = mesh.resources.backups.lock().values().find_map(|status| status.interval_s);
+    let backups = match interval_s {
+        Some(interval_s) => format!("every {interval_s} s"),
+        None => "none; add --backup-to URL".to_owned(),
+    };
+    out::line(format_args!("\n  Listening on    {}", site.listen))?;
+    out::line(format_args!("  Data directory  {}", dir.display()))?;
+    out::line(format_args!("  Backups         {backups}"))?;
+    if let Some(region) = local.regions.first() {
+        out::line(format_args!("  Metrics         {}/metrics", region.admin))?;
+    }
+    out::line("\n  Press Ctrl-C to shut down.\n")
 }
 
 /// Prints login URLs for two users, in the first and the last region.

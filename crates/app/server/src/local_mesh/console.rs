@@ -31,7 +31,7 @@ impl LocalWorld {
         dir: PathBuf,
         traffic: DemoTraffic,
     ) -> Arc<Console> {
-        Console::new(ConsoleOptions {
+        let mut options = ConsoleOptions {
             name: "hearth up".to_owned(),
             world: Arc::clone(&self.resources.world),
             deployment: self.clone(),
@@ -42,7 +42,11 @@ impl LocalWorld {
             })),
             page: pages::console(),
             tasks,
-        })
+        };
+        if self.resources.site.is_some() {
+            options.traffic = None;
+        }
+        Console::new(options)
     }
 
     fn region_by_id(&self, id: RegionId) -> anyhow::Result<Arc<Region>> {
@@ -124,6 +128,18 @@ impl LocalWorld {
                 }
                 return self.on_core(is_in_zone, execute).await;
             }
+            AdminCommand::AccountCode { tenant, username } => {
+                let zone = self.resources.world.zone_of(tenant);
+                let is_in_zone =
+                    |it: &Region| zone.is_some_and(|zone| zone.regions.contains(&it.id));
+                let issue = |core: Node| {
+                    let region = self.regions.iter().find(|region| region.id == core.id.region);
+                    let url = region.map(|region| region.info.edge.clone()).unwrap_or_default();
+                    let (tenant, username) = (tenant.clone(), username.clone());
+                    async move { core.account_code(&tenant, username.as_deref(), &url).await }
+                };
+                return self.on_core(is_in_zone, issue).await;
+            }
             AdminCommand::Rollout | AdminCommand::CopyFiles(_) => {
                 anyhow::bail!("only a deployment can add or remove a region while it runs")
             }
@@ -163,6 +179,9 @@ impl Deployment for LocalWorld {
     }
 
     fn supported_commands(&self) -> &'static [&'static str] {
+        if self.resources.site.is_some() {
+            return &["drain", "undrain", "failover", "failback", "move"];
+        }
         &["drain", "undrain", "failover", "failback", "move", "kill", "restore", "cut", "heal"]
     }
 

@@ -4,9 +4,11 @@
 //! | path in `DATA` | contents |
 //! |---|---|
 //! | `REGION/` | the data stored in that region, and none from other regions |
-//! | `keys/` | the development keys, the mesh CA and the KMS keys of encrypted zones; no user data |
+//! | `keys/` | the token keys, the mesh CA, the ACME state and the KMS keys of encrypted zones; no user data |
 //! | `kms.toml` | optional: other KMS keys for encrypted zones |
 //! | `world.toml` | the world that the mesh was last started with |
+//! | `url` | the last `--url`, which keeps the directory from being started as a demo |
+//! | `backup-schedule.json` | the destination and the times of the last scheduled backups |
 //! | `founding` | the founding record, of which each region has a copy |
 //! | `files-copied` | exists once the files have been copied to added regions |
 //! | `external-witness`, `decisions.witness/` | the records that reveal an older copy |
@@ -24,12 +26,16 @@ use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
-use control_api::discovery::{LocalMesh, world_text};
+use anyhow::{Context as _, bail, ensure};
+use control_api::discovery::{LocalMesh, URL_FILE, data_argument, world_text};
 use net::{Net as _, OsNet};
 use serde::{Deserialize, Serialize};
 use topology::{Founding, World};
 use wire::{NodeId, NodeRole};
+
+use super::external_files;
+
+const TEAM_WORLD: &str = include_str!("../../../../../topology/worlds/team.toml");
 
 pub(super) const RESTORE_MARKER: &str = "restore-unfinished";
 
@@ -88,12 +94,66 @@ impl Data {
         &self.dir
     }
 
+    /// Returns whether no mesh has been founded or restored here.
+    pub(super) fn is_new(&self) -> bool {
+        let files = [crate::founding::directory::FILE, external_files::FILE, RESTORE_MARKER];
+        !files.iter().any(|file| self.dir.join(file).exists())
+    }
+
+    /// Keeps demos and production servers out of each other's directories. `url` is that of `--url`.
+    pub(super) fn check_purpose(
+        &self,
+        url: Option<&str>,
+        backup_option: Option<&str>,
+    ) -> anyhow::Result<()> {
+        let dir = self.dir.display();
+        let marker = self.dir.join(URL_FILE);
+        let is_production = marker.try_exists()?;
+        if url.is_none() {
+            ensure!(
+                !is_production,
+                "{dir} belongs to a production server, and a demo would let anyone sign in to it: \
+                 run `hearth up --url {}{}{}` with any other options of its last start, or give \
+                 the demo another --data DIR",
+                fs::read_to_string(&marker).unwrap_or_default().trim(),
+                data_argument(&self.dir),
+                backup_option.map(|option| format!(" {option}")).unwrap_or_default()
+            );
+            return Ok(());
+        }
+        // Deleting the key does not remove the accounts and bots that were created with it.
+        let has_run_demo = !is_production && self.dir.join(external_files::FILE).exists();
+        ensure!(
+            !has_run_demo && !LocalMesh::keys(&self.dir).join("dev.pem").exists(),
+            "{dir} has the data of a demo, whose development key may be known to others: give this \
+             server a new directory with --data DIR"
+        );
+        Ok(())
+    }
+
+    /// Like [`Data::world`] with a team's default world, and marks the directory as a production server's.
+    pub(super) fn production_world(
+        &self,
+        given: Option<&Path>,
+        url: &str,
+    ) -> anyhow::Result<(World, Founding)> {
+        let opened = self.world_or(given, TEAM_WORLD)?;
+        let marker = self.dir.join(URL_FILE);
+        auth::private::replace(&marker, url.as_bytes())
+            .with_context(|| format!("cannot write {}", marker.display()))?;
+        Ok(opened)
+    }
+
     /// Returns the world from the given file, or else the one saved in this directory, or else the
     /// default, and saves it. Also returns the founding record with the world's additions.
     ///
     /// # Errors
     /// Fails if the file is not a valid world, or contradicts the founding record.
     pub(super) fn world(&self, given: Option<&Path>) -> anyhow::Result<(World, Founding)> {
+        self.world_or(given, topology::world::SHIPPED[0].1)
+    }
+
+    fn world_or(&self, given: Option<&Path>, default: &str) -> anyhow::Result<(World, Founding)> {
         if self.dir.join(RESTORE_MARKER).exists() {
             let dir = self.dir.display();
             bail!("the restore into {dir} has not finished: run `hearth backup restore` again");
@@ -109,7 +169,7 @@ impl Data {
         let text = match (given, &saved) {
             (Some(path), _) => world_text(path)?,
             (None, Some(saved)) => saved.clone(),
-            (None, None) => topology::world::SHIPPED[0].1.to_owned(),
+            (None, None) => default.to_owned(),
         };
         let name = given
             .map_or_else(|| saved_path.display().to_string(), |path| path.display().to_string());
@@ -266,12 +326,18 @@ mod tests {
         assert_eq!(mode(dir.path()), 0o700);
         let (world, founding) = data.world(None).unwrap();
         assert_eq!(world, World::default_world());
+        // The saved ports then differ from those that a new mesh would take from the same block.
+        data.reserved.assign(None).await.unwrap();
         let first = data.ports(&world).await.unwrap();
         let other = data.world(Some(Path::new("one-region"))).unwrap_err();
         assert!(other.is::<topology::FoundingMismatch>(), "{other}");
         assert_eq!(data.world(None).unwrap(), (world.clone(), founding));
+        // A concurrent test would take a block that is released even briefly.
+        let blocks = std::mem::take(&mut data.reserved.blocks);
         drop(data);
-        let again = Data::open(dir.path()).unwrap().ports(&world).await.unwrap();
+        let mut data = Data::open(dir.path()).unwrap();
+        data.reserved.blocks = blocks;
+        let again = data.ports(&world).await.unwrap();
         assert_eq!((first.control(), first.mesh), (again.control(), again.mesh));
     }
 

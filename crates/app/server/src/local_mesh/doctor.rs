@@ -62,13 +62,31 @@ pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
             check_peers(&mut checks, resources, core)?;
         }
     }
-    if let Some(certificates) = &resources.certificates {
-        let tls = &certificates.tls;
-        checks.record(doctor::check_expiry(
-            "the edge certificate",
-            tls.expires_at(),
-            tls.lifetime_s(),
-        ));
+    if let Some(tls) = resources.tls() {
+        if tls.expires_at() == 0 {
+            let hint = "the server's log has the error of the last order, and SIGHUP retries it";
+            checks.record(Check::failed("certificates", "the edge has no certificate yet", hint));
+        } else {
+            checks.record(doctor::check_expiry(
+                "the edge certificate",
+                tls.expires_at(),
+                tls.lifetime_s(),
+            ));
+        }
+    }
+    for status in resources.backups.lock().values().filter(|status| status.configured) {
+        checks.record(match &status.error {
+            None => Check::passed("bucket", "the last scheduled backup has not failed"),
+            Some(error) => Check::failed("bucket", error, "repair the destination of --backup-to"),
+        });
+        if let Some(error) = &status.prune_error {
+            let hint = "allow the server to delete expired backups at the destination";
+            checks.record(Check::failed("bucket", error, hint));
+        }
+    }
+    let has_schedule = resources.backups.lock().values().any(|status| status.configured);
+    if !has_schedule && let Some(hint) = super::schedule::resumption_hint(&resources.data_dir) {
+        checks.record(Check::failed("bucket", "scheduled backups are now off", &hint));
     }
     doctor::check_issuers(&mut checks, world);
     let mut results = Vec::new();

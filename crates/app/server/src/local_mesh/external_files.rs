@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use topology::{Jwks, World};
 
-const FILE: &str = "external-files.json";
+pub(super) const FILE: &str = "external-files.json";
 
 /// The absolute paths of the files with which a mesh was last started.
 #[derive(Default, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use admin::Readiness;
 use admin::console::{Meters, Recorder, State};
 use anyhow::Context as _;
 use futures_util::future::BoxFuture;
-use mesh::MeshOptions;
+use mesh::{MeshOptions, Timings};
 use tasks::clock;
 use tokio::runtime::{Builder, Handle, Runtime};
 use wire::{NodeId, NodeRole};
@@ -55,6 +55,10 @@ impl RunningNode {
         let plan = plan(resources, &id)?;
         let name = resources.world.name_of(&id);
         let node = runtime.block_on(Node::start(plan)).with_context(|| format!("node {name}"))?;
+        if let Component::Edge(edge) = &node.component {
+            // The tenants may have been reloaded before a restart of this node.
+            runtime.block_on(async { edge.set_tenant_limits(&resources.record.world()) });
+        }
         runtime.spawn(record(node.clone(), Arc::clone(&recorder), Arc::clone(resources)));
         let (handle, resources) = (runtime.handle().clone(), Arc::clone(resources));
         let running = Self { node, recorder, runtime: Some(runtime), handle, resources };
@@ -117,7 +121,7 @@ impl RunningNode {
 
     fn start_redirects(&self) {
         let id = &self.node.id;
-        if id.role == NodeRole::Edge {
+        if self.resources.is_advertised(id) {
             self.resources.open_edges.lock().insert(id.clone(), self.resources.edge_url(id));
         }
     }
@@ -160,16 +164,17 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
     let mut mesh =
         MeshOptions::new(id.clone(), resources.identity(id), resources.ports.mesh(id), net);
     mesh.admission.allowlist = Some(resources.world.nodes().into_iter().collect());
-    mesh.world = resources.world.digests();
+    mesh.world = resources.record.world().digests();
+    // Neither the only core nor the only edge can be replaced.
+    if resources.site.is_some() && resources.world.nodes().len() == 2 {
+        mesh.timings = Timings::without_failover();
+    }
     let others = resources.world.nodes().into_iter().filter(|other| other != id);
     mesh.peers = others.map(|other| (other.clone(), resources.ports.mesh(&other))).collect();
     let component = match id.role {
         NodeRole::Core => ComponentPlan::Core(CorePlan {
             mesh_id: resources.founding.mesh_id,
-            founding: Arc::new(crate::founding::directory::Writer {
-                dir: resources.data_dir.clone(),
-                world: Arc::clone(&resources.world),
-            }),
+            founding: Arc::new(resources.record.clone()),
             store: resources.region_store(id.region),
             limits: resources.limits.core.clone(),
             services: resources.services(id),
@@ -177,30 +182,40 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
         NodeRole::Worker => {
             anyhow::bail!("a local mesh has no workers: its cores run the services")
         }
-        NodeRole::Edge => {
-            let (lookup, ports) = (Arc::clone(resources), Arc::clone(resources));
-            let options = edge::EdgeOptions {
-                tls: resources.certificates.as_ref().map(|certificates| certificates.tls.clone()),
-                proxies: edge::Proxies::default(),
-                public_url: resources.edge_url(id),
-                regional: resources.regional(id.region)?,
-                limits: resources.limits.edge.clone(),
-                verifier: Arc::clone(&resources.verifier),
-                origins: Arc::new(|_| true),
-                fetch: Some(crate::assembly::fetch),
-                web: crate::pages::chat(),
-                dev_login: resources.dev_login.clone(),
-            };
-            ComponentPlan::Edge(EdgePlan {
-                bind: resources.ports.edge(id),
-                mqtt: Some((
-                    resources.ports.mqtt(id),
-                    Arc::new(move |url| ports.mqtt_address(url)),
-                )),
-                edges: Box::new(move |_| Arc::new(move || lookup.edges_open())),
-                options,
-            })
-        }
+        NodeRole::Edge => ComponentPlan::Edge(edge_plan(resources, id)?),
     };
     Ok(Plan { world: Arc::clone(&resources.world), mesh, component })
+}
+
+fn edge_plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<EdgePlan> {
+    let (lookup, ports) = (Arc::clone(resources), Arc::clone(resources));
+    let options = edge::EdgeOptions {
+        tls: resources.tls().filter(|_| resources.is_advertised(id)),
+        proxies: edge::Proxies::default(),
+        public_url: resources.edge_url(id),
+        regional: resources.regional(id.region)?,
+        limits: resources.limits.edge.clone(),
+        verifier: resources.verifier.lock().clone(),
+        origins: Arc::new(|_| true),
+        fetch: Some(crate::assembly::fetch),
+        web: crate::pages::chat(),
+        backups: Arc::clone(&resources.backups),
+        dev_login: resources.dev_login.clone(),
+    };
+    let mut plan = EdgePlan {
+        bind: resources.ports.edge(id),
+        mqtt: Some((resources.ports.mqtt(id), Arc::new(move |url| ports.mqtt_address(url)))),
+        edges: Box::new(move |_| Arc::new(move || lookup.edges_open())),
+        options,
+    };
+    if let Some(site) = &resources.site {
+        if resources.is_advertised(id) {
+            plan.bind = site.listen;
+            plan.options.proxies = site.proxies();
+        }
+        plan.mqtt = None;
+        plan.options.public_url.clone_from(&site.url.origin);
+        plan.options.origins = site.origins(plan.bind);
+    }
+    Ok(plan)
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use auth::{DevIssuer, Keys, Verifier};
+use auth::{DevIssuer, StreamKey, Verifier};
 use control_api::discovery::LocalMesh;
 use kms::Kms;
 use mesh::Identity;
@@ -21,7 +21,9 @@ use wire::{NodeId, NodeRole, RegionId, ZoneId};
 
 use super::certificates::{self, Certificates};
 use super::data::{Data, Ports};
+use super::site::{self, Site};
 use super::witnesses::{self, WitnessedStore};
+use crate::founding::directory::Writer;
 use crate::limits::UpLimits;
 use crate::services::Services;
 use crate::{assembly, authority};
@@ -32,8 +34,16 @@ pub(super) struct Resources {
     /// The argument of `--world`, which the next start probably has too.
     pub(super) world_file: Option<PathBuf>,
     pub(super) founding: Founding,
+    /// The founding record and the world with the changes since the start.
+    pub(super) record: Writer,
     pub(super) ports: Ports,
-    pub(super) verifier: Arc<Verifier>,
+    /// `None` for a demo.
+    pub(super) site: Option<Arc<Site>>,
+    /// The edge that serves the site. The others stay on loopback.
+    pub(super) public_edge: Option<NodeId>,
+    pub(super) backups: edge::Backups,
+    pub(super) trust: Trust,
+    pub(super) verifier: Mutex<Arc<Verifier>>,
     /// Signs development tokens for clients on this machine, unless that is disabled.
     pub(super) dev_login: Option<DevIssuer>,
     pub(super) store: Arc<Embedded>,
@@ -44,7 +54,7 @@ pub(super) struct Resources {
     /// The edges that currently accept clients, with their URLs. Other edges redirect the clients
     /// that they may not serve to these.
     pub(super) open_edges: Mutex<BTreeMap<NodeId, String>>,
-    /// The edges' TLS certificates, or `None` if TLS is disabled.
+    /// The certificates of `--tls`.
     pub(super) certificates: Option<Certificates>,
     identities: BTreeMap<NodeId, Identity>,
     /// The in-process state that the edges of each region share.
@@ -58,11 +68,35 @@ pub(super) struct Resources {
     pub(super) data_dir: PathBuf,
 }
 
+/// The keys whose tokens are accepted, besides those of the world's identity providers.
+pub(super) struct Trust {
+    /// A production server has none.
+    dev: Option<DevIssuer>,
+    stream: StreamKey,
+    world_dir: PathBuf,
+}
+
+impl Trust {
+    fn load_or_create(dir: &Path, settings: &ResourceOptions<'_>) -> anyhow::Result<Self> {
+        Ok(Self {
+            dev: settings.site.is_none().then(|| DevIssuer::load_or_create(dir)).transpose()?,
+            stream: StreamKey::load_or_create(dir)?,
+            world_dir: settings.world_dir.to_owned(),
+        })
+    }
+
+    pub(super) fn verifier(&self, world: &World) -> anyhow::Result<Arc<Verifier>> {
+        let dev = self.dev.as_ref().map(DevIssuer::public_key);
+        assembly::verifier(world, &self.world_dir, dev, self.stream.clone()).map(Arc::new)
+    }
+}
+
 /// The command-line settings of the mesh.
 pub(super) struct ResourceOptions<'a> {
     /// The directory against which key file paths in the world file are resolved.
     pub(super) world_dir: &'a Path,
     pub(super) world_file: Option<&'a Path>,
+    pub(super) site: Option<Arc<Site>>,
     /// Whether to simulate inter-region latency and packet loss.
     pub(super) wan: bool,
     /// Whether edges serve clients over TLS.
@@ -90,14 +124,10 @@ impl Resources {
         settings: &ResourceOptions<'_>,
     ) -> anyhow::Result<(Self, OpenReport)> {
         let keys_dir = LocalMesh::keys(data.dir());
-        let keys = Keys::load_or_create(&keys_dir)
-            .context("cannot load or create the development keys")?;
-        let verifier = assembly::verifier(
-            &world,
-            settings.world_dir,
-            Some(keys.dev.public_key()),
-            keys.stream,
-        )?;
+        let trust = Trust::load_or_create(&keys_dir, settings)
+            .context("cannot load or create the token keys")?;
+        let verifier = Mutex::new(trust.verifier(&world)?);
+        let public_edge = settings.site.is_some().then(|| site::public_edge(&world)).transpose()?;
         let ca = authority::load_or_create(&keys_dir)?;
         let certificates =
             settings.tls.then(|| certificates::load_or_create(&keys_dir)).transpose()?;
@@ -126,18 +156,24 @@ impl Resources {
         let regional = world.regions.iter().map(|region| (region.id, RegionCache::in_process()));
         let regional = regional.collect();
         let redis = servers(&world, settings.redis)?;
-        let (verifier, wan, limits) = (Arc::new(verifier), settings.wan, settings.limits.clone());
+        let data_dir = std::path::absolute(data.dir())?;
+        let (wan, limits) = (settings.wan, settings.limits.clone());
         let egress = settings.services.egress_client(&world)?;
         crate::founding::directory::save(data.dir(), &world, &founding)?;
         let resources = Self {
             kms: Kms { file: data.dir().join("kms.toml"), generated_keys: Some(keys_dir), egress },
             unlocked: BTreeMap::new(),
+            record: Writer::new(data_dir.clone(), Arc::clone(&world)),
             world,
             world_file: settings.world_file.map(Path::to_owned),
             founding,
             ports,
             verifier,
-            dev_login: settings.dev_login.then_some(keys.dev),
+            site: settings.site.clone(),
+            public_edge,
+            backups: Arc::default(),
+            dev_login: trust.dev.clone().filter(|_| settings.dev_login),
+            trust,
             store,
             conditions,
             open_edges,
@@ -148,7 +184,7 @@ impl Resources {
             wan,
             limits,
             services,
-            data_dir: std::path::absolute(data.dir())?,
+            data_dir,
         };
         Ok((resources, report))
     }
@@ -204,14 +240,33 @@ impl Resources {
         self.identities.get(node).expect("every node of the world has an identity").clone()
     }
 
-    /// Returns the public URL of an edge.
+    /// Returns the current TLS configuration of the site, or that of `--tls`.
+    pub(super) fn tls(&self) -> Option<edge::Tls> {
+        match &self.site {
+            Some(site) => site.tls.lock().clone(),
+            None => self.certificates.as_ref().map(|certificates| certificates.tls.clone()),
+        }
+    }
+
+    /// Returns whether a node is an edge that clients are sent to.
+    pub(super) fn is_advertised(&self, node: &NodeId) -> bool {
+        node.role == NodeRole::Edge && self.public_edge.as_ref().is_none_or(|it| it == node)
+    }
+
+    /// Returns the URL at which an edge is reached.
     pub(super) fn edge_url(&self, node: &NodeId) -> String {
+        if let Some(site) = self.site.as_ref().filter(|_| self.is_advertised(node)) {
+            return site.url.origin.clone();
+        }
         let scheme = if self.certificates.is_some() { "https" } else { "http" };
         format!("{scheme}://{}", self.ports.edge(node))
     }
 
     /// Returns the address of the MQTT listener of the edge with this URL.
     pub(super) fn mqtt_address(&self, url: &str) -> Option<String> {
+        if self.site.is_some() {
+            return None;
+        }
         let mut edges = self.identities.keys().filter(|node| node.role == NodeRole::Edge);
         edges.find(|edge| self.edge_url(edge) == url).map(|edge| self.ports.mqtt(edge).to_string())
     }

@@ -104,6 +104,13 @@ impl Process {
             | AdminCommand::EndSessions { .. } => {
                 return node.execute(&self.shared.context.world, command).await;
             }
+            AdminCommand::AccountCode { tenant, username } => {
+                let url =
+                    self.shared.addresses.borrow().url_near(node.id.region).map(str::to_owned);
+                return node
+                    .account_code(tenant, username.as_deref(), &url.unwrap_or_default())
+                    .await;
+            }
             AdminCommand::Rollout => {
                 return Ok(json!(Rollout::observe(node, &self.shared.addresses.borrow())));
             }

@@ -74,7 +74,7 @@ fn world_files(path: &Path) -> Vec<PathBuf> {
 }
 
 /// Logs and counts the outcome of reloading one part.
-pub(super) fn report(outcome: &Result<Vec<String>, String>) {
+pub(crate) fn report(outcome: &Result<Vec<String>, String>) {
     match outcome {
         Ok(applied) => {
             metrics::counter!("hearth_config_reloads_total", "outcome" => "applied").increment(1);
@@ -239,7 +239,7 @@ impl Process {
 }
 
 /// Returns the part of the world that cannot change at runtime.
-fn without_tenants(world: &World) -> World {
+pub(crate) fn without_tenants(world: &World) -> World {
     let mut world = World::clone(world);
     world.tenants.clear();
     world.reset_tenants();
