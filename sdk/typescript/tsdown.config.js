@@ -24,6 +24,16 @@ const plainClient = {
   },
 };
 
+/** The same for modules that import nothing but that class. */
+const plainError = {
+  name: "plain-error",
+  resolveId: {
+    order: "pre",
+    handler: (source) =>
+      source.endsWith("/error.ts") ? { id: "@hearth/client", external: true } : null,
+  },
+};
+
 export default [
   {
     ...shared,
@@ -39,5 +49,11 @@ export default [
     outDir: "dist/mls",
     deps: { onlyBundle: ["ts-mls", "@hpke/core", "@hpke/common"] },
     plugins: [plainClient, patchMls(), licenses],
+  },
+  {
+    ...shared,
+    entry: { index: "src/accounts.ts" },
+    outDir: "dist/accounts",
+    plugins: [plainError],
   },
 ];

@@ -13,8 +13,11 @@ export interface Conversation {
   history(page?: Page): Promise<HistoryResponse>;
   /** Returns the message `root` and its replies. */
   thread(root: number, page?: Omit<Page, "around" | "at_ms">): Promise<HistoryResponse>;
-  /** Marks all messages up to `seq` as read or delivered. With a session, prefer `Client.read`. */
-  sendReceipt(kind: ReceiptKind, seq: number): Promise<void>;
+  /**
+   * Marks all messages up to `seq` as read or delivered. With a session, prefer `Client.read`. With
+   * `thread`, marks only the replies to that message as read.
+   */
+  sendReceipt(kind: ReceiptKind, seq: number, thread?: number): Promise<void>;
   /** Signals that the user has started typing, or has stopped if `active` is false. */
   sendTyping(active?: boolean): Promise<void>;
 }
@@ -29,8 +32,9 @@ export function conversationOf(http: Http, id: string): Conversation {
         query,
         signal,
       }),
-    sendReceipt: async (kind, seq) => {
-      await http.post("/v1/conversations/{id}/receipts", { path: { id }, body: { kind, seq } });
+    sendReceipt: async (kind, seq, thread) => {
+      const body = { kind, seq, thread };
+      await http.post("/v1/conversations/{id}/receipts", { path: { id }, body });
     },
     sendTyping: async (active = true) => {
       const state = active ? "start" : "stop";

@@ -88,7 +88,7 @@ export class Emitter {
     const next = async () => {
       while (queue.length === 0 && !ended && !this.isClosed) await readable.promise;
       if (ended === "overflowed") {
-        throw new HearthError({ code: "overloaded", message: "the reader of events is too slow" });
+        throw new HearthError({ code: "overloaded", message: "event queue overflow" });
       }
       const value = queue.shift();
       this.#updateFull(queue);

@@ -68,6 +68,10 @@ export type ClientEvent =
   | { type: "restored" }
   | { type: "typing"; conversation: string; payload: wire.TypingPayload }
   | { type: "receipt"; conversation: string; payload: wire.ReceiptPayload }
+  /** The user has read the thread `payload.thread` up to `payload.seq`, on any device. */
+  | { type: "threadRead"; conversation: string; payload: wire.ReceiptPayload }
+  /** The user followed or unfollowed a thread, or a followed thread has a new reply. */
+  | { type: "thread"; conversation: string; payload: wire.ThreadPayload }
   | { type: "settings"; conversation: string; payload: wire.ConversationSettingsPayload }
   | { type: "presence"; payload: wire.PresencePayload }
   | { type: "me"; payload: wire.MePayload }

@@ -88,7 +88,11 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        get?: never;
+        /**
+         * List or search for open groups and channels
+         * @description Fails with `forbidden` if the tenant's directory is disabled.
+         */
+        get: operations["listGroups"];
         put?: never;
         /**
          * Create a group
@@ -120,9 +124,29 @@ export interface paths {
         head?: never;
         /**
          * Change a group's name, topic, avatar or policies
-         * @description Requires the admin or owner role. Omitted fields are left unchanged.
+         * @description Requires the admin or owner role. A tenant admin needs neither for `join_policy` and `auto_join`, or in the default group. Omitted fields are left unchanged.
          */
         patch: operations["changeSettings"];
+        trace?: never;
+    };
+    "/v1/groups/{id}/join": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Join an open group or channel
+         * @description Fails with `forbidden` if the group is not open, the caller is banned, or the tenant's directory is disabled.
+         */
+        post: operations["joinGroup"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
         trace?: never;
     };
     "/v1/groups/{id}/leave": {
@@ -221,7 +245,7 @@ export interface paths {
         put?: never;
         /**
          * Create an invite link
-         * @description Requires the admin or owner role, unless `join_policy` is `link`. The code is returned only once.
+         * @description Requires the admin or owner role, unless `join_policy` is `link` or `open`. The code is returned only once.
          */
         post: operations["createInvite"];
         /** Revoke all invite links of a group */
@@ -295,6 +319,92 @@ export interface paths {
         post?: never;
         /** Unpin a message */
         delete: operations["unpinMessage"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/threads": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List the caller's followed threads, newest activity first */
+        get: operations["listFollowedThreads"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/mentions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List the messages that mention the caller, newest first */
+        get: operations["listMentions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/threads": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List the threads of a conversation, newest root first */
+        get: operations["listThreads"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/threads/{seq}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Get whether the caller follows a thread, and their read cursor */
+        get: operations["readThreadState"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/threads/{seq}/follow": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /** Follow a thread */
+        put: operations["followThread"];
+        post?: never;
+        /** Unfollow a thread until the caller replies or is mentioned */
+        delete: operations["unfollowThread"];
         options?: never;
         head?: never;
         patch?: never;
@@ -640,8 +750,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Get or search for user profiles
-         * @description Specify either `ids` or `query`.
+         * Get, list or search for user profiles
+         * @description Without `ids`, returns a page of the users who have signed in, or fails with `forbidden` if the tenant's directory is disabled.
          */
         get: operations["readUsers"];
         put?: never;
@@ -756,6 +866,23 @@ export interface paths {
         };
         /** Get the caller's rate and size limits */
         get: operations["readLimits"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/backups": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Get the state of the scheduled backups (tenant admins) */
+        get: operations["readBackups"];
         put?: never;
         post?: never;
         delete?: never;
@@ -1468,6 +1595,214 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/accounts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List accounts
+         * @description Requires the `tenant_admin` role.
+         */
+        get: operations["listAccounts"];
+        put?: never;
+        /**
+         * Register with an invitation or the setup code
+         * @description A wrong or used code is `forbidden`, and a username that is taken is a `conflict`.
+         */
+        post: operations["createAccount"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/accounts/{user}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        /**
+         * Replace an account's roles
+         * @description Requires the `tenant_admin` role. Demoting the last admin is a `conflict`.
+         */
+        patch: operations["changeAccount"];
+        trace?: never;
+    };
+    "/v1/accounts/{user}/reset": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Issue a password reset code
+         * @description Requires the `tenant_admin` role.
+         */
+        post: operations["createResetCode"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/accounts/me/password": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Change the caller's password
+         * @description A wrong current password is `forbidden`.
+         */
+        put: operations["changePassword"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/password-resets": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Set a password with a reset code
+         * @description A wrong or used code is `forbidden`.
+         */
+        post: operations["resetPassword"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/login": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sign in with a password
+         * @description An unknown user and a wrong password are both `unauthenticated`. Guessing is `rate_limited`.
+         */
+        post: operations["logIn"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/login/refresh": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Replace the tokens of a login
+         * @description A login that has ended is `unauthenticated`. If it was revoked, `WWW-Authenticate` has `error="signed_out"`.
+         */
+        post: operations["refreshLogin"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/logout": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * End a login
+         * @description An invalid token is not an error.
+         */
+        post: operations["logOut"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/invitations": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List open invitations
+         * @description Requires the `tenant_admin` role.
+         */
+        get: operations["listInvitations"];
+        put?: never;
+        /**
+         * Invite people to register
+         * @description Requires the `tenant_admin` role.
+         */
+        post: operations["createInvitation"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/invitations/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Revoke an invitation
+         * @description Requires the `tenant_admin` role.
+         */
+        delete: operations["revokeInvitation"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/reports": {
         parameters: {
             query?: never;
@@ -1806,6 +2141,7 @@ export interface components {
             "mls.lost": components["schemas"]["MlsLostPayload"];
             "user.updated": components["schemas"]["MePayload"] | components["schemas"]["UserPayload"];
             "user.blocked": components["schemas"]["BlockedPayload"];
+            "thread.updated": components["schemas"]["ThreadPayload"];
             typing: components["schemas"]["TypingPayload"];
             receipt: components["schemas"]["ReceiptPayload"];
             presence: components["schemas"]["PresencePayload"];
@@ -1927,6 +2263,7 @@ export interface components {
          * @description A conversation of any kind, as seen by its members.
          * @example {
          *       "acting_region": "us-east",
+         *       "auto_join": false,
          *       "avatar_media_id": null,
          *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
          *       "durability": "multi-region",
@@ -1962,6 +2299,8 @@ export interface components {
         GroupPayload: {
             /** @description The region that currently serves the conversation. */
             acting_region: string;
+            /** @description Whether users join the group at their first sign-in. */
+            auto_join: boolean;
             /** @description The media id of the group's avatar, or null if none is set. */
             avatar_media_id: string | null;
             /** @description The conversation id. */
@@ -1980,7 +2319,7 @@ export interface components {
             history_visibility: components["schemas"]["HistoryVisibility"];
             /** @description The conversation's home region. */
             home_region: string;
-            /** @description The members who may create invite links. */
+            /** @description The join policy. */
             join_policy: components["schemas"]["JoinPolicy"];
             /** @description The kind of conversation. */
             kind: components["schemas"]["ConversationKind"];
@@ -2023,13 +2362,14 @@ export interface components {
          */
         HistoryVisibility: "all" | "joined";
         /**
-         * @description The members who may create invite links.
+         * @description The policy for joining a group or channel.
          *
-         *     - `invite`: Admins and owners only.
-         *     - `link`: All members.
+         *     - `invite`: Admins and owners add members and create invite links.
+         *     - `link`: All members may also create invite links.
+         *     - `open`: Every user of the tenant may also find the group and join it.
          * @enum {string}
          */
-        JoinPolicy: "invite" | "link";
+        JoinPolicy: "invite" | "link" | "open";
         /**
          * @description A member of a conversation.
          * @example {
@@ -2064,6 +2404,61 @@ export interface components {
          */
         PostPolicy: "all" | "admins";
         /**
+         * @description Response to `GET /v1/groups`.
+         * @example {
+         *       "groups": [
+         *         {
+         *           "auto_join": false,
+         *           "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
+         *           "join_policy": "open",
+         *           "joined": false,
+         *           "kind": "group",
+         *           "member_count": 2,
+         *           "name": "lighthouse keepers",
+         *           "topic": "who lights the lamp"
+         *         }
+         *       ],
+         *       "next": null
+         *     }
+         */
+        GroupsResponse: {
+            /** @description One page of groups and channels. It can be short even if more follow. */
+            groups: components["schemas"]["GroupEntry"][];
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next: string | null;
+        };
+        /**
+         * @description A group or channel in the directory.
+         * @example {
+         *       "auto_join": false,
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
+         *       "join_policy": "open",
+         *       "joined": false,
+         *       "kind": "group",
+         *       "member_count": 2,
+         *       "name": "lighthouse keepers",
+         *       "topic": "who lights the lamp"
+         *     }
+         */
+        GroupEntry: {
+            /** @description Whether users join the group at their first sign-in. */
+            auto_join: boolean;
+            /** @description The conversation id. */
+            conversation_id: components["schemas"]["ConversationId"];
+            /** @description The join policy. */
+            join_policy: components["schemas"]["JoinPolicy"];
+            /** @description Whether the caller is a member. */
+            joined: boolean;
+            /** @description The kind of conversation. */
+            kind: components["schemas"]["ConversationKind"];
+            /** @description The total number of members. */
+            member_count: number;
+            /** @description The group name. */
+            name: string;
+            /** @description The topic, or null if none is set. */
+            topic: string | null;
+        };
+        /**
          * @description Request body of `POST /v1/groups`.
          * @example {
          *       "durability": "multi-region",
@@ -2087,6 +2482,8 @@ export interface components {
             history_visibility?: components["schemas"]["HistoryVisibility"] | null;
             /** @description Name of the home region. Defaults to the nearest region in the tenant's zone. */
             home_region?: string | null;
+            /** @description The join policy. Defaults to `invite`. An encrypted group cannot be `open`. */
+            join_policy?: components["schemas"]["JoinPolicy"] | null;
             /**
              * @description Defaults to `group`, which has up to 10,000 members. A `channel` has up to 1,000,000 members, who cannot see each other.
              * @enum {unknown}
@@ -2105,11 +2502,13 @@ export interface components {
          *     }
          */
         ChangeSettings: {
+            /** @description Whether users join this open group at their first sign-in. Requires the role `tenant_admin`. */
+            auto_join?: boolean | null;
             /** @description The media id of the avatar. An empty string clears it. */
             avatar_media_id?: string | null;
             /** @description Whether members can see the messages from before they joined. It applies to current members too. */
             history_visibility?: components["schemas"]["HistoryVisibility"] | null;
-            /** @description The members who may create invite links. */
+            /** @description The join policy. */
             join_policy?: components["schemas"]["JoinPolicy"] | null;
             /** @description The group name, 1 to 256 bytes. */
             name?: string | null;
@@ -2272,6 +2671,135 @@ export interface components {
             member_count: number;
             /** @description The name of the group. */
             name: string;
+        };
+        /**
+         * @description Response to `GET /v1/threads`.
+         * @example {
+         *       "next": null,
+         *       "threads": [
+         *         {
+         *           "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
+         *           "last_seq": 12,
+         *           "mentions": 1,
+         *           "read_seq": 9,
+         *           "seq": 7,
+         *           "unread": 2
+         *         }
+         *       ]
+         *     }
+         */
+        ThreadsResponse: {
+            /** @description The cursor for the next page, or null on the last one. Other pages can be short or empty. */
+            next: string | null;
+            /** @description The followed threads, newest activity first. */
+            threads: components["schemas"]["ThreadEntry"][];
+        };
+        /**
+         * @description A followed thread.
+         * @example {
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
+         *       "last_seq": 12,
+         *       "mentions": 1,
+         *       "read_seq": 9,
+         *       "seq": 7,
+         *       "unread": 2
+         *     }
+         */
+        ThreadEntry: {
+            /** @description The conversation. */
+            conversation_id: components["schemas"]["ConversationId"];
+            /** @description The `seq` of the last reply, or of the root if there is none. */
+            last_seq: number;
+            /** @description Number of unread replies that mention the user, up to 50. */
+            mentions: number;
+            /** @description The user has read the replies up to this `seq`. */
+            read_seq: number;
+            /** @description The `seq` of the root message. */
+            seq: number;
+            /** @description Number of unread replies, up to 1,000. */
+            unread: number;
+        };
+        /**
+         * @description Response to `GET /v1/mentions`.
+         * @example {
+         *       "mentions": [
+         *         {
+         *           "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
+         *           "seq": 12,
+         *           "thread": 7
+         *         }
+         *       ],
+         *       "next": null
+         *     }
+         */
+        MentionsResponse: {
+            /** @description The mentions, newest first. */
+            mentions: components["schemas"]["MentionEntry"][];
+            /** @description The cursor for the next page, or null on the last one. Other pages can be short or empty. */
+            next: string | null;
+        };
+        /**
+         * @description A message that mentions the user.
+         * @example {
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
+         *       "seq": 12,
+         *       "thread": 7
+         *     }
+         */
+        MentionEntry: {
+            /** @description The conversation. */
+            conversation_id: components["schemas"]["ConversationId"];
+            /** @description The `seq` of the message. */
+            seq: number;
+            /** @description The `seq` of the root, if the message is a reply in a thread. */
+            thread?: number;
+        };
+        /**
+         * @description Response to `GET /v1/conversations/{id}/threads`.
+         * @example {
+         *       "next": null,
+         *       "threads": [
+         *         {
+         *           "last_seq": 12,
+         *           "seq": 7
+         *         }
+         *       ]
+         *     }
+         */
+        ConversationThreadsResponse: {
+            /** @description The cursor for the next page, or null on the last one. Other pages can be short or empty. */
+            next: string | null;
+            /** @description The threads, newest root first. */
+            threads: components["schemas"]["ConversationThreadEntry"][];
+        };
+        /**
+         * @description A thread of a conversation.
+         * @example {
+         *       "last_seq": 12,
+         *       "seq": 7
+         *     }
+         */
+        ConversationThreadEntry: {
+            /** @description The `seq` of the last reply. */
+            last_seq: number;
+            /** @description The `seq` of the root message. */
+            seq: number;
+        };
+        /**
+         * @description The user's state of a thread. Also the payload of `thread.updated`.
+         * @example {
+         *       "following": true,
+         *       "read_seq": 9,
+         *       "seq": 7
+         *     }
+         */
+        ThreadPayload: {
+            /** @description Whether replies notify the user. */
+            following: boolean;
+            /** @description The user has read the replies up to this `seq`. */
+            read_seq: number;
+            /** @description The `seq` of the root message. */
+            seq: number;
         };
         /**
          * @description A page of messages.
@@ -2510,6 +3038,8 @@ export interface components {
             kind: components["schemas"]["ReceiptKind"];
             /** @description The receipt covers all messages up to and including this `seq`. */
             seq: number;
+            /** @description The `seq` of a root message, if the receipt covers only the replies in its thread. */
+            thread?: number | null;
         };
         /**
          * @description The kind of receipt.
@@ -2747,6 +3277,8 @@ export interface components {
             muted_until_ms: number | null;
             /** @description The messages that trigger a notification. */
             notify: components["schemas"]["Notify"];
+            /** @description True if `notify` was set for this conversation. Otherwise it is the user's default. */
+            own_notify?: boolean;
             /** @description Whether the conversation is listed before unpinned ones. */
             pinned: boolean;
         };
@@ -2790,6 +3322,8 @@ export interface components {
             muted_until_ms?: number | null;
             /** @description The messages that trigger a notification. */
             notify?: components["schemas"]["Notify"] | null;
+            /** @description `false` makes `notify` follow the user's default again. */
+            own_notify?: boolean | null;
             /** @description Whether the conversation is listed before unpinned ones. */
             pinned?: boolean | null;
         };
@@ -2877,6 +3411,7 @@ export interface components {
          *       "display_name": "Alice Moreau",
          *       "settings": {
          *         "email_digest": false,
+         *         "notify": "all",
          *         "push_preview": "sender",
          *         "read_receipts": true,
          *         "show_last_seen": false,
@@ -2893,17 +3428,22 @@ export interface components {
             bot?: boolean;
             /** @description The display name, or null if none is set. */
             display_name: string | null;
+            /** @description The tenant roles of the request's token. Absent if it has none, and in `user.updated`. */
+            roles?: string[];
             /** @description The user's privacy and notification settings. */
             settings: components["schemas"]["UserSettingsPayload"];
             /** @description The user's status text. */
             status_text: string | null;
             /** @description The user id. */
             user_id: string;
+            /** @description The username of a built-in account, which is unique in the tenant. Absent for other users. */
+            username?: string;
         };
         /**
          * @description The user's privacy and notification settings.
          * @example {
          *       "email_digest": false,
+         *       "notify": "all",
          *       "push_preview": "sender",
          *       "read_receipts": true,
          *       "show_last_seen": false,
@@ -2913,6 +3453,8 @@ export interface components {
         UserSettingsPayload: {
             /** @description Whether unread direct messages and mentions are mailed while the user is offline. */
             email_digest: boolean;
+            /** @description The notification level of conversations that have none of their own. */
+            notify: components["schemas"]["Notify"];
             /** @description The amount of detail shown in push notifications. */
             push_preview: components["schemas"]["PushPreview"];
             /** @description Whether the user sends and receives read receipts. */
@@ -2966,6 +3508,8 @@ export interface components {
         PatchUserSettings: {
             /** @description Whether unread direct messages and mentions are mailed while the user is offline. */
             email_digest?: boolean | null;
+            /** @description The notification level of conversations that have none of their own. */
+            notify?: components["schemas"]["Notify"] | null;
             /** @description The amount of detail shown in push notifications. */
             push_preview?: components["schemas"]["PushPreview"] | null;
             /** @description Whether the user sends and receives read receipts. */
@@ -2995,10 +3539,13 @@ export interface components {
             status_text: string | null;
             /** @description The user id. */
             user_id: string;
+            /** @description The username of a built-in account, which is unique in the tenant. Absent for other users. */
+            username?: string;
         };
         /**
          * @description Response to `GET /v1/users`.
          * @example {
+         *       "next": null,
          *       "users": [
          *         {
          *           "avatar_media_id": null,
@@ -3010,6 +3557,8 @@ export interface components {
          *     }
          */
         UsersResponse: {
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next: string | null;
             /** @description The users that were found. */
             users: components["schemas"]["UserPayload"][];
         };
@@ -3161,6 +3710,38 @@ export interface components {
          */
         E2ee: "allowed" | "required" | "off";
         /**
+         * @description Response to `GET /v1/backups`: the state of the scheduled backups of the tenant's zone, and of the renewal of the server's certificate.
+         * @example {
+         *       "configured": true,
+         *       "interval_s": 900,
+         *       "last_attempt_ms": 1767225600000,
+         *       "last_success_ms": 1767225600400,
+         *       "next_attempt_ms": 1767226500000
+         *     }
+         */
+        BackupsResponse: {
+            /** @description Why the last renewal or reload of the certificate failed. Absent if it succeeded. */
+            certificate_error?: string;
+            /** @description Whether the server schedules backups itself. */
+            configured: boolean;
+            /** @description Why the last finished attempt failed. Absent if it succeeded. */
+            error?: string;
+            /** @description True in a deployment, where backups are left to a separate job whose state is not reported. */
+            external?: boolean;
+            /** @description The seconds between backups. */
+            interval_s?: number;
+            /** @description When the last attempt started, in Unix milliseconds. */
+            last_attempt_ms?: number;
+            /** @description The time of the last complete backup, in Unix milliseconds. */
+            last_success_ms?: number;
+            /** @description When the next attempt starts, in Unix milliseconds. Absent during an attempt. */
+            next_attempt_ms?: number;
+            /** @description True if the destination is on the same file system as the data. */
+            on_data_disk?: boolean;
+            /** @description Why the last backup could not delete the expired ones. */
+            prune_error?: string;
+        };
+        /**
          * @description Response to `GET /v1/config`: the information that a client needs before it has a token.
          * @example {
          *       "dev_login": false,
@@ -3189,6 +3770,8 @@ export interface components {
          *     }
          */
         ConfigResponse: {
+            /** @description The tenants whose users can sign in with a password. Absent if there are none. */
+            accounts?: string[];
             /** @description Whether `POST /v1/dev/token` is available. True only in a local mesh, for a local client. */
             dev_login: boolean;
             /** @description The tenants that the development login offers, with the default first. Absent without it. */
@@ -4044,6 +4627,246 @@ export interface components {
             bots: components["schemas"]["Bot"][];
         };
         /**
+         * @description Body of `POST /v1/accounts`.
+         * @example {
+         *       "code": "c41f9b7a02d35e68a1b4c7d0f3a69258",
+         *       "display_name": "Ann Lee",
+         *       "password": "correct horse battery staple",
+         *       "username": "ann"
+         *     }
+         */
+        CreateAccount: {
+            /** @description An invitation, or the setup code. */
+            code: string;
+            /** @description Defaults to the username. */
+            display_name?: string | null;
+            /** @description The new password: 12 to 1,024 characters, and not a common one. */
+            password: string;
+            /** @description Required if several tenants have accounts. */
+            tenant?: string | null;
+            /** @description Up to 128 bytes. It is unique after Unicode normalisation and case folding. */
+            username: string;
+        };
+        /**
+         * @description Response to `POST /v1/accounts`.
+         * @example {
+         *       "user_id": "acc_5d1c0a7e93b24f6688e1c2d3a4b5f607"
+         *     }
+         */
+        AccountCreated: {
+            /** @description The opaque user id. */
+            user_id: string;
+        };
+        /**
+         * @description Response to `GET /v1/accounts`.
+         * @example {
+         *       "accounts": [
+         *         {
+         *           "roles": [],
+         *           "user_id": "acc_5d1c0a7e93b24f6688e1c2d3a4b5f607",
+         *           "username": "ann"
+         *         }
+         *       ],
+         *       "next": null
+         *     }
+         */
+        AccountsResponse: {
+            /** @description In an arbitrary but stable order. */
+            accounts: components["schemas"]["AccountEntry"][];
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next: string | null;
+        };
+        /**
+         * @description A built-in account.
+         * @example {
+         *       "roles": [
+         *         "moderator"
+         *       ],
+         *       "user_id": "acc_5d1c0a7e93b24f6688e1c2d3a4b5f607",
+         *       "username": "ann"
+         *     }
+         */
+        AccountEntry: {
+            /** @description The tenant roles. */
+            roles: string[];
+            /** @description The opaque user id. */
+            user_id: string;
+            /** @description The username as it was registered. */
+            username: string;
+        };
+        /**
+         * @description Body of `PATCH /v1/accounts/{user}`.
+         * @example {
+         *       "roles": [
+         *         "moderator"
+         *       ]
+         *     }
+         */
+        PatchAccount: {
+            /** @description All roles of the account: any of `tenant_admin`, `moderator` and `compliance`. */
+            roles: string[];
+        };
+        /**
+         * @description A reset code or a setup code, for one use.
+         * @example {
+         *       "code": "c41f9b7a02d35e68a1b4c7d0f3a69258",
+         *       "expires_at_ms": 1767830400000,
+         *       "url": "https://chat.example/#setup=c41f9b7a02d35e68a1b4c7d0f3a69258"
+         *     }
+         */
+        AccountCode: {
+            /** @description The secret code. It is not stored, so it cannot be shown again. */
+            code: string;
+            /** @description When the code expires, in Unix milliseconds. */
+            expires_at_ms: number;
+            /** @description A link to the web client that contains the code. */
+            url: string;
+        };
+        /**
+         * @description Body of `PUT /v1/accounts/me/password`.
+         * @example {
+         *       "current": "seven lamps in the harbour",
+         *       "password": "correct horse battery staple"
+         *     }
+         */
+        ChangePassword: {
+            /** @description The current password. */
+            current: string;
+            /** @description The new password: 12 to 1,024 characters, and not a common one. */
+            password: string;
+        };
+        /**
+         * @description Body of `POST /v1/password-resets`.
+         * @example {
+         *       "code": "a83b-c41f",
+         *       "password": "correct horse battery staple"
+         *     }
+         */
+        ResetPassword: {
+            /** @description A reset code. */
+            code: string;
+            /** @description The new password: 12 to 1,024 characters, and not a common one. */
+            password: string;
+            /** @description Required if several tenants have accounts. */
+            tenant?: string | null;
+        };
+        /**
+         * @description Body of `POST /v1/login`.
+         * @example {
+         *       "device_id": "phone-1",
+         *       "password": "correct horse battery staple",
+         *       "username": "ann"
+         *     }
+         */
+        LoginRequest: {
+            /** @description The device that the tokens will name. */
+            device_id: string;
+            /** @description The password. */
+            password: string;
+            /** @description Required if several tenants have accounts. */
+            tenant?: string | null;
+            /** @description The username, in any case. */
+            username: string;
+        };
+        /**
+         * @description Response to `POST /v1/login` and `POST /v1/login/refresh`.
+         * @example {
+         *       "expires_at_ms": 1767830400000,
+         *       "refresh_token": "a83b.c41f.0.9d2e",
+         *       "token": "eyJhbGciOiJFZERTQSJ9.e30.c2ln",
+         *       "user_id": "acc_5d1c0a7e93b24f6688e1c2d3a4b5f607"
+         *     }
+         */
+        LoginResponse: {
+            /** @description When that token expires, in Unix milliseconds. */
+            expires_at_ms: number;
+            /** @description Obtains the next token. Using it more than 30 s after it was replaced ends the login. */
+            refresh_token: string;
+            /** @description An identity token. */
+            token: string;
+            /** @description The opaque user id. */
+            user_id: string;
+        };
+        /**
+         * @description Body of `POST /v1/login/refresh` and `POST /v1/logout`.
+         * @example {
+         *       "refresh_token": "a83b.c41f.0.9d2e"
+         *     }
+         */
+        RefreshRequest: {
+            /** @description The login's latest refresh token. */
+            refresh_token: string;
+            /** @description Required if several tenants have accounts. */
+            tenant?: string | null;
+        };
+        /**
+         * @description Body of `POST /v1/invitations`.
+         * @example {
+         *       "max_uses": 10,
+         *       "ttl_s": 86400
+         *     }
+         */
+        CreateInvitation: {
+            /** @description The number of accounts that it can create. Defaults to 1. */
+            max_uses?: number | null;
+            /** @description Its lifetime in seconds. Defaults to 7 days. */
+            ttl_s?: number | null;
+        };
+        /**
+         * @description Response to `POST /v1/invitations`.
+         * @example {
+         *       "code": "c41f9b7a02d35e68a1b4c7d0f3a69258",
+         *       "expires_at_ms": 1767830400000,
+         *       "invitation_id": "a83b1c5d7f9024e6b8d0a2c4f6183957",
+         *       "url": "https://chat.example/#invitation=c41f9b7a02d35e68a1b4c7d0f3a69258"
+         *     }
+         */
+        InvitationResponse: {
+            /** @description The secret code. It is not stored, so it cannot be shown again. */
+            code: string;
+            /** @description When the code expires, in Unix milliseconds. */
+            expires_at_ms: number;
+            /** @description Identifies the invitation. It is not a secret. */
+            invitation_id: string;
+            /** @description A link to the web client that contains the code. */
+            url: string;
+        };
+        /**
+         * @description Response to `GET /v1/invitations`.
+         * @example {
+         *       "invitations": [],
+         *       "next": null
+         *     }
+         */
+        InvitationsResponse: {
+            /** @description Ordered by id. */
+            invitations: components["schemas"]["InvitationEntry"][];
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next: string | null;
+        };
+        /**
+         * @description An invitation that can still be used.
+         * @example {
+         *       "created_ms": 1767225600000,
+         *       "expires_at_ms": 1767830400000,
+         *       "invitation_id": "a83b1c5d7f9024e6b8d0a2c4f6183957",
+         *       "max_uses": 10,
+         *       "uses": 2
+         *     }
+         */
+        InvitationEntry: {
+            /** @description When it was created, in Unix milliseconds. */
+            created_ms: number;
+            /** @description When the code expires, in Unix milliseconds. */
+            expires_at_ms: number;
+            /** @description Identifies the invitation. It is not a secret. */
+            invitation_id: string;
+            /** @description The number of accounts that it can create in total. */
+            max_uses: number;
+            /** @description The number of accounts that it has created. */
+            uses: number;
+        };
+        /**
          * @description Request body of `POST /v1/reports`.
          * @example {
          *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
@@ -4120,7 +4943,7 @@ export interface components {
              * @description Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.
              * @enum {string}
              */
-            field?: "group_name" | "topic" | "display_name" | "status_text" | "reaction" | null;
+            field?: "group_name" | "topic" | "display_name" | "status_text" | "reaction" | "username" | null;
             /** @description The reported message. Absent if the evidence was erased. */
             message?: components["schemas"]["MessageCopy"];
             /** @description The reporter's note. */
@@ -4780,6 +5603,7 @@ export interface components {
          * @description Payload of `conversation.joined`: the conversation and the user's membership in it.
          * @example {
          *       "acting_region": "us-east",
+         *       "auto_join": false,
          *       "avatar_media_id": null,
          *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
          *       "durability": "multi-region",
@@ -4805,6 +5629,8 @@ export interface components {
         JoinedPayload: {
             /** @description The region that currently serves the conversation. */
             acting_region: string;
+            /** @description Whether users join the group at their first sign-in. */
+            auto_join: boolean;
             /** @description The media id of the group's avatar, or null if none is set. */
             avatar_media_id: string | null;
             /** @description The conversation id. */
@@ -4821,7 +5647,7 @@ export interface components {
             history_visibility: components["schemas"]["HistoryVisibility"];
             /** @description The conversation's home region. */
             home_region: string;
-            /** @description The members who may create invite links. */
+            /** @description The join policy. */
             join_policy: components["schemas"]["JoinPolicy"];
             /** @description The first `seq` that can count as unread for the member. */
             joined_seq: number;
@@ -4893,6 +5719,8 @@ export interface components {
             acting_region?: string;
             /** @description Added members. */
             added?: components["schemas"]["AddedPayload"][];
+            /** @description Whether users now join the group at their first sign-in. */
+            auto_join?: boolean;
             /** @description The media id of the new avatar. Empty if it was cleared. */
             avatar_media_id?: string;
             /** @description The user who made the change. Absent if an operator moved the conversation. */
@@ -5088,6 +5916,8 @@ export interface components {
             kind: components["schemas"]["ReceiptKind"];
             /** @description The receipt covers all messages up to and including this `seq`. */
             seq: number;
+            /** @description The `seq` of a root message, if the receipt covers only the replies in its thread. */
+            thread?: number;
             /** @description The user id. */
             user_id: string;
         };
@@ -5373,6 +6203,8 @@ export interface components {
             kind: components["schemas"]["ReceiptKind"];
             /** @description The receipt covers all messages up to and including this `seq`. */
             seq: number;
+            /** @description The `seq` of a root message, if the receipt covers only the replies in its thread. */
+            thread?: number;
         };
         /**
          * @description Payload of `presence.set`.
@@ -5479,6 +6311,7 @@ export interface components {
         };
     };
     parameters: {
+        Limit: number;
         ConversationId: components["schemas"]["ConversationId"];
         /** @description The `next` value from the previous page. */
         UserCursor: string;
@@ -5490,7 +6323,6 @@ export interface components {
         InviteCode: string;
         /** @description The `seq` of the message. */
         Seq: number;
-        Limit: number;
         /** @description The latest `ver` that the client has seen. The response is at least this recent. */
         AtLeastVer: number;
         /** @description The device id, used if the token has none. */
@@ -5532,6 +6364,8 @@ export type JoinPolicy = components['schemas']['JoinPolicy'];
 export type MemberPayload = components['schemas']['MemberPayload'];
 export type Role = components['schemas']['Role'];
 export type PostPolicy = components['schemas']['PostPolicy'];
+export type GroupsResponse = components['schemas']['GroupsResponse'];
+export type GroupEntry = components['schemas']['GroupEntry'];
 export type CreateGroup = components['schemas']['CreateGroup'];
 export type ChangeSettings = components['schemas']['ChangeSettings'];
 export type PermissionsResponse = components['schemas']['PermissionsResponse'];
@@ -5544,6 +6378,13 @@ export type InviteEntry = components['schemas']['InviteEntry'];
 export type CreateInvite = components['schemas']['CreateInvite'];
 export type InviteResponse = components['schemas']['InviteResponse'];
 export type InvitePreview = components['schemas']['InvitePreview'];
+export type ThreadsResponse = components['schemas']['ThreadsResponse'];
+export type ThreadEntry = components['schemas']['ThreadEntry'];
+export type MentionsResponse = components['schemas']['MentionsResponse'];
+export type MentionEntry = components['schemas']['MentionEntry'];
+export type ConversationThreadsResponse = components['schemas']['ConversationThreadsResponse'];
+export type ConversationThreadEntry = components['schemas']['ConversationThreadEntry'];
+export type ThreadPayload = components['schemas']['ThreadPayload'];
 export type HistoryResponse = components['schemas']['HistoryResponse'];
 export type MessagePayload = components['schemas']['MessagePayload'];
 export type AttachmentPayload = components['schemas']['AttachmentPayload'];
@@ -5587,6 +6428,7 @@ export type BlocksResponse = components['schemas']['BlocksResponse'];
 export type PollResponse = components['schemas']['PollResponse'];
 export type LimitsResponse = components['schemas']['LimitsResponse'];
 export type E2ee = components['schemas']['E2ee'];
+export type BackupsResponse = components['schemas']['BackupsResponse'];
 export type ConfigResponse = components['schemas']['ConfigResponse'];
 export type EdgeEntry = components['schemas']['EdgeEntry'];
 export type IssuerEntry = components['schemas']['IssuerEntry'];
@@ -5633,6 +6475,21 @@ export type LinkPreview = components['schemas']['LinkPreview'];
 export type LinkPreviewImage = components['schemas']['LinkPreviewImage'];
 export type Bot = components['schemas']['Bot'];
 export type BotList = components['schemas']['BotList'];
+export type CreateAccount = components['schemas']['CreateAccount'];
+export type AccountCreated = components['schemas']['AccountCreated'];
+export type AccountsResponse = components['schemas']['AccountsResponse'];
+export type AccountEntry = components['schemas']['AccountEntry'];
+export type PatchAccount = components['schemas']['PatchAccount'];
+export type AccountCode = components['schemas']['AccountCode'];
+export type ChangePassword = components['schemas']['ChangePassword'];
+export type ResetPassword = components['schemas']['ResetPassword'];
+export type LoginRequest = components['schemas']['LoginRequest'];
+export type LoginResponse = components['schemas']['LoginResponse'];
+export type RefreshRequest = components['schemas']['RefreshRequest'];
+export type CreateInvitation = components['schemas']['CreateInvitation'];
+export type InvitationResponse = components['schemas']['InvitationResponse'];
+export type InvitationsResponse = components['schemas']['InvitationsResponse'];
+export type InvitationEntry = components['schemas']['InvitationEntry'];
 export type CreateReport = components['schemas']['CreateReport'];
 export type Franking = components['schemas']['Franking'];
 export type ReportCreated = components['schemas']['ReportCreated'];
@@ -5707,6 +6564,7 @@ export type SyncPayload = components['schemas']['SyncPayload'];
 export type ResumePayload = components['schemas']['ResumePayload'];
 export type RenewTokenPayload = components['schemas']['RenewTokenPayload'];
 export type ResponseAck = components['responses']['Ack'];
+export type ParameterLimit = components['parameters']['Limit'];
 export type ParameterConversationId = components['parameters']['ConversationId'];
 export type ParameterUserCursor = components['parameters']['UserCursor'];
 export type ParameterUserLimit = components['parameters']['UserLimit'];
@@ -5714,7 +6572,6 @@ export type ParameterUserId = components['parameters']['UserId'];
 export type ParameterInviteId = components['parameters']['InviteId'];
 export type ParameterInviteCode = components['parameters']['InviteCode'];
 export type ParameterSeq = components['parameters']['Seq'];
-export type ParameterLimit = components['parameters']['Limit'];
 export type ParameterAtLeastVer = components['parameters']['AtLeastVer'];
 export type ParameterDevice = components['parameters']['Device'];
 export type ParameterClientMsgId = components['parameters']['ClientMsgId'];
@@ -5828,6 +6685,34 @@ export interface operations {
             };
         };
     };
+    listGroups: {
+        parameters: {
+            query?: {
+                /** @description The start of any word of the name, ignoring case and accents. */
+                query?: string;
+                /** @description Includes the groups that are not open. Requires the role `tenant_admin`. */
+                all?: boolean;
+                limit?: components["parameters"]["Limit"];
+                /** @description The `next` value from the previous page. */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page, ordered by name or by the matching word. Without `all`, groups whose home is currently unreachable are omitted. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["GroupsResponse"];
+                };
+            };
+        };
+    };
     createGroup: {
         parameters: {
             query?: never;
@@ -5902,6 +6787,28 @@ export interface operations {
         };
         responses: {
             /** @description The updated group. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["GroupPayload"];
+                };
+            };
+        };
+    };
+    joinGroup: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The group, also if the caller was already a member. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -6229,6 +7136,148 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["GroupPayload"];
                 };
+            };
+        };
+    };
+    listFollowedThreads: {
+        parameters: {
+            query?: {
+                limit?: components["parameters"]["Limit"];
+                /** @description The `next` value from the previous page. */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of threads. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ThreadsResponse"];
+                };
+            };
+        };
+    };
+    listMentions: {
+        parameters: {
+            query?: {
+                limit?: components["parameters"]["Limit"];
+                /** @description The `next` value from the previous page. */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of mentions. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["MentionsResponse"];
+                };
+            };
+        };
+    };
+    listThreads: {
+        parameters: {
+            query?: {
+                limit?: components["parameters"]["Limit"];
+                /** @description The `next` value from the previous page. */
+                cursor?: string;
+            };
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of threads. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ConversationThreadsResponse"];
+                };
+            };
+        };
+    };
+    readThreadState: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                /** @description The `seq` of the message. */
+                seq: components["parameters"]["Seq"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The caller's state. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ThreadPayload"];
+                };
+            };
+        };
+    };
+    followThread: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                /** @description The `seq` of the message. */
+                seq: components["parameters"]["Seq"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The caller follows the thread. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    unfollowThread: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                /** @description The `seq` of the message. */
+                seq: components["parameters"]["Seq"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The caller does not follow the thread. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
         };
     };
@@ -6786,8 +7835,12 @@ export interface operations {
     readUsers: {
         parameters: {
             query?: {
-                /** @description A case-insensitive prefix of a display name or user id. Returns at most 20 users. Fails with `forbidden` if the tenant's directory is disabled. */
+                /** @description The start of a user id or of any word of a display name or username, ignoring case and accents. */
                 query?: string;
+                /** @description The page size. Defaults to 20 with a query, and to 50 without one. */
+                limit?: number;
+                /** @description The `next` value from the previous page. */
+                cursor?: string;
                 /** @description Up to 200 comma-separated user ids. Use `/v1/users/{user}` for an id that contains a comma. */
                 ids?: string;
             };
@@ -6978,6 +8031,26 @@ export interface operations {
             };
         };
     };
+    readBackups: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The state of the backups of the tenant's zone. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BackupsResponse"];
+                };
+            };
+        };
+    };
     readConfig: {
         parameters: {
             query?: never;
@@ -7031,7 +8104,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The devices seen in this edge's region and all devices registered for push, most recently seen first. Devices without an id are omitted. */
+            /** @description The devices seen in this edge's region and all devices with a push registration or a login, most recently seen first. Devices without an id are omitted. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -8100,6 +9173,282 @@ export interface operations {
                         token: string;
                     };
                 };
+            };
+        };
+    };
+    listAccounts: {
+        parameters: {
+            query?: {
+                limit?: components["parameters"]["UserLimit"];
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of accounts. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AccountsResponse"];
+                };
+            };
+        };
+    };
+    createAccount: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CreateAccount"];
+            };
+        };
+        responses: {
+            /** @description The account exists. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AccountCreated"];
+                };
+            };
+        };
+    };
+    changeAccount: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PatchAccount"];
+            };
+        };
+        responses: {
+            /** @description The roles apply to existing tokens within 5 s. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AccountEntry"];
+                };
+            };
+        };
+    };
+    createResetCode: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The code, which replaces any earlier one. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AccountCode"];
+                };
+            };
+        };
+    };
+    changePassword: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ChangePassword"];
+            };
+        };
+        responses: {
+            /** @description All other logins have ended. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    resetPassword: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ResetPassword"];
+            };
+        };
+        responses: {
+            /** @description All logins have ended. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    logIn: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["LoginRequest"];
+            };
+        };
+        responses: {
+            /** @description The tokens of the new login. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LoginResponse"];
+                };
+            };
+        };
+    };
+    refreshLogin: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["RefreshRequest"];
+            };
+        };
+        responses: {
+            /** @description The new tokens. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LoginResponse"];
+                };
+            };
+        };
+    };
+    logOut: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["RefreshRequest"];
+            };
+        };
+        responses: {
+            /** @description The login has ended with its tokens and sessions. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    listInvitations: {
+        parameters: {
+            query?: {
+                limit?: components["parameters"]["UserLimit"];
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of invitations, without their codes. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["InvitationsResponse"];
+                };
+            };
+        };
+    };
+    createInvitation: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["CreateInvitation"];
+            };
+        };
+        responses: {
+            /** @description The invitation with its code. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["InvitationResponse"];
+                };
+            };
+        };
+    };
+    revokeInvitation: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Its code no longer works. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
         };
     };

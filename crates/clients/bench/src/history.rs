@@ -114,7 +114,7 @@ pub(super) async fn run(
 }
 
 /// Sends `messages` messages, stopping early if any of them fails. Returns the number sent.
-async fn fill(
+pub(super) async fn fill(
     run: &Run<'_>,
     sessions: &mut Sessions,
     flow: &Flow,

@@ -7,7 +7,7 @@
 //! | `target`, `child` | connect to the local mesh or a deployment, or start a temporary mesh |
 //! | [`sessions`], `pacer`, [`load`] | generate open-loop or closed-loop load over raw WebSockets |
 //! | `control`, `path`, `distances` | provide the controls: a bare server, and a route's minimum latency |
-//! | `latency`, `throughput`, `fanout`, `idle`, `storm`, `presence`, `failover`, `history` | implement one benchmark each |
+//! | `latency`, `throughput`, `fanout`, `idle`, `storm`, `presence`, `failover`, `history`, `team` | implement one benchmark each |
 //! | `controls` | measures this machine's network and disk, without a mesh |
 //! | `population` | creates the users and groups for `idle` and `storm` |
 //! | [`samples`], [`usage`], `admin` | collect latencies, CPU and memory use, and node metrics |
@@ -43,6 +43,7 @@ pub mod samples;
 pub mod sessions;
 mod storm;
 mod target;
+mod team;
 mod throughput;
 pub mod usage;
 mod warnings;
@@ -188,6 +189,9 @@ async fn measure(
     report: &mut Report,
     outage: &mut Option<failover::Outage>,
 ) -> anyhow::Result<()> {
+    if let Bench::Team(options) = bench {
+        return Box::pin(team::run(run, options, report)).await;
+    }
     let source = Source::choose(run.common, bench.mesh_defaults()).await?;
     for tls in source.transports() {
         run.progress.step(source.progress_label());
@@ -204,6 +208,7 @@ async fn measure(
             Bench::Failover(options) => {
                 failover::run(run, options, &target, report, outage).await?
             }
+            Bench::Team(_) => unreachable!("it starts its own server"),
             Bench::History(options) => history::run(run, options, &target, report).await?,
         }
         if let Some((now, before)) = CpuTicks::now(target.pid()).zip(before) {

@@ -75,6 +75,11 @@ pub(super) enum Bench {
         Defaults: at each length, 2 seconds of sends at 100 per second, then 4 seconds of history reads."
     )]
     History(History),
+    /// Measure the CPU and memory use of a temporary `hearth up --url`: idle, in use, and beside a
+    /// flood of logins
+    #[command(after_help = "Example:\n  hearth bench team --receivers 50 --messages 10000\n\n\
+        Defaults: 1,000 users (--receivers), 50 messages per second, 30 seconds per phase.")]
+    Team(Team),
 }
 
 #[derive(clap::Args, Debug)]
@@ -243,6 +248,21 @@ pub(super) struct History {
     common: Common,
 }
 
+#[derive(clap::Args, Debug)]
+pub(super) struct Team {
+    /// Messages to store before the load starts
+    #[arg(long, value_name = "N", default_value_t = 1_000_000)]
+    pub(super) messages: u64,
+    /// Logins per second during the flood
+    #[arg(long, value_name = "N", default_value_t = 200.0, value_parser = range_parser(0.1, 1e4))]
+    pub(super) logins: f64,
+    /// Seconds to wait before each phase without sends
+    #[arg(long, value_name = "S", default_value_t = 60.0, value_parser = range_parser(0.0, 900.0))]
+    pub(super) settle: f64,
+    #[command(flatten)]
+    common: Common,
+}
+
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FailureMode {
     /// Crash its nodes and store replica
@@ -274,6 +294,7 @@ impl Bench {
             Self::Presence(_) => "presence",
             Self::Failover(_) => "failover",
             Self::History(_) => "history",
+            Self::Team(_) => "team",
         }
     }
 
@@ -286,6 +307,7 @@ impl Bench {
             | Self::Idle(PopulationOptions { common, .. })
             | Self::Storm(PopulationOptions { common, .. })
             | Self::Failover(Failover { common, .. })
+            | Self::Team(Team { common, .. })
             | Self::History(History { common, .. }) => common,
         }
     }
@@ -303,7 +325,7 @@ impl Bench {
             Self::Idle(_) | Self::Storm(_) => {
                 MeshDefaults { world: "one-region", transports: &[false, true], ..defaults }
             }
-            Self::History(_) => MeshDefaults { world: "one-region", ..defaults },
+            Self::History(_) | Self::Team(_) => MeshDefaults { world: "one-region", ..defaults },
             Self::Throughput(_) | Self::Fanout(_) | Self::Failover(_) => defaults,
         }
     }

@@ -1,5 +1,6 @@
 //! The mesh under test: its edges and the users that the benchmark connects as.
 
+mod team;
 mod temporary;
 mod tenant;
 
@@ -13,6 +14,7 @@ use control_api::client::Control;
 use control_api::discovery::LocalMesh;
 use topology::{Fence, World};
 
+pub(super) use self::team::TeamServer;
 use self::temporary::TemporaryMesh;
 use self::tenant::Users;
 pub(super) use self::tenant::{Group, Tenant};

@@ -92,13 +92,6 @@ pub(super) struct CpuTicks {
 
 impl CpuTicks {
     pub(super) fn now(mesh: Option<u32>) -> Option<Self> {
-        let numbers = |text: &str| text.split(' ').filter_map(|it| it.parse().ok()).collect();
-        let process_ticks = |pid: u32| {
-            let text = read_to_string(format!("/proc/{pid}/stat")).ok()?;
-            let fields: Vec<f64> = numbers(text.rsplit_once(')')?.1);
-            // utime, stime, cutime, cstime of proc_pid_stat(5).
-            Some(fields.get(10..14)?.iter().sum::<f64>())
-        };
         let machine: Vec<f64> = numbers(read_to_string("/proc/stat").ok()?.lines().next()?);
         let (all, idle) = (machine.get(..8)?.iter().sum(), machine[3] + machine[4]);
         Some(Self {
@@ -114,6 +107,18 @@ impl CpuTicks {
     pub(super) fn foreign_share(self, before: Self) -> f64 {
         ((self.foreign - before.foreign) / (self.all - before.all).max(1.0)).max(0.0)
     }
+}
+
+/// Returns the CPU time of a process in hundredths of a second, including threads that have exited.
+pub(super) fn process_ticks(pid: u32) -> Option<f64> {
+    let text = read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let fields: Vec<f64> = numbers(text.rsplit_once(')')?.1);
+    // utime, stime, cutime, cstime of proc_pid_stat(5).
+    Some(fields.get(10..14)?.iter().sum::<f64>())
+}
+
+fn numbers(text: &str) -> Vec<f64> {
+    text.split(' ').filter_map(|it| it.parse().ok()).collect()
 }
 
 pub fn resident_kib(pid: u32) -> Option<f64> {
@@ -137,6 +142,6 @@ pub(super) fn field(file: &str, name: &str) -> Option<String> {
     Some(fields.find(|(key, _)| key.trim() == name)?.1.trim().to_owned())
 }
 
-fn kib(file: &str, name: &str) -> Option<f64> {
+pub(super) fn kib(file: &str, name: &str) -> Option<f64> {
     field(file, name)?.trim_end_matches(" kB").parse().ok()
 }

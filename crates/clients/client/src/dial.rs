@@ -50,6 +50,22 @@ pub(crate) enum DialError {
 
 pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Session, DialError> {
     let identity = options.tokens.token().await?;
+    match dial_with(options, http, url, identity.clone()).await {
+        Err(DialError::Refused {
+            code: ErrorCode::Unauthenticated | ErrorCode::TokenExpired,
+            detail,
+            ..
+        }) if options.tokens.discard(&identity) => Err(DialError::Unreachable(detail)),
+        outcome => outcome,
+    }
+}
+
+async fn dial_with(
+    options: &Options,
+    http: &Http,
+    url: &str,
+    identity: String,
+) -> Result<Session, DialError> {
     let token = match &options.device {
         None => identity.clone(),
         Some(device) => match http.stream_token(url, &identity, device.as_str()).await {

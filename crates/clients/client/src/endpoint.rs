@@ -30,6 +30,11 @@ pub struct TokenError(pub String);
 pub trait Tokens: Send + Sync + 'static {
     /// Returns a token that is valid for at least another minute.
     async fn token(&self) -> Result<String, TokenError>;
+
+    /// Reports that an edge has rejected this token. Returns whether the source will replace it.
+    fn discard(&self, _token: &str) -> bool {
+        false
+    }
 }
 
 #[async_trait]

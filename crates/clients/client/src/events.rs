@@ -17,6 +17,7 @@ use wire::client::event::{
 };
 use wire::client::mls::MlsEvent;
 use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload, UserPayload};
+use wire::client::thread::ThreadPayload;
 use wire::{ConversationId, Era};
 
 use crate::Position;
@@ -117,6 +118,23 @@ pub enum Event {
         conversation: ConversationId,
         /// The new settings.
         settings: ConversationSettingsPayload,
+    },
+    /// The user followed or unfollowed a thread, or a followed thread has a new reply. A slow
+    /// application may miss this event and `ThreadRead`.
+    Thread {
+        /// The conversation.
+        conversation: ConversationId,
+        /// The user's new state of the thread.
+        thread: ThreadPayload,
+    },
+    /// The user has read a thread, on any device.
+    ThreadRead {
+        /// The conversation.
+        conversation: ConversationId,
+        /// The `seq` of the thread's root.
+        root: u64,
+        /// The new read cursor.
+        seq: u64,
     },
     /// The user's own profile or settings changed.
     Me(Box<MePayload>),
@@ -255,6 +273,8 @@ impl Queue {
             | Event::Typing { .. }
             | Event::Receipt { .. }
             | Event::Settings { .. }
+            | Event::Thread { .. }
+            | Event::ThreadRead { .. }
             | Event::DevicesChanged { .. }
             | Event::Handshake { .. }
             | Event::Me(_)

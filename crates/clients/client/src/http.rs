@@ -5,6 +5,7 @@
 //! [`crate::Options::http_timeout`] elapses. Requests are safe to retry, with one exception: if the
 //! response is lost, a second, unused hook, bot or upload may be left behind.
 
+mod accounts;
 mod encryption;
 mod groups;
 mod hooks;
@@ -16,6 +17,7 @@ mod push;
 mod read_state;
 mod rights;
 mod search;
+mod threads;
 mod transport;
 
 use std::sync::Arc;
@@ -382,6 +384,11 @@ impl Http {
         match self.transport.call(url, method.clone(), path, &token, body).await {
             CallResult::NoResponse(reason) => retry(reason),
             CallResult::Responded { status, body } if status.is_success() => Outcome::Done(body),
+            CallResult::Responded { status: StatusCode::UNAUTHORIZED, .. }
+                if self.tokens.discard(&token) =>
+            {
+                retry("the token was rejected".to_owned())
+            }
             CallResult::Responded { status, body } => classify_error(url, status, &body),
         }
     }

@@ -13,7 +13,7 @@ use http::Method;
 use tasks::clock;
 use wire::{DeviceId, TenantId, UserId};
 
-use crate::discovery::{FindError, LocalMesh};
+use crate::discovery::{FindError, LocalMesh, URL_FILE};
 
 /// Lifetime of the tokens that a command signs for its own connections. It can be short, because
 /// each connection gets a new token.
@@ -163,6 +163,12 @@ fn ordered_edges(mesh: &LocalMesh, zone_regions: &[String], first: &str) -> Vec<
 /// # Errors
 /// Fails if the key is missing or cannot be read.
 pub fn issuer(dir: &Path) -> anyhow::Result<auth::DevIssuer> {
+    anyhow::ensure!(
+        !dir.join(URL_FILE).exists(),
+        "the server in {} was started with --url, so it has no development key: sign in with an \
+         account, or create a bot",
+        dir.display()
+    );
     auth::DevIssuer::load(&LocalMesh::keys(dir))
         .context("cannot load the development key of the mesh")
 }

@@ -165,8 +165,19 @@ impl AdminEndpoint {
         query: &str,
     ) -> anyhow::Result<T> {
         let zone = zone.map(|zone| format!("zone={}&", encode(zone))).unwrap_or_default();
-        let path = format!("/compliance/{operation}?{zone}{query}");
-        if let Some(response) = self.execute(&path).await? {
+        self.execute_anywhere(data, &format!("/compliance/{operation}?{zone}{query}")).await
+    }
+
+    /// Sends a command to the node if `--admin` was given, and otherwise to the local mesh.
+    ///
+    /// # Errors
+    /// Same as [`Self::compliance`].
+    pub async fn execute_anywhere<T: DeserializeOwned>(
+        &self,
+        data: &DataDir,
+        path: &str,
+    ) -> anyhow::Result<T> {
+        if let Some(response) = self.execute(path).await? {
             return Ok(response);
         }
         Control::open(&data.path()?)?.call(Method::POST, &format!("/v1{path}")).await

@@ -50,11 +50,16 @@ pub fn data_argument(dir: &Path) -> String {
     if (DataDir { dir: None }).path().is_ok_and(|default| default == dir) {
         return String::new();
     }
-    let text = dir.display().to_string();
-    if text.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it)) {
-        format!(" --data {text}")
+    format!(" --data {}", shell_word(&dir.display().to_string()))
+}
+
+/// Quotes an argument of a suggested command, if a shell needs that.
+#[must_use]
+pub fn shell_word(text: &str) -> String {
+    if text.chars().all(|it| it.is_alphanumeric() || "/._-:".contains(it)) {
+        text.to_owned()
     } else {
-        format!(" --data '{}'", text.replace('\'', r"'\''"))
+        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }
 
@@ -67,6 +72,9 @@ pub fn with_data_argument(hint: &str, dir: &Path) -> String {
     };
     hint.split('`').enumerate().map(complete).collect::<Vec<_>>().join("`")
 }
+
+/// The file that marks the data directory of `hearth up --url`, and holds that URL.
+pub const URL_FILE: &str = "url";
 
 /// The environment variable that overrides [`witness_dir`].
 pub const WITNESS_DIR: &str = "HEARTH_WITNESS_DIR";
@@ -111,7 +119,8 @@ pub struct LocalRegion {
     /// The URLs of all its edges, the first one included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub edges: Vec<String>,
-    /// The address of the MQTT listener of its first edge, such as `127.0.0.1:40002`.
+    /// The address of the MQTT listener of its first edge, such as `127.0.0.1:40002`. Empty with
+    /// `--url`.
     #[serde(default)]
     pub mqtt: String,
     /// The URL of its admin listener.
@@ -150,6 +159,15 @@ pub struct Ready {
     /// See [`LocalMesh::ca`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<PathBuf>,
+    /// The argument of `--url`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// The code that creates the first admin of the first tenant that has accounts but no admin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setup_code: Option<String>,
+    /// The link to the web client with that code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setup_url: Option<String>,
 }
 
 /// An error locating the local mesh.

@@ -22,7 +22,7 @@ pub(super) async fn whois(http: Http, user: String) -> Notice {
 }
 
 pub(super) async fn find(http: Http, prefix: String) -> Notice {
-    let found = http.find_users(&prefix).await?;
+    let found = http.find_users(&prefix, None).await?.users;
     Ok(match &found[..] {
         [] => format!("no users match {prefix}"),
         found => found.iter().map(describe).collect::<Vec<_>>().join("; "),

@@ -50,7 +50,7 @@ export function validateOperation(
   const text = wellFormed(JSON.stringify({ conversation, type, payload, traceparent }));
   const operation: Operation = JSON.parse(text);
   if (!/^[\w-]{1,64}$/.test(id) || typeof conversation !== "string") {
-    const message = "a conversation and an id of 1 to 64 characters A-Za-z0-9_- are required";
+    const message = "missing conversation, or id is not 1-64 of A-Za-z0-9_-";
     throw new HearthError({ code: "bad_request", message });
   }
   const bytes = new TextEncoder().encode(JSON.stringify(frameOf(id, operation))).length;

@@ -21,7 +21,7 @@ export async function put(request: Put): Promise<void> {
   const { status } = await ("XMLHttpRequest" in globalThis
     ? withProgress(request)
     : fetch(request.url, request));
-  if (status < 200 || status > 299) throw new Error(`the upload ended with status ${status}`);
+  if (status < 200 || status > 299) throw new Error(`upload failed: status ${status}`);
 }
 
 /** Uploads with progress events. Every network failure results in status 0. */

@@ -48,7 +48,9 @@ export function receive(parts: ClientParts, frame: ServerFrame, now: number): un
     case "typing":
       return emitter.hasCapacity && emitter.emit({ type, conversation, payload });
     case "receipt":
-      return emitter.emit({ type, conversation, payload });
+      return emitter.emit({ type: payload.thread ? "threadRead" : type, conversation, payload });
+    case "thread.updated":
+      return emitter.emit({ type: "thread", conversation, payload });
     case "presence":
       return emitter.emit({ type, payload });
     case "conversation.settings":

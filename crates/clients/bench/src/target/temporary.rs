@@ -14,7 +14,7 @@ use super::super::child::Child;
 use super::super::options::{Common, MeshDefaults};
 
 /// The tenant rate limits that a benchmark could reach.
-const LIMITS: [&str; 9] = [
+pub(super) const LIMITS: [&str; 9] = [
     "sends_per_second",
     "sends_burst",
     "conversations_per_minute",

@@ -1,6 +1,7 @@
 //! Conversations and groups: members, settings and invites.
 
 use ::http::Method;
+use wire::client::directory::GroupsResponse;
 use wire::client::event::{GroupPayload, MemberPayload};
 use wire::client::http::{
     ChangeMembers, ChangeSettings, CreateGroup, CreateInvite, InviteResponse, OpenConversation,
@@ -102,6 +103,42 @@ impl Http {
             .await
     }
 
+    /// Fetches a page of the open groups and channels in whose name a word starts with `query`. An
+    /// empty query lists them all. `cursor` is the `next` of the previous page.
+    ///
+    /// # Errors
+    /// See [`HttpError`]. Fails with `forbidden` if the tenant has no directory.
+    pub async fn find_groups(
+        &self,
+        query: &str,
+        cursor: Option<&str>,
+    ) -> Result<GroupsResponse, HttpError> {
+        self.get(&search_path(query, cursor)).await
+    }
+
+    /// Like [`Http::find_groups`], but includes those that are not open. Requires a tenant admin.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn find_all_groups(
+        &self,
+        query: &str,
+        cursor: Option<&str>,
+    ) -> Result<GroupsResponse, HttpError> {
+        self.get(&format!("{}&all=true", search_path(query, cursor))).await
+    }
+
+    /// Joins an open group or channel. Succeeds if the user is already a member of it.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn join_group(
+        &self,
+        conversation: ConversationId,
+    ) -> Result<GroupPayload, HttpError> {
+        self.request(Method::POST, &format!("/v1/groups/{conversation}/join"), None).await
+    }
+
     /// Leaves a group. Succeeds if the user has already left.
     ///
     /// # Errors
@@ -164,6 +201,10 @@ impl Http {
     pub async fn revoke_invites(&self, conversation: ConversationId) -> Result<(), HttpError> {
         self.request_empty(Method::DELETE, &format!("/v1/groups/{conversation}/invites")).await
     }
+}
+
+fn search_path(query: &str, cursor: Option<&str>) -> String {
+    format!("/v1/groups?query={}&cursor={}", encode(query), encode(cursor.unwrap_or_default()))
 }
 
 fn random_key() -> String {

@@ -3,7 +3,7 @@
 use ::http::Method;
 use wire::ConversationId;
 use wire::client::event::{PresencePayload, PresenceResponse};
-use wire::client::http::LimitsResponse;
+use wire::client::http::{BackupsResponse, LimitsResponse};
 use wire::client::person::{
     BlocksResponse, ConversationSettingsPayload, MePayload, PatchConversationSettings, PatchMe,
     UserPayload, UsersResponse,
@@ -26,6 +26,14 @@ impl Http {
     /// See [`HttpError`].
     pub async fn limits(&self) -> Result<LimitsResponse, HttpError> {
         self.get("/v1/limits").await
+    }
+
+    /// Fetches the state of the scheduled backups. Requires a tenant admin.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn backups(&self) -> Result<BackupsResponse, HttpError> {
+        self.get("/v1/backups").await
     }
 
     /// Partially updates the user's own profile and settings.
@@ -65,14 +73,18 @@ impl Http {
         Ok(found.presence)
     }
 
-    /// Finds up to [`wire::limits::PEOPLE_RESULTS_MAX`] users in the tenant whose name or id starts
-    /// with `prefix`.
+    /// Fetches a page of the tenant's users whose id, or any word of whose name or username, starts
+    /// with `query`. An empty query lists everyone. `cursor` is the `next` of the previous page.
     ///
     /// # Errors
-    /// See [`HttpError`]. Fails with `forbidden` if the tenant has no user directory.
-    pub async fn find_users(&self, prefix: &str) -> Result<Vec<UserPayload>, HttpError> {
-        let path = format!("/v1/users?query={}", encode(prefix));
-        Ok(self.get::<UsersResponse>(&path).await?.users)
+    /// See [`HttpError`]. Fails with `forbidden` if the tenant has no directory.
+    pub async fn find_users(
+        &self,
+        query: &str,
+        cursor: Option<&str>,
+    ) -> Result<UsersResponse, HttpError> {
+        let cursor = encode(cursor.unwrap_or_default());
+        self.get(&format!("/v1/users?query={}&cursor={cursor}", encode(query))).await
     }
 
     /// Lists the ids of the users that this user has blocked.

@@ -21,7 +21,7 @@ impl Http {
         seq: u64,
     ) -> Result<(), HttpError> {
         let path = format!("/v1/conversations/{conversation}/receipts");
-        let body = json_body(&PostReceipt { kind, seq });
+        let body = json_body(&PostReceipt { kind, seq, thread: None });
         self.request_raw(Method::POST, &path, Some(body)).await.map(drop)
     }
 

@@ -95,7 +95,7 @@ impl Receipts {
                 if cursor.recorded > cursor.sent {
                     cursor.sent = cursor.recorded;
                     let (conversation, seq) = (*conversation, cursor.recorded);
-                    let body = RequestBody::Receipt { conversation, kind, seq };
+                    let body = RequestBody::Receipt { conversation, kind, seq, thread: None };
                     requests.push(Request { id: None, body });
                 }
             }

@@ -166,7 +166,7 @@ mod tests {
         };
         (1..=3).for_each(|seq| say(&mut model, seq));
         let receipt = |model: &mut Model, user: &str, kind, seq| {
-            model.on_receipt(id, &ReceiptPayload { user_id: user.into(), kind, seq });
+            model.on_receipt(id, &ReceiptPayload { user_id: user.into(), kind, seq, thread: None });
         };
         assert_eq!(
             (model.rooms[n].unread, model.rooms[n].receipt_status(2)),

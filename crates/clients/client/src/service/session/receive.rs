@@ -93,7 +93,13 @@ impl Service {
                 self.emit_for(&envelope, |conversation| Event::Typing { conversation, typing });
             }
             Frame::Receipt(receipt) => {
-                self.emit_for(&envelope, |conversation| Event::Receipt { conversation, receipt });
+                self.emit_for(&envelope, |conversation| match receipt.thread {
+                    Some(root) => Event::ThreadRead { conversation, root, seq: receipt.seq },
+                    None => Event::Receipt { conversation, receipt },
+                });
+            }
+            Frame::Thread(thread) => {
+                self.emit_for(&envelope, |conversation| Event::Thread { conversation, thread });
             }
             Frame::Settings(settings) => {
                 self.emit_for(&envelope, |conversation| Event::Settings { conversation, settings });
