@@ -2,7 +2,7 @@
 // also shows push notifications. It never handles /v1 requests, because messages are cached in
 // IndexedDB.
 
-const FILES = ["./assets/ar.js","./assets/avatar-editor.js","./assets/avatar.js","./assets/bans.js","./assets/client.js","./assets/data-protection.js","./assets/database.js","./assets/de.js","./assets/details.js","./assets/devices.js","./assets/dialog.js","./assets/encryption.css","./assets/fallback.js","./assets/file-lists.css","./assets/files.js","./assets/forward.js","./assets/history.js","./assets/history2.js","./assets/hooks.js","./assets/icon.js","./assets/icon.svg","./assets/index.css","./assets/index.js","./assets/jsxRuntime.js","./assets/link-preview.css","./assets/link-preview.js","./assets/link.js","./assets/media.css","./assets/media.js","./assets/moderation.js","./assets/more.js","./assets/name.js","./assets/notices.js","./assets/oidc.js","./assets/own-data.js","./assets/player.js","./assets/plural.js","./assets/preact.js","./assets/preload-helper.js","./assets/profile.js","./assets/reactors.js","./assets/recorder.js","./assets/rolldown-runtime.js","./assets/route.js","./assets/search-hits.js","./assets/search.js","./assets/session.js","./assets/viewer.js"];
+const FILES = ["./assets/ar.js","./assets/area.css","./assets/avatar-editor.js","./assets/avatar.js","./assets/bans.js","./assets/client.js","./assets/conversation.js","./assets/database.js","./assets/de.js","./assets/details.js","./assets/device.js","./assets/devices.js","./assets/devices2.js","./assets/dialog.js","./assets/directory.js","./assets/encryption.css","./assets/fallback.js","./assets/file-lists.css","./assets/files.js","./assets/form.js","./assets/forms.css","./assets/forms.js","./assets/forward.js","./assets/frame.css","./assets/frame.js","./assets/history.js","./assets/history2.js","./assets/hooks.js","./assets/icon.js","./assets/icon.svg","./assets/index.css","./assets/index.js","./assets/jsxRuntime.js","./assets/link-preview.css","./assets/link-preview.js","./assets/link.js","./assets/media.css","./assets/media.js","./assets/mentions.js","./assets/message.js","./assets/more.js","./assets/name.js","./assets/notices.js","./assets/oidc.js","./assets/own-data.js","./assets/password.js","./assets/player.js","./assets/plural.js","./assets/preact.js","./assets/preload-helper.js","./assets/profile.js","./assets/reactors.js","./assets/recorder.js","./assets/rolldown-runtime.js","./assets/route.js","./assets/search-field.js","./assets/search-hits.js","./assets/search.js","./assets/session.js","./assets/threads.js","./assets/vault.js","./assets/viewer.js"];
 // The edge includes the digest of the build in each path.
 const CACHE = `hearth ${FILES[0]}`;
 const NETWORK_TIMEOUT_MS = 2_000;
@@ -91,13 +91,14 @@ async function notify({
   reason,
   conversation_id: conversation,
   seq,
+  thread,
   tag,
   badge,
   title,
   sender,
   body,
 }) {
-  const { inbox, profiles, words } = await readCache(conversation).catch(() => ({}));
+  const { inbox, profiles, words, alerts } = await readCache(conversation).catch(() => ({}));
   const row = inbox?.get(conversation);
   const nameOf = (user) => profiles?.get(user)?.display_name ?? user;
   const heading = title ?? row?.name ?? nameOf(sender ?? row?.counterpart) ?? "Hearth";
@@ -107,16 +108,32 @@ async function notify({
   const [existing] = await self.registration.getNotifications(filter);
   const isEdited = reason === "edited";
   if (existing && isNewer(existing.data, seq, isEdited)) return showSilently(existing);
+  // A push may arrive twice. Alert the user again only for a newer message.
+  const renotify = !isEdited && seq > existing?.data.seq;
+  // Firefox and Safari always replace a notification silently.
+  if (renotify && !("renotify" in Notification.prototype)) existing.close();
   await self.registration.showNotification(heading, {
     ...filter,
     body: from + (body || words?.[type] || ""),
-    data: { conversation, seq, isEdited, path: conversation ? `#/c/${conversation}` : "#/" },
-    // A push may arrive twice. Alert the user again only for a newer message.
-    renotify: !isEdited && seq > existing?.data.seq,
+    data: { conversation, seq, thread, isEdited, path: pathOf(conversation, thread) },
+    renotify,
     // An edit is shown even without its original, which it may have replaced at the push service.
-    silent: isEdited || null,
+    silent: isEdited || isSilenced(alerts) || null,
   });
   await navigator.setAppBadge?.(badge);
+}
+
+function pathOf(conversation, thread) {
+  if (!conversation) return "#/";
+  return thread ? `#/c/${conversation}/thread/${thread}` : `#/c/${conversation}`;
+}
+
+// The server sends nothing during quiet hours, but a push service can deliver late.
+function isSilenced({ sound = true, quietHours } = {}) {
+  if (!sound || !quietHours) return !sound;
+  const { from, to } = quietHours;
+  const now = new Date().toTimeString().slice(0, 5);
+  return from <= to ? from <= now && now < to : from <= now || now < to;
 }
 
 // Pushes arrive in any order. Returns whether the notification on the screen supersedes one.
@@ -132,7 +149,7 @@ async function readCache(conversation) {
     if (!name.endsWith("/cache") || found.inbox?.has(conversation)) continue;
     const database = await toPromise(indexedDB.open(name));
     try {
-      for (const key of ["inbox", "profiles", "words"])
+      for (const key of ["inbox", "profiles", "words", "alerts"])
         found[key] = await toPromise(database.transaction("values").objectStore("values").get(key));
     } finally {
       database.close();

@@ -3,6 +3,7 @@
 import { render } from "preact";
 import { type Account, lastAccount } from "./identity/account.ts";
 import { refreshConfig } from "./identity/config.ts";
+import { captureLink, pendingLink } from "./identity/link.ts";
 import { installWorker } from "./install.ts";
 import { start } from "./model/start.ts";
 import { navigate, paths, route } from "./route.ts";
@@ -18,6 +19,8 @@ async function main(): Promise<void> {
   // Remove a provider's authorization code from the address bar before anything else runs.
   const params = new URLSearchParams(location.search);
   history.replaceState(null, "", `/${location.hash}`);
+  const link = pendingLink();
+  addEventListener("hashchange", () => captureLink() && location.reload());
   const configLoaded = refreshConfig();
   routeKeys();
   installWorker();
@@ -27,10 +30,11 @@ async function main(): Promise<void> {
   const promptSignIn = async (error?: Error) => {
     await configLoaded;
     return new Promise<Account>((resolve) =>
-      render(<SignIn error={error} onDone={resolve} />, root),
+      render(<SignIn error={error} link={link} onDone={resolve} />, root),
     );
   };
-  await start((await knownAccount(params).catch(promptSignIn)) ?? (await promptSignIn()));
+  const known = link ? undefined : await knownAccount(params).catch(promptSignIn);
+  await start(known ?? (await promptSignIn()));
   if (route.value.view === "login") navigate(paths.home, { replace: true });
   route.subscribe(({ view }) => view === "login" && location.reload());
   render(<App />, root);

@@ -3,9 +3,14 @@
 import { signal } from "@preact/signals";
 import { edgeUrls } from "./identity/config.ts";
 
+export const LISTS = ["threads", "mentions", "groups", "people"] as const;
+export type ListName = (typeof LISTS)[number];
+
 export type Route =
+  | { view: "list"; name: ListName }
   | { view: "home" }
   | { view: "login"; user: string }
+  | { view: "admin"; section: string }
   | { view: "invite"; code: string }
   | { view: "conversation"; id: string; thread?: number; message?: number; details: boolean };
 
@@ -15,8 +20,10 @@ addEventListener("hashchange", () => {
 });
 
 export const paths = {
+  list: (name: ListName) => `#/${name}`,
   home: "#/",
   login: (user: string) => `#/login/${encodeURIComponent(user)}`,
+  admin: (section = "") => `#/admin/${section}`,
   invite: (code: string) => `#/invite/${code}`,
   conversation: (id: string) => `#/c/${id}`,
   thread: (id: string, seq: number) => `#/c/${id}/thread/${seq}`,
@@ -25,8 +32,39 @@ export const paths = {
 };
 
 export function navigate(path: string, { replace = false } = {}): void {
-  history[replace ? "replaceState" : "pushState"](null, "", path);
+  if (path !== location.hash) {
+    history[replace || overlayUrl ? "replaceState" : "pushState"](null, "", path);
+    overlayUrl = undefined;
+  }
   route.value = parse(path);
+}
+
+/** Set while the current history entry is one that was added for an overlay. */
+let overlayUrl = history.state?.overlay ? location.href : undefined;
+
+/**
+ * Adds a history entry, so that Back closes an overlay and keeps the view. The entry outlives an
+ * overlay that is closed otherwise, because `history.back()` would race with the next navigation.
+ * It is then reused or skipped.
+ */
+export function addOverlayEntry(): void {
+  if (!overlayUrl) history.pushState({ overlay: true }, "");
+  overlayUrl = location.href;
+}
+
+/** `closeOverlay` returns whether an overlay was open. */
+export function onTraversal(closeOverlay: () => boolean): void {
+  addEventListener("popstate", ({ state }) => {
+    const hasLeftEntry = overlayUrl === location.href && !state?.overlay;
+    overlayUrl = state?.overlay ? location.href : undefined;
+    if (!closeOverlay() && hasLeftEntry) history.back();
+  });
+}
+
+/** Returns whether a conversation is open and, if one is given, also that thread. */
+export function isOpen(id: string, thread?: number): boolean {
+  const open = route.value;
+  return open.view === "conversation" && open.id === id && (!thread || open.thread === thread);
 }
 
 export function openId(): string | undefined {
@@ -35,7 +73,10 @@ export function openId(): string | undefined {
 
 function parse(hash: string): Route {
   const [, view, name = "", panel, seq] = hash.split("/");
+  if (view === "admin") return { view, section: name };
   if (view === "login") return { view, user: decode(name) };
+  const list = LISTS.find((list) => list === view);
+  if (list) return { view: "list", name: list };
   if (!/^\w+$/.test(name)) return { view: "home" };
   if (view === "invite") return { view, code: name };
   if (view !== "c") return { view: "home" };

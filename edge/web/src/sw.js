@@ -91,13 +91,14 @@ async function notify({
   reason,
   conversation_id: conversation,
   seq,
+  thread,
   tag,
   badge,
   title,
   sender,
   body,
 }) {
-  const { inbox, profiles, words } = await readCache(conversation).catch(() => ({}));
+  const { inbox, profiles, words, alerts } = await readCache(conversation).catch(() => ({}));
   const row = inbox?.get(conversation);
   const nameOf = (user) => profiles?.get(user)?.display_name ?? user;
   const heading = title ?? row?.name ?? nameOf(sender ?? row?.counterpart) ?? "Hearth";
@@ -107,16 +108,32 @@ async function notify({
   const [existing] = await self.registration.getNotifications(filter);
   const isEdited = reason === "edited";
   if (existing && isNewer(existing.data, seq, isEdited)) return showSilently(existing);
+  // A push may arrive twice. Alert the user again only for a newer message.
+  const renotify = !isEdited && seq > existing?.data.seq;
+  // Firefox and Safari always replace a notification silently.
+  if (renotify && !("renotify" in Notification.prototype)) existing.close();
   await self.registration.showNotification(heading, {
     ...filter,
     body: from + (body || words?.[type] || ""),
-    data: { conversation, seq, isEdited, path: conversation ? `#/c/${conversation}` : "#/" },
-    // A push may arrive twice. Alert the user again only for a newer message.
-    renotify: !isEdited && seq > existing?.data.seq,
+    data: { conversation, seq, thread, isEdited, path: pathOf(conversation, thread) },
+    renotify,
     // An edit is shown even without its original, which it may have replaced at the push service.
-    silent: isEdited || null,
+    silent: isEdited || isSilenced(alerts) || null,
   });
   await navigator.setAppBadge?.(badge);
+}
+
+function pathOf(conversation, thread) {
+  if (!conversation) return "#/";
+  return thread ? `#/c/${conversation}/thread/${thread}` : `#/c/${conversation}`;
+}
+
+// The server sends nothing during quiet hours, but a push service can deliver late.
+function isSilenced({ sound = true, quietHours } = {}) {
+  if (!sound || !quietHours) return !sound;
+  const { from, to } = quietHours;
+  const now = new Date().toTimeString().slice(0, 5);
+  return from <= to ? from <= now && now < to : from <= now || now < to;
 }
 
 // Pushes arrive in any order. Returns whether the notification on the screen supersedes one.
@@ -132,7 +149,7 @@ async function readCache(conversation) {
     if (!name.endsWith("/cache") || found.inbox?.has(conversation)) continue;
     const database = await toPromise(indexedDB.open(name));
     try {
-      for (const key of ["inbox", "profiles", "words"])
+      for (const key of ["inbox", "profiles", "words", "alerts"])
         found[key] = await toPromise(database.transaction("values").objectStore("values").get(key));
     } finally {
       database.close();

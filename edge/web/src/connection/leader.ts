@@ -5,14 +5,8 @@ import { Client, type ClientEvent, type HearthError, type TokenSource } from "@h
 import { IndexedDbStore } from "@hearth/client/indexeddb";
 import { type Cipher, withCipher } from "@hearth/client/mls/link";
 import { edgeUrls } from "../identity/config.ts";
-import { readStored, writeStored } from "../storage/local.ts";
+import { readStored } from "../storage/local.ts";
 import type { TabMessage } from "./messages.ts";
-
-export function deviceId(): string {
-  const id = readStored<string>("device") ?? `web-${crypto.randomUUID().slice(0, 8)}`;
-  writeStored("device", id);
-  return id;
-}
 
 export class Leader {
   private readonly client: Client;
@@ -21,6 +15,7 @@ export class Leader {
 
   constructor(
     scope: string,
+    device: string,
     token: TokenSource,
     cipher: Cipher,
     private post: (message: TabMessage) => void,
@@ -31,7 +26,7 @@ export class Leader {
       discovery: "fallback",
       // A conversation loads its history when it is opened.
       catchUpMessages: 100,
-      device: deviceId(),
+      device,
       position: { listed: false, conversations: {}, era: readStored<number>(`${scope}era`) },
       token,
       store,

@@ -5,7 +5,9 @@ import { Http, type State, type TokenSource } from "@hearth/client";
 import { computed, signal } from "@preact/signals";
 import { type Account, eraseAccount, freshToken, scopeOf } from "../identity/account.ts";
 import { edgeUrls } from "../identity/config.ts";
+import { newDeviceId } from "../identity/device.ts";
 import { Database } from "../storage/database.ts";
+import { readStored, writeStored } from "../storage/local.ts";
 import { type Listener, Tabs } from "./tabs.ts";
 
 export let account: Account;
@@ -28,7 +30,14 @@ export function openSession(signedIn: Account, listener: Listener): void {
   const token = tokenSource();
   cache = new Database(scoped("cache"));
   http = new Http({ edges: edgeUrls(), token });
-  tabs = new Tabs(scopeOf(account), token, listener);
+  tabs = new Tabs(scopeOf(account), deviceId(), token, listener);
+}
+
+export function deviceId(): string {
+  if (account.device) return account.device;
+  const id = readStored<string>("device") ?? newDeviceId();
+  writeStored("device", id);
+  return id;
 }
 
 export function scoped(key: string): string {
@@ -48,7 +57,7 @@ function tokenSource(): TokenSource {
   let renewal: Promise<string> | undefined;
   return async ({ reason }) => {
     if (token && (reason === "connect" || reason === "request")) return token;
-    renewal ??= freshToken(account).finally(() => {
+    renewal ??= freshToken(account, { reason }).finally(() => {
       renewal = undefined;
     });
     token = await renewal;

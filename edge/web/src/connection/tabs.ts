@@ -43,6 +43,7 @@ export class Tabs {
 
   constructor(
     private readonly scope: string,
+    private readonly device: string,
     private readonly token: TokenSource,
     private readonly listener: Listener,
   ) {
@@ -96,8 +97,12 @@ export class Tabs {
     this.lockRequest = new AbortController();
     const { signal } = this.lockRequest;
     const lead = () => {
-      this.leader = new Leader(this.scope, this.token, this.listener.cipher, (message) =>
-        this.post(message),
+      this.leader = new Leader(
+        this.scope,
+        this.device,
+        this.token,
+        this.listener.cipher,
+        (message) => this.post(message),
       );
       this.post({ kind: "elected" });
       return new Promise(() => {});

@@ -1,17 +1,22 @@
-// The account used in this tab and the source of its tokens. Identity tokens are kept only in
-// memory.
+// The account used in this tab and the source of its tokens. Tokens are kept in memory or in the
+// vault.
 
+import type { TokenSource } from "@hearth/client";
 import { signal } from "@preact/signals";
-import { readStored, writeStored } from "../storage/local.ts";
+import { readStored, storedSignal, writeStored } from "../storage/local.ts";
 import { edgeUrls, type Issuer } from "./config.ts";
 
 export interface Account {
   user: string;
   /** The user's name at the identity provider. Used to fill an empty profile. */
   name?: string;
-  /** Absent after a dev login. */
+  /** Present after a sign-in at an identity provider. */
   issuer?: Issuer;
-  /** The tenant chosen at a dev login, unless it is the default. */
+  /** Present for a built-in account. */
+  username?: string;
+  /** The device that the tokens of a built-in account name. */
+  device?: string;
+  /** The tenant of a built-in account, or the one chosen at a dev login, unless it is the default. */
   tenant?: string;
   /** The roles chosen at a dev login. */
   roles?: string[];
@@ -23,13 +28,22 @@ export interface Account {
  */
 export const signInExpired = signal(false);
 
+/** Why the login of a built-in account has ended. It is `removed` if another tab has signed out. */
+export const loginEnded = signal<"expired" | "revoked" | "removed" | undefined>(undefined);
+
+/** Explains on the sign-in view why it is shown. */
+export const signInNotice = storedSignal<
+  "erased" | "expired" | "revoked" | "created" | "reset" | undefined
+>("sign-in-notice", undefined);
+
 /** The token obtained at sign-in, kept until the connection uses it. */
 let firstToken: string | undefined;
 
 /** Returns the key prefix of everything that this browser stores for an account. */
-export function scopeOf({ user, issuer, tenant }: Account): string {
+export function scopeOf({ user, issuer, tenant, device }: Account): string {
+  const local = device ? `account ${tenant} ${device}` : `dev ${tenant ?? ""}`.trim();
   // Two tenants may share a provider, each with its own client id.
-  const source = issuer ? `${issuer.issuer} ${issuer.client_id}` : `dev ${tenant ?? ""}`.trim();
+  const source = issuer ? `${issuer.issuer} ${issuer.client_id}` : local;
   return `hearth/${encodeURIComponent(source)}/${encodeURIComponent(user)}/`;
 }
 
@@ -44,9 +58,9 @@ export function lastAccount(): Account | undefined {
   return account;
 }
 
-export function saveSignIn(account: Account, token: string): Account {
+export function saveSignIn(account: Account, token?: string): Account {
   firstToken = token;
-  writeStored("erased", undefined, "sessionStorage");
+  signInNotice.value = undefined;
   writeStored("account", account);
   writeStored("account", account, "sessionStorage");
   return account;
@@ -57,7 +71,15 @@ export async function devLogin(user: string, admin: boolean, tenant?: string): P
   return saveSignIn(account, await devToken(account));
 }
 
-export async function freshToken(account: Account): Promise<string> {
+export function isDevLogin({ issuer, username }: Account): boolean {
+  return !issuer && !username;
+}
+
+export async function freshToken(
+  account: Account,
+  request: Parameters<TokenSource>[0],
+): Promise<string> {
+  if (account.username) return (await import("./password.ts")).token(account, request);
   const token = firstToken;
   firstToken = undefined;
   if (token) return token;
@@ -65,14 +87,20 @@ export async function freshToken(account: Account): Promise<string> {
   return (await import("./oidc.ts")).refresh(account.issuer, scopeOf(account));
 }
 
+/** Stops opening the page with this account. */
+export function forgetAccount(account: Account): void {
+  const latest = readStored<Account>("account");
+  if (latest && scopeOf(latest) === scopeOf(account)) writeStored("account", undefined);
+  writeStored("account", undefined, "sessionStorage");
+}
+
 /** Removes everything that this browser stores for the account. */
 export async function eraseAccount(account: Account): Promise<void> {
   const scope = scopeOf(account);
-  writeStored("account", undefined);
-  writeStored("account", undefined, "sessionStorage");
+  forgetAccount(account);
   await clearStorage(scope);
-  if (!account.issuer) return;
-  await (await import("./oidc.ts")).revoke(account.issuer, scope);
+  if (account.username) await (await import("./password.ts")).logOut(account);
+  if (account.issuer) await (await import("./oidc.ts")).revoke(account.issuer, scope);
   // Open tabs may have written more data during the revocation request.
   await clearStorage(scope);
 }

@@ -9,13 +9,14 @@ import {
   type MessagePayload as Message,
   type Page,
 } from "@hearth/client";
-import { batch, computed, signal } from "@preact/signals";
+import { batch, computed, signal, untracked } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
 import { navigate, openId, paths } from "../route.ts";
 import { Activity, type Position } from "./activity.ts";
 import { applyChange, type Change } from "./changes.ts";
 import { decryptPage, UNAVAILABLE } from "./encryption.ts";
 import * as inbox from "./inbox.ts";
+import { isBlocked } from "./people.ts";
 import { Receipts } from "./receipts.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 import * as threads from "./threads.ts";
@@ -41,10 +42,6 @@ export class Conversation {
   readonly muted = signal(false);
   /** True if the user is not a member or the conversation does not exist. */
   readonly unavailable = signal(false);
-  /**
-   * The first message that was unread when the user opened the conversation or returned to the tab.
-   */
-  readonly firstUnread = signal<number | undefined>(undefined);
   readonly role = computed(
     () => this.group.value?.members.find(({ user_id }) => user_id === me)?.role ?? "member",
   );
@@ -80,7 +77,6 @@ export class Conversation {
     );
     this.receipts = new Receipts(id);
     this.timeline.window.subscribe(this.saveSoon);
-    this.timeline.window.subscribe(() => this.noteReplies());
   }
 
   /**
@@ -93,12 +89,11 @@ export class Conversation {
     if (!this.cursor) await this.restore();
     if (!this.cursor && !inbox.row(this.id)) await inbox.firstPage;
     const row = inbox.row(this.id);
-    this.firstUnread.value = row && inbox.unread(row) > 0 ? row.read_seq + 1 : undefined;
+    this.timeline.firstUnread.value = row && inbox.unread(row) > 0 ? row.read_seq + 1 : undefined;
     const marked = row?.settings.marked_unread ? this.markedSeq : undefined;
-    if (marked) this.firstUnread.value = marked;
-    this.noteReplies();
+    if (marked) this.timeline.firstUnread.value = marked;
     const target = this.pendingTarget ?? {
-      seq: marked ?? this.timeline.position ?? this.firstUnread.value,
+      seq: marked ?? this.timeline.position ?? this.timeline.firstUnread.value,
     };
     await (this.cursor ? this.timeline.jump(target) : this.reload(target));
     if (this.pendingTarget === target) this.pendingTarget = undefined;
@@ -106,7 +101,7 @@ export class Conversation {
 
   /** Navigates to a message from any view. A reply opens in its thread. */
   async reveal(seq: number, { replace = false } = {}): Promise<void> {
-    const message = this.timeline.find(seq) ?? (await this.readMessage(seq));
+    const message = this.timeline.find(seq) ?? (await readMessage(this.id, seq));
     if (!message) throw new HearthError({ code: "not_found", message: "no such message" });
     const root = this.timeline.shows(message) ? undefined : message.thread;
     const isOpen = openId() === this.id;
@@ -123,14 +118,20 @@ export class Conversation {
     if (!thread) {
       const next = messages.find((message) => message.seq > seq && this.timeline.shows(message));
       inbox.markRead(this.id, next ? next.seq - 1 : (messages.at(-1)?.seq ?? seq));
+      // Replies whose root has expired or is hidden are read here.
+      const seen = messages.filter((message) => message.seq <= seq && this.timeline.shows(message));
+      for (const { seq: root } of threads.unreadIn(this.id)) {
+        const last = seen.findLast((message) => message.thread === root);
+        if (last) inBackground(threads.markRead(this.id, root, last.seq));
+      }
       return;
     }
-    threads.markThreadRead(this.id, thread, seq);
+    inBackground(threads.markRead(this.id, thread, seq));
     // The read cursor must not pass an unread message outside the thread.
     let readSeq = inbox.row(this.id)?.read_seq ?? 0;
     for (const message of messages) {
       const isSeen = (message.thread ?? message.seq) === thread && message.seq <= seq;
-      if (message.seq === readSeq + 1 && (isSeen || !threads.countsAsUnread(message))) readSeq++;
+      if (message.seq === readSeq + 1 && (isSeen || !countsAsUnread(message))) readSeq++;
     }
     inbox.markRead(this.id, readSeq);
   }
@@ -166,9 +167,18 @@ export class Conversation {
           .get("/v1/conversations/{id}/threads/{seq}/messages", { path, query })
           .then((page) => decryptPage(this.id, page));
       this.openThread = new Timeline(read, me, seq);
-      inBackground(this.openThread.load());
+      const unread = untracked(
+        () => threads.unreadThread(this.id, seq) && threads.readSeq(this.id, seq) + 1,
+      );
+      this.openThread.firstUnread.value = unread;
+      inBackground(this.openThread.load({ seq: unread }));
     }
     return this.openThread;
+  }
+
+  /** Forgets a thread's position, so that it next opens at its first unread reply. */
+  closeThread(seq: number): void {
+    if (this.openThread?.thread === seq) this.openThread = undefined;
   }
 
   /**
@@ -198,7 +208,6 @@ export class Conversation {
         this.reset({ seq: this.timeline.position });
         break;
       case "rewound":
-        threads.forgetThreads(this.id);
         this.receipts.rewind(event.seq);
         this.reset();
         break;
@@ -206,7 +215,6 @@ export class Conversation {
         if (this.unavailable.value) this.reset();
         break;
       case "left":
-        threads.forgetThreads(this.id);
         // Invalidate any response in flight, so that it cannot restore the conversation.
         this.groupRequestId++;
         // A user who rejoins starts at the end, not at their former position.
@@ -232,7 +240,7 @@ export class Conversation {
       this.cursor = { seq: position.seq, epoch: payload.epoch, ver: payload.ver };
     }
     if (type === "message" && document.hidden && inbox.row(this.id)?.read_seq === payload.seq - 1) {
-      this.firstUnread.value = payload.seq;
+      this.timeline.firstUnread.value = payload.seq;
     }
     this.timeline.apply(change);
     this.quoted.value = this.quoted.value.map((message) => applyChange(message, change, me));
@@ -281,7 +289,7 @@ export class Conversation {
   }
 
   private async readPage(query: Page) {
-    const page = await this.history(query);
+    const page = await readHistory(this.id, query);
     const boundary = this.timeline.find(query.before ?? query.after ?? 0);
     const isLast = (page.messages.at(-1)?.seq ?? 0) === page.head_seq;
     const head = isLast ? [{ seq: page.head_seq, ver: page.ver }] : [];
@@ -305,21 +313,6 @@ export class Conversation {
     });
   }
 
-  private noteReplies(): void {
-    if (openId() !== this.id) return;
-    const { messages = [] } = this.timeline.window.value ?? {};
-    threads.noteReplies(
-      this.id,
-      messages.filter((message) => !this.timeline.shows(message)),
-    );
-    // A thread that has expired, or whose replies were all deleted, cannot be opened.
-    const gone = threads.unreadThreads(this.id).filter((seq) => {
-      const root = this.timeline.find(seq);
-      return root ? !root.thread_replies : this.timeline.shows({ thread: seq });
-    });
-    threads.markThreadsRead(this.id, gone);
-  }
-
   private async readMuted(): Promise<void> {
     const requestId = this.groupRequestId;
     const canBeMuted = this.group.value?.kind !== "direct" && this.roleMayPost.value;
@@ -333,25 +326,19 @@ export class Conversation {
     }
   }
 
-  async readMessage(seq: number): Promise<Message | undefined> {
-    const { messages } = await this.history({ after: seq - 1, limit: 1 });
-    return messages.find((message) => message.seq === seq);
-  }
-
-  async history(query: Page & { at_ms?: number }) {
-    const path = { id: this.id };
-    return decryptPage(this.id, await http.get("/v1/conversations/{id}/messages", { path, query }));
-  }
-
   /** Reloads the root of a thread, whose count may or may not reflect a deletion already. */
   private async recountReplies(seq: number, at_least_ver: number): Promise<void> {
-    const { messages, ver } = await this.history({ after: seq - 1, limit: 1, at_least_ver });
+    const { messages, ver } = await readHistory(this.id, {
+      after: seq - 1,
+      limit: 1,
+      at_least_ver,
+    });
     if (messages[0]) this.timeline.replace(messages[0], ver);
   }
 
   private async readQuoted(seq: number): Promise<void> {
     this.requestedSeqs.add(seq);
-    const message = await this.readMessage(seq);
+    const message = await readMessage(this.id, seq);
     if (!message) return;
     this.requestedSeqs.delete(seq);
     this.quoted.value = [...this.quoted.value, message].slice(-2 * PAGE);
@@ -378,6 +365,20 @@ export class Conversation {
       if (requestId === this.groupRequestId) this.unavailable.value = true;
     }
   }
+}
+
+export async function readHistory(id: string, query: Page & { at_ms?: number }) {
+  const path = { id };
+  return decryptPage(id, await http.get("/v1/conversations/{id}/messages", { path, query }));
+}
+
+export async function readMessage(id: string, seq: number): Promise<Message | undefined> {
+  const { messages } = await readHistory(id, { after: seq - 1, limit: 1 });
+  return messages.find((message) => message.seq === seq);
+}
+
+function countsAsUnread({ sender, deleted }: Message): boolean {
+  return sender !== me && !deleted && !isBlocked(sender);
 }
 
 async function fetchFullGroup(id: string, members_after?: string): Promise<GroupPayload> {

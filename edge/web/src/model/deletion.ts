@@ -2,6 +2,7 @@
 
 import type { ClientEvent } from "@hearth/client";
 import { cache, http, scoped, signOut } from "../connection/session.ts";
+import { signInNotice } from "../identity/account.ts";
 import { readStored, writeStored } from "../storage/local.ts";
 import { type Cached, opened } from "./conversation.ts";
 import * as inbox from "./inbox.ts";
@@ -36,7 +37,7 @@ export function apply(event: ClientEvent): void {
 
 /** Removes the account from this browser, and has the sign-in view explain why. */
 export function signOutErased(): Promise<void> {
-  writeStored("erased", true, "sessionStorage");
+  signInNotice.value = "erased";
   return disablePush().then(signOut);
 }
 

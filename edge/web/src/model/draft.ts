@@ -1,13 +1,14 @@
 // The user's draft in one conversation or thread. It is cleared only once the outbox has stored it.
 
 import {
+  type Failure,
   type MessagePayload as Message,
   type MessageContent,
   newMessageId,
   type Operation,
 } from "@hearth/client";
 import { type Signal, signal } from "@preact/signals";
-import { scoped, tabs } from "../connection/session.ts";
+import { online, scoped, tabs } from "../connection/session.ts";
 import { readStored, writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
 import { isWordPart } from "../text/markdown/tokens.ts";
@@ -35,24 +36,35 @@ interface StoredContent extends Content {
 }
 
 /**
- * A submitted message that is waiting for its uploads. The input field is free for the next one.
+ * A submitted message that waits for its uploads or for an earlier message. The input field is free
+ * for the next one.
  */
 interface PendingMessage {
   /** The text as it was typed, with names in place of user ids. */
   text: string;
   payload: MessageContent;
   uploads: Upload[];
+  /** Set while the outbox stores the message. */
+  isLeaving?: boolean;
 }
 
 /** The protocol's limit on attachments per message. */
 const FILES_MAX = 10;
+const PENDING_MAX = 50;
 const NAMES_MAX = 256;
 
 /**
  * Drafts with files outlive their view, so that uploads continue. A reload would lose the files.
  */
-const draftsWithFiles = new Map<string, Draft>();
-addEventListener("beforeunload", (event) => draftsWithFiles.size > 0 && event.preventDefault());
+const draftsWithFiles = signal(new Map<string, Draft>());
+addEventListener("beforeunload", (event) => {
+  if (draftsWithFiles.value.size > 0) event.preventDefault();
+});
+online.subscribe((isOnline) => {
+  if (!isOnline) return;
+  for (const upload of [...draftsWithFiles.value.values()].flatMap((draft) => draft.failedUploads))
+    if ((upload.error.value as Failure).code === "unreachable") void upload.run();
+});
 
 const keyOf = (conversation: string, thread = 0) => scoped(`draft/${conversation}/${thread}`);
 
@@ -60,8 +72,15 @@ export function savedText(conversation: string): string | undefined {
   return readStored<Content>(keyOf(conversation))?.text;
 }
 
+/** Returns whether a failed upload holds up messages in a conversation or in its threads. */
+export function isStalled(conversation: string): boolean {
+  return [...draftsWithFiles.value.values()].some(
+    (draft) => draft.conversation === conversation && draft.failedUploads.length > 0,
+  );
+}
+
 export function draftOf(conversation: string, thread?: number): Draft {
-  return draftsWithFiles.get(keyOf(conversation, thread)) ?? new Draft(conversation, thread);
+  return draftsWithFiles.peek().get(keyOf(conversation, thread)) ?? new Draft(conversation, thread);
 }
 
 export class Draft {
@@ -78,7 +97,7 @@ export class Draft {
   private readonly saveSoon = coalesce(300, () => this.save());
 
   constructor(
-    private readonly conversation: string,
+    readonly conversation: string,
     private readonly thread?: number,
   ) {
     this.content = signal(this.load());
@@ -87,6 +106,11 @@ export class Draft {
   get isEmpty(): boolean {
     const { text, editing } = this.content.value;
     return !text.trim() && (Boolean(editing) || this.uploads.value.length === 0);
+  }
+
+  /** The failed uploads of submitted messages. */
+  get failedUploads(): Upload[] {
+    return this.pending.value.flatMap(({ uploads }) => uploads).filter(({ error }) => error.value);
   }
 
   type(text: string): void {
@@ -135,21 +159,37 @@ export class Draft {
 
   async attach(files: File[]): Promise<void> {
     if (this.uploads.value.length + files.length > FILES_MAX) throw new Error(t.tooManyFiles);
-    const uploads = files.map((file) => {
-      const upload: Upload = new Upload(file, this.conversation, () =>
-        toastOnError(this.sendIfReady(this.pendingWith(upload))),
-      );
-      return upload;
-    });
+    const onReady = () => toastOnError(this.sendPending());
+    const uploads = files.map((file) => new Upload(file, this.conversation, onReady));
     this.setFiles([...this.uploads.value, ...uploads], this.pending.value);
   }
 
   /** Removes a file. A message that was waiting for it returns to the input field. */
   detach(upload: Upload): void {
     const pending = this.pendingWith(upload);
+    if (pending?.isLeaving) return;
     if (pending) this.restorePending(pending);
     upload.cancel();
     this.setFiles(except(upload, this.uploads.value), this.pending.value);
+    toastOnError(this.sendPending());
+  }
+
+  /** Sends a message whose own files are uploaded, even if earlier messages are still waiting. */
+  async sendNow(pending: PendingMessage): Promise<void> {
+    const files = pending.uploads.flatMap(({ attachment }) => attachment.value ?? []);
+    if (pending.isLeaving || files.length < pending.uploads.length) return;
+    pending.isLeaving = true;
+    const payload = { ...pending.payload, ...(files.length > 0 && { attachments: files }) };
+    try {
+      await enqueue({ conversation: this.conversation, type: "message.send", payload });
+    } catch (error) {
+      this.restorePending(pending);
+      throw error;
+    }
+    this.setFiles(this.uploads.value, except(pending, this.pending.value));
+    this.set(this.content.value);
+    this.save();
+    await this.sendPending();
   }
 
   /** Submits the draft. `users` are the users that the text may mention. */
@@ -158,8 +198,8 @@ export class Draft {
     // An edit replaces the whole message, so it cannot be sent in parts. The new text stays in the
     // field.
     if (sent.editing && this.submitted) return;
-    if (!sent.editing && !this.submitted && this.uploads.value.length > 0)
-      return this.sendAfterUploads(users);
+    const mustWait = this.uploads.value.length + this.pending.value.length > 0;
+    if (!sent.editing && !this.submitted && mustWait) return this.sendAfterUploads(users);
     const sentText = stripPrefix(this.submitted, sent.text);
     if (!sentText.trim()) return;
     const id = sent.sentAs ?? newMessageId();
@@ -205,26 +245,17 @@ export class Draft {
   }
 
   private async sendAfterUploads(users: string[]): Promise<void> {
+    if (this.pending.value.length >= PENDING_MAX) throw new Error(t.errors.outbox_full);
     const { payload } = this.operation(this.content.value.text.trimEnd(), users);
     const pending = { text: this.textOf(payload), payload, uploads: this.uploads.value };
     this.setFiles([], [...this.pending.value, pending]);
     this.set({ text: "" });
-    await this.sendIfReady(pending);
+    await this.sendPending();
   }
 
-  private async sendIfReady(pending: PendingMessage | undefined): Promise<void> {
-    const attachments = pending?.uploads.flatMap(({ attachment }) => attachment.value ?? []);
-    if (!pending || attachments?.length !== pending.uploads.length) return;
-    const payload = { ...pending.payload, attachments };
-    try {
-      await enqueue({ conversation: this.conversation, type: "message.send", payload });
-    } catch (error) {
-      this.restorePending(pending);
-      throw error;
-    }
-    this.setFiles(this.uploads.value, except(pending, this.pending.value));
-    this.set(this.content.value);
-    this.save();
+  private async sendPending(): Promise<void> {
+    const [first] = this.pending.value;
+    if (first) await this.sendNow(first);
   }
 
   private restorePending(pending: PendingMessage): void {
@@ -240,8 +271,9 @@ export class Draft {
     this.uploads.value = uploads;
     this.pending.value = pending;
     const key = keyOf(this.conversation, this.thread);
-    if (uploads.length + pending.length > 0) draftsWithFiles.set(key, this);
-    else draftsWithFiles.delete(key);
+    const drafts = new Map(draftsWithFiles.value).set(key, this);
+    if (uploads.length + pending.length === 0) drafts.delete(key);
+    draftsWithFiles.value = drafts;
   }
 
   private operation(

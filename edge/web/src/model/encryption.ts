@@ -11,8 +11,7 @@ import {
 import type { Encryption } from "@hearth/client/mls";
 import { type Cipher, isEncrypted } from "@hearth/client/mls/link";
 import { signal } from "@preact/signals";
-import { deviceId } from "../connection/leader.ts";
-import { http, scoped, tabs } from "../connection/session.ts";
+import { deviceId, http, scoped, tabs } from "../connection/session.ts";
 import { readStored, writeStored } from "../storage/local.ts";
 import { inBackground } from "./schedule.ts";
 

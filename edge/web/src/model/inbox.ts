@@ -14,8 +14,9 @@ import { summaryOf } from "../text/files.ts";
 import { foldName } from "../text/names.ts";
 import { isEncrypted, noteConversation } from "./encryption.ts";
 import { mentionsMe } from "./mentions.ts";
-import { blocked, matches, nameOf, profile } from "./people.ts";
+import { blocked, matches, nameOf, ownProfile, profile } from "./people.ts";
 import { coalesce, inBackground } from "./schedule.ts";
+import { unreadIn, unread as unreadThreads } from "./threads.ts";
 
 export type Row = InboxEntry;
 
@@ -49,6 +50,11 @@ effect(() => {
   return () => clearTimeout(timer);
 });
 
+// An edit can add a mention to a reply without any event that changes the row.
+computed(() => unreadThreads.value.reduce((sum, it) => sum + it.mentions, 0)).subscribe((count) => {
+  if (count > 0) refreshSoon();
+});
+
 export const firstPage = firstPageLoaded.promise;
 
 export const sorted = computed(() =>
@@ -64,10 +70,18 @@ export const sorted = computed(() =>
 export const badge = computed(() =>
   sorted.value.reduce((sum, row) => {
     if (isMuted(row) || row.settings.archived) return sum;
-    const count = row.settings.notify === "all" ? unread(row) : row.mentions;
+    const count = Math.max(row.mentions, notifyLevel(row) === "all" ? unread(row) : 0);
     return sum + (count || Number(row.settings.marked_unread));
   }, 0),
 );
+
+/** Divides rows into the sections of the sidebar, in their order. */
+export function sections(rows: Row[]) {
+  return {
+    groups: rows.filter(({ kind }) => kind !== "direct"),
+    direct: rows.filter(({ kind }) => kind === "direct"),
+  };
+}
 
 export function row(id: string): Row | undefined {
   const found = rows.value.get(id);
@@ -84,7 +98,7 @@ export function unread(row: Row): number {
 }
 
 export function isUnread(row: Row): boolean {
-  return row.unread > 0 || row.settings.marked_unread;
+  return row.unread > 0 || row.mentions > 0 || row.settings.marked_unread;
 }
 
 export function title(row: Row): string {
@@ -97,8 +111,13 @@ export function matchesTitle({ counterpart, name }: Row, query: string): boolean
   return counterpart ? matches(counterpart, query) : foldName(name ?? "").includes(foldName(query));
 }
 
+/** Returns the conversation's own level, or else the user's default. */
+export function notifyLevel({ settings }: Row) {
+  return (!settings.own_notify && ownProfile.value?.settings.notify) || settings.notify;
+}
+
 export function isMuted(row: Row): boolean {
-  return row.settings.notify === "none" || muteLeftMs(row) > 0;
+  return notifyLevel(row) === "none" || muteLeftMs(row) > 0;
 }
 
 function muteLeftMs({ settings: { muted_until_ms } }: Row): number {
@@ -219,7 +238,7 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
     case "edited":
     case "deleted": {
       // Only the edge knows whether the message was counted, and whom it mentioned.
-      if (event.payload.seq > row.read_seq) recountSoon();
+      if (event.payload.seq > row.read_seq || row.mentions > 0) recountSoon();
       const preview = event.type === "edited" ? event.payload.body.slice(0, PREVIEW_CHARS) : "";
       if (row.last?.seq !== event.payload.seq) return undefined;
       return { last: { ...row.last, preview, deleted: event.type === "deleted" } };
@@ -228,6 +247,11 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
       const { user_id, kind, seq } = event.payload;
       return user_id === me && kind === "read" ? readUpTo(row, seq) : undefined;
     }
+    case "thread":
+    case "threadRead":
+      if (row.mentions === 0) return undefined;
+      recountSoon();
+      return { mentions: mentionsLeft(row, row.unread) };
     case "updated":
       return {
         name: event.payload.name ?? row.name,
@@ -258,7 +282,15 @@ function withMessage(row: Row, message: MessagePayload): Row {
 function readUpTo(row: Row, seq: number): Row {
   const read_seq = Math.max(row.read_seq, seq);
   const unread = Math.min(row.unread, Math.max(0, row.head_seq - read_seq));
-  return { ...row, read_seq, unread, mentions: Math.min(row.mentions, unread) };
+  if (read_seq === row.read_seq || row.mentions === 0) return { ...row, read_seq, unread };
+  recountSoon();
+  return { ...row, read_seq, unread, mentions: mentionsLeft(row, unread) };
+}
+
+/** Estimates the mentions after a read. Those in replies count until their thread is read. */
+function mentionsLeft(row: Row, unread: number): number {
+  const inThreads = unreadIn(row.conversation_id).reduce((sum, it) => sum + it.mentions, 0);
+  return Math.min(row.mentions, unread + inThreads);
 }
 
 function merge(entry: InboxEntry, old: Row | undefined, oldIsFresh: boolean): Row {

@@ -6,13 +6,22 @@ import { http } from "../connection/session.ts";
 import { loadEncryption } from "./encryption.ts";
 
 const THUMBNAILS_MAX = 128;
-/** An encrypted picture has no thumbnail. A larger one is not cached. */
+/** Encrypted and moving pictures are shown at their full size. A larger one is not cached. */
 const THUMBNAIL_BYTES_MAX = 1_000_000;
+/** A PNG announces its animation before the pixels, but possibly after a colour profile. */
+const HEADER_BYTES = 4_096;
+const ANIMATED_HEADER = /^GIF8|^RIFF.{4}WEBPVP8X.*ANIM|^.PNG.*acTL/s;
 const PLAYABLE_TYPE = /^(audio|video)\/[\w.+-]+(?=;|$)/;
 const DOWNLOAD_URL_MS = 60_000;
 
 /** Cached thumbnails, for rows that scroll back into view. */
-const thumbnails = new Map<string, Blob>();
+const thumbnails = new Map<string, Picture>();
+
+export interface Picture {
+  blob: Blob;
+  /** Whether this is the first frame of an animation. */
+  canMove?: boolean;
+}
 
 /**
  * The image types that all browsers display. Excludes SVG, which would run as a document of this
@@ -42,26 +51,57 @@ export async function decryptFile(file: AttachmentPayload, signal?: AbortSignal)
   return new Blob([await (await loadEncryption()).download(file, signal)], { type });
 }
 
-export async function readThumbnail(file: AttachmentPayload, signal: AbortSignal): Promise<Blob> {
-  const id = `${file.media_id} ${"key" in file ? file.key : ""}`;
-  const blob = thumbnails.get(id) ?? (await readImage(file, signal, "thumbnail_url"));
-  if (!isEncryptedFile(file) || blob.size <= THUMBNAIL_BYTES_MAX) thumbnails.set(id, blob);
-  for (const old of [...thumbnails.keys()].slice(0, -THUMBNAILS_MAX)) thumbnails.delete(old);
-  return blob;
+/** Returns a picture that does not move. */
+export function readThumbnail(file: AttachmentPayload, signal: AbortSignal): Promise<Picture> {
+  return cached("still", file, async () => {
+    if (isEncryptedFile(file)) return firstFrame(await decryptFile(file, signal));
+    const { url, thumbnail_url } = await readMedia(file.media_id, signal);
+    const range = { range: `bytes=0-${HEADER_BYTES - 1}` };
+    const [blob, canMove] = await Promise.all([
+      readBlob(thumbnail_url ?? url, signal),
+      file.content_type !== "image/jpeg" &&
+        readBlob(url, signal, range).then(isAnimated, () => false),
+    ]);
+    signal.throwIfAborted();
+    return { blob, canMove };
+  });
 }
 
-export async function readImage(
-  file: AttachmentPayload,
-  signal: AbortSignal,
-  size: "url" | "thumbnail_url" = "url",
-): Promise<Blob> {
-  if (isEncryptedFile(file)) return decryptFile(file, signal);
-  const media = await readMedia(file.media_id, signal);
-  const url = media[size] ?? media.url;
+export function readImage(file: AttachmentPayload, signal: AbortSignal): Promise<Picture> {
+  return cached("full", file, async () => {
+    if (isEncryptedFile(file)) return { blob: await decryptFile(file, signal) };
+    const { url } = await readMedia(file.media_id, signal);
+    return { blob: await readBlob(url, signal) };
+  });
+}
+
+async function cached(variant: string, file: AttachmentPayload, read: () => Promise<Picture>) {
+  const id = `${variant} ${file.media_id} ${"key" in file ? file.key : ""}`;
+  const picture = thumbnails.get(id) ?? (await read());
+  if (picture.blob.size <= THUMBNAIL_BYTES_MAX) thumbnails.set(id, picture);
+  for (const old of [...thumbnails.keys()].slice(0, -THUMBNAILS_MAX)) thumbnails.delete(old);
+  return picture;
+}
+
+async function readBlob(url: string | undefined, signal: AbortSignal, headers = {}): Promise<Blob> {
   // Bypass the HTTP cache, so that nothing remains on disk after a sign-out.
-  const response = url ? await fetch(url, { signal, cache: "no-store" }) : undefined;
+  const response = url ? await fetch(url, { signal, headers, cache: "no-store" }) : undefined;
   if (!response?.ok) throw new HearthError({ code: "not_found", message: "the file is gone" });
   return response.blob();
+}
+
+async function isAnimated(blob: Blob): Promise<boolean> {
+  const header = await blob.slice(0, HEADER_BYTES).arrayBuffer();
+  return ANIMATED_HEADER.test(new TextDecoder("latin1").decode(header));
+}
+
+async function firstFrame(blob: Blob): Promise<Picture> {
+  if (!(await isAnimated(blob))) return { blob };
+  const frame = await createImageBitmap(blob);
+  const canvas = new OffscreenCanvas(frame.width, frame.height);
+  canvas.getContext("2d")?.drawImage(frame, 0, 0);
+  frame.close();
+  return { blob: await canvas.convertToBlob(), canMove: true };
 }
 
 /** Downloads a file. The signed URL is requested only now, because it expires within minutes. */

@@ -1,6 +1,5 @@
 // Replaces the user ids of mentions with display names, wherever a message is shown as plain text.
 
-import { effect } from "@preact/signals";
 import { me } from "../connection/session.ts";
 import { closeFence } from "../text/markdown/blocks.ts";
 import { plainText, splitAtTerms } from "../text/markdown/plain.ts";
@@ -9,6 +8,7 @@ import { handleOf } from "../text/names.ts";
 import { emojiNamed } from "./emoji.ts";
 import { isEncrypted } from "./encryption.ts";
 import { ERASED, namedUsers, nameOf, profile } from "./people.ts";
+import { becomesTrue } from "./schedule.ts";
 
 const EXCERPT = /^.{160}(?=.)/u;
 /** Covers the ids of common identity providers: UUIDs, numbers, `provider|id` and addresses. */
@@ -86,14 +86,7 @@ export function snippetParts(
 /** Waits briefly for profiles, for text that cannot be updated later, such as a notification. */
 export async function loadNames(users: string[]): Promise<void> {
   const people = users.filter((it) => it !== EVERYONE && it !== ERASED && !it.startsWith("hook:"));
-  const { promise, resolve } = Promise.withResolvers<void>();
-  const timer = setTimeout(resolve, NAMES_TIMEOUT_MS);
-  const stop = effect(() => {
-    if (people.map((user) => profile(user)).every(Boolean)) resolve();
-  });
-  await promise;
-  clearTimeout(timer);
-  stop();
+  await becomesTrue(() => people.map((user) => profile(user)).every(Boolean), NAMES_TIMEOUT_MS);
 }
 
 /**

@@ -3,23 +3,27 @@
 import type { ClientEvent, EventOf, Failure } from "@hearth/client";
 import { signal } from "@preact/signals";
 import { me } from "../connection/session.ts";
-import { openId, paths } from "../route.ts";
+import { isOpen, paths } from "../route.ts";
 import { summaryOf } from "../text/files.ts";
 import { isolate, t } from "../text/language.ts";
+import { chime, claimAlert, isQuietTime } from "./alerts.ts";
 import { focused } from "./focus.ts";
 import * as inbox from "./inbox.ts";
 import { excerpt, loadNames, mentionsMe } from "./mentions.ts";
 import { availability, isBlocked, nameOf } from "./people.ts";
 import { notifySystem, replaceNotification } from "./push.ts";
-import { coalesce, inBackground } from "./schedule.ts";
+import { becomesTrue, coalesce, inBackground } from "./schedule.ts";
+import { isFollowing, readSeq } from "./threads.ts";
 
 export interface Toast {
   text: string;
   /** Absent for an error toast. */
-  from?: { conversation: string; title: string; path: string; seq: number };
+  from?: { conversation: string; title: string; path: string; seq: number; thread?: number };
 }
 
 const TOASTS_MAX = 3;
+/** The server reports that the user now follows a thread shortly after the reply that caused it. */
+const FOLLOW_WAIT_MS = 5_000;
 const TOAST_MS = 8_000;
 
 export const toasts = signal<Toast[]>([]);
@@ -55,17 +59,31 @@ export function apply(event: ClientEvent): void {
 async function notify({ conversation, payload }: EventOf<"message">): Promise<void> {
   const row = inbox.row(conversation);
   if (!row || payload.sender === me || isBlocked(payload.sender)) return;
-  if (payload.seq <= Math.max(row.read_seq, lastNotifiedSeq.get(conversation) ?? 0)) return;
+  const { seq, thread } = payload;
+  const cursor = thread ? readSeq(conversation, thread) : row.read_seq;
+  if (payload.seq <= Math.max(cursor, lastNotifiedSeq.get(conversation) ?? 0)) return;
   lastNotifiedSeq.set(conversation, payload.seq);
-  const subscribed = row.settings.notify === "all" || mentionsMe(payload.mentions);
+  const subscribed = inbox.notifyLevel(row) === "all" || mentionsMe(payload.mentions);
   const quiet =
-    !subscribed || inbox.isMuted(row) || row.settings.archived || availability.value === "dnd";
+    !subscribed ||
+    inbox.isMuted(row) ||
+    row.settings.archived ||
+    availability.value === "dnd" ||
+    isQuietTime();
   const attended = visible.value && focused.value;
-  const inView = attended && openId() === conversation;
+  const inView = attended && isOpen(conversation, thread);
   if (quiet && !inView) return;
   const key = `${conversation}/${payload.seq}`;
   awaitingNames.set(key, payload);
-  await loadNames([payload.sender, ...(payload.mentions ?? [])]);
+  const isForFollowers = thread && !inView && !mentionsMe(payload.mentions);
+  if (isForFollowers) {
+    const isNews = () => isFollowing(conversation, thread) && readSeq(conversation, thread) < seq;
+    if (!(await becomesTrue(isNews, FOLLOW_WAIT_MS))) return void awaitingNames.delete(key);
+  }
+  const [isClaimed] = await Promise.all([
+    claimAlert(key, attended),
+    loadNames([payload.sender, ...(payload.mentions ?? [])]),
+  ]);
   const latest = awaitingNames.get(key);
   if (!latest) return;
   awaitingNames.delete(key);
@@ -80,11 +98,14 @@ async function notify({ conversation, payload }: EventOf<"message">): Promise<vo
     : paths.conversation(conversation);
   const notice = {
     text: row.name ? line : preview,
-    from: { conversation, path, title: row.name ?? sender, seq: payload.seq },
+    from: { conversation, path, title: row.name ?? sender, seq, thread },
   };
-  if (visible.value && openId() !== conversation) toast(notice);
-  if (!attended)
-    notifySystem(notice.from.title, notice.text, { conversation, path, seq: payload.seq });
+  if (visible.value && !isOpen(conversation, thread)) toast(notice);
+  if (!isClaimed) return;
+  const isUrgent = row.kind === "direct" || mentionsMe(latest.mentions);
+  chime(isUrgent ? "urgent" : "ordinary");
+  const data = { conversation, path, seq, thread, isUrgent };
+  if (!attended) await notifySystem(notice.from.title, notice.text, data);
 }
 
 /** Applies an edit to the toast and the notification of its message. */
@@ -114,6 +135,11 @@ export function errorText(error: unknown, texts: Record<string, string> = {}): s
   if (code === "forbidden" && message.includes("banned from")) return t.bannedHere;
   if (code === "rejected" && message === "location_not_removable") return t.locationNotRemovable;
   return texts[code] ?? (t.errors as Record<string, string>)[code] ?? message;
+}
+
+/** Returns a rejection handler that replaces the texts of some error codes. */
+export function explain(texts: Record<string, string>) {
+  return (error: unknown) => Promise.reject(new Error(errorText(error, texts)));
 }
 
 /** Shows a toast if an action that the user requested fails. */

@@ -16,6 +16,7 @@ import { t } from "../text/language.ts";
 import { cleanName, distinguish, foldName, handleOf, isOpaque } from "../text/names.ts";
 import { formatShort } from "../text/time.ts";
 import { idle } from "./idle.ts";
+import { setRoles } from "./roles.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
 /** The id that replaces every erased user. */
@@ -37,6 +38,8 @@ export const blocked = signal<string[]>([]);
 /** Whether a user is blocked. Their messages are folded and raise no notifications. */
 export const isBlocked = (user: string): boolean => blocked.value.includes(user);
 export const presence = signal(new Map<string, PresencePayload>());
+/** Whether the tenant lets users list its people and open groups. */
+export const hasDirectory = signal(true);
 export let availability: Signal<PresenceChoice>;
 
 const profiles = signal(new Map<string, UserPayload>());
@@ -48,6 +51,8 @@ const expireSoon = coalesce(PROFILE_TTL_MS, () => {
   requested.clear();
   rechecked.clear();
 });
+/** The directory folds more letters than `foldName`, so its results count as matches. */
+let lastSearch = { query: "", users: [] as string[] };
 let watched: string[] = [];
 
 const names = computed(() =>
@@ -57,7 +62,7 @@ const names = computed(() =>
   ]),
 );
 const unconfuse = signal((text: string) => text);
-const handles = computed(() => distinguish(names.value, unconfuse.value));
+const handles = computed(() => distinguish(names.value, unconfuse.value, usernameOf));
 // Unicode's table of confusable characters is large, and ASCII names do not need it.
 effect(() => {
   if (!names.value.some(([, name]) => /\P{ASCII}/u.test(name))) return;
@@ -89,6 +94,11 @@ export function nameOf(user: string): string {
   return handle ? `${plainName(user)} (${handle})` : plainName(user);
 }
 
+/** Returns the username of a built-in account whose profile is cached. */
+export function usernameOf(user: string) {
+  return profiles.value.get(user)?.username;
+}
+
 export function distinguishingHandle(user: string): string | undefined {
   return handles.value.get(user);
 }
@@ -101,17 +111,27 @@ export function plainName(user: string): string {
 }
 
 function nameOrId(user: string, name?: string | null): string {
-  return cleanName(name ?? "") || (isOpaque(user) ? t.unnamedUser(handleOf(user)) : user);
+  return (
+    cleanName(name ?? usernameOf(user) ?? "") ||
+    (isOpaque(user) ? t.unnamedUser(handleOf(user)) : user)
+  );
 }
 
 /**
- * Returns whether a user's id or cached name matches. Unlike `nameOf`, it fetches nothing, so it
+ * Returns whether a user's id or cached names match. Unlike `nameOf`, it fetches nothing, so it
  * suits filtering long lists.
  */
 export function matches(user: string, query: string): boolean {
   const name = profiles.value.get(user)?.display_name ?? "";
+  if (
+    name &&
+    lastSearch.query === query &&
+    lastSearch.users.includes(user) &&
+    !user.startsWith(query)
+  )
+    return true;
   const id = isOpaque(user) && query.length < ID_QUERY_MIN ? "" : user;
-  return foldName(`${id} ${name}`).includes(foldName(query));
+  return foldName(`${id} ${name} ${usernameOf(user) ?? ""}`).includes(foldName(query));
 }
 
 export function ownPresence() {
@@ -139,14 +159,13 @@ export async function restore(): Promise<void> {
 export async function refresh(): Promise<void> {
   requested.clear();
   ownProfile.value = await http.get("/v1/users/me");
+  setRoles(ownProfile.value.roles);
   blocked.value = (await http.get("/v1/blocks")).user_ids;
   const name = cleanName(account.name ?? "");
   if (readStored(scoped("listed")) === name) return;
   const { read } = new TextEncoder().encodeInto(name, new Uint8Array(DISPLAY_NAME_BYTES));
-  // The directory lists a user only after their first profile change, even an empty one.
-  await update(
-    ownProfile.value.display_name ? {} : { display_name: name.slice(0, read) || undefined },
-  );
+  // A provider's access token may lack the name that its ID token has.
+  if (name && !ownProfile.value.display_name) await update({ display_name: name.slice(0, read) });
   writeStored(scoped("listed"), name);
 }
 
@@ -154,14 +173,27 @@ export async function update(body: PatchMe): Promise<void> {
   ownProfile.value = await http.patch("/v1/users/me", { body });
 }
 
-export async function search(query: string): Promise<string[]> {
-  const { users } = await http.get("/v1/users", { query: { query } }).catch((error) => {
-    // The tenant has turned its directory off.
-    if (error.code === "forbidden") return { users: [] };
-    throw error;
+export async function probeDirectory(): Promise<void> {
+  await readDirectory({ limit: 1 });
+}
+
+/** Returns a page of user ids, which is empty if the tenant has turned its directory off. */
+export async function readDirectory(query: { query?: string; cursor?: string; limit?: number }) {
+  const page = await http.get("/v1/users", { query }).catch((error) => {
+    if (error.code !== "forbidden") throw error;
   });
-  cacheProfiles(users);
-  return users.map(({ user_id }) => user_id);
+  hasDirectory.value = Boolean(page);
+  if (!page) return { items: [] };
+  cacheProfiles(page.users);
+  for (const { user_id } of page.users) requested.add(user_id);
+  expireSoon();
+  return { items: page.users.map(({ user_id }) => user_id), next: page.next };
+}
+
+export async function search(query: string): Promise<string[]> {
+  const { items: users } = await readDirectory({ query });
+  lastSearch = { query, users };
+  return users;
 }
 
 export async function setBlocked(user: string, blocked: boolean): Promise<void> {

@@ -2,22 +2,28 @@
 
 import type { ClientEvent } from "@hearth/client";
 import { computed, effect, signal } from "@preact/signals";
-import { deviceId } from "../connection/leader.ts";
-import { cache, http, online } from "../connection/session.ts";
+import { cache, deviceId, http, online } from "../connection/session.ts";
 import { hasFeature } from "../identity/config.ts";
 import { navigate } from "../route.ts";
 import { storedSignal } from "../storage/local.ts";
 import { t } from "../text/language.ts";
+import { quietHours, sound } from "./alerts.ts";
 import * as inbox from "./inbox.ts";
 import { coalesce, inBackground } from "./schedule.ts";
+import * as threads from "./threads.ts";
 
 /** The data attached to a notification. The service worker uses the same format. */
 interface NotificationData {
   conversation: string;
   seq: number;
+  thread?: number;
   path: string;
+  /** Whether the message is direct or mentions the user. */
+  isUrgent?: boolean;
 }
 
+/** Shared with the service worker. Keeps a notification from being listed while it is replaced. */
+const NOTIFICATIONS_LOCK = "hearth/notifications";
 const ROUTE = "/v1/devices/{device_id}/push";
 /** Timeout for unregistering, so that signing out also works offline. */
 const UNREGISTER_MS = 10_000;
@@ -26,7 +32,8 @@ export const canNotify = "Notification" in window && "serviceWorker" in navigato
 /** Undefined until the user has made a choice. */
 export const systemNotifications = storedSignal<boolean | undefined>("notifications", undefined);
 const hasSentMessage = signal(false);
-let isRegistered = false;
+/** The quiet hours of the current registration as JSON. Undefined without a registration. */
+let registered: string | undefined;
 
 /**
  * Notifications are offered once, after the user has sent a message and may be expecting a reply.
@@ -51,11 +58,17 @@ export function start(): void {
         clear: t.deleted,
       }),
   );
-  inbox.sorted.subscribe(coalesce(500, () => inBackground(closeReadNotifications())));
+  effect(() => void cache.write("alerts", { sound: sound.value, quietHours: quietHours.value }));
+  const closeSoon = coalesce(500, () =>
+    inBackground(navigator.locks.request(NOTIFICATIONS_LOCK, closeReadNotifications)),
+  );
+  inbox.sorted.subscribe(closeSoon);
+  threads.unread.subscribe(closeSoon);
   // Register on every page load, because browsers replace subscriptions.
   effect(() => {
-    if (!systemNotifications.value) isRegistered = false;
-    else if (online.value && hasFeature("push") && !isRegistered) inBackground(withLock(register));
+    void quietHours.value;
+    if (!systemNotifications.value) registered = undefined;
+    else if (online.value && hasFeature("push")) inBackground(withLock(register));
   });
 }
 
@@ -64,7 +77,7 @@ export function apply(event: ClientEvent): void {
     hasSentMessage.value = true;
   if (event.type === "deleted") inBackground(closeDeleted(event.conversation, event.payload.seq));
   // A removed device has lost its registration.
-  if (event.type === "state" && event.state.phase === "closed") isRegistered = false;
+  if (event.type === "state" && event.state.phase === "closed") registered = undefined;
 }
 
 export async function allowNotifications(on: boolean): Promise<void> {
@@ -84,13 +97,20 @@ export async function disablePush(): Promise<void> {
   await Promise.allSettled([unregister(), navigator.clearAppBadge?.()]);
 }
 
-export function notifySystem(title: string, body: string, data: NotificationData): void {
+export async function notifySystem(title: string, body: string, data: NotificationData) {
   if (!systemNotifications.value) return;
-  // The tag merges the notifications shown by several tabs and by a push into one.
-  const options = { body, data: { ...data, isFromPage: true }, tag: data.conversation };
-  inBackground(
-    navigator.serviceWorker.ready.then((worker) => worker.showNotification(title, options)),
-  );
+  const worker = await navigator.serviceWorker.ready;
+  // A conversation has one notification, whether a tab or a push has shown it.
+  const tag = data.conversation;
+  await navigator.locks.request(NOTIFICATIONS_LOCK, async () => {
+    const [shown] = await worker.getNotifications({ tag });
+    if (shown?.data.isUrgent && !data.isUrgent) return;
+    const renotify = data.isUrgent && shown?.data.seq !== data.seq;
+    if (renotify && !("renotify" in Notification.prototype)) shown?.close();
+    const silent = !sound.value || null;
+    const options = { body, tag, renotify, silent, data: { ...data, isFromPage: true } };
+    await worker.showNotification(title, options);
+  });
 }
 
 /** Silently replaces the text of a message's notification, if that is being shown. */
@@ -101,10 +121,17 @@ export async function replaceNotification(
 ): Promise<void> {
   if (!systemNotifications.value) return;
   const worker = await navigator.serviceWorker.ready;
-  const [shown] = await worker.getNotifications({ tag });
-  // A push may have omitted the text on purpose, and is replaced by another push.
-  if (shown?.data.seq !== seq || !shown.data.isFromPage) return;
-  await worker.showNotification(shown.title, { body: text(), data: shown.data, tag, silent: true });
+  await navigator.locks.request(NOTIFICATIONS_LOCK, async () => {
+    const [shown] = await worker.getNotifications({ tag });
+    // A push may have omitted the text on purpose, and is replaced by another push.
+    if (shown?.data.seq !== seq || !shown.data.isFromPage) return;
+    await worker.showNotification(shown.title, {
+      body: text(),
+      data: shown.data,
+      tag,
+      silent: true,
+    });
+  });
 }
 
 /** Runs `work` under a lock, because all tabs share one subscription. */
@@ -113,6 +140,10 @@ function withLock(work: () => Promise<void>): Promise<unknown> {
 }
 
 async function register(): Promise<void> {
+  const time_zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+  const quiet_hours = quietHours.value && { ...quietHours.value, time_zone };
+  const wanted = JSON.stringify({ quiet_hours });
+  if (registered === wanted) return;
   const { pushManager } = await navigator.serviceWorker.ready;
   const { public_key } = await http.get("/v1/push/vapid");
   const options = { userVisibleOnly: true, applicationServerKey: public_key };
@@ -126,9 +157,9 @@ async function register(): Promise<void> {
   const { endpoint = "", keys: { p256dh = "", auth = "" } = {} } = subscription.toJSON();
   await http.put(ROUTE, {
     path: { device_id: deviceId() },
-    body: { provider: "webpush", subscription: { endpoint, keys: { p256dh, auth } } },
+    body: { provider: "webpush", subscription: { endpoint, keys: { p256dh, auth } }, quiet_hours },
   });
-  isRegistered = true;
+  registered = wanted;
 }
 
 async function unregister(): Promise<void> {
@@ -143,18 +174,21 @@ async function unregister(): Promise<void> {
 
 async function closeDeleted(tag: string, seq: number): Promise<void> {
   if (!systemNotifications.value) return;
-  const [shown] = await (await navigator.serviceWorker.ready).getNotifications({ tag });
-  if (shown?.data.seq === seq) shown.close();
+  const worker = await navigator.serviceWorker.ready;
+  await navigator.locks.request(NOTIFICATIONS_LOCK, async () => {
+    const [shown] = await worker.getNotifications({ tag });
+    if (shown?.data.seq === seq) shown.close();
+  });
 }
 
 /** Closes the notifications for messages that have been read on any device. */
 async function closeReadNotifications(): Promise<void> {
   if (!systemNotifications.value) return;
   for (const notification of await (await navigator.serviceWorker.ready).getNotifications()) {
-    const { conversation, seq = 0 }: Partial<NotificationData> = notification.data;
-    const isRead = conversation
-      ? (inbox.row(conversation)?.read_seq ?? -1) >= seq
-      : inbox.badge.value === 0;
+    const { conversation, seq = 0, thread }: Partial<NotificationData> = notification.data;
+    const readSeq = (id: string) =>
+      thread ? threads.readSeq(id, thread) : (inbox.row(id)?.read_seq ?? -1);
+    const isRead = conversation ? readSeq(conversation) >= seq : inbox.badge.value === 0;
     if (isRead) notification.close();
   }
 }

@@ -9,21 +9,31 @@ import { opened } from "./conversation.ts";
 import * as deletion from "./deletion.ts";
 import * as encryption from "./encryption.ts";
 import * as inbox from "./inbox.ts";
+import * as login from "./login.ts";
 import * as notices from "./notices.ts";
 import * as outbox from "./outbox.ts";
 import * as people from "./people.ts";
+import * as playback from "./playback.ts";
 import * as push from "./push.ts";
 import * as restore from "./restore.ts";
+import * as roles from "./roles.ts";
 import { inBackground } from "./schedule.ts";
 import * as threads from "./threads.ts";
 import * as typing from "./typing.ts";
 import * as upgrade from "./upgrade.ts";
 
+const listeners = new Set<(event: ClientEvent) => void>();
+
+/** Passes events to a view that holds data of its own. Returns a function that unsubscribes. */
+export function onEvent(listener: (event: ClientEvent) => void): () => void {
+  listeners.add(listener);
+  return () => listeners.delete(listener);
+}
+
 /** Starts the model. Resolves once the cache has been read, without waiting for the network. */
 export async function start(account: Account): Promise<void> {
   const event = (event: ClientEvent) => batch(() => dispatch(event));
   openSession(account, { event, elected, signedOut, cipher: encryption.cipher });
-  threads.restore();
   await Promise.all([people.restore(), inbox.restore()]);
   push.start();
   refresh();
@@ -37,14 +47,21 @@ function dispatch(event: ClientEvent): void {
     if (event.state.phase === "online" && event.state.edge) http.prefer(event.state.edge);
   }
   if (event.type === "connected") refresh();
+  threads.apply(event);
   for (const part of [notices, inbox, outbox, people, push, typing, upgrade, deletion, encryption])
     part.apply(event);
+  login.apply(event);
+  roles.apply(event);
+  playback.apply(event);
+  for (const listener of listeners) listener(event);
   if ("conversation" in event && event.conversation) opened.get(event.conversation)?.apply(event);
 }
 
 function refresh(): void {
   inBackground(inbox.refresh());
   inBackground(people.refresh());
+  inBackground(people.probeDirectory());
+  inBackground(threads.refresh());
   for (const conversation of opened.values()) conversation.refresh();
 }
 
@@ -58,5 +75,7 @@ function elected(): void {
 
 function signedOut(): void {
   writeStored("account", undefined, "sessionStorage");
+  // The prompt about unsent files can cancel the navigation.
+  document.body.replaceChildren();
   location.replace("/");
 }

@@ -1,62 +1,161 @@
-// Tracks which threads have replies that the user has not opened. The server has one read cursor
-// for a conversation, which passes replies when the messages around them are read.
+// The threads that the user follows, and their read cursors. The server keeps both, so all devices
+// agree.
 
-import type { MessagePayload as Message } from "@hearth/client";
-import type { Signal } from "@preact/signals";
-import { me, scoped } from "../connection/session.ts";
+import type { ClientEvent, ThreadPayload, ThreadsResponse } from "@hearth/client";
+import { computed, signal } from "@preact/signals";
+import { http } from "../connection/session.ts";
 import { route } from "../route.ts";
-import { storedSignal } from "../storage/local.ts";
-import * as inbox from "./inbox.ts";
-import { isBlocked } from "./people.ts";
+import { Pages } from "./pages.ts";
+import { coalesce } from "./schedule.ts";
 
-const THREADS_MAX = 500;
+export type Followed = ThreadsResponse["threads"][number];
 
-let threads: Signal<{ id: string; root: number; seq: number; unread: boolean }[]>;
+const PAGE = 100;
+const STATES_MAX = 500;
+/** The server's list lags behind events, so it is read again after this long. */
+const LAG_MS = 3_000;
 
-export function restore(): void {
-  threads = storedSignal(scoped("threads"), []);
+const keyOf = (conversation: string, root: number) => `${conversation}/${root}`;
+
+/** False until the whole list, which has at most 1,000 threads, was read on this connection. */
+let hasReadAll = false;
+
+export const followed = new Pages<Followed>(
+  async (cursor) => {
+    const { threads, next } = await http.get("/v1/threads", { query: { cursor, limit: PAGE } });
+    return { items: threads, next };
+  },
+  ({ conversation_id, seq }) => keyOf(conversation_id, seq),
+  needsMore,
+);
+followed.state.subscribe(({ items, next, error }) => {
+  if (items && !next && !error) hasReadAll = true;
+});
+// Frequent replies must not keep cancelling a load of several pages.
+const reloadSoon: () => void = coalesce(500, () =>
+  followed.isLoading ? reloadSoon() : followed.reload(),
+);
+const reloadLater = coalesce(LAG_MS, reloadSoon);
+
+/** The states from this session's events and responses, which are newer than the list. */
+const states = signal(new Map<string, Partial<ThreadPayload>>());
+/** The threads whose receipt is in flight, with the highest seq that has been seen since. */
+const reading = new Map<string, number>();
+
+export const unread = computed(() =>
+  (followed.state.value.items ?? []).filter(
+    ({ conversation_id: id, seq, last_seq, unread }) =>
+      unread > 0 && isFollowing(id, seq) && readSeq(id, seq) < last_seq,
+  ),
+);
+
+export function refresh(): Promise<void> {
+  hasReadAll = false;
+  return followed.reload();
 }
 
-/** Returns the seqs of the messages whose threads have new replies, except the open one. */
-export function unreadThreads(conversation: string): number[] {
-  const open = route.value.view === "conversation" && route.value.thread;
-  return threads.value.flatMap(({ id, root, unread }) =>
-    id === conversation && unread && root !== open ? root : [],
-  );
+export function unreadIn(conversation: string): Followed[] {
+  return unread.value.filter(({ conversation_id }) => conversation_id === conversation);
 }
 
-export function countsAsUnread({ sender, deleted }: Message): boolean {
-  return sender !== me && !deleted && !isBlocked(sender);
+export function unreadThread(conversation: string, root: number): Followed | undefined {
+  return unreadIn(conversation).find(({ seq }) => seq === root);
 }
 
-export function noteReplies(id: string, messages: Message[]): void {
-  const readSeq = inbox.row(id)?.read_seq ?? Infinity;
-  for (const message of messages.toReversed()) {
-    const { seq, thread } = message;
-    if (thread && seq > readSeq && countsAsUnread(message)) advance(id, thread, seq, true);
+export function isFollowing(id: string, root: number): boolean {
+  return states.value.get(keyOf(id, root))?.following ?? listed(id, root) !== undefined;
+}
+
+export function readSeq(id: string, root: number): number {
+  const reported = states.value.get(keyOf(id, root))?.read_seq ?? 0;
+  return Math.max(root, reported, listed(id, root)?.read_seq ?? 0);
+}
+
+export async function loadState(id: string, seq: number): Promise<void> {
+  const state = await http.get("/v1/conversations/{id}/threads/{seq}", { path: { id, seq } });
+  // An event that has arrived meanwhile is newer.
+  const following = states.value.get(keyOf(id, seq))?.following ?? state.following;
+  update(id, seq, { ...state, following });
+}
+
+export async function follow(id: string, seq: number, following: boolean): Promise<void> {
+  const path = "/v1/conversations/{id}/threads/{seq}/follow";
+  const request = { path: { id, seq } };
+  await (following ? http.put(path, request) : http.delete(path, request));
+  update(id, seq, { following });
+}
+
+export async function markRead(id: string, thread: number, upTo: number): Promise<void> {
+  const key = keyOf(id, thread);
+  const inFlight = reading.get(key);
+  reading.set(key, Math.max(upTo, inFlight ?? 0));
+  if (inFlight) return;
+  try {
+    for (let seq = upTo; seq > readSeq(id, thread); seq = reading.get(key) ?? 0) {
+      const body = { kind: "read", seq, thread } as const;
+      await http.post("/v1/conversations/{id}/receipts", { path: { id }, body });
+      update(id, thread, { read_seq: seq });
+    }
+  } finally {
+    reading.delete(key);
   }
 }
 
-export function markThreadRead(id: string, root: number, seq: number): void {
-  advance(id, root, seq, false);
+export async function markAllRead(threads: Followed[]): Promise<void> {
+  for (const { conversation_id, seq, last_seq } of threads)
+    await markRead(conversation_id, seq, last_seq);
 }
 
-/** Clears the marks of these threads, whichever replies they have. */
-export function markThreadsRead(id: string, roots = unreadThreads(id)): void {
-  if (roots.length === 0) return;
-  threads.value = threads.value.map((old) =>
-    old.id === id && roots.includes(old.root) ? { ...old, unread: false } : old,
-  );
+export function apply(event: ClientEvent): void {
+  switch (event.type) {
+    case "thread":
+      update(event.conversation, event.payload.seq, event.payload);
+      break;
+    case "threadRead":
+      update(event.conversation, event.payload.thread ?? 0, { read_seq: event.payload.seq });
+      break;
+    case "connected":
+      states.value = new Map();
+      reloadLater();
+      return;
+    case "left":
+    case "rewound":
+      states.value = new Map(
+        [...states.value].filter(([key]) => !key.startsWith(event.conversation)),
+      );
+      break;
+    case "deleted":
+      if (!listed(event.conversation, event.payload.thread ?? 0)) return;
+      break;
+    case "edited":
+    case "updated":
+    case "outdated":
+      if (unreadIn(event.conversation).length === 0) return;
+      break;
+    case "blocked":
+      break;
+    default:
+      return;
+  }
+  reloadSoon();
+  reloadLater();
 }
 
-export function forgetThreads(id: string): void {
-  threads.value = threads.value.filter((old) => old.id !== id);
+/** A reply moves its thread to the front, so a reload can stop after the known unread threads. */
+function needsMore(loaded: Map<string, Followed>): boolean {
+  const isShown = route.value.view === "list" && route.value.name === "threads";
+  if (!hasReadAll || isShown || [...loaded.values()].at(-1)?.unread) return true;
+  return unread.value.some(({ conversation_id, seq }) => !loaded.has(keyOf(conversation_id, seq)));
 }
 
-function advance(id: string, root: number, seq: number, unread: boolean): void {
-  const old = threads.value.find((thread) => thread.id === id && thread.root === root);
-  const isNews = !old || seq > old.seq || (seq === old.seq && old.unread && !unread);
-  if (!isNews) return;
-  const others = threads.value.filter((thread) => thread !== old);
-  threads.value = [...others, { id, root, seq, unread }].slice(-THREADS_MAX);
+function listed(id: string, root: number): Followed | undefined {
+  return followed.state.value.items?.find((it) => it.conversation_id === id && it.seq === root);
+}
+
+function update(id: string, root: number, change: Partial<ThreadPayload>): void {
+  const key = keyOf(id, root);
+  const old = states.value.get(key);
+  const read_seq = Math.max(old?.read_seq ?? 0, change.read_seq ?? 0);
+  const kept = [...states.value].slice(-STATES_MAX);
+  states.value = new Map(kept).set(key, { ...old, ...change, read_seq });
 }

@@ -39,6 +39,13 @@ test("an edit that overtakes its page is not lost", async () => {
   expect(timeline.find(850)?.body).toBe("new");
 });
 
+test("a run of hidden replies is crossed in the largest pages", async () => {
+  const timeline = await timelineAtEnd();
+  timeline.show({ messages: [message(HEAD, 1)], hasOlder: true, hasNewer: false }, HEAD);
+  await timeline.extend("older");
+  expect(timeline.window.value?.messages).toHaveLength(201);
+});
+
 test("a repeated reply is shown and counted once", async () => {
   const timeline = await timelineAtEnd();
   timeline.apply(messageEvent(HEAD + 1, HEAD));

@@ -7,6 +7,8 @@ import { applyChange, type Change } from "./changes.ts";
 import { coalesce } from "./schedule.ts";
 
 export const PAGE = 100;
+/** The protocol's largest page, for crossing replies that the list does not show. */
+const PAGE_MAX = 200;
 export const MESSAGES_MAX = 400;
 const RECENT_MAX = 512;
 
@@ -33,6 +35,8 @@ export class Timeline {
   readonly loading = signal(false);
   /** The first seq that the group's history visibility lets the user read. */
   readonly firstVisibleSeq = signal(1);
+  /** The first message that was unread when the user opened the list or returned to the tab. */
+  readonly firstUnread = signal<number | undefined>(undefined);
   /** The highest `ver` that the window reflects. */
   ver = 0;
   /** The seq of the message at the top of the view. Undefined if the reader is at the end. */
@@ -125,9 +129,10 @@ export class Timeline {
     this.loading.value = true;
     try {
       const seq = boundarySeq();
+      const isAmongReplies = !this.shows(this.find(seq ?? 0) ?? { thread: this.thread });
       const { messages, has_more, ver } = await this.read({
         [older ? "before" : "after"]: seq,
-        limit: PAGE,
+        limit: isAmongReplies ? PAGE_MAX : PAGE,
       });
       while (older && this.activity?.() === "measuring")
         await new Promise((retry) => setTimeout(retry, 10));

@@ -36,3 +36,8 @@ export async function loadLanguage(): Promise<void> {
 export function isolate(name: string): string {
   return `\u2068${name}\u2069`;
 }
+
+/** Returns a catalogue like `t` for a part of the page that loads with its own texts. */
+export function translated<T extends object>(catalogs: Record<Language, T>): T {
+  return new Proxy(catalogs.en, { get: (_, key) => catalogs[language.value][key as keyof T] });
+}

@@ -4,12 +4,12 @@ import { cleanName, distinguish, handleOf } from "./names.ts";
 
 const UUID = "f3a9c2d1-7b1e-4c55-9d0a-2f6e8b1c4a77";
 
-function handles(names: Record<string, string>): string[] {
+function handles(names: Record<string, string>, usernames: Record<string, string> = {}): string[] {
   const cleaned = Object.entries(names).map(([id, name]): [string, string] => [
     id,
     cleanName(name),
   ]);
-  return [...distinguish(cleaned, unhomoglyph).values()];
+  return [...distinguish(cleaned, unhomoglyph, (id) => usernames[id]).values()];
 }
 
 test.each([
@@ -33,6 +33,12 @@ test("different names get no handle", () => {
 test("ids with the same beginning are shown in full", () => {
   const other = UUID.replace("4a77", "4a78");
   expect(handles({ [UUID]: "Ann", [other]: "Ann" })).toEqual([UUID, other]);
+});
+
+test("a username is the handle, unless it equals that of a namesake", () => {
+  const names = { [UUID]: "Ann", eve: "Ann" };
+  expect(handles(names, { [UUID]: "ann.lee" })).toEqual(["ann.lee", "eve"]);
+  expect(handles(names, { [UUID]: "eve" })).toEqual([UUID, "eve"]);
 });
 
 test("only generated ids are shortened", () => {

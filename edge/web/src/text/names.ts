@@ -12,7 +12,7 @@ export function isOpaque(id: string): boolean {
 }
 
 export function handleOf(id: string): string {
-  return isOpaque(id) ? id.replace(/^.*[|:](?=.{8})/, "").slice(0, HANDLE_CHARS) : id;
+  return isOpaque(id) ? id.replace(/^(.*[|:]|acc_)(?=.{8})/, "").slice(0, HANDLE_CHARS) : id;
 }
 
 /** Removes padding and direction overrides. Returns an empty string if nothing is visible. */
@@ -46,11 +46,12 @@ export function skeleton(name: string, unconfuse: (text: string) => string): str
 export function distinguish(
   names: [user: string, name: string][],
   unconfuse: (text: string) => string,
+  usernameOf: (user: string) => string | null | undefined,
 ): Map<string, string> {
   const handles = new Map<string, string>();
   for (const alike of groupBy(names, ([, name]) => skeleton(name, unconfuse)).values()) {
     if (alike.length < 2) continue;
-    for (const [handle, users] of groupBy(alike, ([user]) => handleOf(user)))
+    for (const [handle, users] of groupBy(alike, ([user]) => usernameOf(user) ?? handleOf(user)))
       for (const [user] of users) handles.set(user, users.length > 1 ? user : handle);
   }
   return handles;

@@ -7,15 +7,26 @@ import { me } from "../connection/session.ts";
 import { badge } from "../model/inbox.ts";
 import { announcement } from "../model/notices.ts";
 import { nameOf } from "../model/people.ts";
+import { playback } from "../model/playback.ts";
 import { inBackground } from "../model/schedule.ts";
 import { route } from "../route.ts";
 import { ConnectionLine } from "./connection-line.tsx";
 import { modal } from "./controls/dialog.tsx";
+import { onDemand } from "./controls/on-demand.tsx";
 import { ConversationView } from "./conversation/view.tsx";
 import { Sidebar } from "./inbox/sidebar.tsx";
 import { onShortcut } from "./shortcuts.tsx";
 import { Toasts } from "./toasts.tsx";
 import { Invitation, Welcome } from "./welcome.tsx";
+
+const Administration = onDemand(async () => (await import("./admin/area.tsx")).Administration);
+const Player = onDemand(async () => (await import("./media/player.tsx")).Player);
+const LIST_VIEWS = {
+  threads: onDemand(async () => (await import("./lists/threads.tsx")).Threads),
+  mentions: onDemand(async () => (await import("./lists/mentions.tsx")).Mentions),
+  groups: onDemand(async () => (await import("./lists/directory.tsx")).Groups),
+  people: onDemand(async () => (await import("./lists/directory.tsx")).People),
+};
 
 export function App() {
   useEffect(() => addEventListener("keydown", onShortcut), []);
@@ -24,15 +35,24 @@ export function App() {
     if (navigator.setAppBadge) inBackground(navigator.setAppBadge(badge.value));
   });
   const current = route.value;
+  const List = current.view === "list" && LIST_VIEWS[current.name];
   return (
     <div class="app" data-view={current.view}>
-      <Sidebar />
-      <main>
-        {current.view === "home" && <Welcome />}
-        {current.view === "invite" && <Invitation key={current.code} code={current.code} />}
-        {current.view === "conversation" && <ConversationView key={current.id} {...current} />}
-      </main>
+      {current.view === "admin" ? (
+        <Administration section={current.section} />
+      ) : (
+        <>
+          <Sidebar />
+          <main>
+            {List && <List />}
+            {current.view === "home" && <Welcome />}
+            {current.view === "invite" && <Invitation key={current.code} code={current.code} />}
+            {current.view === "conversation" && <ConversationView key={current.id} {...current} />}
+          </main>
+        </>
+      )}
       <ConnectionLine />
+      {playback.value && <Player key={playback.value.key} current={playback.value} />}
       {/* A modal covers the page, so it shows the toasts itself. */}
       {modal.value ?? <Toasts />}
       <div class="visually-hidden" aria-live="polite">

@@ -6,7 +6,9 @@ import { account, online, state, suspension, tabs } from "../connection/session.
 import { signInExpired } from "../identity/account.ts";
 import { toastOnError } from "../model/notices.ts";
 import { pendingCount } from "../model/outbox.ts";
+import { serverProblem } from "../model/roles.ts";
 import { reloadReason } from "../model/upgrade.ts";
+import { paths } from "../route.ts";
 import { storageFailed } from "../storage/local.ts";
 import { isolate, t } from "../text/language.ts";
 import { signInAt } from "./sign-in.tsx";
@@ -18,16 +20,17 @@ export function ConnectionLine() {
   const degraded = useSustained(!online.value || behind || Boolean(moving));
   const delayed = useSustained(pendingCount.value > 0);
   const healthy = region && !degraded;
+  const isCalm = healthy && !delayed && !storeFailed && !storageFailed.value;
   const { issuer } = account;
   return (
-    <footer class="connection">
+    <footer class="connection" data-calm={isCalm}>
       <span class={`dot ${healthy ? "online" : "away"}`} />
       <span role="status">
         {healthy ? t.connectedTo(isolate(region)) : problemText()}
         {delayed && ` · ${t.waiting(pendingCount.value)}`}
         {(storeFailed || storageFailed.value) && ` · ${t.storageFailed}`}
       </span>
-      {healthy && edge && <bdi>{new URL(edge).host}</bdi>}
+      {healthy && edge && <bdi class="wide-only">{new URL(edge).host}</bdi>}
       {signInExpired.value && issuer && (
         <button type="button" class="chip" onClick={() => toastOnError(signInAt(issuer))}>
           {t.signInAgain}
@@ -37,6 +40,14 @@ export function ConnectionLine() {
         <button type="button" class="chip" onClick={() => tabs.reconnect()}>
           {t.reconnect}
         </button>
+      )}
+      {serverProblem.value && (
+        <p class="reload error" role="alert">
+          {t[serverProblem.value]}
+          <a class="chip" href={paths.admin("backups")}>
+            {t.details}
+          </a>
+        </p>
       )}
       {reloadReason.value && (
         <p class="reload" role="alert">

@@ -52,7 +52,8 @@ function focusFilter(): void {
 }
 
 function switchConversation(up: boolean, unreadOnly: boolean): void {
-  const rows = up ? inbox.sorted.value.toReversed() : inbox.sorted.value;
+  const listed = Object.values(inbox.sections(inbox.sorted.value)).flat();
+  const rows = up ? listed.toReversed() : listed;
   const after = rows.findIndex((row) => row.conversation_id === openId()) + 1;
   const next = [...rows.slice(after), ...rows].find(
     (row) => !row.settings.archived && (!unreadOnly || inbox.isUnread(row)),
@@ -75,6 +76,7 @@ export function Shortcuts() {
     },
     [t.keys.writing]: {
       Enter: t.send,
+      [`${COMMAND} Enter`]: t.sendFromCode,
       "Shift Enter": t.keys.newLine,
       "↑": t.keys.editLast,
       "Shift Tab": t.keys.toMessages,

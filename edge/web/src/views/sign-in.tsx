@@ -1,16 +1,22 @@
-// The sign-in view: the tenant's identity providers, and the dev login for a local mesh.
+// The sign-in view: built-in accounts, identity providers, and the dev login for a local mesh.
 
 import { useEffect, useState } from "preact/hooks";
-import { type Account, devLogin } from "../identity/account.ts";
+import { type Account, devLogin, signInNotice } from "../identity/account.ts";
 import { config, type Issuer, refreshConfig } from "../identity/config.ts";
+import type { AccountLink } from "../identity/link.ts";
 import { route } from "../route.ts";
-import { readStored } from "../storage/local.ts";
 import { isolate, t } from "../text/language.ts";
 import { Field, Form, Select, Switch } from "./controls/form.tsx";
+import { onDemand } from "./controls/on-demand.tsx";
 import { LanguageSelect } from "./dialogs/settings.tsx";
 import { Fireplace } from "./fireplace.tsx";
+import { Toasts } from "./toasts.tsx";
+
+const LinkForm = onDemand(async () => (await import("./account/forms.tsx")).LinkForm);
+const PasswordSignIn = onDemand(async () => (await import("./account/forms.tsx")).PasswordSignIn);
 
 interface Props {
+  link?: AccountLink;
   /** The error from a failed sign-in at a provider. */
   error?: Error;
   onDone(account: Account): void;
@@ -20,7 +26,14 @@ export async function signInAt(issuer: Issuer): Promise<void> {
   await (await import("../identity/oidc.ts")).redirectTo(issuer);
 }
 
-export function SignIn({ error, onDone }: Props) {
+export function SignIn({ error, link: opened, onDone }: Props) {
+  const [link, setLink] = useState(opened);
+  const forms =
+    link && config.value ? (
+      <LinkForm link={link} onDone={onDone} onSpent={() => setLink(undefined)} />
+    ) : (
+      <Methods onDone={onDone} />
+    );
   useEffect(() => document.querySelector<HTMLElement>("input, button")?.focus(), []);
   return (
     <main class="sign-in">
@@ -28,19 +41,20 @@ export function SignIn({ error, onDone }: Props) {
       <h1>Hearth</h1>
       <p class="lead">{route.value.view === "invite" ? t.signInToJoin : t.tagline}</p>
       <div class="card stack">
-        {readStored<boolean>("erased", "sessionStorage") && <p role="status">{t.accountDeleted}</p>}
+        {signInNotice.value && !link && <p role="status">{t.signInNotices[signInNotice.value]}</p>}
         {error && (
           <p class="error" role="alert">
             {t.signInFailed} {error.message}
           </p>
         )}
         {/* Web Locks, Web Crypto and service workers need a secure context. */}
-        {isSecureContext ? <Methods onDone={onDone} /> : <p>{t.needsHttps}</p>}
+        {isSecureContext ? forms : <p>{t.needsHttps}</p>}
       </div>
       <footer>
         {config.value && <span class="hint">{t.edgeIn(isolate(config.value.region))}</span>}
         <LanguageSelect />
       </footer>
+      <Toasts />
     </main>
   );
 }
@@ -54,10 +68,11 @@ function Methods({ onDone }: Props) {
         <p>{t.errors.unreachable}</p>
       </Form>
     );
-  const { issuers, dev_login, dev_tenants = [] } = config.value;
+  const { issuers, dev_login, dev_tenants = [], accounts = [] } = config.value;
   const suggested = route.value.view === "login" ? route.value.user : "";
   return (
     <>
+      {accounts.length > 0 && <PasswordSignIn onDone={onDone} />}
       {issuers.map((issuer) => (
         <Form
           key={issuer.name}
@@ -97,7 +112,7 @@ function Methods({ onDone }: Props) {
           <Switch label={t.asAdmin} on={admin} onChange={setAdmin} />
         </Form>
       )}
-      {!dev_login && issuers.length === 0 && <p>{t.noSignIn}</p>}
+      {!dev_login && issuers.length + accounts.length === 0 && <p>{t.noSignIn}</p>}
     </>
   );
 }

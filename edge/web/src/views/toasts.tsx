@@ -1,10 +1,10 @@
 import { dismiss, toasts } from "../model/notices.ts";
-import { openId } from "../route.ts";
+import { isOpen } from "../route.ts";
 import { t } from "../text/language.ts";
 import { IconButton } from "./controls/icon.tsx";
 
 export function Toasts() {
-  const shown = toasts.value.filter(({ from }) => !from || from.conversation !== openId());
+  const shown = toasts.value.filter(({ from }) => !from || !isOpen(from.conversation, from.thread));
   return (
     <div class="toasts">
       {shown.map((toast) => (

@@ -2,9 +2,11 @@
 // another region.
 
 import { account, http, me } from "../connection/session.ts";
+import { isDevLogin } from "../identity/account.ts";
 import { config } from "../identity/config.ts";
 import { toastOnError } from "../model/notices.ts";
-import { nameOf } from "../model/people.ts";
+import { hasDirectory, nameOf } from "../model/people.ts";
+import { isAdmin } from "../model/roles.ts";
 import { paths } from "../route.ts";
 import { isolate, t } from "../text/language.ts";
 import { useFetch } from "./controls/answer.tsx";
@@ -31,7 +33,12 @@ export function FirstSteps() {
   return (
     <div class="first-steps">
       <div class="chips">
-        {!account.issuer && (
+        {account.username && isAdmin.value && (
+          <a class="button primary" href={paths.admin("people")}>
+            {t.invitePeople}
+          </a>
+        )}
+        {isDevLogin(account) && (
           <button
             type="button"
             class="button primary"
@@ -44,6 +51,18 @@ export function FirstSteps() {
           {t.startConversation}
         </button>
       </div>
+      {hasDirectory.value && (
+        <div class="chips wide-only">
+          <a class="button" href={paths.list("groups")}>
+            <Icon name="compass" />
+            {t.findGroups}
+          </a>
+          <a class="button" href={paths.list("people")}>
+            <Icon name="group" />
+            {t.findColleagues}
+          </a>
+        </div>
+      )}
       <OtherRegions user={partner} />
     </div>
   );
@@ -52,7 +71,7 @@ export function FirstSteps() {
 /** Links that sign `user` in at the other edges of a local mesh. */
 export function OtherRegions({ user }: { user: string }) {
   const edges = config.value?.edges.filter(({ region }) => region !== config.value?.region) ?? [];
-  if (account.issuer || edges.length === 0) return null;
+  if (!isDevLogin(account) || edges.length === 0) return null;
   return (
     <div class="other-regions">
       <p class="hint">{t.secondWindow(isolate(user))}</p>

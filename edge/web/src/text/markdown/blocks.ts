@@ -15,6 +15,7 @@ interface Code {
   text: string;
 }
 
+const FENCE = /^ {0,3}(`{3,9})[^`]*$/;
 const QUOTE = /^>(?: |$)/;
 const TOO_DEEP = /^(?:> ){17}/;
 const BULLET = /^ {0,12}[-*] (?=[^\s*-]|\*+[^\s*])/;
@@ -30,7 +31,7 @@ export function splitFences(body: string): (string | Code)[] {
   for (const line of body.split(/\r\n?|\n/)) {
     parts.push(line);
     if (!open) {
-      const fence = /^ {0,3}(`{3,9})[^`]*$/.exec(line)?.[1];
+      const fence = FENCE.exec(line)?.[1];
       if (fence) open = { index: parts.length - 1, fence };
     } else if (line.trimEnd().endsWith(open.fence)) {
       parts.push(codeBlock(parts.splice(open.index).join("\n"), open.fence));
@@ -44,6 +45,11 @@ export function splitFences(body: string): (string | Code)[] {
 export function closeFence(truncated: string): string {
   const closed = `${truncated}\n\`\`\``;
   return typeof splitFences(closed).at(-1) === "string" ? truncated : closed;
+}
+
+/** Returns whether a text ends inside a code block. */
+export function endsInFence(text: string): boolean {
+  return splitFences(text).some((part) => typeof part === "string" && FENCE.test(part));
 }
 
 export function parseBlocks(body: string): Block[] {

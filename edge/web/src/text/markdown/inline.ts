@@ -13,7 +13,9 @@ const VALID = /^(?:~~)?(?:_?\*\*_?|\*|\*\*\*|_)?(?:~~)?$/;
 const ADDRESSEE = /^_\S{1,32}[:,](?:\s|$)/;
 /** A command, an option or a path shortly before a marker, which is then part of an argument. */
 const COMMAND =
-  /\s(?:(?:--?|\/)[a-z][\w/-]*|ls|rm|cp|mv|grep|locate|sudo|apt|git)(?: [\w-]+){0,2} $/;
+  /\s(?:(?:--?|\/)[a-z][\w/-]*|ls|rm|cp|mv|grep|locate|sudo|apt(?:-\w+|itude)?|dpkg|dnf|git|chmod|chown|rsync|scp|glob)(?: [\w*~./+-]*[\w*/-]){0,2} $/;
+/** A word that is followed by a nickname. */
+const GREETING = /\s(?:hi|hello|hey|ping|cc),? $/i;
 
 export function parseInline(line: string, names: string[]): Inline[] {
   const nodes: Inline[] = [];
@@ -57,7 +59,8 @@ function canOpen(line: string, start: number, end: number, markers: string): boo
   // A quoted `"*name*"` is usually a glob.
   if (/["']/.test(before) || UNSPACED.test(before)) return false;
   if (/^\d \*\d/.test(line.slice(Math.max(0, start - 2), end + 1))) return false;
-  if (COMMAND.test(` ${line.slice(Math.max(0, start - 40), start)}`)) return false;
+  const context = ` ${line.slice(Math.max(0, start - 40), start)}`;
+  if (COMMAND.test(context) || (markers === "_" && GREETING.test(context))) return false;
   if (start === 0 && ADDRESSEE.test(line)) return false;
   return /^["'(]?[\p{L}\p{N}\p{Pi}\p{ExtPict}@`[¿¡„]/u.test(after);
 }

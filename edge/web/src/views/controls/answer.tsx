@@ -2,7 +2,7 @@ import { useEffect, useState } from "preact/hooks";
 import { errorText } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
 
-const POLL_MS = 1_500;
+export const POLL_MS = 1_500;
 
 /**
  * Fetches data when the view mounts. `status` is a placeholder to render while loading or after an
@@ -21,15 +21,19 @@ export function useFetch<T>(read: () => Promise<T>, isPending?: (data: T) => boo
     const timer = setTimeout(reload, POLL_MS);
     return () => clearTimeout(timer);
   }, [data]);
-  const status = error ? (
+  const status = !data && <Status error={error} onRetry={reload} />;
+  return { data, status, reload };
+}
+
+export function Status({ error, onRetry }: { error?: string; onRetry(): unknown }) {
+  return error ? (
     <p class="setting error" role="alert">
       {error}
-      <button type="button" class="chip" onClick={reload}>
+      <button type="button" class="chip" onClick={onRetry}>
         {t.retry}
       </button>
     </p>
   ) : (
-    !data && <p class="hint">{t.loading}</p>
+    <p class="hint">{t.loading}</p>
   );
-  return { data, status, reload };
 }

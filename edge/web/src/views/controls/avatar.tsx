@@ -35,8 +35,16 @@ export function Avatar({
   );
 }
 
-export function ConversationAvatar({ row }: { row: Row }) {
+export function ConversationAvatar({
+  row,
+}: {
+  row: Pick<Row, "kind" | "name" | "counterpart" | "avatar_media_id">;
+}) {
   if (row.counterpart) return <Avatar user={row.counterpart} withPresence />;
+  return <GroupAvatar {...row} />;
+}
+
+export function GroupAvatar(row: Partial<Pick<Row, "kind" | "name" | "avatar_media_id">>) {
   return (
     <span class="avatar arch" style={hueOf(row.name ?? "")}>
       {row.kind === "channel" ? <Icon name="channel" /> : <Initial name={row.name ?? ""} />}

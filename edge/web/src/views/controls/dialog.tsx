@@ -3,6 +3,7 @@
 import { signal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
+import { addOverlayEntry, onTraversal } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { Toasts } from "../toasts.tsx";
 import { Form } from "./form.tsx";
@@ -10,8 +11,15 @@ import { Icon, IconButton, type IconName } from "./icon.tsx";
 
 export const modal = signal<VNode | undefined>(undefined);
 
+onTraversal(() => {
+  const wasOpen = modal.value !== undefined;
+  close();
+  return wasOpen;
+});
+
 export function show(next: VNode): void {
   close();
+  addOverlayEntry();
   modal.value = next;
 }
 

@@ -25,7 +25,7 @@ export function Form({ action, onSubmit, children }: FormProps) {
     );
   };
   return (
-    <form class="stack" onSubmit={submit}>
+    <form class="stack" method="post" onSubmit={submit}>
       {children}
       {error && (
         <p class="error" role="alert">
@@ -46,6 +46,8 @@ interface FieldProps {
   required?: boolean;
   autoFocus?: boolean;
   autocapitalize?: "none";
+  autocomplete?: "name" | "username";
+  spellcheck?: boolean;
   pattern?: string;
 }
 

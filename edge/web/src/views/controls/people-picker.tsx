@@ -5,7 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { ERASED, matches, namedUsers, nameOf, search } from "../../model/people.ts";
+import { ERASED, matches, namedUsers, nameOf, search, usernameOf } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { t } from "../../text/language.ts";
 import { isOpaque } from "../../text/names.ts";
@@ -16,15 +16,18 @@ const SHOWN_MAX = 5;
 
 interface Props {
   except?: string[];
+  /** Also offers the signed-in user. */
+  withMe?: boolean;
   autoFocus?: boolean;
   onPick(user: string): void;
 }
 
-export function PeoplePicker({ except = [], onPick, ...rest }: Props) {
+export function PeoplePicker({ except = [], withMe, onPick, ...rest }: Props) {
   const [text, setText] = useState("");
   const query = typedId(text);
   const found = useDirectory(query);
-  const allowed = (user: string) => user !== me && user !== ERASED && !except.includes(user);
+  const allowed = (user: string) =>
+    (withMe || user !== me) && user !== ERASED && !except.includes(user);
   const users = candidates(query, found.users)
     .filter((user) => allowed(user) && (user === query || !isExplicitId(text)))
     .slice(0, SHOWN_MAX);
@@ -73,12 +76,13 @@ export function PeoplePicker({ except = [], onPick, ...rest }: Props) {
 /**
  * Selects several people inside a form. `all` includes an exact id that was typed but not yet selected.
  */
-export function useChosenPeople(autoFocus = false) {
+export function useChosenPeople(autoFocus = false, { withMe = false } = {}) {
   const [users, setUsers] = useState<string[]>([]);
   const picker = (
     <>
       <PeoplePicker
         except={users}
+        withMe={withMe}
         autoFocus={autoFocus}
         onPick={(user) => setUsers([...users, user])}
       />
@@ -101,7 +105,7 @@ export function useChosenPeople(autoFocus = false) {
     const query = typedId(text);
     if (query && !isExactId(text, candidates(query, await search(query))))
       throw new Error(t.choosePerson);
-    return [...new Set([...users, query])].filter((user) => user && user !== me);
+    return [...new Set([...users, query])].filter((user) => user && (withMe || user !== me));
   };
   return { picker, all };
 }
@@ -129,9 +133,10 @@ export function useDirectory(query: string) {
 
 function candidates(query: string, searchResults: string[]): string[] {
   const contacts = inbox.sorted.value.flatMap(({ counterpart }) => counterpart ?? []);
+  const isExact = (user: string) => user === query || usernameOf(user) === query;
   return [...new Set([...contacts, ...searchResults, ...(query ? namedUsers() : [])])]
     .filter((user) => matches(user, query))
-    .sort((a, b) => Number(b === query) - Number(a === query));
+    .sort((a, b) => Number(isExact(b)) - Number(isExact(a)));
 }
 
 /** Returns whether the text is a whole id, as opposed to part of a name. */

@@ -5,7 +5,7 @@ import { useId, useState } from "preact/hooks";
 import { t } from "../../text/language.ts";
 import { isOpaque } from "../../text/names.ts";
 import { Avatar } from "./avatar.tsx";
-import { Name } from "./name.tsx";
+import { Name, Username } from "./name.tsx";
 
 /** Describes a list whose entries are not all people. */
 interface Custom {
@@ -48,6 +48,7 @@ export function useSuggestions(users: string[], onPick: (user: string) => void, 
             <>
               <Avatar user={user} withPresence />
               <Name user={user} />
+              <Username user={user} />
               {!isOpaque(user) && <bdi class="hint clip">@{user}</bdi>}
             </>
           )}

@@ -4,8 +4,11 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { toastOnError } from "../../model/notices.ts";
+import { entries } from "../../model/outbox.ts";
+import { rowsOf } from "../../model/rows.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { t } from "../../text/language.ts";
+import { endsInFence } from "../../text/markdown/blocks.ts";
 import { IconButton } from "../controls/icon.tsx";
 import { pickEmoji } from "../dialogs/emoji.tsx";
 import { Quote } from "../message/quote.tsx";
@@ -34,10 +37,10 @@ export function Composer({ pane }: { pane: PaneState }) {
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.altKey || event.shiftKey || completion.onKey(event, ["Enter", "Tab"])) return;
     if (/^(Arrow|Home|End)/.test(event.key)) completion.end();
-    if (event.key === "Enter" && !touch.matches) send();
+    if (event.key === "Enter" && sends(event)) send();
     else if (event.key === "Escape" && completion.list) completion.end();
     else if (event.key === "Escape" && (editing || replyTo)) draft.cancel();
-    else if (event.key === "ArrowUp" && !text) editLast(pane);
+    else if (event.key === "ArrowUp" && !text && !editing && !replyTo) editLast(pane);
     else return;
     event.preventDefault();
   };
@@ -53,6 +56,7 @@ export function Composer({ pane }: { pane: PaneState }) {
           {t.errors.too_large}
         </p>
       )}
+      {!touch.matches && endsInFence(text) && <p class="hint">{t.inCodeBlock}</p>}
       <div class="composer-row">
         <textarea
           ref={field}
@@ -84,6 +88,12 @@ export function Composer({ pane }: { pane: PaneState }) {
       </div>
     </div>
   );
+}
+
+/** Returns whether this press of Enter sends the message, as opposed to starting a new line. */
+function sends({ ctrlKey, metaKey, currentTarget }: KeyboardEvent): boolean {
+  const { value, selectionStart } = currentTarget as HTMLTextAreaElement;
+  return ctrlKey || metaKey || !(touch.matches || endsInFence(value.slice(0, selectionStart)));
 }
 
 /** Shows the message that is being edited or replied to. */
@@ -119,19 +129,31 @@ function useField(text: string, targetSeq?: number) {
 }
 
 function submit(pane: PaneState): void {
-  const { conversation, timeline, draft } = pane;
+  const { timeline, draft } = pane;
   if (draft.isEmpty) return;
-  const { editing } = draft.content.value;
-  toastOnError(draft.submit(mentionable(pane)));
+  const { editing, text } = draft.content.value;
+  const original = editing && shownRows(pane).find(({ message }) => message.seq === editing.seq);
+  // Saving the same text would only label the message as edited.
+  if (original && draft.textOf(original.message) === text) draft.cancel();
+  else toastOnError(draft.submit(mentionable(pane)));
   if (editing) return;
-  conversation.firstUnread.value = undefined;
+  timeline.firstUnread.value = undefined;
   if (timeline.position) inBackground(timeline.jump());
 }
 
-function editLast({ timeline, draft }: PaneState): void {
-  const message = timeline.window.value?.messages.findLast(
-    ({ sender, deleted, body_kind, thread }) =>
-      sender === me && !deleted && !body_kind && thread === timeline.thread,
+/** Does nothing if the last message is unsent or not loaded, so that no earlier one is edited. */
+function editLast(pane: PaneState): void {
+  const { timeline, draft } = pane;
+  if (timeline.window.value?.hasNewer || draft.pending.value.length > 0) return;
+  const last = shownRows(pane).findLast(
+    ({ message: { sender, deleted, body_kind } }) => sender === me && !deleted && !body_kind,
   );
-  if (message) draft.edit(message);
+  const seq = last?.message.seq || last?.entry?.ack?.seq;
+  if (last && seq) draft.edit({ ...last.message, seq });
+}
+
+/** Returns the pane's messages with the unsent changes applied. */
+export function shownRows({ conversation, timeline }: PaneState) {
+  const outbox = entries.value.filter((entry) => entry.conversation === conversation.id);
+  return rowsOf(timeline, outbox, me);
 }

@@ -3,6 +3,7 @@
 
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Virtualizer } from "virtua";
+import { isCompact } from "../../model/appearance.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import type { Row } from "../../model/rows.ts";
@@ -13,7 +14,7 @@ import type { PaneState } from "./pane.tsx";
 import { useScroll } from "./scroll.ts";
 
 /** Estimated height of an unmeasured row. A larger estimate overshoots after a new page loads. */
-const ROW_PX = 40;
+const ROW_PX = { compact: 26, bubbles: 40 };
 const STEPS: Record<string, number> = { ArrowUp: -1, PageUp: -1, ArrowDown: 1, PageDown: 1 };
 
 export function Feed({ pane, rows }: { pane: PaneState; rows: Row[] }) {
@@ -70,7 +71,7 @@ export function Feed({ pane, rows }: { pane: PaneState; rows: Row[] }) {
           data={rows}
           shift={shift}
           bufferSize={400}
-          itemSize={ROW_PX}
+          itemSize={isCompact.value ? ROW_PX.compact : ROW_PX.bubbles}
           keepMounted={found < 0 ? premeasured : [found, ...premeasured]}
           {...handlers}
         >

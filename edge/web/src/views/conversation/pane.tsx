@@ -2,17 +2,17 @@
 
 import type { OutboxEntry } from "@hearth/client";
 import { useEffect, useLayoutEffect, useMemo } from "preact/hooks";
-import { me, state, suspension, tabs } from "../../connection/session.ts";
+import { state, suspension, tabs } from "../../connection/session.ts";
+import { isCompact } from "../../model/appearance.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { type Draft, draftOf } from "../../model/draft.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { excerpt, privateMentions } from "../../model/mentions.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
-import { entries, failures } from "../../model/outbox.ts";
+import { failures } from "../../model/outbox.ts";
 import { blocked, ERASED, nameOf, presence, setBlocked } from "../../model/people.ts";
 import { allowNotifications, shouldOffer } from "../../model/push.ts";
-import { rowsOf } from "../../model/rows.ts";
 import { inBackground } from "../../model/schedule.ts";
 import type { Timeline } from "../../model/timeline.ts";
 import { typingUsers } from "../../model/typing.ts";
@@ -23,7 +23,7 @@ import { DeviceWarnings } from "../dialogs/lazy.tsx";
 import { Fireplace } from "../fireplace.tsx";
 import { ActivityLines } from "../message/activity.tsx";
 import { OtherRegions } from "../welcome.tsx";
-import { Composer } from "./composer.tsx";
+import { Composer, shownRows } from "./composer.tsx";
 import { Feed } from "./feed.tsx";
 import { PendingMessages } from "./uploads.tsx";
 
@@ -52,6 +52,15 @@ export function Pane({ conversation, timeline }: Omit<PaneState, "draft">) {
       removeEventListener("storage", onStorage);
     };
   }, [pane]);
+  // Another layout invalidates every measured height, so the list starts again at its position.
+  useLayoutEffect(() => {
+    let wasCompact = isCompact.value;
+    return isCompact.subscribe((compact) => {
+      if (compact !== wasCompact && timeline.window.value)
+        inBackground(timeline.jump({ seq: timeline.position }));
+      wasCompact = compact;
+    });
+  }, [timeline]);
   return (
     <>
       {!timeline.thread && <NotificationOffer />}
@@ -69,11 +78,7 @@ export function typingLine(id: string): string {
 
 function Messages({ pane }: { pane: PaneState }) {
   const { conversation, timeline } = pane;
-  const rows = rowsOf(
-    timeline,
-    entries.value.filter((entry) => entry.conversation === conversation.id),
-    me,
-  );
+  const rows = shownRows(pane);
   // A whole page can consist of thread replies.
   const window = timeline.window.value;
   const hasMore = window?.hasOlder || (window?.hasNewer && window.messages.length > 0);
@@ -105,7 +110,7 @@ function Footer({ pane }: { pane: PaneState }) {
   const restriction = suspension.value
     ? t.suspended(isolate(suspension.value))
     : other === ERASED
-      ? t.accountDeleted
+      ? t.signInNotices.erased
       : !mayPost.value && (muted.value ? t.youAreMuted : t.adminsOnly);
   const composer = restriction ? <p class="note">{restriction}</p> : <Composer pane={pane} />;
   return (

@@ -14,7 +14,7 @@ import { route } from "../../route.ts";
 import type { PaneState } from "./pane.tsx";
 
 const AT_END_PX = 8;
-const ROWS_BELOW = 16;
+const ROWS_BELOW = 24;
 const AWAY_PX = 80;
 const PREFETCH_PX = 1_200;
 /** Space left above the target of a jump, to show its context. */
@@ -39,8 +39,11 @@ export function useScroll(pane: PaneState, rows: Row[]) {
   // virtua requires `shift` in the same render that changes the start of the list.
   const shift = state.rows[0]?.key !== rows[0]?.key;
   state.rows = rows;
+  // It then anchors to its end until scrolling stops, so measuring rows below would move the view.
+  const [settledKey, setSettledKey] = useState(rows[0]?.key);
+  const isShifting = shift || settledKey !== rows[0]?.key;
   const premeasured =
-    timeline.loading.value && list.current && !shift ? rowsBelow(list.current) : [];
+    timeline.loading.value && list.current && !isShifting ? rowsBelow(list.current) : [];
 
   const check = () => {
     state.timer = 0;
@@ -67,6 +70,7 @@ export function useScroll(pane: PaneState, rows: Row[]) {
   };
   const onScrollEnd = () => {
     state.isScrolling = false;
+    setSettledKey(state.rows[0]?.key);
   };
   const onResize = () => {
     const element = viewport.current;

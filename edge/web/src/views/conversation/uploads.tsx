@@ -76,9 +76,16 @@ export function RecordVoice({ draft, onSend }: { draft: Draft; onSend(): void })
 export function PendingMessages({ draft }: { draft: Draft }) {
   return draft.pending.value.map((pending) => (
     <div key={pending} class="held">
-      <p class="hint clip">
-        {t.sendsAfterUpload}{" "}
-        <bdi>{excerpt(pending.payload.body ?? "", pending.payload.mentions ?? [])}</bdi>
+      <p class="setting">
+        <span class="hint clip">
+          {t.sendsAfterUpload}{" "}
+          <bdi>{excerpt(pending.payload.body ?? "", pending.payload.mentions ?? [])}</bdi>
+        </span>
+        {pending.uploads.every(({ attachment }) => attachment.value) && (
+          <button type="button" class="chip" onClick={() => toastOnError(draft.sendNow(pending))}>
+            {t.sendNow}
+          </button>
+        )}
       </p>
       <Uploads draft={draft} uploads={pending.uploads} />
     </div>

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
-import { me } from "../../connection/session.ts";
+import { me, online } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { type Conversation, open } from "../../model/conversation.ts";
 import { isEncrypted } from "../../model/encryption.ts";
@@ -10,7 +10,7 @@ import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { ERASED, presenceText, profile, watch } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
-import { unreadThreads } from "../../model/threads.ts";
+import { follow, isFollowing, loadState, unreadIn } from "../../model/threads.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
@@ -60,11 +60,7 @@ export function ConversationView({
         <Header conversation={conversation} details={details} />
         <Pane conversation={conversation} timeline={conversation.timeline} />
       </section>
-      {thread && (
-        <Panel key={thread} id={id} title={t.thread}>
-          <Pane conversation={conversation} timeline={conversation.thread(thread)} />
-        </Panel>
-      )}
+      {thread && <Thread key={thread} conversation={conversation} root={thread} />}
       {details && (
         <Panel id={id} title={t.details}>
           <Details conversation={conversation} />
@@ -159,7 +155,7 @@ function participants({ group, timeline }: Conversation): string[] {
 }
 
 function HistoryButtons({ conversation }: { conversation: Conversation }) {
-  const hasNewReplies = unreadThreads(conversation.id).length > 0;
+  const hasNewReplies = unreadIn(conversation.id).length > 0;
   return historyActions(conversation).map(({ icon, label, run }) => {
     const isNew = icon === "thread" && hasNewReplies;
     return (
@@ -188,13 +184,33 @@ function Pins({ conversation }: { conversation: Conversation }) {
   );
 }
 
+function Thread({ conversation, root }: { conversation: Conversation; root: number }) {
+  const { id } = conversation;
+  useEffect(() => inBackground(loadState(id, root)), [online.value]);
+  useLayoutEffect(() => () => conversation.closeThread(root), []);
+  const following = isFollowing(id, root);
+  const toggle = (
+    <button type="button" class="chip" onClick={() => toastOnError(follow(id, root, !following))}>
+      <Icon name={following ? "mute" : "bell"} />
+      {following ? t.unfollow : t.follow}
+    </button>
+  );
+  return (
+    <Panel id={id} title={t.thread} action={toggle}>
+      <Pane conversation={conversation} timeline={conversation.thread(root)} />
+    </Panel>
+  );
+}
+
 function Panel({
   id,
   title,
+  action,
   children,
 }: {
   id: string;
   title: string;
+  action?: ComponentChildren;
   children: ComponentChildren;
 }) {
   const ref = useRef<HTMLElement>(null);
@@ -205,6 +221,7 @@ function Panel({
     <aside ref={ref} class="pane panel" aria-label={title} tabIndex={-1}>
       <header>
         <h2 class="lines">{title}</h2>
+        {action}
         <IconButton icon="close" label={t.close} onClick={() => navigate(paths.conversation(id))} />
       </header>
       {children}

@@ -8,7 +8,7 @@ import type { Conversation } from "../../model/conversation.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { blocked, setBlocked } from "../../model/people.ts";
+import { blocked, hasDirectory, ownProfile, setBlocked } from "../../model/people.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { isOpaque } from "../../text/names.ts";
@@ -51,7 +51,7 @@ export function Details({ conversation }: { conversation: Conversation }) {
       <OwnSettings row={row} />
       {conversation.canModerate.value && <Rules group={group} />}
       <Placement group={group} />
-      {other ? hasFeature("blocks") && <Block user={other} /> : <Leave id={conversation.id} />}
+      {other ? hasFeature("blocks") && <Block user={other} /> : <Leave group={group} />}
     </div>
   );
 }
@@ -73,9 +73,12 @@ function OwnSettings({ row: { conversation_id, settings } }: { row: inbox.Row })
       <h3>{t.forYou}</h3>
       <Select
         label={t.notifyOf}
-        options={t.notify}
-        value={settings.notify}
-        onChange={(notify) => set({ notify })}
+        options={{
+          default: t.defaultLevel(t.notify[ownProfile.value?.settings.notify ?? "all"]),
+          ...t.notify,
+        }}
+        value={settings.own_notify ? settings.notify : "default"}
+        onChange={(notify) => set(notify === "default" ? { own_notify: false } : { notify })}
       />
       <Select label={t.mute} options={muteOptions} value={muted ? "until" : "0"} onChange={mute} />
       <Switch label={t.pinToTop} on={settings.pinned} onChange={(pinned) => set({ pinned })} />
@@ -91,6 +94,12 @@ function OwnSettings({ row: { conversation_id, settings } }: { row: inbox.Row })
 function Rules({ group }: { group: GroupPayload }) {
   const set = (body: ChangeSettings) =>
     http.patch("/v1/groups/{id}", { path: { id: group.conversation_id }, body });
+  const isOpen = group.join_policy === "open";
+  const setOpen = (on: boolean) => {
+    const save = () => set({ join_policy: on ? "open" : "invite" });
+    if (on && group.history_visibility !== "joined") confirm(t.makeOpen, t.makeOpenWarning, save);
+    else toastOnError(save());
+  };
   const rename = () =>
     show(
       <Dialog title={t.nameAndTopic}>
@@ -108,11 +117,16 @@ function Rules({ group }: { group: GroupPayload }) {
         on={group.post_policy === "all"}
         onChange={(on) => toastOnError(set({ post_policy: on ? "all" : "admins" }))}
       />
-      <Switch
-        label={t.membersInvite}
-        on={group.join_policy === "link"}
-        onChange={(on) => toastOnError(set({ join_policy: on ? "link" : "invite" }))}
-      />
+      {(isOpen || (hasDirectory.value && !group.encryption)) && (
+        <Switch label={t.openToAll} on={isOpen} onChange={setOpen} />
+      )}
+      {!isOpen && (
+        <Switch
+          label={t.membersInvite}
+          on={group.join_policy === "link"}
+          onChange={(on) => toastOnError(set({ join_policy: on ? "link" : "invite" }))}
+        />
+      )}
       <Switch
         label={t.earlierHistory}
         on={group.history_visibility !== "joined"}
@@ -180,7 +194,7 @@ export function Block({ user }: { user: string }) {
   );
 }
 
-function Leave({ id }: { id: string }) {
+function Leave({ group: { conversation_id: id, join_policy } }: { group: GroupPayload }) {
   const leave = async () => {
     await http.post("/v1/groups/{id}/leave", { path: { id } });
     navigate(paths.home);
@@ -189,7 +203,9 @@ function Leave({ id }: { id: string }) {
     <button
       type="button"
       class="button error"
-      onClick={() => confirm(t.leave, t.leaveWarning, leave)}
+      onClick={() =>
+        confirm(t.leave, join_policy === "open" ? t.leaveOpenHint : t.leaveWarning, leave)
+      }
     >
       <Icon name="leave" />
       {t.leave}

@@ -19,6 +19,8 @@ import { Restrict, showProfile } from "../dialogs/lazy.tsx";
 import { openDirect } from "../dialogs/new-conversation.tsx";
 
 const SHOWN_MAX = 12;
+/** Sorting by name loads every profile, so larger groups are sorted only by role. */
+const SORTED_MAX = 100;
 const ROLES: Role[] = ["owner", "admin", "member"];
 
 interface Props {
@@ -28,7 +30,7 @@ interface Props {
 
 export function Members({ conversation, group }: Props) {
   const canModerate = conversation.canModerate.value;
-  const mayInvite = canModerate || (group.join_policy === "link" && !conversation.muted.value);
+  const mayInvite = canModerate || (group.join_policy !== "invite" && !conversation.muted.value);
   const channel = group.kind === "channel";
   return (
     <section>
@@ -66,8 +68,11 @@ function List({ conversation, group }: Props) {
   // Only loaded names can match. The directory supplies those of the other members.
   useDirectory(query);
   const found = group.members.filter(({ user_id }) => matches(user_id, query));
+  if (group.members.length <= SORTED_MAX)
+    found.sort((a, b) => nameOf(a.user_id).localeCompare(nameOf(b.user_id)));
   const shown = found.sort((a, b) => ROLES.indexOf(a.role) - ROLES.indexOf(b.role)).slice(0, limit);
-  useEffect(() => watch(shown.map(({ user_id }) => user_id)), [group, query, limit]);
+  const shownIds = shown.map(({ user_id }) => user_id);
+  useEffect(() => watch(shownIds), [shownIds.join()]);
   return (
     <>
       {group.members.length > SHOWN_MAX && (

@@ -32,11 +32,20 @@ interface Item {
   remove(): Promise<unknown>;
 }
 
-export function Hooks({ id }: { id?: string }) {
+export function Hooks({ id }: { id: string }) {
+  return (
+    <Dialog title={t.hooks}>
+      <HookLists id={id} />
+    </Dialog>
+  );
+}
+
+/** Without a conversation, lists the integrations of the whole tenant. */
+export function HookLists({ id }: { id?: string }) {
   const [outgoing, setOutgoing] = useState(false);
   const incoming = id ? <Incoming id={id} /> : <Bots />;
   return (
-    <Dialog title={id ? t.hooks : t.botsAndHooks}>
+    <>
       <div class="segments">
         <button type="button" aria-pressed={!outgoing} onClick={() => setOutgoing(false)}>
           {id ? t.incoming : t.bots}
@@ -46,7 +55,7 @@ export function Hooks({ id }: { id?: string }) {
         </button>
       </div>
       {outgoing ? <Outgoing conversation_id={id ?? null} /> : incoming}
-    </Dialog>
+    </>
   );
 }
 

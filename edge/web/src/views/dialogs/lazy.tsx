@@ -17,23 +17,12 @@ export function showFiles(conversation: string): void {
   toastOnError(import("./files.tsx").then(({ Files }) => show(<Files id={conversation} />)));
 }
 
-export function showReports(): void {
-  toastOnError(import("./moderation.tsx").then(({ Moderation }) => show(<Moderation />)));
-}
-
-/** Shows a conversation's webhooks, or those of the whole tenant if no conversation is given. */
-export function showHooks(conversation?: string): void {
+export function showHooks(conversation: string): void {
   toastOnError(import("./hooks.tsx").then(({ Hooks }) => show(<Hooks id={conversation} />)));
 }
 
 export function showOwnData(view: "DownloadData" | "DeleteAccount"): void {
   toastOnError(import("./own-data.tsx").then(({ [view]: View }) => show(<View />)));
-}
-
-export function showDataProtection(): void {
-  toastOnError(
-    import("./data-protection.tsx").then(({ DataProtection }) => show(<DataProtection />)),
-  );
 }
 
 export function showReactors(conversation: Conversation, message: Message, emoji?: string): void {
@@ -45,6 +34,10 @@ export const AvatarEditor = onDemand(
   async () => (await import("../controls/avatar-editor.tsx")).AvatarEditor,
 );
 export const Bans = onDemand(async () => (await import("./bans.tsx")).Bans);
+export const ChangePassword = onDemand(
+  async () => (await import("../account/forms.tsx")).ChangePassword,
+);
+export const Devices = onDemand(async () => (await import("../account/devices.tsx")).Devices);
 export const DeviceList = onDemand(
   async () => (await import("../encryption/devices.tsx")).DeviceList,
 );
@@ -57,7 +50,7 @@ export const EncryptionSettings = onDemand(
 export const Forward = onDemand(async () => (await import("./forward.tsx")).Forward);
 const JumpToDate = onDemand(async () => (await import("./history.tsx")).JumpToDate);
 export const Restrict = onDemand(async () => (await import("./bans.tsx")).Restrict);
-const Threads = onDemand(async () => (await import("./history.tsx")).Threads);
+const Threads = onDemand(async () => (await import("../lists/threads.tsx")).ConversationThreads);
 const Profile = onDemand(async () => (await import("./profile.tsx")).Profile);
 
 export function showProfile(user: string, conversation?: Conversation): void {
@@ -66,7 +59,7 @@ export function showProfile(user: string, conversation?: Conversation): void {
 
 /** The ways to browse a conversation. They appear in its header, or in its details on a phone. */
 export function historyActions(conversation: Conversation): Action[] {
-  const threads = () => show(<Threads conversation={conversation} />);
+  const threads = () => show(<Threads id={conversation.id} />);
   const jump = () => show(<JumpToDate conversation={conversation} />);
   const all: (Action | false)[] = [
     hasFeature("threads") && { icon: "thread", label: t.threads, run: threads },

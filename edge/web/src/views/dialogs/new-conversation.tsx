@@ -6,6 +6,7 @@ import { http } from "../../connection/session.ts";
 import { config, hasFeature } from "../../identity/config.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
+import { hasDirectory } from "../../model/people.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { useFetch } from "../controls/answer.tsx";
@@ -15,8 +16,9 @@ import { PeoplePicker, useChosenPeople } from "../controls/people-picker.tsx";
 
 const KINDS = ["direct", "group", "channel"] as const;
 
-export function NewConversation() {
-  const [kind, setKind] = useState<(typeof KINDS)[number]>("direct");
+/** With `open`, the dialog starts with an open group. */
+export function NewConversation({ open = false }) {
+  const [kind, setKind] = useState<(typeof KINDS)[number]>(open ? "group" : "direct");
   const [wanted, setWanted] = useState(false);
   const policy = useFetch(() => http.get("/v1/limits")).data?.e2ee;
   const mayEncrypt = kind !== "channel" && policy !== "off";
@@ -42,13 +44,21 @@ export function NewConversation() {
       {kind === "direct" ? (
         <PeoplePicker autoFocus onPick={(user) => toastOnError(openDirect(user, encryption))} />
       ) : (
-        <NewGroup kind={kind} encryption={encryption} />
+        <NewGroup kind={kind} encryption={encryption} open={open} />
       )}
     </Dialog>
   );
 }
 
-function NewGroup({ kind, encryption }: { kind: "group" | "channel"; encryption?: "mls" }) {
+interface GroupProps {
+  kind: "group" | "channel";
+  encryption?: "mls";
+  open: boolean;
+}
+
+function NewGroup({ kind, encryption, open }: GroupProps) {
+  const [isOpen, setOpen] = useState(open);
+  const mayOpen = hasDirectory.value && !encryption;
   const people = useChosenPeople();
   const regions = Object.fromEntries(
     config.value?.edges.map(({ region }) => [region, region]) ?? [],
@@ -63,6 +73,7 @@ function NewGroup({ kind, encryption }: { kind: "group" | "channel"; encryption?
         body: {
           kind,
           encryption,
+          join_policy: mayOpen && isOpen ? "open" : undefined,
           name: name.trim(),
           members: await people.all(person),
           ...placement,
@@ -73,6 +84,7 @@ function NewGroup({ kind, encryption }: { kind: "group" | "channel"; encryption?
   return (
     <Form action={t.create} onSubmit={create}>
       <Field label={t.name} name="name" required />
+      {mayOpen && <Switch label={t.openToAll} on={isOpen} onChange={setOpen} />}
       {people.picker}
       <details>
         <summary>{t.whereItLives}</summary>

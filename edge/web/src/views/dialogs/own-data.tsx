@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { http, scoped } from "../../connection/session.ts";
 import { signOutErased } from "../../model/deletion.ts";
-import { errorText } from "../../model/notices.ts";
+import { explain } from "../../model/notices.ts";
 import { readStored, writeStored } from "../../storage/local.ts";
 import { t } from "../../text/language.ts";
 import { formatDate } from "../../text/time.ts";
@@ -78,8 +78,4 @@ export function Confirmation() {
       required
     />
   );
-}
-
-function explain(texts: Record<string, string>) {
-  return (error: unknown) => Promise.reject(new Error(errorText(error, texts)));
 }

@@ -17,6 +17,7 @@ import { t } from "../../text/language.ts";
 import { ActionChips } from "../controls/action-chips.tsx";
 import { Avatar } from "../controls/avatar.tsx";
 import { Dialog } from "../controls/dialog.tsx";
+import { Username } from "../controls/name.tsx";
 import { Block } from "../details/details.tsx";
 import { restrictionsOn } from "../details/members.tsx";
 import { openDirect } from "./new-conversation.tsx";
@@ -37,6 +38,7 @@ export function Profile({ user, conversation }: { user: string; conversation?: C
       <div class="portrait">
         <Avatar user={user} withPresence />
         <strong dir="auto">{nameOf(user)}</strong>
+        <Username user={user} />
         <p dir="auto">{profile(user)?.status_text}</p>
         <p class="hint">{facts.filter(Boolean).join(" · ")}</p>
         <div class="chips">

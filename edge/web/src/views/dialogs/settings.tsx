@@ -1,11 +1,10 @@
 // The user's profile, privacy settings and devices, this browser's preferences, and sign-out.
 
-import type { DeviceView, MePayload, PatchUserSettings } from "@hearth/client";
+import type { MePayload, PatchUserSettings } from "@hearth/client";
 import type { Signal } from "@preact/signals";
-import { useEffect, useState } from "preact/hooks";
-import { deviceId } from "../../connection/leader.ts";
-import { http, signOut } from "../../connection/session.ts";
+import { account, signOut } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { layout } from "../../model/appearance.ts";
 import { usesEncryption } from "../../model/encryption.ts";
 import { toastOnError } from "../../model/notices.ts";
 import {
@@ -16,29 +15,18 @@ import {
   setBlocked,
   update,
 } from "../../model/people.ts";
-import {
-  allowNotifications,
-  canNotify,
-  disablePush,
-  systemNotifications,
-} from "../../model/push.ts";
-import { inBackground } from "../../model/schedule.ts";
+import { disablePush } from "../../model/push.ts";
+import { readRoles } from "../../model/roles.ts";
+import { navigate, paths } from "../../route.ts";
 import { storedSignal } from "../../storage/local.ts";
-import { LANGUAGES, language, t } from "../../text/language.ts";
-import { formatShort } from "../../text/time.ts";
+import { isolate, LANGUAGES, language, t } from "../../text/language.ts";
 import { useFetch } from "../controls/answer.tsx";
 import { Avatar } from "../controls/avatar.tsx";
 import { close, confirm, Dialog, show } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
-import {
-  AvatarEditor,
-  EncryptionSettings,
-  showDataProtection,
-  showHooks,
-  showOwnData,
-  showReports,
-} from "./lazy.tsx";
+import { AvatarEditor, ChangePassword, Devices, EncryptionSettings, showOwnData } from "./lazy.tsx";
+import { NotificationSettings } from "./notifications.tsx";
 
 const theme = storedSignal<keyof typeof t.themes>("theme", "system");
 theme.subscribe((name) => document.documentElement.setAttribute("data-theme", name));
@@ -60,24 +48,27 @@ export function Settings() {
           <Field label={t.statusText} name="status_text" initial={profile.status_text} />
         </Form>
       )}
+      <NotificationSettings />
       <section>
         <h3>{t.thisDevice}</h3>
         <Select label={t.showMeAs} options={choices} {...bindSignal(availability)} />
         <Select label={t.theme} options={t.themes} {...bindSignal(theme)} />
+        <Select label={t.layout} options={t.layouts} {...bindSignal(layout)} />
         <LanguageSelect />
-        {canNotify && (
-          <Switch
-            label={t.systemNotifications}
-            on={systemNotifications.value ?? false}
-            onChange={(on) => toastOnError(allowNotifications(on))}
-          />
-        )}
         <button type="button" class="setting" onClick={() => show(<EncryptionSettings />)}>
           {t.e2ee.title}
           <Icon name="lock" />
         </button>
       </section>
       {profile && <Privacy profile={profile} />}
+      {account.username && (
+        <section>
+          <h3>{t.account.signedInAs(isolate(account.username))}</h3>
+          <button type="button" class="setting" onClick={() => show(<ChangePassword />)}>
+            {t.account.changePassword}
+          </button>
+        </section>
+      )}
       <Devices />
       {hasFeature("compliance") && (
         <section>
@@ -159,70 +150,18 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
   );
 }
 
-/**
- * Probes the admin routes to decide what to show, because only the edge maps the provider's claims
- * to roles.
- */
 function Administration() {
-  const reports = useFetch(
-    async () =>
-      hasFeature("moderation") && http.get("/v1/moderation/reports", { query: { limit: 1 } }),
-  );
-  const bots = useFetch(async () => hasFeature("hooks") && http.get("/v1/bots"));
-  const erasures = useFetch(async () => hasFeature("compliance") && http.get("/v1/erasures"));
-  if (!reports.data && !bots.data && !erasures.data) return null;
-  return (
-    <section>
-      <h3>{t.forEveryone}</h3>
-      {reports.data && (
-        <button type="button" class="setting" onClick={showReports}>
-          {t.reports}
-          <Icon name="flag" />
-        </button>
-      )}
-      {erasures.data && (
-        <button type="button" class="setting" onClick={showDataProtection}>
-          {t.dataProtection}
-          <Icon name="settings" />
-        </button>
-      )}
-      {bots.data && (
-        <button type="button" class="setting" onClick={() => showHooks()}>
-          {t.botsAndHooks}
-          <Icon name="link" />
-        </button>
-      )}
-    </section>
-  );
-}
-
-function Devices() {
-  const [devices, setDevices] = useState<DeviceView[]>([]);
-  useEffect(
-    () => inBackground(http.get("/v1/devices").then((response) => setDevices(response.devices))),
-    [],
-  );
-  const disconnect = async (device_id: string) => {
-    await http.delete("/v1/devices/{device_id}", { path: { device_id } });
-    setDevices((all) => all.filter((device) => device.device_id !== device_id));
+  const { data: roles } = useFetch(readRoles);
+  if (!roles?.length) return null;
+  const open = () => {
+    close();
+    navigate(paths.admin());
   };
-  const others = devices.filter(({ device_id }) => device_id !== deviceId());
-  if (others.length === 0) return null;
   return (
-    <section>
-      <h3>{t.otherDevices}</h3>
-      {others.map(({ device_id, last_seen_ms }) => (
-        <div key={device_id} class="setting">
-          <span class="lines">
-            <bdi class="clip">{device_id}</bdi>
-            <span class="hint">{t.lastSeen(formatShort(last_seen_ms))}</span>
-          </span>
-          <button type="button" class="chip" onClick={() => toastOnError(disconnect(device_id))}>
-            {t.disconnect}
-          </button>
-        </div>
-      ))}
-    </section>
+    <button type="button" class="button" onClick={open}>
+      <Icon name="shield" />
+      {t.administration}
+    </button>
   );
 }
 

@@ -3,8 +3,7 @@
 
 import type { Member } from "@hearth/client/mls";
 import { useEffect, useState } from "preact/hooks";
-import { deviceId } from "../../connection/leader.ts";
-import { me, online } from "../../connection/session.ts";
+import { deviceId, me, online } from "../../connection/session.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { devicesVersion, loadEncryption } from "../../model/encryption.ts";
 import { toastOnError } from "../../model/notices.ts";

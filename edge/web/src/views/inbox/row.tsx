@@ -1,7 +1,7 @@
 import { me } from "../../connection/session.ts";
-import { savedText } from "../../model/draft.ts";
+import { isStalled, savedText } from "../../model/draft.ts";
 import { isEncrypted } from "../../model/encryption.ts";
-import { isMuted, type Row, title, unread } from "../../model/inbox.ts";
+import { isMuted, isUnread, type Row, title, unread } from "../../model/inbox.ts";
 import { excerpt, privateMentions } from "../../model/mentions.ts";
 import { failures } from "../../model/outbox.ts";
 import { distinguishingHandle, isBlocked, nameOf } from "../../model/people.ts";
@@ -10,6 +10,7 @@ import { openId, paths } from "../../route.ts";
 import { isolate, t } from "../../text/language.ts";
 import { formatShort } from "../../text/time.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
+import { Badge } from "../controls/badge.tsx";
 import { Icon } from "../controls/icon.tsx";
 import { typingLine } from "../conversation/pane.tsx";
 
@@ -22,7 +23,7 @@ export function InboxRow({ row }: { row: Row }) {
         class="inbox-row"
         href={paths.conversation(id)}
         aria-current={id === openId() && "page"}
-        data-unread={count > 0 || row.settings.marked_unread}
+        data-unread={isUnread(row)}
       >
         <ConversationAvatar row={row} />
         <span class="lines">
@@ -45,16 +46,7 @@ export function InboxRow({ row }: { row: Row }) {
             {count === 0 && row.settings.marked_unread && (
               <span class="unread-dot" role="img" aria-label={t.filters.unread} />
             )}
-            {count > 0 && (
-              <span
-                class="badge"
-                data-muted={isMuted(row)}
-                role="img"
-                aria-label={t.newMessages(count)}
-              >
-                {count > 99 ? "99+" : count}
-              </span>
-            )}
+            <Badge count={count} label={t.newMessages(count)} muted={isMuted(row)} />
           </span>
         </span>
       </a>
@@ -64,12 +56,15 @@ export function InboxRow({ row }: { row: Row }) {
 
 function Preview({ row: { conversation_id: id, last, kind } }: { row: Row }) {
   const draft = id !== openId() && savedText(id);
-  if (failures(id).length > 0) return <em>{t.notSent}</em>;
+  if (failures(id).length > 0 || isStalled(id)) return <em>{t.notSent}</em>;
   if (typingUsers(id).length > 0) return <em class="clip">{typingLine(id)}</em>;
   if (draft)
     return (
       <>
-        <em>{t.draft}: </em>
+        <em>
+          {t.draft}
+          <span>: </span>
+        </em>
         <bdi class="clip">{excerpt(draft, [])}</bdi>
       </>
     );

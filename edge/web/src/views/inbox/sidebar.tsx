@@ -5,6 +5,7 @@ import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import * as inbox from "../../model/inbox.ts";
 import { nameOf, ownPresence, ownProfile } from "../../model/people.ts";
+import { isAdmin } from "../../model/roles.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { Avatar } from "../controls/avatar.tsx";
@@ -15,14 +16,12 @@ import { NewConversation } from "../dialogs/new-conversation.tsx";
 import { Settings } from "../dialogs/settings.tsx";
 import { Shortcuts } from "../shortcuts.tsx";
 import { FirstSteps } from "../welcome.tsx";
-import { InboxRow } from "./row.tsx";
-
-const PAGE = 50;
+import { Places } from "./places.tsx";
+import { Rows, Section } from "./section.tsx";
 
 const FILTERS = {
   all: (row: inbox.Row) => !row.settings.archived,
   unread: (row: inbox.Row) => !row.settings.archived && inbox.isUnread(row),
-  mentions: (row: inbox.Row) => row.mentions > 0,
   archive: (row: inbox.Row) => row.settings.archived,
 };
 type Filter = keyof typeof FILTERS;
@@ -55,6 +54,13 @@ export function Sidebar() {
             {ownProfile.value?.status_text ?? t.presence[ownPresence()]}
           </span>
         </span>
+        {isAdmin.value && (
+          <IconButton
+            icon="shield"
+            label={t.administration}
+            onClick={() => navigate(paths.admin())}
+          />
+        )}
         <IconButton icon="keyboard" label={t.shortcuts} onClick={() => show(<Shortcuts />)} />
         <IconButton icon="settings" label={t.settings} onClick={() => show(<Settings />)} />
       </footer>
@@ -65,9 +71,9 @@ export function Sidebar() {
 function Inbox() {
   const [filter, setFilter] = useState<Filter>("all");
   const [query, setQuery] = useState("");
-  const [limit, setLimit] = useState(PAGE);
   const all = inbox.sorted.value;
   const rows = all.filter(query ? (row) => inbox.matchesTitle(row, query) : FILTERS[filter]);
+  const { groups, direct } = inbox.sections(rows);
   const openFirst = (event: Event) => {
     event.preventDefault();
     if (rows[0]) navigate(paths.conversation(rows[0].conversation_id));
@@ -86,6 +92,7 @@ function Inbox() {
           onInput={({ currentTarget }) => setQuery(currentTarget.value)}
         />
       </form>
+      <Places />
       <div class="segments">
         {(Object.keys(FILTERS) as Filter[]).map((name) => (
           <button
@@ -99,15 +106,13 @@ function Inbox() {
         ))}
       </div>
       <div class="inbox">
-        <ul>
-          {rows.slice(0, limit).map((row) => (
-            <InboxRow key={row.conversation_id} row={row} />
-          ))}
-        </ul>
-        {rows.length > limit && (
-          <button type="button" class="item" onClick={() => setLimit(limit + PAGE)}>
-            {t.showMore}
-          </button>
+        {query || filter !== "all" ? (
+          <Rows rows={rows} />
+        ) : (
+          <>
+            <Section name="groups" rows={groups} />
+            <Section name="direct" rows={direct} />
+          </>
         )}
         {rows.length === 0 && (
           <p class="hint">{all.length === 0 ? t.noConversations : t.nothingHere}</p>

@@ -1,51 +1,80 @@
-// Streams an audio or video attachment with the browser's own controls.
+// Streams an audio or video attachment with the browser's own controls. The media element moves
+// between its message and a floating dock, so it is created outside of Preact.
 
 import type { AttachmentPayload } from "@hearth/client";
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { decryptFile, isEncryptedFile, kindOf, readMedia } from "../../model/media.ts";
-import { errorText } from "../../model/notices.ts";
+import { toastOnError } from "../../model/notices.ts";
+import { type Playback, playback, playerSlot, stopPlayback } from "../../model/playback.ts";
+import { paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
+import { IconButton } from "../controls/icon.tsx";
 import "./media.css";
 
-export function Player({ file }: { file: AttachmentPayload }) {
-  const ref = useRef<HTMLVideoElement>(null);
-  const loadedAt = useRef<number>(undefined);
-  const [error, setError] = useState<string>();
+export function Player({ current }: { current: Playback }) {
+  const { file, origin } = current;
+  const dock = useRef<HTMLDivElement>(null);
+  useLayoutEffect(() => {
+    const controller = new AbortController();
+    const element = createPlayer(file, controller.signal);
+    element.onended = () => playerSlot.value || stopPlayback();
+    // An element keeps playing if it returns to the document within the same task.
+    const unsubscribe = playerSlot.subscribe((slot) => {
+      const isPaused = element.paused && element.readyState > 0;
+      // The slot also disappears when another file has been started.
+      if (playback.value !== current) return;
+      if (!slot && (!origin || isPaused)) stopPlayback();
+      else (slot ?? dock.current)?.append(element);
+    });
+    element.focus({ preventScroll: true });
+    return () => {
+      unsubscribe();
+      controller.abort();
+      // A detached element would keep its download open.
+      URL.revokeObjectURL(element.src);
+      element.removeAttribute("src");
+      element.load();
+      element.remove();
+    };
+  }, []);
+  return (
+    <aside class="dock" aria-label={file.name} hidden={Boolean(playerSlot.value)}>
+      <p class="setting">
+        <a class="clip" href={origin && paths.message(origin.conversation, origin.seq)}>
+          <bdi>{file.name}</bdi>
+        </a>
+        <IconButton icon="close" label={t.stopPlaying} onClick={stopPlayback} />
+      </p>
+      <div ref={dock} />
+    </aside>
+  );
+}
+
+function createPlayer(file: AttachmentPayload, signal: AbortSignal): HTMLMediaElement {
+  const element = document.createElement(kindOf(file) === "video" ? "video" : "audio");
+  let loadedAt: number | undefined;
   // Also runs after an error, because the signed URL expires and its edge can fail. A second error
   // at the same position means that the file cannot be played.
   const load = async () => {
-    const currentTime = ref.current?.currentTime ?? 0;
-    if (loadedAt.current === currentTime) return setError(t.cannotPlay);
-    loadedAt.current = currentTime;
+    const { currentTime } = element;
     try {
+      if (loadedAt === currentTime) throw new Error(t.cannotPlay);
+      loadedAt = currentTime;
       const source = isEncryptedFile(file)
-        ? await decryptFile(file)
-        : await readMedia(file.media_id);
-      if (!ref.current) return;
-      URL.revokeObjectURL(ref.current.src);
+        ? await decryptFile(file, signal)
+        : await readMedia(file.media_id, signal);
+      signal.throwIfAborted();
+      URL.revokeObjectURL(element.src);
       const src = source instanceof Blob ? URL.createObjectURL(source) : source.url;
-      Object.assign(ref.current, { src, currentTime });
+      Object.assign(element, { src, currentTime });
     } catch (error) {
-      setError(errorText(error));
+      if (signal.aborted) return;
+      stopPlayback();
+      throw error;
     }
   };
-  useEffect(() => void load(), []);
-  useLayoutEffect(() => {
-    const element = ref.current;
-    element?.focus({ preventScroll: true });
-    // A detached element would keep its download open.
-    return () => {
-      URL.revokeObjectURL(element?.src ?? "");
-      element?.removeAttribute("src");
-      element?.load();
-    };
-  }, []);
-  if (error)
-    return (
-      <p class="hint error" role="alert">
-        {error}
-      </p>
-    );
-  const props = { ref, controls: true, autoplay: true, "aria-label": file.name, onError: load };
-  return kindOf(file) === "video" ? <video playsInline {...props} /> : <audio {...props} />;
+  element.onerror = () => toastOnError(load());
+  toastOnError(load());
+  const options = { controls: true, autoplay: true, playsInline: true, ariaLabel: file.name };
+  return Object.assign(element, options);
 }

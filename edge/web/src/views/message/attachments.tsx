@@ -2,36 +2,36 @@
 // jumps.
 
 import type { AttachmentPayload } from "@hearth/client";
-import { signal } from "@preact/signals";
 import type { CSSProperties } from "preact";
-import { useEffect, useId, useState } from "preact/hooks";
+import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { online } from "../../connection/session.ts";
-import { download, kindOf, readThumbnail } from "../../model/media.ts";
+import { reducedMotion } from "../../model/appearance.ts";
+import { download, kindOf, readImage, readThumbnail } from "../../model/media.ts";
 import { toastOnError } from "../../model/notices.ts";
+import { type Origin, playback, playerSlot } from "../../model/playback.ts";
 import { duration, fileSize } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
 import { show } from "../controls/dialog.tsx";
-import { Icon } from "../controls/icon.tsx";
+import { Icon, IconButton } from "../controls/icon.tsx";
 import { onDemand } from "../controls/on-demand.tsx";
 
 const PICTURE_MAX_PX = 300;
 const PICTURE_MIN_PX = 72;
+/** A larger animation is downloaded only when the user starts it. */
+const AUTOPLAY_BYTES_MAX = 10_000_000;
 
-const Player = onDemand(async () => (await import("../media/player.tsx")).Player);
 const Viewer = onDemand(async () => (await import("../media/viewer.tsx")).Viewer);
-
-/** Identifies the only open player. The others hold no download open. */
-const playing = signal<string | undefined>(undefined);
 
 const isPicture = (file: AttachmentPayload) => kindOf(file) === "picture";
 
 interface Props {
   files: AttachmentPayload[];
+  origin?: Origin;
   /** Returns the files that the viewer steps through. The default is `files`. */
   gallery?(): AttachmentPayload[];
 }
 
-export function Attachments({ files, gallery = () => files }: Props) {
+export function Attachments({ files, origin, gallery = () => files }: Props) {
   const pictures = files.filter(isPicture);
   const isAlbum = pictures.length > 1;
   const tiles = pictures.map((file) => (
@@ -48,8 +48,8 @@ export function Attachments({ files, gallery = () => files }: Props) {
     <div class="attachments">
       {isAlbum ? <div class="album">{tiles}</div> : tiles}
       {files.map((file) => {
-        const View = kindOf(file) === "other" ? Download : Playable;
-        return !isPicture(file) && <View key={file.media_id} {...file} />;
+        if (kindOf(file) === "other") return <Download key={file.media_id} {...file} />;
+        return !isPicture(file) && <Playable key={file.media_id} file={file} origin={origin} />;
       })}
     </div>
   );
@@ -62,35 +62,50 @@ function sizeOf({ width = 1, height = 1 }: AttachmentPayload) {
 }
 
 function Picture(props: { file: AttachmentPayload; style?: CSSProperties; onOpen(): void }) {
-  const { name } = props.file;
-  const { url, failed, retry } = useImage(props.file, readThumbnail);
+  const { name, bytes = 0 } = props.file;
+  const { url, canMove, failed, retry } = useImage(props.file, readThumbnail);
+  const [wanted, setWanted] = useState<boolean>();
+  const moves = canMove && (wanted ?? (!reducedMotion.value && bytes <= AUTOPLAY_BYTES_MAX));
+  const image = moves ? <Animation file={props.file} still={url} /> : <img src={url} alt="" />;
   return (
-    <button
-      type="button"
-      class="picture"
-      aria-label={failed ? `${t.retry}: ${name}` : name}
-      style={props.style}
-      onClick={failed ? retry : props.onOpen}
-    >
-      {failed ? t.retry : url && <img src={url} alt="" />}
-    </button>
+    <div class="picture" style={props.style}>
+      <button
+        type="button"
+        aria-label={failed ? `${t.retry}: ${name}` : name}
+        onClick={failed ? retry : props.onOpen}
+      >
+        {failed ? t.retry : url && image}
+      </button>
+      {canMove && (
+        <IconButton
+          icon={moves ? "pause" : "play"}
+          label={`${moves ? t.pause : t.play}: ${name}`}
+          onClick={() => setWanted(!moves)}
+        />
+      )}
+    </div>
   );
 }
 
-function Playable(file: AttachmentPayload) {
+function Animation({ file, still }: { file: AttachmentPayload; still?: string }) {
+  return <img src={useImage(file, readImage).url ?? still} alt="" />;
+}
+
+function Playable({ file, origin }: { file: AttachmentPayload; origin?: Origin }) {
   const id = useId();
+  const key = JSON.stringify([origin ?? id, file.media_id]);
   const { name, duration_ms, width = 16, height = 9 } = file;
   const kind = kindOf(file);
   const aspectRatio = kind === "video" ? Math.min(2, Math.max(1, width / height)) : undefined;
   const length = duration_ms ? duration(duration_ms) : "";
   const play = () => {
-    playing.value = id;
+    playback.value = { key, file, origin };
   };
   return (
     <div class="playable">
       <div class="playback" data-kind={kind} style={{ aspectRatio }}>
-        {playing.value === id ? (
-          <Player file={file} />
+        {playback.value?.key === key ? (
+          <PlayerSlot />
         ) : (
           <button type="button" aria-label={`${t.play}: ${name} ${length}`.trim()} onClick={play}>
             <Icon name="play" />
@@ -101,6 +116,18 @@ function Playable(file: AttachmentPayload) {
       <Download {...file} />
     </div>
   );
+}
+
+function PlayerSlot() {
+  const ref = useRef<HTMLDivElement>(null);
+  useLayoutEffect(() => {
+    const slot = ref.current ?? undefined;
+    playerSlot.value = slot;
+    return () => {
+      if (playerSlot.peek() === slot) playerSlot.value = undefined;
+    };
+  }, []);
+  return <div ref={ref} />;
 }
 
 function Download(file: AttachmentPayload) {
@@ -118,18 +145,20 @@ function Download(file: AttachmentPayload) {
 
 /** Loads an image. A failed load is retried when the page is back online. */
 export function useImage(file: AttachmentPayload, read: typeof readThumbnail) {
-  const [{ url, failed }, setState] = useState<{ url?: string; failed?: boolean }>({});
+  const [state, setState] = useState<{ url?: string; canMove?: boolean; failed?: boolean }>({});
+  const { url } = state;
   const [retries, setRetries] = useState(0);
   useEffect(() => {
     if (url) return;
     const controller = new AbortController();
     setState({});
     read(file, controller.signal).then(
-      (blob) => controller.signal.aborted || setState({ url: URL.createObjectURL(blob) }),
+      ({ blob, canMove }) =>
+        controller.signal.aborted || setState({ url: URL.createObjectURL(blob), canMove }),
       () => controller.signal.aborted || setState({ failed: true }),
     );
     return () => controller.abort();
   }, [retries, online.value]);
   useEffect(() => () => URL.revokeObjectURL(url ?? ""), [url]);
-  return { url, failed, retry: () => setRetries(retries + 1) };
+  return { ...state, retry: () => setRetries(retries + 1) };
 }

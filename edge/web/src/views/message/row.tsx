@@ -5,12 +5,13 @@ import { memo } from "preact/compat";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { isCompact } from "../../model/appearance.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import { mentionsMe } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { isBlocked, nameOf } from "../../model/people.ts";
 import type { Row } from "../../model/rows.ts";
-import { unreadThreads } from "../../model/threads.ts";
+import { unreadThread } from "../../model/threads.ts";
 import { paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { daysBetween, formatDay, formatTime } from "../../text/time.ts";
@@ -117,7 +118,7 @@ export const MessageRow = memo((props: Props) => {
 function layoutOf({ pane: { conversation, timeline }, message, previous }: Props) {
   const { seq, ver, ts_ms } = message;
   const newDay = !previous || daysBetween(previous.ts_ms, ts_ms) !== 0;
-  const firstUnread = timeline.thread ? 0 : (conversation.firstUnread.value ?? 0);
+  const firstUnread = timeline.firstUnread.value ?? 0;
   // The first unread message may be a hidden reply.
   const unread = seq > 0 && firstUnread > (previous?.seq ?? seq - 1) && firstUnread <= seq;
   const heading = [newDay && formatDay(ts_ms), unread && t.unreadFromHere]
@@ -137,9 +138,10 @@ function Message(props: Props & { id: string; continues: boolean; active: boolea
   const { pane, message, entry, continues } = props;
   const { sender } = message;
   const own = sender === me;
-  const showSender = !own && !continues;
+  const isOwnBubble = own && !isCompact.value;
+  const showSender = !isOwnBubble && !continues;
   return (
-    <div class="message" data-own={own} data-continues={continues}>
+    <div class="message" data-own={isOwnBubble} data-continues={continues}>
       {showSender && (
         <button
           type="button"
@@ -214,6 +216,7 @@ function Bubble({ pane: { conversation, timeline }, message, entry }: Props) {
       {message.attachments && (
         <Attachments
           files={message.attachments}
+          origin={seq ? { conversation: conversation.id, seq, thread: timeline.thread } : undefined}
           gallery={message.seq ? () => loadedFiles(timeline, message.sender) : undefined}
         />
       )}
@@ -251,7 +254,7 @@ function ReactionsAndReplies({ pane: { conversation, timeline }, message }: Prop
         <a class="chip accent" href={paths.thread(conversation.id, message.seq)}>
           <Icon name="thread" />
           {t.replies(replies)}
-          {unreadThreads(conversation.id).includes(message.seq) && (
+          {unreadThread(conversation.id, message.seq) && (
             <span class="unread-dot" role="img" aria-label={t.newReplies} />
           )}
         </a>

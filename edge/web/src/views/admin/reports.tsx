@@ -7,21 +7,23 @@ import { kindOf, readImage, readThumbnail } from "../../model/media.ts";
 import { withNames } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { nameOf } from "../../model/people.ts";
+import { ta } from "../../text/admin.ts";
 import { isolate, t } from "../../text/language.ts";
 import { formatShort } from "../../text/time.ts";
 import { useFetch } from "../controls/answer.tsx";
-import { Dialog } from "../controls/dialog.tsx";
+import { Avatar } from "../controls/avatar.tsx";
 import { Field, Form, Select } from "../controls/form.tsx";
 import { More } from "../controls/more.tsx";
 import { Attachments, useImage } from "../message/attachments.tsx";
-import "./file-lists.css";
+import { Empty, Row } from "./lists.tsx";
+import "../dialogs/file-lists.css";
 
 const LISTS = ["open", "resolved", "suspended"] as const;
 
-export function Moderation() {
+export function Reports() {
   const [list, setList] = useState<(typeof LISTS)[number]>("open");
   return (
-    <Dialog title={t.reports} wide>
+    <>
       <div class="segments">
         {LISTS.map((name) => (
           <button
@@ -30,12 +32,12 @@ export function Moderation() {
             aria-pressed={name === list}
             onClick={() => setList(name)}
           >
-            {t.reportLists[name]}
+            {ta.reportLists[name]}
           </button>
         ))}
       </div>
       {list === "suspended" ? <Suspended /> : <Page key={list} state={list} />}
-    </Dialog>
+    </>
   );
 }
 
@@ -49,7 +51,7 @@ function Page(query: { state: ReportView["state"]; cursor?: string }) {
       {reports.map((report) => (
         <Entry key={report.report_id} initial={report} />
       ))}
-      {!next && reports.length === 0 && <p class="hint">{t.nothingHere}</p>}
+      {!next && reports.length === 0 && <Empty />}
       {next && (
         <More>
           <Page state={query.state} cursor={next} />
@@ -72,13 +74,13 @@ function Entry({ initial }: { initial: ReportView }) {
     <section ref={ref} class="entry" tabIndex={-1}>
       <h3>
         <bdi>{new Map(Object.entries(t.reasons)).get(reason) ?? reason}</bdi> ·{" "}
-        {reporter ? t.reportedBy(isolate(nameOf(reporter))) : t.automatic} ·{" "}
+        {reporter ? ta.reportedBy(isolate(nameOf(reporter))) : t.automatic} ·{" "}
         {formatShort(report.ts_ms)}
       </h3>
       {note && <p dir="auto">{note}</p>}
       {context.length > 0 && (
         <details class="hint">
-          <summary>{t.earlierMessages}</summary>
+          <summary>{ta.earlierMessages}</summary>
           {context.map((copy) => (
             <Evidence key={copy.seq} {...copy} />
           ))}
@@ -91,7 +93,7 @@ function Entry({ initial }: { initial: ReportView }) {
       </blockquote>
       {actions.map(({ action, by, ts_ms }) => (
         <p key={`${action} ${ts_ms}`} class="hint">
-          {t.decided[action]} · <bdi>{nameOf(by)}</bdi> · {formatShort(ts_ms)}
+          {ta.decided[action]} · <bdi>{nameOf(by)}</bdi> · {formatShort(ts_ms)}
         </p>
       ))}
       <Decision key={actions.length} report={report} resolve={resolve} />
@@ -165,7 +167,7 @@ function Decision({
             aria-pressed={name === action}
             onClick={() => setAction(name === action ? undefined : name)}
           >
-            {t.decide[name]}
+            {ta.decide[name]}
           </button>
         ))}
       </div>
@@ -176,16 +178,7 @@ function Decision({
             resolve({ action, reason, duration_s: Number(hours) * 3_600 || undefined })
           }
         >
-          {action === "suspend_user" && (
-            <>
-              <Field label={t.reasonShown} name="reason" required />
-              <Select<string>
-                label={t.validFor}
-                name="hours"
-                options={{ ...t.hours, none: t.noLimit }}
-              />
-            </>
-          )}
+          {action === "suspend_user" && <SuspensionFields />}
         </Form>
       )}
     </>
@@ -197,20 +190,30 @@ function Suspended() {
   const reinstate = (user: string) =>
     toastOnError(http.delete("/v1/moderation/suspensions/{user}", { path: { user } }).then(reload));
   if (!data) return status;
-  if (data.suspensions.length === 0) return <p class="hint">{t.nothingHere}</p>;
-  return data.suspensions.map(({ user_id, reason, until_ms }) => (
-    <div key={user_id} class="setting">
-      <span class="lines">
-        <bdi class="clip" title={user_id}>
-          {nameOf(user_id)}
-        </bdi>
-        <span class="hint">
-          <bdi>{reason}</bdi> · {until_ms ? t.until(formatShort(until_ms)) : t.noLimit}
-        </span>
-      </span>
-      <button type="button" class="chip" onClick={() => reinstate(user_id)}>
-        {t.reinstate}
-      </button>
-    </div>
-  ));
+  if (data.suspensions.length === 0) return <Empty />;
+  return (
+    <ul class="records">
+      {data.suspensions.map(({ user_id, reason, until_ms }) => (
+        <Row
+          key={user_id}
+          picture={<Avatar user={user_id} />}
+          title={nameOf(user_id)}
+          facts={[isolate(reason), until_ms ? t.until(formatShort(until_ms)) : t.noLimit]}
+        >
+          <button type="button" class="chip" onClick={() => reinstate(user_id)}>
+            {ta.reinstate}
+          </button>
+        </Row>
+      ))}
+    </ul>
+  );
+}
+
+export function SuspensionFields() {
+  return (
+    <>
+      <Field label={ta.reasonShown} name="reason" required />
+      <Select<string> label={t.validFor} name="hours" options={{ ...t.hours, none: t.noLimit }} />
+    </>
+  );
 }

@@ -1,0 +1,1 @@
+import{D as e,M as t}from"./database.js";import{t as n}from"./jsxRuntime.js";var r=200;function i(i){let[a,o]=t(``),[s,c]=t(``);return e(()=>{let e=setTimeout(()=>c(a.trim()),r);return()=>clearTimeout(e)},[a]),{field:n(`input`,{type:`search`,autocomplete:`off`,maxLength:128,"aria-label":i,placeholder:i,value:a,onInput:({currentTarget:e})=>o(e.value)}),query:s}}export{i as t};

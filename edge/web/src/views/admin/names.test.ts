@@ -1,0 +1,25 @@
+import { createHash } from "node:crypto";
+import { expect, test, vi } from "vitest";
+import { subjectName } from "./names.ts";
+
+const get = vi.hoisted(() => vi.fn());
+vi.mock("../../connection/session.ts", () => ({ http: { get }, me: "ann", scoped: String }));
+vi.mock("../../identity/config.ts", () => ({ config: {} }));
+vi.mock("../../model/inbox.ts", () => ({}));
+vi.mock("../../model/people.ts", () => ({ namedUsers: () => [], nameOf: String }));
+vi.mock("../../text/admin.ts", () => ({}));
+vi.mock("../../text/language.ts", () => ({ t: { unnamedUser: String } }));
+
+test("the search for a name continues to any page of the directory, and stops there", async () => {
+  let pages = 0;
+  get.mockImplementation(async (route, { query: { cursor = 0 } }) => {
+    if (route !== "/v1/users") throw new Error("forbidden");
+    pages++;
+    return { users: [{ user_id: `u${cursor}` }], next: cursor + 1 };
+  });
+  for (const page of [70, 90]) {
+    const subject = createHash("sha256").update(`\0u${page}`).digest("hex").slice(0, 32);
+    await expect.poll(() => subjectName(subject), { timeout: 30_000 }).toBe(`u${page}`);
+    expect(pages).toBe(page + 1);
+  }
+});
