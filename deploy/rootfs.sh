@@ -27,4 +27,4 @@ printf 'root:x:0:0::/:/sbin/nologin\nhearth:x:65532:65532::/var/lib/hearth:/sbin
 printf 'root:x:0:\nhearth:x:65532:\n' >"$root/etc/group"
 echo 'hosts: files dns' >"$root/etc/nsswitch.conf"
 install -d -m 1777 "$root/tmp"
-install -d -o 65532 -g 65532 "$root/var/lib/hearth"
+install -d -o 65532 -g 65532 "$root/var/lib/hearth" "$root/var/backups/hearth"

@@ -1,7 +1,7 @@
 # Runs a three-region mesh on a three-datacenter ScyllaDB cluster, all on one Docker host:
 #
 #   docker compose -f deploy/compose/compose.yaml up --build
-#   docker compose -f deploy/compose/compose.yaml run --rm admin token --user ann
+#   docker compose -f deploy/compose/compose.yaml run --rm setup    # prints the link that creates the first admin
 #
 # For Cassandra, add -f deploy/compose/compose.cassandra.yaml. These ports are published on 127.0.0.1:
 #
@@ -13,7 +13,7 @@
 #
 #   docker compose -f deploy/compose/compose.yaml kill eu-west-store eu-west-core-1 eu-west-core-2 eu-west-edge eu-west-worker
 #
-# Do not use this in production: each datacenter has one server, all share one disk, and dev.pem can impersonate any user.
+# Do not use this in production: each datacenter has one server, all share one disk, and clients connect without TLS.
 # See docs/guides/deploy.md.
 name: hearth
 
@@ -78,6 +78,13 @@ services:
       eu-west-store: { condition: service_healthy }
       us-east-store: { condition: service_healthy }
       ap-south-store: { condition: service_healthy }
+
+  # Prints the link that creates the first admin.
+  setup:
+    image: hearth
+    profiles: [by-hand]
+    command: ["admin", "account", "setup", "--admin", "http://eu-west-core-1:9400", "--token-file", "/config/admin.token"]
+    volumes: [config:/config:ro]
 
   # Runs any other hearth command: docker compose run --rm admin …
   admin:

@@ -7,11 +7,12 @@ set -eu
 folder=$1 world=$2
 umask 077
 mkdir -p "$folder"
-cp "$world" "$folder/world.toml"
+sed 's/^name = "demo"$/&\naccounts = true/' "$world" > "$folder/world.new"
 cd "$folder"
+mv world.new world.toml
 
 [ -f ca/ca.pem ] || hearth admin ca init --dir ca
-hearth admin keys init --dev --dir keys
+hearth admin keys init --dir keys
 [ -s admin.token ] || od -An -N32 -tx1 /dev/urandom | tr -d ' \n' > admin.token
 
 cat > services.toml <<END
@@ -52,8 +53,7 @@ END
     node "$1" edge 1 "$1-edge"
     # The edge's URL as seen from the Docker host.
     printf 'url = "http://127.0.0.1:%s"\n' "$2" >> nodes.new
-    # With dev_tokens, `hearth token` can impersonate any user. In production, remove it and add an identity provider to the world.
-    printf '[auth]\nkeys = "../keys"\ndev_tokens = true\n' >> "$1-edge-1/config.toml"
+    printf '[auth]\nkeys = "../keys"\n' >> "$1-edge-1/config.toml"
     printf '[redis]\nzones = { global = ["%s-redis:6379"] }\n' "$1" >> "$1-edge-1/config.toml"
 }
 

@@ -26,6 +26,8 @@ world: |
   name = "demo"
   zone = "eu"
   durability = "region"
+  accounts = true
+  directory = "on"
 
 # How to reach each region of the world. Identical in all regions.
 regions: {}
@@ -56,7 +58,8 @@ store:
 secrets:
   # Has stream.pem. Mounted in edges.
   keys: hearth-keys
-  # Has `token`, which authorizes admin commands. If empty, they are disabled.
+  # Has `token`, which authorizes admin commands, such as the one that prints the first admin's link.
+  # If empty, they are disabled.
   admin: ""
   # Database credentials. Mounted at /etc/hearth/store in every pod except the edges.
   store: ""
@@ -135,7 +138,18 @@ edge:
   ingress:
     enabled: false
     className: ""
-    annotations: {}
+    # For ingress-nginx. Give another controller the equivalent settings.
+    annotations:
+      # The edge limits each kind of body itself. nginx would reject uploads over 1 MiB.
+      nginx.ingress.kubernetes.io/proxy-body-size: "0"
+      # Otherwise nginx writes bodies to its disk before the edge has authenticated the sender.
+      nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
+      nginx.ingress.kubernetes.io/proxy-buffering: "off"
+      # An MQTT client on a WebSocket may be silent for 30 minutes. nginx would close it after 60 s.
+      nginx.ingress.kubernetes.io/proxy-read-timeout: "3600"
+      nginx.ingress.kubernetes.io/proxy-send-timeout: "3600"
+      # URLs contain signatures of files and secrets of incoming webhooks.
+      nginx.ingress.kubernetes.io/enable-access-log: "false"
     tlsSecret: ""
 
 worker:

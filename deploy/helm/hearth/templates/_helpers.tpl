@@ -34,6 +34,19 @@ labels:
   app.kubernetes.io/version: {{ $root.Chart.AppVersion | quote }}
 {{- end }}
 
+{{/*
+The metadata of a zone's job. Takes (list ROOT ACTION ZONE). A CronJob's name has at most 52 characters
+and cannot end with a hyphen, so a name that does not fit is cut and ends with a hash.
+*/}}
+{{- define "hearth.jobMetadata" -}}
+{{- $metadata := include "hearth.metadata" (list (first .) (join "-" (rest .))) | fromYaml }}
+{{- $name := $metadata.name }}
+{{- if or (gt (len $name) 52) (hasSuffix "-" $name) }}
+  {{- $_ := set $metadata "name" (print (trunc 43 $name) "-" (sha256sum $name | trunc 8)) }}
+{{- end }}
+{{- toYaml $metadata }}
+{{- end }}
+
 {{- define "hearth.edgePort" -}}
 {{ .Values.edge.service.port | default (empty .Values.edge.tlsSecret | ternary 80 443) }}
 {{- end }}

@@ -9,13 +9,13 @@
 apiVersion: batch/v1
 {{- if $pod.restore }}
 kind: Job
-metadata: {{- include "hearth.metadata" (list $ (print "restore-" $zone)) | nindent 2 }}
+metadata: {{- include "hearth.jobMetadata" (list $ "restore" $zone) | nindent 2 }}
 spec:
   backoffLimit: 0
   template: {{- nindent 4 $template }}
 {{- else }}
 kind: CronJob
-metadata: {{- include "hearth.metadata" (list $ (print "backup-" $zone)) | nindent 2 }}
+metadata: {{- include "hearth.jobMetadata" (list $ "backup" $zone) | nindent 2 }}
 spec:
   schedule: {{ quote $pod.schedule }}
   timeZone: Etc/UTC

@@ -42,11 +42,12 @@ spec:
 {{- end }}
 {{- if $edge.ingress.enabled }}
 {{- $host := (urlParse (include "hearth.region" . | fromJson).url).hostname }}
+{{- $backend := dict "nginx.ingress.kubernetes.io/backend-protocol" (empty $edge.tlsSecret | ternary "HTTP" "HTTPS") }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata: {{- $metadata }}
-  annotations: {{ toJson $edge.ingress.annotations }}
+  annotations: {{ mergeOverwrite $backend ($edge.ingress.annotations | default dict) | toJson }}
 spec:
   {{- with $edge.ingress.className }}
   ingressClassName: {{ quote . }}

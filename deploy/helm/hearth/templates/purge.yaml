@@ -27,7 +27,7 @@ metadata: {{- include "hearth.metadata" (list . "purge") | nindent 2 }}
 ---
 apiVersion: batch/v1
 kind: CronJob
-metadata: {{- include "hearth.metadata" (list $ (print "purge-" $zone)) | nindent 2 }}
+metadata: {{- include "hearth.jobMetadata" (list $ "purge" $zone) | nindent 2 }}
 spec:
   schedule: {{ quote $job.schedule }}
   timeZone: Etc/UTC

@@ -1,11 +1,26 @@
 {{- /* Rejects the combinations of values that values.schema.json cannot express. */}}
-{{- if gt (len (include "hearth.name" .)) 41 }}
-  {{- fail "namePrefix and region must not have more than 40 characters together" }}
+{{- /* Every region is checked, because the first installation makes their names permanent. */}}
+{{- range keys (include "hearth.regions" . | fromJson) }}
+  {{- if gt (len (print $.Values.namePrefix .)) 40 }}
+    {{- fail (printf "namePrefix and region %s must not have more than 40 characters together" .) }}
+  {{- end }}
+  {{- if hasSuffix "-" . }}{{ fail (printf "region %s ends with a hyphen, which a label cannot" .) }}{{ end }}
+{{- end }}
+
+{{- if gt (include "hearth.files" . | fromYaml | values | join "" | len) 1048576 }}
+  {{- fail "world, files and the configuration exceed the 1 MiB of a ConfigMap; move files to a Secret or volume" }}
 {{- end }}
 
 {{- with .Values.edge }}
   {{- if gt (int .autoscaling.minReplicas) (int .autoscaling.maxReplicas) }}
     {{- fail "edge.autoscaling.minReplicas is greater than maxReplicas" }}
+  {{- end }}
+  {{- if eq (int .mqttPort) (int (include "hearth.edgePort" $)) }}
+    {{- fail "edge.mqttPort is also the Service's port for HTTP" }}
+  {{- end }}
+  {{- $url := dig (include "hearth.regionName" $) "url" "" $.Values.regions }}
+  {{- if and .ingress.enabled (not (regexMatch "^https?://[a-z0-9.-]*[a-z][a-z0-9.-]*(:[0-9]+)?$" $url)) }}
+    {{- fail "edge.ingress requires regions.REGION.url with a lower-case host name and no path" }}
   {{- end }}
   {{- if and .ingress.enabled (not (dig "edge" "proxies" list .config)) }}
     {{- fail "set edge.config.edge.proxies to the ingress controller's network, or all clients share the limits of one address" }}
