@@ -183,7 +183,7 @@ install_prometheus() {
 # Installs Kubernetes, Helm and Docker Compose into target/tools.
 install_kubernetes() {
     local prefix=$tools/kubernetes
-    debian_packages catatonit=catatonit jq=jq systemd-analyze=systemd || return
+    debian_packages catatonit=catatonit jq=jq nginx=nginx-light systemd-analyze=systemd || return
     PATH=$prefix/bin:$PATH
     [ -x "$prefix/bin/coredns" ] || ! has micromamba ||
         micromamba create --quiet --yes --prefix "$prefix" -c conda-forge coredns=1.8 docker-compose=5.5 \
@@ -209,11 +209,12 @@ suite_packaging() {
 install_servers() {
     install_seaweedfs || return
     install_prometheus || return
-    debian_packages clamd=clamav-daemon curl=curl firefox-esr=firefox-esr ip=iproute2 \
+    debian_packages certutil=libnss3-tools clamd=clamav-daemon curl=curl firefox-esr=firefox-esr ip=iproute2 \
         javac=default-jdk-headless mkfs.ext4=e2fsprogs mvn=maven nats-server=nats-server \
         mosquitto_pub=mosquitto-clients,python3-paho-mqtt \
         nginx=nginx-light npm=nodejs,npm openssl=openssl python3=python3-venv \
-        pkcs11-tool=opensc redis-server=redis-server softhsm2-util=softhsm2 valgrind=valgrind \
+        pebble=pebble pkcs11-tool=opensc redis-server=redis-server softhsm2-util=softhsm2 \
+        valgrind=valgrind \
         "${HEARTH_CHROMIUM:-chromium}=chromium,fonts-noto-core,fonts-noto-color-emoji"
 }
 

@@ -1,4 +1,12 @@
 # Examples of the API types, by schema name. They are copied into the generated schemas.
+AccountCode:
+  - {code: c41f9b7a02d35e68a1b4c7d0f3a69258, url: 'https://chat.example/#setup=c41f9b7a02d35e68a1b4c7d0f3a69258', expires_at_ms: 1767830400000}
+AccountCreated:
+  - {user_id: acc_5d1c0a7e93b24f6688e1c2d3a4b5f607}
+AccountEntry:
+  - {user_id: acc_5d1c0a7e93b24f6688e1c2d3a4b5f607, username: ann, roles: [moderator]}
+AccountsResponse:
+  - {accounts: [{user_id: acc_5d1c0a7e93b24f6688e1c2d3a4b5f607, username: ann, roles: []}], next: null}
 AckPayload:
   - {message_id: msg_4nqhvh6bgzr6kzv2e5nqc6x3aa, seq: 42, ver: 45, epoch: 3, ts_ms: 1767225600123, durability: multi-region, duplicate: false}
 AddedPayload:
@@ -19,6 +27,8 @@ AuditLog:
   - {entries: [], head: eyJhbGciOiJFZERTQSJ9.e30.c2ln}
 AuditPage:
   - {entries: [], next: null}
+BackupsResponse:
+  - {configured: true, interval_s: 900, last_success_ms: 1767225600400, last_attempt_ms: 1767225600000, next_attempt_ms: 1767226500000}
 BanEntry:
   - {user_id: mallory, kind: mute, until_ms: 1767312000000, by: alice}
 BansResponse:
@@ -35,6 +45,8 @@ BotList:
   - {bots: [{user_id: 'bot:55ccc0756b6b64e8', name: Echo, created_by: alice, created_ms: 1767225600123}]}
 ChangeMembers:
   - {add: [dave], remove: [bob], roles: {carol: admin}}
+ChangePassword:
+  - {current: seven lamps in the harbour, password: correct horse battery staple}
 ChangeSettings:
   - {topic: who lights the lamp, post_policy: admins}
 ChangesResponse:
@@ -57,10 +69,18 @@ ConversationId:
   - cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
 ConversationSettingsPayload:
   - {muted_until_ms: 1767312000000, notify: mentions, archived: false, pinned: true, marked_unread: false}
+ConversationThreadEntry:
+  - {seq: 7, last_seq: 12}
+ConversationThreadsResponse:
+  - {threads: [{seq: 7, last_seq: 12}], next: null}
+CreateAccount:
+  - {code: c41f9b7a02d35e68a1b4c7d0f3a69258, username: ann, password: correct horse battery staple, display_name: Ann Lee}
 CreateErasure:
   - {user_id: mallory}
 CreateGroup:
   - {name: lighthouse keepers, members: [bob, carol], kind: group, home_region: us-east, durability: multi-region}
+CreateInvitation:
+  - {max_uses: 10, ttl_s: 86400}
 CreateInvite:
   - {max_uses: 5, ttl_s: 86400}
 CreateMedia:
@@ -113,8 +133,12 @@ Franking:
   - {plaintext: eyJib2R5IjoiaGkifQ==, key: AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=}
 GoawayPayload:
   - {reconnect_after_ms: 1500, alternatives: ['http://127.0.0.1:8081'], reason: draining}
+GroupEntry:
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, topic: who lights the lamp, member_count: 2, joined: false, join_policy: open, auto_join: false}
 GroupPayload:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, first_seq: 1, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, history_visibility: all, pins: [7]}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, first_seq: 1, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, pins: [7]}
+GroupsResponse:
+  - {groups: [{conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, topic: who lights the lamp, member_count: 2, joined: false, join_policy: open, auto_join: false}], next: null}
 HandshakeResponse:
   - {commit: AAEAAQ==, welcome: AAEAAw==}
 Hello:
@@ -131,6 +155,12 @@ InboxEntry:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, head_seq: 42, read_seq: 40, unread: 2, last_ts_ms: 1767225600123, mentions: 1, last: {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}, settings: {muted_until_ms: null, notify: all, archived: false, pinned: true, marked_unread: false}}
 InboxResponse:
   - {conversations: [], next: null}
+InvitationEntry:
+  - {invitation_id: a83b1c5d7f9024e6b8d0a2c4f6183957, uses: 2, max_uses: 10, created_ms: 1767225600000, expires_at_ms: 1767830400000}
+InvitationResponse:
+  - {invitation_id: a83b1c5d7f9024e6b8d0a2c4f6183957, code: c41f9b7a02d35e68a1b4c7d0f3a69258, url: 'https://chat.example/#invitation=c41f9b7a02d35e68a1b4c7d0f3a69258', expires_at_ms: 1767830400000}
+InvitationsResponse:
+  - {invitations: [], next: null}
 InviteEntry:
   - {invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3}
 InvitePreview:
@@ -142,7 +172,7 @@ InvitesResponse:
 IssuerEntry:
   - {name: acme, issuer: 'https://id.acme.example', client_id: hearth-web, scopes: [openid], resource: 'https://chat.example', signup_url: 'https://id.acme.example/register'}
 JoinedPayload:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, ver: 44, head_seq: 42, member_count: 3, role: member, joined_seq: 43, topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, history_visibility: all, pins: [7]}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, ver: 44, head_seq: 42, member_count: 3, role: member, joined_seq: 43, topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, pins: [7]}
 KeyPackageCount:
   - {available: 50, last_resort: true}
 LastEntry:
@@ -165,12 +195,20 @@ LimitsResponse:
   - {sends_per_second: 20, sends_burst: 60, conversations_per_minute: 5, conversations_burst: 50, members_added_per_hour: 10000, requests_per_minute: 600, frames_per_second: 50, sessions_per_device_type: 10, sessions_per_user: 50, open_requests_per_user: 32, presence_watches_per_user: 2000, conversations_per_user: 10000, group_members: 10000, members_per_change: 1000, frame_bytes: 65536, body_bytes: 16384, http_body_bytes: 262144, e2ee: allowed}
 LinksCondition:
   - {kind: links, allow: [example.org]}
+LoginRequest:
+  - {username: ann, password: correct horse battery staple, device_id: phone-1}
+LoginResponse:
+  - {user_id: acc_5d1c0a7e93b24f6688e1c2d3a4b5f607, token: eyJhbGciOiJFZERTQSJ9.e30.c2ln, expires_at_ms: 1767830400000, refresh_token: a83b.c41f.0.9d2e}
 MePayload:
-  - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch, settings: {read_receipts: true, show_last_seen: false, push_preview: sender, show_presence: shared, email_digest: false}}
+  - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch, settings: {read_receipts: true, show_last_seen: false, push_preview: sender, show_presence: shared, email_digest: false, notify: all}}
 MediaPayload:
   - {media_id: med_0001514c7be1a09d44c2f6e83b5d1907, state: scanning, name: lamp.jpg, content_type: image/jpeg, bytes: 48213}
 MemberPayload:
   - {user_id: alice, role: owner, joined_seq: 1}
+MentionEntry:
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 12, thread: 7}
+MentionsResponse:
+  - {mentions: [{conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 12, thread: 7}], next: null}
 MessageContent:
   - {body: The lamp is lit., reply_to: 41, mentions: [bob], meta: {mood: calm}}
 MessageCopy:
@@ -195,6 +233,8 @@ Named:
   - {name: CI}
 OpenConversation:
   - {kind: direct, user_id: bob}
+PatchAccount:
+  - {roles: [moderator]}
 PatchConversationSettings:
   - {pinned: true}
 PatchMe:
@@ -254,6 +294,8 @@ ReceiptsEntry:
   - {user_id: bob, read_seq: 40, delivered_seq: 41, devices: [{device_id: phone-1, delivered_seq: 41}]}
 ReceiptsResponse:
   - {members: [], read_count: 0}
+RefreshRequest:
+  - {refresh_token: a83b.c41f.0.9d2e}
 RenewTokenPayload:
   - {token: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl}
 ReportCreated:
@@ -264,6 +306,8 @@ ReportPage:
   - {reports: [], next: null}
 ReportView:
   - {report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f, state: open, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, sender: mal, reporter: ann, reason: spam, ts_ms: 1767225600000, actions: []}
+ResetPassword:
+  - {code: a83b-c41f, password: correct horse battery staple}
 ResolveReport:
   - {action: suspend_user, reason: threats, duration_s: 86400}
 Restore:
@@ -283,7 +327,7 @@ SearchHit:
 SearchResponse:
   - {hits: [], next: null, complete: true}
 SettingsPayload:
-  - {topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, history_visibility: all, pins: [7]}
+  - {topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, pins: [7]}
 StreamTokenRequest:
   - {device_id: phone-1}
 StreamTokenResponse:
@@ -309,6 +353,12 @@ SyncResetPayload:
   - {head_seq: 40, ver: 44, reason: ahead}
 Takeout:
   - {takeout_id: tko_5d0c7e3a91b24f68a7c1e09b3d4f6a82, state: running}
+ThreadEntry:
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, last_seq: 12, read_seq: 9, unread: 2, mentions: 1}
+ThreadPayload:
+  - {seq: 7, following: true, read_seq: 9}
+ThreadsResponse:
+  - {threads: [{conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, last_seq: 12, read_seq: 9, unread: 2, mentions: 1}], next: null}
 TokenRenewedPayload:
   - {expires_at_ms: 1767229200000}
 TypingPayload:
@@ -329,8 +379,8 @@ UploadResponse:
 UserPayload:
   - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch}
 UserSettingsPayload:
-  - {read_receipts: true, show_last_seen: false, push_preview: sender, show_presence: shared, email_digest: false}
+  - {read_receipts: true, show_last_seen: false, push_preview: sender, show_presence: shared, email_digest: false, notify: all}
 UsersResponse:
-  - {users: [{user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch}]}
+  - {users: [{user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch}], next: null}
 WordsCondition:
   - {kind: words, words: [scam*]}

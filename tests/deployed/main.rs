@@ -9,6 +9,7 @@ mod access;
 mod alerts;
 mod cql;
 mod disk;
+mod growing;
 mod kubernetes;
 mod lifecycle;
 mod losses;

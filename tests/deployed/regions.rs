@@ -183,7 +183,7 @@ impl Operator {
     }
 }
 
-async fn start(node: &Node) {
+pub(crate) async fn start(node: &Node) {
     node.start();
     eventually_within(STEP_TIMEOUT, &node.name, || async {
         assert!(node.is_alive(), "{}", node.log_tail());
@@ -230,7 +230,7 @@ impl Belongings {
 }
 
 /// Returns the concatenated contents of an archive.
-fn unzipped(bytes: &[u8]) -> String {
+pub(crate) fn unzipped(bytes: &[u8]) -> String {
     let (zip, mut text) = (rawzip::ZipArchive::from_slice(bytes).unwrap(), String::new());
     let mut headers = zip.entries();
     while let Some(header) = headers.next_entry().unwrap() {

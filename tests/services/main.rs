@@ -5,9 +5,11 @@
 // One test runs the SDK's example, which imports the crate under this name.
 extern crate client as hearth_client;
 
+mod accounts;
 mod backup;
 mod clients;
 mod compliance;
+mod directory;
 mod e2ee;
 mod export;
 mod formats;

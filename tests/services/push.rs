@@ -6,4 +6,5 @@ mod daily_use;
 mod digests;
 mod providers;
 mod rules;
+mod threads;
 mod user;

@@ -7,6 +7,7 @@
 //! new deployment.
 
 mod growth;
+mod moved;
 mod node;
 mod proxied;
 mod servers;
@@ -162,7 +163,8 @@ impl Deployment {
         Self::start_on(Servers { cluster, hosts, reaper, proxies: None }, &world, Some(services))
     }
 
-    fn start_on(servers: Servers, world: &str, services: Option<&str>) -> Self {
+    /// Creates the directory, with the admin token and the CA.
+    fn empty_on(servers: Servers) -> Self {
         let prefix = fresh_prefix();
         let Servers { cluster, hosts, reaper, .. } = servers.clone();
         let dir = tempfile::Builder::new()
@@ -175,7 +177,21 @@ impl Deployment {
         } else {
             reaper.add_dir(&dir);
         }
-        let mut deployment = Self { nodes: Vec::new(), cluster, hosts, servers, dir, prefix };
+        let deployment = Self { nodes: Vec::new(), cluster, hosts, servers, dir, prefix };
+        deployment.write_secret(ADMIN_TOKEN, "what operators show");
+        deployment.admin(1, &["ca", "init", "--dir", "ca"]);
+        deployment
+    }
+
+    fn write_secret(&self, name: &str, text: &str) {
+        fs::write(self.file(name), text).expect("the directory is writable");
+        fs::set_permissions(self.file(name), fs::Permissions::from_mode(0o600))
+            .expect("it is owned by this process");
+    }
+
+    fn start_on(servers: Servers, world: &str, services: Option<&str>) -> Self {
+        let reaper = servers.reaper.clone();
+        let mut deployment = Self::empty_on(servers);
         deployment.set_world(world);
         let is_small = services.is_some() || deployment.hosts.regions() == 1;
         deployment.prepare(&reaper, if is_small { 1 } else { CORES });
@@ -195,16 +211,9 @@ impl Deployment {
 
     /// Performs the setup steps from docs/guides/deploy.md.
     fn prepare(&mut self, reaper: &Arc<Reaper>, cores: u8) {
-        for (name, text) in [
-            (ADMIN_TOKEN, "what operators show"),
-            ("kms.toml", "[[key]]\nzone = 'global'\nkms = { kind = 'file', path = 'global.key' }"),
-            ("global.key", &"5a".repeat(32)),
-        ] {
-            fs::write(self.file(name), text).expect("the directory is writable");
-            fs::set_permissions(self.file(name), fs::Permissions::from_mode(0o600))
-                .expect("it is owned by this process");
-        }
-        self.admin(1, &["ca", "init", "--dir", "ca"]);
+        let kms = "[[key]]\nzone = 'global'\nkms = { kind = 'file', path = 'global.key' }";
+        self.write_secret("kms.toml", kms);
+        self.write_secret("global.key", &"5a".repeat(32));
         self.admin(1, &["keys", "init", "--dev", "--dir", "keys"]);
         for region in 1..=REGIONS.len().min(self.hosts.regions()) {
             for n in 1..=cores {
@@ -256,6 +265,10 @@ impl Deployment {
     }
 
     fn store_section(&self, region: usize) -> String {
+        self.store_section_for(region, &REGIONS)
+    }
+
+    fn store_section_for(&self, region: usize, regions: &[&str]) -> String {
         let is_proxied = self.servers.proxies.is_some();
         let points = self.cluster.nodes.iter().map(|server| {
             let port = if is_proxied { test_cluster::proxy::PORT } else { server.address.port() };
@@ -264,7 +277,7 @@ impl Deployment {
         let mut points: Vec<String> = points.collect();
         // List the server in the node's own region first.
         points.rotate_left(region - 1);
-        let datacenters = REGIONS.iter().zip(&self.cluster.nodes);
+        let datacenters = regions.iter().zip(&self.cluster.nodes);
         let datacenters: Vec<String> = datacenters
             .map(|(region, server)| format!("{region} = {:?}", server.datacenter))
             .collect();

@@ -234,3 +234,16 @@ async fn a_temporary_mesh_does_not_outlive_a_killed_benchmark() {
     eventually("the mesh to exit", || async { (!data.join("hearth.json").exists()).then_some(()) })
         .await;
 }
+
+#[test]
+fn the_team_benchmark_measures_every_phase_of_a_real_server() {
+    let dir = tempfile::tempdir().unwrap();
+    let line = "team --receivers 3 --messages 40 --logins 5 --seconds 0.5 --settle 0";
+    let output = standalone(dir.path(), line).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let result = result(&output.stdout);
+    let rows = rows(&result);
+    assert_eq!(rows.iter().filter(|row| number(row, "resident_mib") > 0.0).count(), 6, "{result}");
+    assert!(number(&rows[3], "ratio_p99") > 0.0, "{result}");
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+}

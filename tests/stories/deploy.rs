@@ -83,3 +83,12 @@ fn a_core_reads_its_config_and_connects_to_the_configured_store() {
     assert!(stderr.contains("us-east-store:9042"), "{stderr}");
     assert!(!run.status.success());
 }
+
+#[test]
+fn the_compose_trial_has_accounts_and_no_development_key() {
+    let dir = tempfile::tempdir().unwrap();
+    prepare(dir.path());
+    let world = std::fs::read_to_string(dir.path().join("world.toml")).unwrap();
+    assert!(topology::World::parse(&world).unwrap().tenants[0].accounts);
+    assert!(!dir.path().join("keys/dev.pem").exists());
+}

@@ -1,6 +1,7 @@
 //! Tests of read state: receipts and typing over HTTP, hidden receipts, unread counts and centred
 //! pages. The cases share one mesh, and each has its own users.
 
+mod threads;
 mod views;
 
 use std::panic::AssertUnwindSafe;
@@ -149,6 +150,11 @@ async fn read_state_is_correct_for_every_client() {
         totals_skip_muted_conversations,
         pages_are_centred_on_a_seq_or_a_time,
         the_sdk_reads_and_marks_over_http,
+        threads::participants_follow_and_an_unfollow_lasts_until_a_mention,
+        threads::a_mention_in_a_thread_counts_until_the_thread_is_read,
+        threads::the_lists_reflect_edits_deletions_blocks_and_departures,
+        threads::a_channel_has_followed_threads_and_mentions,
+        threads::the_default_level_applies_until_a_conversation_has_its_own,
         views::a_channel_names_a_reactor_only_to_themselves,
         views::held_events_lose_what_was_retracted_meanwhile,
         views::a_reply_reveals_nothing_about_a_hidden_root,

@@ -101,6 +101,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     ("search", SERVICE_DEPS),
     ("media", SERVICE_DEPS),
     ("hooks", SERVICE_DEPS),
+    ("accounts", SERVICE_DEPS),
     ("moderation", SERVICE_DEPS),
     ("export", SERVICE_DEPS),
     // `export` is not a running service. It defines the record format that takeouts use.
@@ -196,6 +197,7 @@ const SERVICE_DEPS: &[&str] = &[
 
 /// The allowed dependencies of the binary and the end-to-end tests, which combine all crates.
 const ALL_CRATES: &[&str] = &[
+    "accounts",
     "checker",
     "consumer",
     "static-files",

@@ -47,6 +47,10 @@ const PURGE: (&str, &str) = (
     "crates/storage/store/src/embedded/region_replica/transport.rs",
     "copies the replicas of all regions, which must not delay the shutdown of one region's runtime",
 );
+const HASHER: (&str, &str) = (
+    "crates/services/accounts/src/hashing.rs",
+    "lowers the priority of its thread, which cannot be raised again for other work",
+);
 
 const PURE_CRATES: &[&str] = &["wire", "conversation", "topology", "limits"];
 
@@ -81,7 +85,7 @@ const BANS: &[Ban] = &[
     ban(("thread", "spawn"), &[], &[], "a supervised task, or `spawn_blocking` for blocking work"),
     ban(
         ("thread", "Builder"),
-        &[COMMITTER, REPAIR, PURGE, SIMULATOR, STDIN],
+        &[COMMITTER, HASHER, REPAIR, PURGE, SIMULATOR, STDIN],
         &[],
         "a supervised task, or `spawn_blocking` for blocking work",
     ),

@@ -6,7 +6,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use wire::client::{
-    Envelope, Request, content, event, http, media, mls, person, read_state, request, rights,
+    Envelope, Request, accounts, content, directory, event, http, media, mls, person, read_state,
+    request, rights, thread,
 };
 
 use crate::documents::{LOCAL_REF_PREFIX, Schemas};
@@ -34,6 +35,8 @@ macro_rules! types {
 /// Types that clients send. A field is required if the server cannot parse the type without it.
 fn requests() -> Vec<Type> {
     types! {
+        accounts: ChangePassword CreateAccount CreateInvitation LoginRequest PatchAccount
+            RefreshRequest ResetPassword;
         content: AttachmentPayload MessageContent;
         http: ChangeMembers ChangeSettings CreateGroup CreateInvite DevTokenRequest EditMessage
             OpenConversation PostMessage StreamTokenRequest;
@@ -50,6 +53,9 @@ fn requests() -> Vec<Type> {
 /// Types that the server sends. A field is required if the server always writes it.
 fn responses() -> Vec<Type> {
     let mut types = types! {
+        directory: GroupEntry GroupsResponse;
+        accounts: AccountCode AccountCreated AccountEntry AccountsResponse InvitationEntry
+            InvitationResponse InvitationsResponse LoginResponse;
         event: AckPayload AddedPayload BehindPayload DeletedPayload EditedPayload ErrorPayload
             GoawayPayload GroupPayload Hello HelloLimits JoinedPayload LeftPayload MemberPayload
             Listing MessagePayload PongPayload PresencePayload PresenceResponse
@@ -59,7 +65,7 @@ fn responses() -> Vec<Type> {
         http: ChangesResponse ConfigResponse DevTokenResponse DeviceReceipt DeviceView
             DevicesResponse EdgeEntry HistoryResponse InboxEntry InboxResponse InviteResponse
             IssuerEntry LastEntry LimitsResponse PollResponse Problem ReceiptsEntry ReceiptsResponse
-            StreamTokenResponse;
+            StreamTokenResponse BackupsResponse;
         media: MediaPayload Upload UploadPart UploadResponse;
         mls: ClaimedKeyPackage ClaimedKeyPackages CommitAck HandshakeResponse KeyPackageCount
             MlsCommitPayload MlsDeviceEntry MlsGroupResponse MlsLostPayload MlsProposalPayload
@@ -69,6 +75,8 @@ fn responses() -> Vec<Type> {
         read_state: UnreadResponse;
         rights: BanEntry BansResponse InviteEntry InvitePreview InvitesResponse PermissionsResponse
             ReactorsResponse;
+        thread: ConversationThreadEntry ConversationThreadsResponse MentionEntry MentionsResponse
+            ThreadEntry ThreadPayload ThreadsResponse;
     };
     types.push(api_type::<Envelope<Value>>());
     types

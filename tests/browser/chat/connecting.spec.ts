@@ -7,6 +7,8 @@ for (const transport of ["events", "poll"]) {
   test(`the page works over /v1/${transport} when WebSockets are blocked`, async ({ chat }) => {
     const [host, guest] = [chat.user(`una-${transport}`), chat.user(`vic-${transport}`)];
     const id = await host.openDirect(guest);
+    // The guest shares their presence only after writing in the conversation.
+    await guest.post(id, "Hello");
     const [una, vic] = [await chat.newDevice(), await chat.signIn(guest, id)];
     await una.page.routeWebSocket(/stream/, (socket) => socket.close());
     if (transport === "poll") {
@@ -19,7 +21,7 @@ for (const transport of ["events", "poll"]) {
     await una.sendMessage("Through the wall");
     await expect(una.message("wall")).toContainText("Read by");
     await vic.sendMessage("And back");
-    await expect(una.bodies).toHaveText(["Through the wall", "And back"]);
+    await expect(una.bodies).toHaveText(["Hello", "Through the wall", "And back"]);
     await expect(vic.message("back")).toContainText("Read by");
   });
 }

@@ -34,31 +34,43 @@ test("an administrator places a hold, erases a user, sets retention and reads th
   chat,
 }) => {
   const user = chat.user("subject");
-  await user.post(await user.createGroup("Notes", []), "Evidence");
+  await user.http.patch("/v1/users/me", { body: { display_name: "Sue Subject" } });
+  await user.post(await user.createGroup("Exhibits", []), "Evidence");
   const officer = await chat.signIn(chat.user("officer"), undefined, { admin: true });
   const fill = (label: string, text: string) => officer.dialog.getByLabel(label).fill(text);
-  await officer.press("Settings", "Data protection", "Legal holds");
-  await fill("Case name", "Case 7");
-  await fill("User IDs", "subject");
+  await officer.administer("Legal holds");
   await officer.press("Place legal hold");
-  await expect(officer.dialog).toContainText(/Case 7.*Active/);
+  await fill("Case name", "Case 7");
+  await officer.pick("Find people", "Sue Subject");
+  await officer.pick("Find a group", "Exhibits");
+  await officer.checkWideAndNarrow("new legal hold");
+  await officer.press("Place legal hold");
+  await expect(officer.main).toContainText(/Case 7.*Sue Subject.*Exhibits.*Active/);
   await officer.checkWideAndNarrow("legal-holds");
 
-  await officer.press("Erasures");
-  await fill("ID", "subject");
+  await officer.administer("Erasures");
+  await officer.press("Erase a person or group");
+  await officer.pick("Find people", "Sue Subject");
   await fill("to confirm", "delete");
   await officer.press("Erase permanently");
   await expect(() =>
     expect(user.http.get("/v1/inbox")).rejects.toMatchObject({ code: "erased" }),
   ).toPass();
-  await expect(officer.dialog).toContainText("Hidden");
+  await expect(officer.main).toContainText("Hidden");
+  // The list also has the erasures of other tests.
+  await expect(officer.main).not.toContainText("Sue Subject");
   await officer.checkWideAndNarrow("erasures");
 
-  await officer.press("Retention");
-  await fill("Channels", "90");
+  await officer.administer("Retention");
+  await officer.main.getByLabel("Channels").selectOption("Delete after");
+  await officer.checkWideAndNarrow("retention");
+  await officer.submit({ "Channels: days": "90" });
+  await expect(officer.dialog).toContainText("90 days");
   await officer.press("Save policy");
-  await expect(officer.dialog).toContainText("Effective from");
-  await officer.press("Audit log");
-  await expect(officer.dialog).toContainText(/legal_hold.place.*erasure.request.*retention.set/);
+  await expect(officer.main).toContainText("Effective from");
+  await officer.administer("Audit log");
+  await expect(officer.main).toContainText(
+    /officer. changed the retention.*erasure of .Deleted user.*officer. placed a legal hold/,
+  );
   await officer.checkWideAndNarrow("audit-log");
 });

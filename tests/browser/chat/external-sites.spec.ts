@@ -53,8 +53,10 @@ test("a failing outgoing webhook shows its error, its lag and a skipped event", 
   const tab = await chat.signIn(user, id);
   await tab.press("Details", "Webhooks", "Outgoing");
   await user.post(id, "One lamp");
-  await expect(tab.dialog).toContainText(/Behind by \d+ seconds?Last error: HTTP 503/);
+  await expect(tab.dialog).toContainText(/Behind by \d+ seconds?.*Last error: HTTP 503/);
   status = 400;
+  await expect(tab.dialog).toContainText(/Behind by.*HTTP 400/);
+  await tab.press("Skip failing events");
   await expect(tab.dialog).toContainText(/HTTP 400.*Last skipped event/);
   await expect(tab.dialog).not.toContainText("Behind by");
   status = 503;

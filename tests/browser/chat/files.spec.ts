@@ -45,7 +45,7 @@ test("files can be attached by button, drop and paste, and arrive in another reg
   await expect(patron.feed.locator(".attachments")).toHaveCount(0);
 });
 
-test("an interrupted upload blocks no other message, and resumes at the missing part", async ({
+test("an interrupted upload holds up later messages, and resumes at the missing part", async ({
   chat,
 }) => {
   const user = chat.user("hauler");
@@ -74,7 +74,10 @@ test("an interrupted upload blocks no other message, and resumes at the missing 
   await writeFile(path, buffer);
   await page.locator("input[type=file]").setInputFiles(path);
   await tab.sendMessage("The crate");
-  await tab.sendMessage("Meanwhile");
+  await tab.sendMessage("Urgent");
+  await tab.press("Send now");
+  await expect.poll(() => user.history(id)).toEqual(["Urgent"]);
+  await tab.sendMessage("Did it arrive?");
   // `waitForFunction` would evaluate a string inside the page, which its CSP forbids.
   await expect.poll(() => page.evaluate(() => "cut" in window)).toBe(true);
   await expect(page.getByRole("progressbar")).toHaveJSProperty("value", part);
@@ -83,10 +86,13 @@ test("an interrupted upload blocks no other message, and resumes at the missing 
   await tab.checkWideAndNarrow("broken upload");
 
   await page.getByRole("link", { name: "Hearth" }).click();
-  await expect(tab.inboxRow("Cargo")).toContainText("Draft: The crate");
+  await expect(tab.inboxRow("Cargo").getByText("Not sent")).toBeVisible();
+  const stored = await page.evaluate(() => Object.values(localStorage).join());
+  expect(stored, "a reload would keep the text").toContain("The crate\\nDid it arrive?");
   await tab.inboxRow("Cargo").click();
   await tab.press("Retry: crate.bin");
   await expect(tab.message("The crate")).toHaveAttribute("aria-posinset", "2");
+  await expect.poll(() => user.history(id)).toEqual(["Urgent", "The crate", "Did it arrive?"]);
   expect(await page.evaluate("sizes")).toEqual([part, rest, rest]);
   const [saved] = await Promise.all([
     page.waitForEvent("download"),

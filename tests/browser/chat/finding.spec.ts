@@ -99,7 +99,7 @@ test("a moderator opens a reported picture that its sender has deleted", async (
     query: { client_msg_id: randomUUID() },
   });
 
-  await tab.press("Settings", "Reports");
+  await tab.administer("Reports");
   const image = tab.button("graffiti.png").locator("img");
   await expect(image).toBeVisible();
   await tab.checkWideAndNarrow("reported files");

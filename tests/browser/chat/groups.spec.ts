@@ -75,9 +75,8 @@ test("unread counts, pins, mutes and archiving stay in sync on two devices", asy
   await desk.checkView("toasts");
   await expect(phone.page).toHaveTitle(/^\(2\)/);
   const names = phone.page.locator(".inbox .name");
-  await phone.press("Mentions");
-  await expect(names).toHaveText(["Market"]);
-  await phone.press("All");
+  await phone.place("Mentions").click();
+  await expect(phone.results).toHaveText([/Market.*Pears/]);
 
   await desk.inboxRow("Garden").click();
   await expect(phone.page).toHaveTitle(/^\(1\)/);

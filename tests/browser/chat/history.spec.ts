@@ -1,12 +1,10 @@
 // Real IRC history, read from its end to its start. It also prints the figures of docs/benchmarks.md.
 
-import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
 import { expect, type Page, type Route } from "@playwright/test";
+import { ircLines } from "../support/irc.ts";
 import { test } from "./support/stage.ts";
 import type { Tab } from "./support/tab.ts";
 
-const LOGS = process.env.HEARTH_IRC_LOGS;
 const MESSAGES = 5_000;
 /** Enough authors that none exceeds the per-user burst limit. */
 const AUTHORS = 100;
@@ -16,7 +14,7 @@ test("scrolling through 5,000 messages never makes the view jump", async ({ chat
   const [host, reader] = [chat.user("xia"), chat.user("yann")];
   const authors = Array.from({ length: AUTHORS }, (_, index) => chat.user(`irc-${index}`));
   const id = await host.createGroup("#ubuntu", [reader, ...authors]);
-  const lines = ircLines();
+  const lines = ircLines(MESSAGES);
   await Promise.all(
     authors.map(async (author) => {
       for (let sent = 0; sent < MESSAGES / AUTHORS; sent++)
@@ -92,14 +90,4 @@ async function heapMb(page: Page): Promise<number> {
   const devtools = await page.context().newCDPSession(page);
   await devtools.send("HeapProfiler.collectGarbage");
   return Math.round((await devtools.send("Runtime.getHeapUsage")).usedSize / 1e5) / 10;
-}
-
-/** Returns the messages of the logs in `HEARTH_IRC_LOGS`, or generated lines of varying length. */
-function ircLines(): string[] {
-  if (!LOGS)
-    return Array.from({ length: MESSAGES }, (_, n) => `${n}${" some words".repeat((n * 7) % 13)}`);
-  return readdirSync(LOGS)
-    .filter((name) => name.endsWith(".raw.txt"))
-    .flatMap((name) => readFileSync(join(LOGS, name), "utf8").split("\n"))
-    .flatMap((line) => /^\[[\d:]+\] <[^>]+> (\S.*)/.exec(line)?.[1] ?? []);
 }

@@ -17,11 +17,11 @@ test("an admin creates hooks and a bot, and a hook's message is labelled as such
   await once(receiver.listen(0, "127.0.0.1").unref(), "listening");
   const user = chat.user("plumber");
   const tab = await chat.signIn(user, await user.createGroup("Builds", []), { admin: true });
-  const create = async (field: string, value: string) => {
-    await tab.dialog.getByLabel(field).fill(value);
+  const create = async (field: string, value: string, view = tab.dialog) => {
+    await view.getByLabel(field).fill(value);
     await tab.press("Create");
-    await expect(tab.dialog.locator(".entry")).toContainText(value);
-    return tab.dialog.locator("input[readonly]").inputValue();
+    await expect(view.locator(".entry")).toContainText(value);
+    return view.locator("input[readonly]").inputValue();
   };
 
   await tab.press("Details", "Webhooks");
@@ -43,8 +43,10 @@ test("an admin creates hooks and a bot, and a hook's message is labelled as such
   await tab.press("Webhooks", "Delete", "Confirm");
   await expect.poll(post).toBe(false);
 
-  await tab.press("Close", "Settings", "Bots and webhooks");
-  const token = await create("Name", "Echo");
+  await tab.press("Close");
+  await tab.administer("Bots and webhooks");
+  const token = await create("Name", "Echo", tab.main);
+  await tab.checkWideAndNarrow("admin bots");
   const bot = new Http({ edges: [user.edge], token: () => token });
   await expect(async () => expect((await bot.get("/v1/users/me")).bot).toBe(true)).toPass();
   receiver.close();

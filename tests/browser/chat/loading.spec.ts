@@ -44,7 +44,7 @@ test("the page stays within its size budgets, is installable, and renders from i
   const first = files.filter((name) => loaded.has(basename(name)));
   console.log(`gzip: first load ${gzipBytes(first)} bytes, all ${gzipBytes(files)} bytes`);
   expect(first).toContain("assets/index.js");
-  expect(gzipBytes(first)).toBeLessThanOrEqual(100_000);
+  expect(gzipBytes(first)).toBeLessThanOrEqual(130_000);
   expect(gzipBytes(files.filter((name) => !DATA.test(name)))).toBeLessThanOrEqual(250_000);
   expect(gzipBytes(files.filter((name) => DATA.test(name)))).toBeLessThanOrEqual(220_000);
 

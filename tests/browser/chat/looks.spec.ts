@@ -51,6 +51,39 @@ test("the views fit a phone screen, and are mirrored for Arabic", async ({ chat 
   await tab.checkView("details in Arabic");
 });
 
+test("a desktop window of 800 px shows 15 messages and 18 conversations", async ({ chat }) => {
+  const [user, other] = [chat.user("busy"), chat.user("brisk")];
+  const id = await user.createGroup("Office", [other]);
+  for (let n = 0; n < 15; n++) await (n % 2 ? user : other).post(id, `Line ${n}`);
+  for (let n = 0; n < 8; n++) await other.createGroup(`Project ${n}`, [user]);
+  for (let n = 0; n < 9; n++)
+    await chat
+      .user(`colleague-${n}`)
+      .post(await user.openDirect(chat.user(`colleague-${n}`)), "Hi");
+  const tab = await chat.signIn(user, id);
+  const { page } = tab;
+  await page.setViewportSize({ width: 1_280, height: 800 });
+  const section = (name: string) => page.getByRole("region", { name }).getByRole("link");
+  for (const [rows, count] of [
+    [tab.bodies, 15],
+    [section("Groups"), 9],
+    [section("Direct messages"), 9],
+  ] as const) {
+    await expect(rows).toHaveCount(count);
+    for (const row of [rows.first(), rows.last()]) await expect(row).toBeInViewport({ ratio: 1 });
+  }
+  await tab.press("Groups");
+  await expect(section("Groups")).toHaveText([/Office/]);
+  await tab.press("Settings");
+  await page.getByLabel("Layout").selectOption("Bubbles");
+  await expect(tab.inboxRow("Office").getByText("Line 14")).toBeVisible();
+
+  await page.setViewportSize(NARROW);
+  await expect(tab.message("Line 14"), "the position survives").toBeInViewport();
+  const main = await page.locator("main").boundingBox();
+  expect(main?.height, "a healthy connection takes no line").toBe(NARROW.height);
+});
+
 async function seedInbox(
   canvas: Page,
   createUser: (name: string, emoji: string) => Promise<User>,
@@ -69,6 +102,7 @@ async function seedInbox(
   });
   await nora.post(await nora.openDirect(priya), "Thank you for the recipe 🧡");
 
+  for (const name of ["Allotment", "Book circle", "General"]) await priya.createGroup(name, [nora]);
   const id = await nora.createGroup("Stargazers", [priya, mateo, layla]);
   await nora.http.patch("/v1/groups/{id}", {
     path: { id },
@@ -77,6 +111,9 @@ async function seedInbox(
       avatar_media_id: await upload(nora, await drawSky(canvas, "🪐")),
     },
   });
+  await mateo.post(id, "The forecast says clear skies until two");
+  await layla.post(id, "And no moon. This is the best night of the year");
+  await nora.post(id, "Priya, it is already dark where you are. Anything yet?");
   const seq = await priya.post(id, "**Eleven meteors** in ten minutes!", {
     attachments: [{ media_id: await upload(priya, await drawSky(canvas)) }],
   });

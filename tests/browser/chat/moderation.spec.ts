@@ -20,14 +20,15 @@ test("a report reaches a moderator, who deletes, suspends with a reason, and rei
   await gentle.press("Close", "Settings");
 
   const warden = await chat.signIn(chat.user("warden"), undefined, { admin: true });
-  await warden.press("Settings", "Reports", "Delete message", "Confirm");
-  await expect(warden.dialog).toContainText(
+  await warden.administer("Reports");
+  await warden.press("Delete message", "Confirm");
+  await expect(warden.main).toContainText(
     /Harassment.*since Monday.*Nobody wants you here.*Message deleted/,
   );
   await expect(troll.bodies).toHaveText(["May I cross?", "Message deleted"]);
-  await expect(gentle.button("Reports")).toHaveCount(0);
+  await expect(gentle.button("Administration")).toHaveCount(0);
   await warden.press("Suspend sender");
-  await warden.dialog.getByLabel("Reason that").fill("Insults");
+  await warden.main.getByLabel("Reason that").fill("Insults");
   await warden.checkWideAndNarrow("reports");
   await warden.press("Confirm");
   await expect(troll.connection).toHaveText(/suspended: .Insults/);

@@ -94,6 +94,7 @@ test("replies stay in their thread, which is listed as new until it is opened", 
   const id = await writer.createGroup("Loom", [reader]);
   const [wool, silk] = [await writer.post(id, "Wool"), await writer.post(id, "Silk")];
   await reader.post(id, "Too dear", { thread: silk });
+  await reader.http.put("/v1/conversations/{id}/threads/{seq}/follow", { path: { id, seq: wool } });
   await writer.post(id, "Dyed blue", { thread: wool });
   const unread = async () => (await reader.http.get("/v1/unread")).unread;
   await expect.poll(unread).toBe(3);
@@ -107,7 +108,7 @@ test("replies stay in their thread, which is listed as new until it is opened", 
   await tab.page.reload();
   await expect(tab.message("Wool").getByLabel("New replies")).toBeVisible();
   await tab.press("Threads: New replies");
-  await expect(tab.dialog.locator("button.item")).toHaveText([/Wool/, /Silk/]);
+  await expect(tab.results).toHaveText([/Wool/, /Silk/]);
   await tab.checkWideAndNarrow("threads");
   await tab.dialog.getByText("Wool").click();
   await expect(tab.button("Threads")).toBeVisible();
@@ -124,8 +125,50 @@ test("replies stay in their thread, which is listed as new until it is opened", 
   await expect.poll(unread).toBe(0);
   await expect(tab.page.getByLabel("New replies")).toHaveCount(0);
 
-  const path = { id, seq: await writer.post(id, "Never mind", { thread: seq + 1 }) };
+  const path = { id, seq: await writer.post(id, "Never mind", { thread: silk }) };
   await expect(tab.button("Threads: New replies")).toBeVisible();
   await writer.http.delete("/v1/conversations/{id}/messages/{seq}", { path });
   await expect(tab.page.getByLabel("New replies")).toHaveCount(0);
+});
+
+test("Back closes each overlay, and skips those that are already closed", async ({ chat }) => {
+  const user = chat.user("returner");
+  const id = await user.createGroup("Hall", []);
+  await user.post(id, "Welcome");
+  const tab = await chat.signIn(user);
+  const { page } = tab;
+  await tab.inboxRow("Hall").click();
+  const buffer = await page.screenshot({ clip: { x: 0, y: 0, width: 90, height: 90 } });
+  await page
+    .locator("input[type=file]")
+    .setInputFiles({ name: "a.png", mimeType: "image/png", buffer });
+  await tab.sendMessage("Look");
+  await expect(tab.message("Look")).toHaveAttribute("aria-posinset");
+  for (const open of [
+    () => tab.press("a.png"),
+    () => tab.press("Emoji"),
+    () => tab.messageAction("Welcome", "More", "Delete"),
+  ]) {
+    await open();
+    await expect(tab.dialog).toBeVisible();
+    await page.goBack();
+    await expect(tab.dialog).toHaveCount(0);
+    await expect(tab.header).toContainText("Hall");
+  }
+  await tab.press("Settings", "Close");
+  await page.goBack();
+  await expect(tab.header).toHaveCount(0);
+});
+
+test("relative dates change at midnight", async ({ chat }) => {
+  const user = chat.user("night-owl");
+  const id = await user.createGroup("Night", []);
+  const tab = await chat.signIn(user, id);
+  await tab.page.clock.install();
+  await tab.page.reload();
+  await user.post(id, "Still up");
+  await expect(tab.feed.getByRole("heading")).toHaveText(/today/);
+  await tab.page.clock.fastForward("24:00:00");
+  await expect(tab.feed.getByRole("heading")).toHaveText(/yesterday/);
+  await expect(tab.inboxRow("Night").locator("time")).not.toContainText(":");
 });

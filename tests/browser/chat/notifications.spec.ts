@@ -48,3 +48,72 @@ test("the settings turn email digests on", async ({ chat }) => {
   await expect.poll(isOn).toBe(true);
   await tab.checkWideAndNarrow("email digest");
 });
+
+test("a mention alerts after another message, within the user's settings", async ({ chat }) => {
+  const [user, other] = [chat.user("alerted"), chat.user("crier")];
+  const id = await other.createGroup("Square", [user]);
+  const tab = await chat.signIn(user);
+  const { page } = tab;
+  await page.context().grantPermissions(["notifications"]);
+  const { deliver } = await pushesTo(page, user.edge);
+  const log = await page.evaluateHandle(() => {
+    const log = { notes: 0, shown: [] as string[] };
+    const { start } = OscillatorNode.prototype;
+    OscillatorNode.prototype.start = function (when) {
+      log.notes++;
+      start.call(this, when);
+    };
+    const { showNotification } = ServiceWorkerRegistration.prototype;
+    ServiceWorkerRegistration.prototype.showNotification = function (title, options) {
+      log.shown.push(options?.body?.split(" ").at(-1) ?? "");
+      return showNotification.call(this, title, options);
+    };
+    return log;
+  });
+  const current = () =>
+    page.evaluate(async () => {
+      const worker = await navigator.serviceWorker.ready;
+      const [shown] = await navigator.locks.request("hearth/notifications", () =>
+        worker.getNotifications(),
+      );
+      return (
+        shown && {
+          seq: shown.data.seq,
+          // Browsers report the default as either null or false.
+          silent: shown.silent ?? false,
+          renotify: Reflect.get(shown, "renotify"),
+        }
+      );
+    });
+  const post = async (word: string, mentions: string[] = []) => {
+    await page.evaluate(() => dispatchEvent(new Event("blur")));
+    await other.post(id, word, { mentions });
+    await expect(tab.inboxRow("Square")).toContainText(word);
+  };
+  await tab.press("Settings");
+  await tab.toggle("Notify me while I am away", true);
+  await post("first");
+  await expect.poll(current).toMatchObject({ seq: 1 });
+  await post("urgent", [user.id]);
+  await expect.poll(current).toEqual({ seq: 2, renotify: true, silent: false });
+
+  await page.getByLabel("Default for all conversations").selectOption("Mentions");
+  await expect(page).toHaveTitle(/^\(1\)/);
+  await post("ignored");
+  await tab.toggle("Quiet hours on this device", true);
+  const inHours = (hours: number) =>
+    new Date(Date.now() + hours * 3_600_000).toTimeString().slice(0, 5);
+  await page.getByLabel("From", { exact: true }).fill(inHours(-1));
+  await page.getByLabel("Until", { exact: true }).fill(inHours(1));
+  await post("asleep", [user.id]);
+  await tab.checkWideAndNarrow("notification settings");
+  await deliver({ type: "message", conversation_id: id, seq: 4, badge: 2 });
+  await expect.poll(current).toMatchObject({ seq: 4, silent: true });
+
+  await tab.toggle("Quiet hours on this device", false);
+  await tab.toggle("Play a sound", false);
+  await post("silent", [user.id]);
+  await expect.poll(current).toMatchObject({ seq: 5, silent: true });
+  // The sound has two notes.
+  expect(await log.jsonValue()).toEqual({ notes: 4, shown: ["first", "urgent", "silent"] });
+});

@@ -1,5 +1,12 @@
+import { readFileSync } from "node:fs";
 import { expect, type Locator } from "@playwright/test";
+import { ROOT } from "../support/mesh.ts";
 import { test } from "./support/stage.ts";
+
+const FIXTURES = `${ROOT}/crates/services/media/fixtures`;
+/** One pixel in two frames. */
+const GIF =
+  "R0lGODlhAQABAIAAAAAAAP///yH5BAAKAAAALAAAAAABAAEAAAICRAEAIfkEAAoAAAAsAAAAAAEAAQAAAgJMAQA7";
 
 const expectPlayed = (player: Locator) =>
   expect.poll(() => player.evaluate((it: HTMLMediaElement) => it.currentTime)).toBeGreaterThan(0);
@@ -79,6 +86,67 @@ test("pictures form an album, and the viewer zooms and steps across messages", a
     query: { client_msg_id: "removed" },
   });
   await expect(tab.dialog).toHaveCount(0);
+});
+
+test("audio keeps playing without its row, until its message is deleted", async ({ chat }) => {
+  const user = chat.user("listener");
+  const id = await user.createGroup("Radio", []);
+  const tab = await chat.signIn(user, id);
+  const { page } = tab;
+  await page.locator("input[type=file]").setInputFiles(`${FIXTURES}/voice.mp3`);
+  await tab.sendMessage("On air");
+  await expect(tab.message("On air")).toHaveAttribute("aria-posinset");
+  await page.getByRole("button", { name: "Play: voice.mp3" }).click();
+  await expectPlayed(page.locator("audio"));
+  await page
+    .locator("audio")
+    .evaluate((it: HTMLAudioElement) => Object.assign(it, { loop: true }).play());
+  await page.getByRole("link", { name: "Hearth" }).click();
+  await expect(page.locator(".dock audio")).toHaveJSProperty("paused", false);
+  await tab.checkView("docked player");
+  await page.getByRole("link", { name: "voice.mp3", exact: true }).click();
+  await expect(tab.feed.locator("audio")).toHaveJSProperty("paused", false);
+  await user.http.delete("/v1/conversations/{id}/messages/{seq}", { path: { id, seq: 1 } });
+  await expect(page.locator("audio")).toHaveCount(0);
+});
+
+test("animations move unless the user prefers reduced motion or pauses them", async ({ chat }) => {
+  const user = chat.user("animator");
+  const tab = await chat.signIn(user, await user.createGroup("Cartoons", []));
+  const { page } = tab;
+  // The page's CSP does not allow fetching a blob URL.
+  const shown = await page.evaluateHandle(() => {
+    const { createObjectURL } = URL;
+    const blobs = new Map<string, Blob>();
+    URL.createObjectURL = (blob: Blob) => {
+      const url = createObjectURL(blob);
+      blobs.set(url, blob);
+      return url;
+    };
+    return blobs;
+  });
+  const moving = () =>
+    shown.evaluate(async (blobs) => {
+      const images = [...document.querySelectorAll<HTMLImageElement>(".picture img")];
+      const texts = await Promise.all(images.map(({ src }) => blobs.get(src)?.text() ?? ""));
+      return texts.map((text) => /^GIF8|ANMF|acTL/.test(text));
+    });
+  const files = ["animated.webp", "animated.png", "lossy.webp"].map((name) => ({
+    name,
+    mimeType: "",
+    buffer: readFileSync(`${FIXTURES}/${name}`),
+  }));
+  const gif = { name: "a.gif", mimeType: "image/gif", buffer: Buffer.from(GIF, "base64") };
+  await page.locator("input[type=file]").setInputFiles([gif, ...files]);
+  await tab.sendMessage("Matinee");
+  await expect(tab.message("Matinee")).toHaveAttribute("aria-posinset");
+  await expect.poll(moving).toEqual([false, false, false, false]);
+  await expect(page.getByRole("button", { name: "Play:" })).toHaveCount(3);
+  await tab.checkView("animations");
+  await page.emulateMedia({ reducedMotion: "no-preference" });
+  await expect.poll(moving).toEqual([true, true, true, false]);
+  await tab.press("Pause: a.gif");
+  await expect.poll(moving).toEqual([false, true, true, false]);
 });
 
 /** Returns the bytes of a short WebM video. */

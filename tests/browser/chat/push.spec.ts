@@ -63,7 +63,13 @@ test("push is offered after the first message, notifies once, and stops after si
   await other.post(id, "Six!");
   await expect.poll(notifications).toEqual([]);
 
-  await tab.press("Settings", "Sign out", "Sign out");
+  await tab.press("Settings");
+  const [registered] = await Promise.all([
+    page.waitForResponse((response) => /quiet_hours/.test(response.request().postData() ?? "")),
+    tab.toggle("Quiet hours on this device", true),
+  ]);
+  expect(registered.ok()).toBe(true);
+  await tab.press("Sign out", "Sign out");
   await expect(tab.button("Sign in")).toBeVisible();
   await expect.poll(devices).not.toContain("webpush");
 });

@@ -69,3 +69,22 @@ test("a visible window marks messages as read only while it has the focus", asyn
   await tab.page.evaluate(() => dispatchEvent(new Event("focus")));
   await expect.poll(async () => (await reader.http.get("/v1/unread")).unread).toBe(0);
 });
+
+test("Enter adds a line inside a code block, and an unchanged edit is not sent", async ({
+  chat,
+}) => {
+  const user = chat.user("coder");
+  const id = await user.createGroup("Review", []);
+  const tab = await chat.signIn(user, id);
+  await tab.composer.pressSequentially("```\nls\n```\n");
+  await expect(tab.message("ls")).toHaveAttribute("aria-posinset");
+  await tab.composer.press("ArrowUp");
+  await expect(tab.composer).toHaveValue("```\nls\n```");
+  await tab.composer.press("Enter");
+  await expect(tab.composer).toHaveValue("");
+  await tab.composer.pressSequentially("```\ncd");
+  await tab.composer.press("Control+Enter");
+  await expect.poll(() => user.history(id)).toEqual(["```\nls\n```", "```\ncd"]);
+  await expect(tab.message("cd")).toHaveAttribute("aria-posinset");
+  await expect(tab.feed).not.toContainText("edited");
+});

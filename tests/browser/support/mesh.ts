@@ -3,6 +3,7 @@
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -18,11 +19,21 @@ export interface Region {
   admin: string;
 }
 
+export async function freePort(): Promise<number> {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), "close");
+  return port;
+}
+
 export class Mesh {
   private constructor(
     private child: ChildProcess,
     private readonly directory: string,
     readonly regions: Region[],
+    /** The link that creates the first admin, if a tenant has accounts. */
+    readonly setupUrl: string,
   ) {}
 
   /** `world` is the content of a world file. By default the mesh has three regions. */
@@ -36,6 +47,15 @@ export class Mesh {
     return Mesh.start(directory, command);
   }
 
+  /** Starts a team's server, which makes a backup every few seconds. */
+  static async team(url: string, args: string[] = []): Promise<Mesh> {
+    const directory = await mkdtemp(join(tmpdir(), "hearth-"));
+    const command = ["up", "--json", "--data", join(directory, "data"), ...args];
+    command.push("--url", url, "--listen", `127.0.0.1:${new URL(url).port}`);
+    command.push("--backup-to", `file://${directory}/backups`, "--backup-every", "10");
+    return Mesh.start(directory, command);
+  }
+
   private static async start(directory: string, command: string[]): Promise<Mesh> {
     const child = spawn(HEARTH, command, { stdio: ["ignore", "pipe", "pipe"] });
     process.once("exit", () => child.kill("SIGKILL"));
@@ -45,9 +65,13 @@ export class Mesh {
     });
     for await (const line of createInterface(child.stdout)) {
       const status = JSON.parse(line);
-      if (status.ready) return new Mesh(child, directory, status.regions);
+      if (status.ready) return new Mesh(child, directory, status.regions, status.setup_url);
     }
     throw new Error(`hearth up ended before it was ready: ${log}`);
+  }
+
+  get backups(): string {
+    return `file://${this.directory}/backups`;
   }
 
   region(name: string): Region {
@@ -63,14 +87,14 @@ export class Mesh {
   }
 
   async backUp(): Promise<void> {
-    await this.run("backup", "create", "--to", `file://${this.directory}/backups`);
+    await this.run("backup", "create", "--to", this.backups);
   }
 
   /** Destroys the mesh, and starts it from the last backup at the same addresses. */
   async restore(): Promise<void> {
     if (this.child.kill("SIGKILL")) await once(this.child, "exit");
     await rm(join(this.directory, "data"), { recursive: true });
-    await this.run("backup", "restore", "--from", `file://${this.directory}/backups`);
+    await this.run("backup", "restore", "--from", this.backups);
     this.child = (await Mesh.start(this.directory, this.child.spawnargs.slice(1))).child;
   }
 

@@ -68,15 +68,9 @@ fn exported_rows_are_imported_with_their_stamps_and_a_lease_is_replaced() {
         let (copy, mut cursor) = (group(0xa8), None);
         loop {
             let page = bulk.export(id.shard.durability, cursor).await.unwrap();
-            let mut rows = page.rows.to_vec();
-            for at in 0..rows.len() {
-                if rows[at..].starts_with(&id.unique) {
-                    rows[at..at + 16].copy_from_slice(&copy.unique);
-                }
-            }
-            if rows[..] != page.rows[..] {
-                bulk.import(rows.into()).await.unwrap();
-            }
+            let rows = page.rows.into_iter().filter(|row| row.conversation == id);
+            let rows = rows.map(|row| store::ExportedRow { conversation: copy, ..row });
+            bulk.import(rows.map(|row| row.into_row().unwrap()).collect()).await.unwrap();
             let Some(next) = page.next else { break };
             cursor = Some(next);
         }

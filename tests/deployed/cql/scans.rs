@@ -30,7 +30,7 @@ async fn export(bulk: &dyn Bulk) -> Result<BTreeSet<Vec<u8>>, StoreError> {
     let (mut values, mut cursor) = (BTreeSet::new(), None);
     loop {
         let page = bulk.export(Durability::MultiRegion, cursor).await?;
-        values.extend(page.rows.windows(12).filter(|it| it.starts_with(b"value-")).map(Vec::from));
+        values.extend(page.rows.iter().map(|row| row.value.to_vec()));
         let Some(next) = page.next else { return Ok(values) };
         cursor = Some(next);
     }

@@ -200,7 +200,10 @@ pub(super) async fn a_backlog_outlives_the_membership_and_reveals_nothing_else(
     );
     let outage = json!({"status": 503, "headers": {"retry-after": "3600"}});
     tokio::join!(removed.set(outage.clone()), readded.set(outage));
-    ann.edit(&group, ann.send(&group, "draft").await, "one").await;
+    let first = ann.send(&group, "draft").await;
+    // Without a failed attempt there is no backlog, and a prompt event has its original text.
+    tokio::join!(removed.until_attempted("draft"), readded.until_attempted("draft"));
+    ann.edit(&group, first, "one").await;
     ann.edit(&group, older, "older secret").await;
     let rewritten = ann.send(&group, "draft").await;
     ann.edit(&group, rewritten, "two").await;

@@ -68,6 +68,20 @@ async fn the_webhook_needs_neither_smtp_nor_an_address() {
         event["payload"],
         json!({"user_id": "bob", "unread": 1, "mentions": 0, "conversations": [listed]})
     );
+
+    // Only the cursor of its thread cancels the report of a reply.
+    let group = ann.group(&["cat"]).await;
+    let (cat, receipts) = (sign_in(&mesh, "cat"), format!("/v1/conversations/{group}/receipts"));
+    for is_thread_read in [false, true] {
+        let root = ann.send(&group, "root").await;
+        ann.send_fields(&group, json!({"body": "@cat", "thread": root, "mentions": ["cat"]})).await;
+        let thread = is_thread_read.then_some(root);
+        cat.request_ok("POST", &receipts, json!({"kind": "read", "seq": 9, "thread": thread}))
+            .await;
+    }
+    let event = receivers.wait_for("sms", |it| it["payload"]["payload"]["user_id"] == "cat").await;
+    let listed = &event["payload"]["payload"]["conversations"][0];
+    assert_eq!(json!([listed["mentions"], listed["last_seq"]]), json!([1, 2]));
 }
 
 fn with_address(mesh: &Mesh, tenant: &str, name: &str, mailbox: &str) -> User {

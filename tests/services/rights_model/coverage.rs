@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::facts::{Output, REFUSED};
 use super::operation::{Action, Operation};
-use super::state::{Event, Kind, Role, Room, State, TENANT_ADMIN, USERS, User};
+use super::state::{Event, Kind, Role, Room, Setting, State, TENANT_ADMIN, USERS, User};
 use super::{effects, plan, rules};
 
 /// The fixed seeds are chosen among this many.
 const CANDIDATES: u64 = 100;
 
 /// Required in addition to the success of every operation.
-const OUTCOMES: [&str; 10] = [
+const OUTCOMES: [&str; 11] = [
+    "join open: forbidden",
     "muted admin: add: forbidden",
     "muted admin: create hook: forbidden",
     "tenant admin from outside: ok",
@@ -41,6 +42,9 @@ const SITUATIONS: &[Situation] = &[
                     || USERS.into_iter().filter(|&user| is_reader(user) && room.shows(user, *seq));
                 readers().count() > 1 && readers().any(|user| message.reactors.contains(user))
             })
+    }),
+    ("ban in an open group", |_, room| {
+        room.has(Setting::Open) && USERS.into_iter().any(|user| room.is_banned(user))
     }),
     ("hidden history", |_, room| room.members.keys().any(|&user| !room.shows(user, 1))),
     ("succession", |_, room| {

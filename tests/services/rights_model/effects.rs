@@ -61,7 +61,13 @@ fn apply_in(state: &mut State, operation: &Operation, index: usize, action: Room
     let room = &mut state.rooms[index];
     match action {
         RoomAction::Send(_) | RoomAction::Publish => room.send(actor, operation.text(), false),
-        RoomAction::SendFile => room.send(actor, operation.text(), true),
+        RoomAction::SendFile => {
+            room.send(actor, operation.text(), true);
+            let seq = room.messages.len();
+            let others = USERS.into_iter().filter(|user| *user != actor);
+            let mentioned = others.filter(|user| !state.blocks(user, actor)).collect();
+            state.rooms[index].message(seq).mentioned = mentioned;
+        }
         RoomAction::PostToHook => room.send(HOOK, operation.text(), false),
         RoomAction::Edit(seq, _) => {
             room.message(seq).text = Some(operation.text());
@@ -76,7 +82,7 @@ fn apply_in(state: &mut State, operation: &Operation, index: usize, action: Room
             room.log.push(Event::Pinned { seq, pins: room.pins.clone() });
         }
         RoomAction::Add(user) => room.add(user, actor),
-        RoomAction::Join => room.add(actor, actor),
+        RoomAction::Join | RoomAction::JoinOpen => room.add(actor, actor),
         RoomAction::Remove(user) if !room.has_member(user) => {}
         RoomAction::Remove(user) => {
             room.remove(user, &active);
@@ -97,7 +103,7 @@ fn apply_in(state: &mut State, operation: &Operation, index: usize, action: Room
             }
         }
         RoomAction::Set(setting, is_on) => {
-            room.settings.remove(&setting);
+            room.settings.retain(|it| it.key() != setting.key());
             room.settings.extend(is_on.then_some(setting));
             room.log.push(Event::Configured(setting, is_on));
         }
@@ -199,7 +205,13 @@ impl Room {
 
     fn send(&mut self, sender: User, text: String, has_file: bool) {
         let seq = self.messages.len() + 1;
-        let message = Message { sender, text: Some(text), has_file, reactors: BTreeSet::new() };
+        let message = Message {
+            sender,
+            text: Some(text),
+            has_file,
+            mentioned: BTreeSet::new(),
+            reactors: BTreeSet::new(),
+        };
         self.messages.insert(seq, message);
         if let Some(member) = self.members.get_mut(sender) {
             member.read_seq = seq;

@@ -12,6 +12,8 @@ pub(super) enum Output {
     Sync(usize),
     Files(usize),
     Inbox,
+    Mentions,
+    OpenGroups,
     Profiles,
     WatchedPresence,
     RequestedPresence,
@@ -38,7 +40,13 @@ impl Output {
         }
         all.extend([Self::Stream(Stream::Webhooks), Self::Stream(Stream::Push)]);
         all.extend([Self::WatchedPresence, Self::RequestedPresence, Self::Profiles]);
-        all.extend([Self::Inbox, Self::Subscription, Self::Search]);
+        all.extend([
+            Self::Inbox,
+            Self::Mentions,
+            Self::OpenGroups,
+            Self::Subscription,
+            Self::Search,
+        ]);
         all
     }
 

@@ -45,6 +45,15 @@ async fn read(client: &mut Client<'_>, ids: &Ids, output: Output) -> Observation
             let page = client.get("/v1/inbox").await?;
             list(&page["conversations"]).iter().map(|row| parse::inbox_row(ids, row)).collect()
         }
+        Output::OpenGroups => {
+            let page = client.get("/v1/groups").await?;
+            list(&page["groups"]).iter().map(|row| parse::open_group(ids, row)).collect()
+        }
+        Output::Mentions => {
+            let page = client.get("/v1/mentions").await?;
+            let fact = |it: &Value| format!("{} mention in {}", ids.room_of(it), it["seq"]);
+            list(&page["mentions"]).iter().map(fact).collect()
+        }
         Output::Profiles => {
             let page = client.get(&format!("/v1/users?ids={}", ids.users().join(","))).await?;
             list(&page["users"]).iter().filter_map(parse::profile).collect()

@@ -50,6 +50,7 @@ pub(super) enum RoomAction {
     Set(Setting, bool),
     Invite,
     Join,
+    JoinOpen,
     CreateHook,
     PostToHook,
     DeleteHook,

@@ -157,6 +157,10 @@ pub(super) fn inbox_row(ids: &Ids, row: &Value) -> String {
     format!("{} has {} unread, last from {sender}: {preview}", ids.room_of(row), row["unread"])
 }
 
+pub(super) fn open_group(ids: &Ids, row: &Value) -> String {
+    format!("{}: {} members, joined {}", ids.room_of(row), row["member_count"], row["joined"])
+}
+
 pub(super) fn search_hit(ids: &Ids, hit: &Value) -> String {
     format!("{} hit {}: {}", ids.room_of(hit), hit["seq"], string(&hit["snippet"]))
 }

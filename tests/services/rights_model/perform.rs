@@ -190,6 +190,7 @@ async fn perform_in(
             let edge = client.testbed.address(client.region, "edge").to_owned();
             let file = user::User::with_token(edge, client.token.clone()).upload(b"notes").await;
             message["attachments"] = json!([{"media_id": file}]);
+            message["mentions"] = json!(ids.users());
             let ack = client.call("POST /v1/messages", message).await?;
             ids.rooms[index].files.insert(ack["seq"].as_u64().unwrap(), file);
             return Ok(ack);
@@ -225,6 +226,7 @@ async fn perform_in(
         }
         RoomAction::Invite => (format!("POST {group}/invites"), json!({})),
         RoomAction::Join => (format!("POST /v1/invites/{}", room.invite_code), Value::Null),
+        RoomAction::JoinOpen => (format!("POST {group}/join"), Value::Null),
         RoomAction::CreateHook => (format!("POST {path}/hooks"), json!({"name": "CI"})),
         RoomAction::PostToHook => {
             let body = json!({"client_msg_id": key, "body": text});

@@ -44,6 +44,8 @@ pub(super) const GENERATORS: &[Generator] = &[
     ("lift restriction", 3, |it| it.in_group(RoomAction::Restrict(it.other()?, None))),
     ("post policy", 1, |it| it.toggle(Setting::OnlyAdminsPost)),
     ("join policy", 1, |it| it.toggle(Setting::MembersInvite)),
+    ("open", 3, |it| it.toggle(Setting::Open)),
+    ("join open", 8, |it| it.in_group(RoomAction::JoinOpen)),
     ("history visibility", 3, |it| it.toggle(Setting::HiddenHistory)),
     ("invite", 1, |it| it.in_group(RoomAction::Invite)),
     ("join", 4, |it| it.room.invite.and(it.in_group(RoomAction::Join))),
@@ -83,7 +85,8 @@ pub(super) const GENERATORS: &[Generator] = &[
 
 /// Operations that the opening step may contain. None of them takes anything away, so their
 /// deliveries do not depend on timing.
-const OPENING: [&str; 6] = [
+const OPENING: [&str; 7] = [
+    "open",
     "history visibility",
     "invite",
     "create hook",

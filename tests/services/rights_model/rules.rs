@@ -7,7 +7,7 @@ pub(super) type Code = &'static str;
 
 const BAD_REQUEST: Code = "bad_request";
 const BLOCKED: Code = "blocked";
-const FORBIDDEN: Code = "forbidden";
+pub(super) const FORBIDDEN: Code = "forbidden";
 pub(super) const NOT_A_MEMBER: Code = "not_a_member";
 pub(super) const NOT_FOUND: Code = "not_found";
 
@@ -85,11 +85,12 @@ impl Request<'_> {
             RoomAction::Delete(seq, _) => {
                 self.as_member(&[self.needs(Role::Admin), self.target(seq)])
             }
-            RoomAction::React(seq, _) => {
-                self.as_member(&[self.needs(Role::Member), self.counterpart(), self.target(seq)])
-            }
-            RoomAction::Unreact(seq, _) => {
+            RoomAction::Unreact(seq, _) if room.messages[&seq].reactors.contains(actor) => {
                 self.as_member(&[self.needs(Role::Member), self.target(seq)])
+            }
+            // Withdrawing a reaction that does not exist would show its emoji to a blocker.
+            RoomAction::React(seq, _) | RoomAction::Unreact(seq, _) => {
+                self.as_member(&[self.needs(Role::Member), self.counterpart(), self.target(seq)])
             }
             RoomAction::Pin(seq) => self.as_member(&[self.posting(), self.target(seq)]),
             RoomAction::Subscribe => self.as_member(&[self.needs(Role::Member)]),
@@ -102,21 +103,38 @@ impl Request<'_> {
             RoomAction::Remove(user) => self.administering(self.superior_of(user), Vec::new()),
             RoomAction::SetRole(user, role) => self.assigning(user, role),
             RoomAction::Restrict(user, _) => self.as_member(&[self.needs(self.superior_of(user))]),
+            RoomAction::Set(setting @ (Setting::MembersInvite | Setting::Open), is_on) => {
+                let lacks_directory = setting == Setting::Open && is_on && !state.has_directory;
+                [self.administering(Role::Admin, Vec::new()), when(lacks_directory, FORBIDDEN)]
+                    .concat()
+            }
+            RoomAction::JoinOpen if !state.has_directory => vec![FORBIDDEN],
+            RoomAction::JoinOpen if room.is_erased => vec![NOT_FOUND],
+            RoomAction::JoinOpen => {
+                when(!room.has(Setting::Open) || room.is_banned(actor), FORBIDDEN)
+            }
             RoomAction::Set(..) | RoomAction::CreateHook | RoomAction::DeleteHook => {
                 self.as_member(&[self.needs(Role::Admin)])
             }
-            RoomAction::Invite if room.has(Setting::MembersInvite) => {
+            RoomAction::Invite if room.has(Setting::MembersInvite) || room.has(Setting::Open) => {
                 self.as_member(&[self.needs(Role::Member)])
             }
             RoomAction::Invite => self.as_member(&[self.needs(Role::Admin)]),
             RoomAction::Join => {
                 let invite = room.invite.unwrap();
-                if invite.is_revoked || !self.permits(invite.creator, RoomAction::Invite) {
+                let creator = Self { actor: invite.creator, ..self };
+                if invite.is_revoked || !creator.refusals(RoomAction::Invite).is_empty() {
                     return vec![NOT_FOUND];
                 }
+                // A suspension only pauses the link, so an excluded user has two reasons.
+                let is_paused = !state.is_active(invite.creator);
                 let is_excluded =
                     room.is_banned(actor) || room.removed_since_invite.contains(actor);
-                when(is_excluded && !room.has_member(actor), FORBIDDEN)
+                [
+                    when(is_paused, NOT_FOUND),
+                    when(is_excluded && !room.has_member(actor), FORBIDDEN),
+                ]
+                .concat()
             }
             RoomAction::PostToHook => {
                 let hook = room.hook.unwrap();
@@ -144,7 +162,7 @@ impl Request<'_> {
         when(self.room.role(self.actor) < Some(role) || self.room.is_muted(self.actor), FORBIDDEN)
     }
 
-    /// For changes of members and roles, which a tenant admin can make in every group.
+    /// For changes of members, roles and the join policy, which a tenant admin can make in every group.
     fn administering(self, role: Role, other_reasons: Vec<Code>) -> Vec<Code> {
         if self.actor == TENANT_ADMIN && !self.room.is_erased {
             return other_reasons;

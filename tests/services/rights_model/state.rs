@@ -104,6 +104,8 @@ pub(super) enum Restriction {
 pub(super) enum Setting {
     OnlyAdminsPost,
     MembersInvite,
+    /// Excludes `MembersInvite`, which is another value of the same key.
+    Open,
     HiddenHistory,
 }
 
@@ -113,6 +115,8 @@ pub(super) struct Message {
     /// `None` after a deletion.
     pub(super) text: Option<String>,
     pub(super) has_file: bool,
+    /// The users whom it mentions, except those who had blocked the sender at the time.
+    pub(super) mentioned: BTreeSet<User>,
     pub(super) reactors: BTreeSet<User>,
 }
 
@@ -251,13 +255,14 @@ impl Role {
 }
 
 impl Setting {
+    /// One setting for each key.
     pub(super) const ALL: [Self; 3] =
         [Self::OnlyAdminsPost, Self::MembersInvite, Self::HiddenHistory];
 
     pub(super) fn key(self) -> &'static str {
         match self {
             Self::OnlyAdminsPost => "post_policy",
-            Self::MembersInvite => "join_policy",
+            Self::MembersInvite | Self::Open => "join_policy",
             Self::HiddenHistory => "history_visibility",
         }
     }
@@ -266,7 +271,8 @@ impl Setting {
         match (self, is_on) {
             (Self::OnlyAdminsPost, true) => "admins",
             (Self::MembersInvite, true) => "link",
-            (Self::MembersInvite, false) => "invite",
+            (Self::Open, true) => "open",
+            (Self::MembersInvite | Self::Open, false) => "invite",
             (Self::HiddenHistory, true) => "joined",
             (Self::OnlyAdminsPost | Self::HiddenHistory, false) => "all",
         }

@@ -3,7 +3,7 @@
 use super::deliveries::Deliveries;
 use super::events::{Medium, Viewer, message_fact, setting_fact};
 use super::facts::{self, Expected, NONE, Output, REFUSED};
-use super::rules::{NOT_A_MEMBER, NOT_FOUND, account_refusal, outsider_refusal};
+use super::rules::{FORBIDDEN, NOT_A_MEMBER, NOT_FOUND, account_refusal, outsider_refusal};
 use super::state::{
     Kind, Role, Room, Setting, State, Status, Subscription, TENANT_ADMIN, USERS, User, display_name,
 };
@@ -27,6 +27,8 @@ pub(super) fn expected(
         }
         (Output::Changes(index) | Output::Sync(index), None) => changes(state, user, index),
         (Output::Inbox, None) => Expected::exactly(inbox(state, user)),
+        (Output::OpenGroups, None) => Expected::exactly(open_groups(state, user)),
+        (Output::Mentions, None) => Expected::exactly(mentions(state, user)),
         (Output::Search, None) => Expected::exactly(search(state, user)),
         (Output::Profiles, None) => Expected::exactly(profiles(state, user)),
         (Output::RequestedPresence, None) => presence(state, user),
@@ -45,6 +47,23 @@ pub(super) fn expected(
     })
 }
 
+fn open_groups(state: &State, user: User) -> Vec<String> {
+    if !state.has_directory {
+        return facts::refused(FORBIDDEN);
+    }
+    let mut facts = Vec::new();
+    for (index, room) in state.rooms.iter().enumerate() {
+        if room.has(Setting::Open) && !room.is_erased && !room.is_banned(user) {
+            facts.push(format!(
+                "#{index}: {} members, joined {}",
+                room.members.len(),
+                room.has_member(user)
+            ));
+        }
+    }
+    facts
+}
+
 fn details(user: User, room: &Room) -> Vec<String> {
     match outsider_refusal(room, user) {
         Some(NOT_A_MEMBER) if user == TENANT_ADMIN => {}
@@ -58,7 +77,10 @@ fn details(user: User, room: &Room) -> Vec<String> {
             facts.push(format!("{other} is {}", member.role.name()));
         }
     }
-    facts.extend(Setting::ALL.map(|setting| setting_fact(setting, room.has(setting))));
+    for setting in Setting::ALL {
+        let chosen = room.settings.iter().copied().find(|it| it.key() == setting.key());
+        facts.push(setting_fact(chosen.unwrap_or(setting), chosen.is_some()));
+    }
     let pins = room.pins.iter().filter(|seq| room.shows(user, **seq));
     facts.extend(pins.map(|seq| format!("{seq} is pinned")));
     facts
@@ -115,6 +137,22 @@ fn inbox(state: &State, user: User) -> Vec<String> {
         let sender = last.map_or(NONE, |last| state.name(last.sender));
         let preview = last.and_then(|last| last.text.as_deref()).unwrap_or(NONE);
         facts.push(format!("#{index} has {unread} unread, last from {sender}: {preview}"));
+    }
+    facts
+}
+
+fn mentions(state: &State, user: User) -> Vec<String> {
+    let mut facts = Vec::new();
+    for (index, room) in state.rooms.iter().enumerate() {
+        let Some(member) = room.members.get(user) else { continue };
+        for (seq, message) in room.messages.range(member.joined_seq..) {
+            if message.text.is_some()
+                && message.mentioned.contains(user)
+                && !state.blocks(user, message.sender)
+            {
+                facts.push(format!("#{index} mention in {seq}"));
+            }
+        }
     }
     facts
 }

@@ -81,6 +81,7 @@ const EDITS: &[(Effect, &str, &[&str])] = &[
             "directory = 'off'",
             "edit_window_s = 0",
             "custom_reactions = ['tea']",
+            "accounts = true",
             "self_erasure = false",
             "e2ee = 'required'",
             "retention_grace_s = 1",

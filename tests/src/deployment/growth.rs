@@ -29,7 +29,7 @@ impl Deployment {
     }
 
     /// The services keep their files next to their configuration.
-    fn configure_core(&self, core: &Node, store: &str) {
+    pub(super) fn configure_core(&self, core: &Node, store: &str) {
         fs::copy(self.file("services.toml"), core.home().join("services.toml"))
             .expect("the directory is writable");
         core.configure(&format!("{store}[services]\nfile = 'services.toml'\n"));

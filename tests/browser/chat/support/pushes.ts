@@ -12,7 +12,11 @@ export async function pushesTo(page: Page, origin: string) {
   await expect.poll(() => registrationId).not.toBe("");
   const notifications = () =>
     page.evaluate(async () => {
-      const all = await (await navigator.serviceWorker.ready).getNotifications();
+      const worker = await navigator.serviceWorker.ready;
+      // Chromium can drop a notification that is listed while it is being shown.
+      const all = await navigator.locks.request("hearth/notifications", () =>
+        worker.getNotifications(),
+      );
       return all.map(({ title, body }) => `${title} | ${body}`);
     });
   const deliver = (payload: object) =>

@@ -33,6 +33,10 @@ export class Tab {
     return this.page.getByRole("status");
   }
 
+  get main() {
+    return this.page.getByRole("main");
+  }
+
   get dialog() {
     return this.page.getByRole("dialog");
   }
@@ -47,6 +51,15 @@ export class Tab {
     return this.page.locator(".inbox-row", { has: this.page.locator(".name", { hasText: name }) });
   }
 
+  /** A link in the sidebar to Threads, Mentions, Browse groups or People. */
+  place(name: string) {
+    return this.page.locator(".places").getByRole("link", { name });
+  }
+
+  get results() {
+    return this.page.locator(".results > li");
+  }
+
   button(name: string) {
     return this.page.getByRole("button", { name, exact: true });
   }
@@ -56,6 +69,38 @@ export class Tab {
    */
   async press(...names: string[]): Promise<void> {
     for (const name of names) await this.button(name).last().click();
+  }
+
+  /** Fills the labelled fields, and presses Enter. */
+  async submit(values: Record<string, string>): Promise<void> {
+    for (const [label, text] of Object.entries(values))
+      await this.page.getByLabel(label, { exact: true }).fill(text);
+    await this.page.keyboard.press("Enter");
+  }
+
+  /** Chooses a person or a group in a picker. */
+  async pick(label: string, name: string): Promise<void> {
+    await this.page.getByRole("combobox", { name: label }).fill(name);
+    await this.page.getByRole("option", { name }).click();
+  }
+
+  /** Opens a section of the administration area. */
+  async administer(section: string): Promise<void> {
+    if (!this.page.url().includes("#/admin")) {
+      await this.press("Settings");
+      await this.dialog.getByRole("button", { name: "Administration" }).click();
+    }
+    await this.page
+      .getByRole("navigation", { name: "Administration" })
+      .getByRole("link", { name: section })
+      .click();
+  }
+
+  /** Returns the names of all databases and keys that the page has stored. */
+  storageNames(): Promise<string> {
+    return this.page.evaluate(async () =>
+      JSON.stringify([await indexedDB.databases(), Object.keys(localStorage)]),
+    );
   }
 
   /** Returns the cached messages as JSON. */
@@ -96,7 +141,7 @@ export class Tab {
     await this.page.mouse.move(0, 0);
     await this.checkView(`narrow ${view}`);
     const overflowing = await this.page
-      .locator("html, nav, main, dialog, .feed, .details, .attachments")
+      .locator("html, nav, main, dialog, .feed, .details, .attachments, .admin-page")
       .evaluateAll((all) =>
         all
           .filter((box) => box.scrollWidth > box.clientWidth)
@@ -114,6 +159,9 @@ export class Tab {
     await this.page.setViewportSize(NARROW);
     await this.checkNarrowView(view);
     await this.page.setViewportSize(WIDE);
+    // The layout changes with the width, and the list hides its rows until they are measured again.
+    await this.page.evaluate(() => new Promise(requestAnimationFrame));
+    await expect(this.page.locator(".feed > * > [style*=hidden]")).toHaveCount(0);
   }
 
   /**

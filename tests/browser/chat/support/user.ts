@@ -6,9 +6,11 @@ import { type CreateGroup, Http, type MessageContent } from "@hearth/client";
 export class User {
   readonly http: Http;
 
+  /** Uses the development login, unless `signedIn` is given. */
   constructor(
     readonly id: string,
     readonly edge: string,
+    signedIn?: Http,
   ) {
     const edges = [edge];
     let login: Promise<{ token: string }> | undefined;
@@ -16,7 +18,7 @@ export class User {
       login ??= new Http({ edges }).post("/v1/dev/token", { body: { user: id } });
       return (await login).token;
     };
-    this.http = new Http({ edges, token, httpTimeoutMs: 120_000 });
+    this.http = signedIn ?? new Http({ edges, token, httpTimeoutMs: 120_000 });
   }
 
   async createGroup(

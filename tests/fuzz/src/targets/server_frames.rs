@@ -29,6 +29,7 @@ fn payload(event: &Event) -> Box<RawValue> {
         Event::Joined(payload) => json(payload),
         Event::Left(payload) => json(payload),
         Event::Updated(payload) => json(payload),
+        Event::Thread(payload) => json(payload),
         Event::Settings(payload) => json(payload),
         Event::Me(payload) => json(payload),
         Event::User(payload) => json(payload),

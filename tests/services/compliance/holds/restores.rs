@@ -334,27 +334,31 @@ async fn a_restore_repeats_edits_settings_and_the_bans_and_blocks_of_unknown_use
         ["zq-ann", "zq-troll", "zq-new"].map(|it| User::new(&mesh, EU, "demo", it));
     let group = ann.group(&[]).await;
     let (link, seq) = (ann.invite(&group).await, ann.send(&group, "zq-secret").await);
+    let lobby = ann.create_group(json!({"name": "lobby", "join_policy": "open"})).await;
+    let lobby = format!("/v1/groups/{lobby}");
     let backups = Backups::of(&mesh);
+    ann.request_ok("PATCH", &lobby, json!({"join_policy": "invite"})).await;
     ann.edit(&group, seq, "zq-harmless").await;
     let settings = format!("/v1/groups/{group}");
     ann.request_ok("PATCH", &settings, json!({"history_visibility": "joined"})).await;
     ann.request_ok("PUT", &format!("{settings}/bans/zq-troll"), json!({"kind": "ban"})).await;
     ann.show_presence("nobody").await;
     new.request_ok("PUT", "/v1/blocks/zq-troll", Value::Null).await;
-    for text in ["restrict", "nobody", "block"] {
+    for text in ["restrict", "nobody", "block", "invite"] {
         backups.until_mirrored(text).await;
     }
     markers::assert_absent(&mesh.dir().join(EU).join("ledger"), &["zq-"], "edit");
 
     mesh.kill_9();
     let counts =
-        json!({"erasures": 0, "holds": 0, "edits": 1, "settings": 2, "bans": 1, "blocks": 1});
+        json!({"erasures": 0, "holds": 0, "edits": 1, "settings": 3, "bans": 1, "blocks": 1});
     assert_eq!(backups.restore(&mesh, "eu"), counts);
     mesh.start();
     assert!(text(&ann.message(&group, seq).await["body"]).contains("lost in a restore"));
     let changes = ann.get(&format!("/v1/conversations/{group}/changes?after_ver=0")).await;
     assert!(!changes.to_string().contains("zq-secret"), "{changes}");
     assert_eq!(ann.get("/v1/users/me").await["settings"]["show_presence"], "nobody");
+    assert_eq!(new.code("POST", &format!("{lobby}/join"), Value::Null).await, "forbidden");
     new.join(&link).await;
     assert_eq!(
         new.get(&format!("/v1/conversations/{group}/messages")).await["messages"],

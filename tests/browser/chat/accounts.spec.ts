@@ -1,0 +1,38 @@
+import { expect } from "@playwright/test";
+import { PASSWORD, test } from "./support/team.ts";
+
+test("the first admin invites a colleague, whose reset link signs their old device out", async ({
+  chat,
+  team,
+}) => {
+  const ann = await chat.newDevice();
+  await ann.page.goto(team.server.setupUrl);
+  await expect(ann.page).toHaveURL(`${team.url}/`);
+  await ann.page.reload();
+  await expect(ann.page.getByLabel("Password")).toHaveAttribute("autocomplete", "new-password");
+  await ann.checkWideAndNarrow("set-up");
+  await ann.submit({ "Your name": "Ann Archer", Username: "ann", Password: PASSWORD });
+  await ann.administer("People");
+  await ann.press("Invite people", "Create link");
+  const link = ann.dialog.getByRole("textbox", { name: "Link" });
+
+  const bob = await chat.newDevice();
+  await bob.page.goto(await link.inputValue());
+  await bob.submit({ "Your name": "Bob Baker", Username: "ANN", Password: PASSWORD });
+  await expect(bob.page.getByRole("alert")).toContainText("username is taken");
+  await bob.submit({ Username: "bob" });
+  await bob.inboxRow("general").click();
+  await bob.sendMessage("Hello, team");
+  await bob.waitUntilCached("Hello, team");
+  await expect(bob.button("Administration")).toHaveCount(0);
+
+  await ann.page.reload();
+  await ann.page.getByRole("button", { name: "Bob Baker" }).click();
+  await ann.press("Reset password");
+  const laptop = await chat.newDevice();
+  await laptop.page.goto(await link.inputValue());
+  await laptop.submit({ "New password": "lantern meadow copper" });
+  await expect(laptop.inboxRow("general")).toBeVisible();
+  await expect(bob.page.getByText("This device was signed out")).toBeVisible();
+  await expect.poll(() => bob.storageNames()).not.toContain("acc_");
+});

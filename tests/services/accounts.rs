@@ -1,0 +1,378 @@
+//! Built-in accounts in three regions. The unit tests of the service cover the passage of time.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use hearth_stories::eventually;
+use hearth_stories::markers;
+use hearth_stories::mesh::{Mesh, assert_fails, small_world};
+use hearth_stories::user::{User, text};
+use serde_json::{Value, json};
+use wire::client::accounts::LoginRequest;
+
+const PASSWORD: &str = "correct horse battery staple";
+const NEW_PASSWORD: &str = "seven lamps in the harbour";
+
+/// A client without a token.
+struct Visitor(User);
+
+struct Login {
+    user: User,
+    id: String,
+    refresh_token: String,
+}
+
+impl Visitor {
+    fn at(mesh: &Mesh, region: &str) -> Self {
+        Self(User::with_token(mesh.edge(region), String::new()))
+    }
+
+    async fn register(&self, code: &str, name: &str) -> u16 {
+        let body = json!({"code": code, "username": name, "password": PASSWORD});
+        self.0.status("POST", "/v1/accounts", body).await
+    }
+
+    async fn try_password(&self, name: &str, password: &str) -> u16 {
+        let body = json!({"username": name, "password": password, "device_id": "other"});
+        self.0.status("POST", "/v1/login", body).await
+    }
+
+    async fn log_in(&self, name: &str, device: &str) -> Login {
+        self.obtain(
+            "/v1/login",
+            json!({"username": name, "password": PASSWORD, "device_id": device}),
+        )
+        .await
+    }
+
+    async fn join(&self, admin: &Login, name: &str) -> Login {
+        assert_eq!(self.register(&admin.invite().await, name).await, 201);
+        self.log_in(name, "laptop").await
+    }
+
+    async fn refresh(&self, login: &Login) -> Login {
+        self.obtain("/v1/login/refresh", login.body()).await
+    }
+
+    async fn obtain(&self, path: &str, body: Value) -> Login {
+        let tokens = self.0.request_ok("POST", path, body).await;
+        let user = User::with_token(self.0.edge.clone(), text(&tokens["token"]));
+        Login { user, id: text(&tokens["user_id"]), refresh_token: text(&tokens["refresh_token"]) }
+    }
+
+    async fn reset(&self, code: &str) -> u16 {
+        self.0
+            .status("POST", "/v1/password-resets", json!({"code": code, "password": PASSWORD}))
+            .await
+    }
+
+    async fn assert_ended(&self, login: &Login) {
+        assert_eq!(self.0.status("POST", "/v1/login/refresh", login.body()).await, 401);
+        self.until_status(login, "/v1/users/me", 401).await;
+    }
+
+    async fn until_status(&self, login: &Login, path: &str, status: u16) {
+        let user = User::with_token(self.0.edge.clone(), login.user.token.clone());
+        eventually(path, || async {
+            (user.status("GET", path, Value::Null).await == status).then_some(())
+        })
+        .await;
+    }
+}
+
+impl Login {
+    fn body(&self) -> Value {
+        json!({"refresh_token": self.refresh_token})
+    }
+
+    async fn invite(&self) -> String {
+        text(&self.user.request_ok("POST", "/v1/invitations", json!({})).await["code"])
+    }
+
+    async fn reset_code(&self, other: &Self) -> String {
+        let path = format!("/v1/accounts/{}/reset", other.id);
+        text(&self.user.request_ok("POST", &path, Value::Null).await["code"])
+    }
+
+    async fn set_roles(&self, other: &Self, roles: &[&str]) -> u16 {
+        self.user
+            .status("PATCH", &format!("/v1/accounts/{}", other.id), json!({"roles": roles}))
+            .await
+    }
+
+    async fn change_password(&self, current: &str) -> u16 {
+        let body = json!({"current": current, "password": NEW_PASSWORD});
+        self.user.status("PUT", "/v1/accounts/me/password", body).await
+    }
+}
+
+fn operator_code(mesh: &Mesh, args: &[&str]) -> String {
+    let link = mesh.run_ok(&[&["admin", "account"][..], args].concat());
+    link.trim().split_once('=').unwrap().1.to_owned()
+}
+
+/// Restores a backup, and returns the command's warnings.
+fn restore(mesh: &Mesh, url: &str, target: &Path) -> String {
+    let output =
+        mesh.run(&["backup", "restore", "--from", url, "--data", target.to_str().unwrap()]);
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+fn sorted((a, b): (u16, u16)) -> [u16; 2] {
+    [a.min(b), a.max(b)]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accounts_work_across_regions_and_a_restore_revives_no_access() {
+    let world = small_world().replacen("[[tenant]]\n", "[[tenant]]\naccounts = true\n", 1);
+    let mesh = Mesh::in_world(&world);
+    let [here, there] = ["eu-west", "us-east"].map(|region| Visitor::at(&mesh, region));
+    let config = here.0.get("/v1/config").await;
+    assert_eq!((&config["accounts"], &config["dev_login"]), (&json!(["demo"]), &json!(false)));
+
+    let [replaced, setup] = [(); 2].map(|()| operator_code(&mesh, &["setup"]));
+    assert_eq!(here.register(&replaced, "root").await, 403);
+    assert_eq!(here.register(&setup, "root").await, 201);
+    assert_eq!(there.register(&setup, "second").await, 403);
+    assert_fails(mesh.command(&["admin", "account", "setup"]), "already has an admin").await;
+    let root = here.log_in("ROOT", "laptop").await;
+    tokio::join!(
+        Box::pin(races_have_one_winner(&here, &there, &root)),
+        Box::pin(logins_end_with_their_tokens(&here, &there, &root)),
+        Box::pin(guessing_spares_the_owner(&here, &root)),
+        Box::pin(roles_apply_to_existing_tokens(&here, &there, &root)),
+        Box::pin(suspension_and_erasure_apply(&here, &root)),
+        Box::pin(the_sdk_refreshes_its_token(&here)),
+    );
+    Box::pin(a_renamed_account_is_found_by_its_username(&root.user)).await;
+    let listed = root.user.list("/v1/accounts?limit=3", "accounts").await;
+    assert_eq!(listed.len(), 7, "{listed:?}");
+    Box::pin(invitations_end_with_a_sign_out(&here, &root)).await;
+    Box::pin(reset_codes_survive_a_logout_but_not_a_lost_device(&here, &root)).await;
+    let secret = root.refresh_token.split('.').nth(1).unwrap();
+    markers::assert_absent(mesh.dir(), &[PASSWORD, &setup, secret], "argon2id");
+    Box::pin(a_restore_keeps_logins_and_repeats_decisions(mesh, &here, &root)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_tenant_gets_no_setup_code() {
+    let world = small_world().replacen("[[tenant]]\n", "[[tenant]]\naccounts = true\n", 1);
+    let mesh = Mesh::in_world(&world);
+    mesh.run_ok(&["admin", "tenant", "erase", "demo", "--confirm", "demo"]);
+    assert_fails(mesh.command(&["admin", "account", "setup"]), "has been erased").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_warns_if_the_only_admin_registered_after_the_backup() {
+    let world = small_world().replacen("[[tenant]]\n", "[[tenant]]\naccounts = true\n", 1);
+    let mut mesh = Mesh::in_world(&world);
+    let here = Visitor::at(&mesh, "eu-west");
+    assert_eq!(here.register(&operator_code(&mesh, &["setup"]), "root").await, 201);
+    let root = here.log_in("root", "laptop").await;
+    let [folder, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let url = format!("file://{}", folder.path().display());
+    mesh.run_ok(&["backup", "create", "--to", &url]);
+
+    let heir = here.join(&root, "heir").await;
+    assert_eq!(root.set_roles(&heir, &["tenant_admin"]).await, 200);
+    assert_eq!(root.set_roles(&root, &[]).await, 200);
+    mesh.kill_9();
+    let warnings = restore(&mesh, &url, target.path());
+    assert!(warnings.contains("tenant demo may have no admin account"), "{warnings}");
+}
+
+async fn races_have_one_winner(here: &Visitor, there: &Visitor, root: &Login) {
+    let (a, b) = tokio::join!(root.invite(), root.invite());
+    let statuses = tokio::join!(here.register(&a, "Straße"), there.register(&b, "STRASSE"));
+    assert_eq!(sorted(statuses), [201, 409]);
+    let unused = if statuses.0 == 201 { b } else { a };
+    let statuses = tokio::join!(here.register(&unused, "one"), there.register(&unused, "two"));
+    assert_eq!(sorted(statuses), [201, 403]);
+    let login = here.log_in("strasse", "phone").await;
+    let code = root.reset_code(&login).await;
+    assert_eq!(sorted(tokio::join!(here.reset(&code), there.reset(&code))), [204, 403]);
+    here.log_in("strasse", "phone").await.user.get("/v1/users/me").await;
+    there.assert_ended(&login).await;
+}
+
+async fn logins_end_with_their_tokens(here: &Visitor, there: &Visitor, root: &Login) {
+    let first = here.join(root, "ann").await;
+    let (laptop, tab) = tokio::join!(here.refresh(&first), there.refresh(&first));
+    assert_eq!(laptop.refresh_token, tab.refresh_token);
+    assert_ne!(laptop.refresh_token, first.refresh_token);
+
+    let (lost, kiosk) = tokio::join!(there.log_in("ann", "phone"), there.log_in("ann", "kiosk"));
+    let mut socket = kiosk.user.connect().await;
+    here.0.request_ok("POST", "/v1/logout", kiosk.body()).await;
+    assert!(laptop.user.get("/v1/devices").await.to_string().contains("phone"));
+    laptop.user.delete("/v1/devices/phone").await;
+    let phone = here.log_in("ann", "phone").await;
+    phone.user.get("/v1/users/me").await;
+    tokio::join!(socket.until_closed(), there.assert_ended(&kiosk), there.assert_ended(&lost));
+
+    let stolen = here.log_in("ann", "tablet").await;
+    laptop.user.delete("/v1/devices/tablet").await;
+    assert_eq!(laptop.change_password(NEW_PASSWORD).await, 403);
+    assert_eq!(laptop.change_password(PASSWORD).await, 204);
+    here.assert_ended(&phone).await;
+    let refused = here.0.request("POST", "/v1/login/refresh", phone.body()).await;
+    assert_ne!(refused.body["detail"], "this device was signed out", "it keeps its keys");
+    let refused = here.0.request("POST", "/v1/login/refresh", stolen.body()).await;
+    assert_eq!(refused.body["detail"], "this device was signed out");
+    let refreshed = here.refresh(&laptop).await;
+    laptop.user.request_ok("POST", "/v1/users/me/sign-out", Value::Null).await;
+    there.assert_ended(&refreshed).await;
+}
+
+async fn invitations_end_with_a_sign_out(here: &Visitor, root: &Login) {
+    let laptop = here.join(root, "gus").await;
+    assert_eq!(root.set_roles(&laptop, &["tenant_admin"]).await, 200);
+    let kiosk = here.log_in("gus", "kiosk").await;
+    let (own, other) = tokio::join!(laptop.invite(), kiosk.invite());
+    // With a taken name, a valid code gives 409 and stays unused.
+    let statuses = || join_all([here.register(&own, "gus"), here.register(&other, "gus")]);
+    here.0.request_ok("POST", "/v1/logout", kiosk.body()).await;
+    assert_eq!(statuses().await, [409, 409]);
+    assert_eq!(laptop.change_password(PASSWORD).await, 204);
+    assert_eq!(statuses().await, [409, 403]);
+    laptop.user.request_ok("POST", "/v1/users/me/sign-out", Value::Null).await;
+    assert_eq!(statuses().await, [403, 403]);
+    assert_eq!(root.user.get("/v1/invitations").await["invitations"], json!([]));
+    assert_eq!(root.set_roles(&laptop, &[]).await, 200);
+}
+
+async fn reset_codes_survive_a_logout_but_not_a_lost_device(here: &Visitor, root: &Login) {
+    let (hal, browser, phone) = tokio::join!(
+        here.join(root, "hal"),
+        here.log_in("root", "browser"),
+        here.log_in("root", "phone"),
+    );
+    let code = browser.reset_code(&hal).await;
+    browser.user.delete("/v1/devices/browser").await;
+    assert_eq!(here.reset(&code).await, 204);
+    let code = phone.reset_code(&hal).await;
+    root.user.delete("/v1/devices/phone").await;
+    assert_eq!(here.reset(&code).await, 403);
+}
+
+async fn guessing_spares_the_owner(here: &Visitor, root: &Login) {
+    here.join(root, "bob").await;
+    for name in ["bob", "nobody"] {
+        let statuses = join_all((0..10).map(|_| here.try_password(name, NEW_PASSWORD))).await;
+        assert_eq!(statuses, [401; 10]);
+        assert_eq!(here.try_password(name, PASSWORD).await, 429);
+    }
+    here.log_in("bob", "laptop").await;
+}
+
+async fn roles_apply_to_existing_tokens(here: &Visitor, there: &Visitor, root: &Login) {
+    let cat = here.join(root, "cat").await;
+    assert_eq!(cat.set_roles(&cat, &["tenant_admin"]).await, 403);
+    assert_eq!(root.set_roles(&cat, &["tenant_admin"]).await, 200);
+    let (invitation, reset) = tokio::join!(cat.invite(), cat.reset_code(root));
+    let subscription = json!({"url": "http://127.0.0.1:9/", "events": ["message.new"]});
+    cat.user.request_ok("POST", "/v1/subscriptions", subscription).await;
+    let cat = here.refresh(&cat).await;
+    assert_eq!(root.set_roles(&cat, &["moderator"]).await, 200);
+    assert_eq!(root.user.get("/v1/subscriptions").await["subscriptions"][0]["state"], "demoted");
+    assert_eq!(tokio::join!(here.register(&invitation, "friend"), here.reset(&reset)), (403, 403));
+
+    let suspension = format!("/v1/moderation/suspensions/{}", root.id);
+    let statuses = tokio::join!(
+        root.set_roles(root, &[]),
+        cat.user.status("PUT", &suspension, json!({"reason": "coup"})),
+        root.user.status("DELETE", "/v1/users/me", Value::Null),
+    );
+    assert_eq!(statuses, (409, 409, 409));
+    there.until_status(&cat, "/v1/bots", 403).await;
+}
+
+async fn suspension_and_erasure_apply(here: &Visitor, root: &Login) {
+    let dan = here.join(root, "dan").await;
+    let suspension = format!("/v1/moderation/suspensions/{}", dan.id);
+    root.user.request_ok("PUT", &suspension, json!({"reason": "spam"})).await;
+    assert_eq!(here.try_password("dan", PASSWORD).await, 403);
+    root.user.delete(&suspension).await;
+    here.refresh(&dan).await;
+    let erasure = root.user.start_job("erasure", json!({"user_id": dan.id})).await;
+    root.user.until_job(&erasure, "hidden").await;
+    assert_eq!(here.try_password("dan", PASSWORD).await, 401);
+    assert_ne!(here.join(root, "dan").await.id, dan.id);
+}
+
+async fn a_renamed_account_is_found_by_its_username(root: &User) {
+    assert_eq!(root.status("PATCH", "/v1/users/me", json!({"username": "other"})).await, 400);
+    let me = root.request_ok("PATCH", "/v1/users/me", json!({"display_name": "Zoe Quill"})).await;
+    assert_eq!(me["username"], "root");
+    for path in ["/v1/users?query=quill", "/v1/users?query=ROO"] {
+        eventually(path, || async {
+            (root.get(path).await["users"][0]["username"] == "root").then_some(())
+        })
+        .await;
+    }
+}
+
+async fn the_sdk_refreshes_its_token(here: &Visitor) {
+    let http = |tokens: Arc<dyn client::Tokens>| {
+        let edges = client::fixed(vec![here.0.edge.clone()]);
+        client::Http::new(&client::Options::new(Arc::new(net::OsNet), edges, tokens))
+    };
+    let anonymous = http(client::fixed_token(String::new()));
+    let request = LoginRequest {
+        username: "root".into(),
+        password: PASSWORD.into(),
+        device_id: "sdk".into(),
+        tenant: None,
+    };
+    let mut tokens = anonymous.log_in(&request).await.unwrap();
+    tokens.token = "stale".into();
+    let login = client::Login::new(anonymous, None, tokens, |_| {});
+    let admin = http(login.clone());
+    assert!(!admin.accounts(None).await.unwrap().accounts.is_empty());
+    login.log_out().await.unwrap();
+    let error = admin.me().await.unwrap_err().to_string();
+    assert!(error.starts_with("unauthenticated"), "{error}");
+}
+
+async fn a_restore_keeps_logins_and_repeats_decisions(
+    mut mesh: Mesh,
+    here: &Visitor,
+    root: &Login,
+) {
+    let (cat, kiosk, invitation) =
+        tokio::join!(here.log_in("cat", "laptop"), here.log_in("root", "kiosk"), root.invite());
+    let (reset, _) = tokio::join!(root.reset_code(&cat), root.set_roles(&cat, &["tenant_admin"]));
+    let [folder, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let url = format!("file://{}", folder.path().display());
+    mesh.run_ok(&["backup", "create", "--to", &url]);
+
+    let statuses = tokio::join!(
+        root.set_roles(&cat, &[]),
+        cat.change_password(PASSWORD),
+        here.0.status("POST", "/v1/logout", kiosk.body()),
+        here.register(&invitation, "eve"),
+    );
+    assert_eq!(statuses, (200, 204, 204, 201));
+    let root = here.refresh(root).await;
+    mesh.kill_9();
+    let warnings = restore(&mesh, &url, target.path());
+    assert!(!warnings.contains("no admin account"), "{warnings}");
+
+    let mesh = Mesh::up_on(target);
+    let here = Visitor::at(&mesh, "us-east");
+    let (root, cat) = tokio::join!(here.refresh(&root), here.refresh(&cat));
+    here.assert_ended(&kiosk).await;
+    assert_eq!(cat.user.status("GET", "/v1/bots", Value::Null).await, 403);
+    assert_eq!(here.try_password("cat", PASSWORD).await, 401);
+    assert_eq!(here.try_password("cat", NEW_PASSWORD).await, 200);
+    assert_eq!(tokio::join!(here.reset(&reset), here.register(&invitation, "fay")), (403, 403));
+    assert_eq!(root.set_roles(&cat, &["tenant_admin"]).await, 200);
+    let resignations = tokio::join!(root.set_roles(&root, &[]), cat.set_roles(&cat, &[]));
+    assert_eq!(sorted(resignations), [200, 409]);
+    assert_eq!(here.reset(&operator_code(&mesh, &["reset", "Cat"])).await, 204);
+
+    mesh.run_ok(&["region", "kill", "eu-west"]);
+    tokio::join!(here.refresh(&root), here.log_in("cat", "laptop"));
+}
