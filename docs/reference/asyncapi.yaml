@@ -41,6 +41,7 @@ channels:
       mls.lost: { $ref: "#/components/messages/mls.lost" }
       user.updated: { $ref: "#/components/messages/user.updated" }
       user.blocked: { $ref: "#/components/messages/user.blocked" }
+      thread.updated: { $ref: "#/components/messages/thread.updated" }
       typing: { $ref: "#/components/messages/typing" }
       receipt: { $ref: "#/components/messages/receipt" }
       presence: { $ref: "#/components/messages/presence" }
@@ -87,6 +88,7 @@ operations:
       - $ref: "#/channels/stream/messages/mls.lost"
       - $ref: "#/channels/stream/messages/user.updated"
       - $ref: "#/channels/stream/messages/user.blocked"
+      - $ref: "#/channels/stream/messages/thread.updated"
       - $ref: "#/channels/stream/messages/typing"
       - $ref: "#/channels/stream/messages/receipt"
       - $ref: "#/channels/stream/messages/presence"
@@ -276,6 +278,15 @@ components:
           - properties:
               type: { const: user.blocked }
               payload: { $ref: "#/components/schemas/BlockedPayload" }
+    thread.updated:
+      name: thread.updated
+      summary: The user followed or unfollowed a thread, or a followed thread has a new reply.
+      payload:
+        allOf:
+          - $ref: "#/components/schemas/Envelope"
+          - properties:
+              type: { const: thread.updated }
+              payload: { $ref: "./openapi.yaml#/components/schemas/ThreadPayload" }
     typing:
       name: typing
       summary: A member started or stopped typing. Delivery is best effort.
@@ -655,9 +666,10 @@ components:
     JoinedPayload:
       type: "object"
       description: "Payload of `conversation.joined`: the conversation and the user's membership in it."
-      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "ver", "head_seq", "member_count", "role", "joined_seq", "topic", "avatar_media_id", "post_policy", "join_policy", "history_visibility", "pins"]
+      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "ver", "head_seq", "member_count", "role", "joined_seq", "topic", "avatar_media_id", "post_policy", "join_policy", "auto_join", "history_visibility", "pins"]
       properties:
         acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
+        auto_join: {"type": "boolean", "description": "Whether users join the group at their first sign-in."}
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
         conversation_id: {"$ref": "./openapi.yaml#/components/schemas/ConversationId", "description": "The conversation id."}
         durability: {"$ref": "./openapi.yaml#/components/schemas/Durability", "description": "The durability class of its messages."}
@@ -666,7 +678,7 @@ components:
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
         history_visibility: {"$ref": "./openapi.yaml#/components/schemas/HistoryVisibility", "description": "Whether members can see the messages from before they joined."}
         home_region: {"type": "string", "description": "The conversation's home region."}
-        join_policy: {"$ref": "./openapi.yaml#/components/schemas/JoinPolicy", "description": "The members who may create invite links."}
+        join_policy: {"$ref": "./openapi.yaml#/components/schemas/JoinPolicy", "description": "The join policy."}
         joined_seq: {"type": "integer", "description": "The first `seq` that can count as unread for the member.", "minimum": 0}
         kind: {"$ref": "./openapi.yaml#/components/schemas/ConversationKind", "description": "The kind of conversation."}
         member_count: {"type": "integer", "description": "The total number of members.", "minimum": 0}
@@ -678,7 +690,7 @@ components:
         ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
         zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
       examples:
-        - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "joined_seq": 43, "kind": "group", "member_count": 3, "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "role": "member", "topic": "who lights the lamp", "ver": 44, "zone": "global"}
+        - {"acting_region": "us-east", "auto_join": false, "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "joined_seq": 43, "kind": "group", "member_count": 3, "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "role": "member", "topic": "who lights the lamp", "ver": 44, "zone": "global"}
     LeftPayload:
       type: "object"
       description: "Payload of `conversation.left`."
@@ -829,6 +841,7 @@ components:
       properties:
         kind: {"$ref": "./openapi.yaml#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
         seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "minimum": 0}
+        thread: {"type": "integer", "description": "The `seq` of a root message, if the receipt covers only the replies in its thread.", "minimum": 0}
         user_id: {"type": "string", "description": "The user id."}
       examples:
         - {"kind": "read", "seq": 42, "user_id": "bob"}
@@ -839,6 +852,7 @@ components:
       properties:
         kind: {"$ref": "./openapi.yaml#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
         seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "maximum": 18446744073709551615, "minimum": 0}
+        thread: {"type": "integer", "description": "The `seq` of a root message, if the receipt covers only the replies in its thread.", "maximum": 18446744073709551615, "minimum": 0}
       examples:
         - {"kind": "read", "seq": 42}
     RenewTokenPayload:
@@ -935,6 +949,7 @@ components:
       properties:
         acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
         added: {"type": "array", "description": "Added members.", "items": {"$ref": "#/components/schemas/AddedPayload"}}
+        auto_join: {"type": "boolean", "description": "Whether users now join the group at their first sign-in."}
         avatar_media_id: {"type": "string", "description": "The media id of the new avatar. Empty if it was cleared."}
         by: {"type": "string", "description": "The user who made the change. Absent if an operator moved the conversation."}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}

@@ -29,6 +29,8 @@ tags:
     description: Key packages and MLS groups of end-to-end encrypted conversations
   - name: people
     description: Profiles, settings and blocks
+  - name: accounts
+    description: Built-in accounts, invitations and logins
   - name: push
     description: Push notifications for offline devices
   - name: search
@@ -130,6 +132,32 @@ paths:
               schema: { $ref: "#/components/schemas/GroupPayload" }
         default: { $ref: "#/components/responses/Problem" }
   /v1/groups:
+    get:
+      operationId: listGroups
+      tags: [conversations]
+      summary: List or search for open groups and channels
+      description: Fails with `forbidden` if the tenant's directory is disabled.
+      parameters:
+        - name: query
+          in: query
+          description: The start of any word of the name, ignoring case and accents.
+          schema: { type: string, maxLength: 256 }
+        - name: all
+          in: query
+          description: Includes the groups that are not open. Requires the role `tenant_admin`.
+          schema: { type: boolean }
+        - $ref: "#/components/parameters/Limit"
+        - name: cursor
+          in: query
+          description: The `next` value from the previous page.
+          schema: { type: string }
+      responses:
+        "200":
+          description: A page, ordered by name or by the matching word. Without `all`, groups whose home is currently unreachable are omitted.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/GroupsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: createGroup
       tags: [conversations]
@@ -175,7 +203,7 @@ paths:
       operationId: changeSettings
       tags: [conversations]
       summary: Change a group's name, topic, avatar or policies
-      description: Requires the admin or owner role. Omitted fields are left unchanged.
+      description: Requires the admin or owner role. A tenant admin needs neither for `join_policy` and `auto_join`, or in the default group. Omitted fields are left unchanged.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       requestBody:
@@ -186,6 +214,21 @@ paths:
       responses:
         "200":
           description: The updated group.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/GroupPayload" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/groups/{id}/join:
+    post:
+      operationId: joinGroup
+      tags: [conversations]
+      summary: Join an open group or channel
+      description: Fails with `forbidden` if the group is not open, the caller is banned, or the tenant's directory is disabled.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+      responses:
+        "200":
+          description: The group, also if the caller was already a member.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
@@ -279,7 +322,7 @@ paths:
       operationId: createInvite
       tags: [conversations]
       summary: Create an invite link
-      description: Requires the admin or owner role, unless `join_policy` is `link`. The code is returned only once.
+      description: Requires the admin or owner role, unless `join_policy` is `link` or `open`. The code is returned only once.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       requestBody:
@@ -382,6 +425,99 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/threads:
+    get:
+      operationId: listFollowedThreads
+      tags: [messages]
+      summary: List the caller's followed threads, newest activity first
+      parameters:
+        - $ref: "#/components/parameters/Limit"
+        - name: cursor
+          in: query
+          description: The `next` value from the previous page.
+          schema: { type: string, pattern: "^[0-9]{1,19}[.][0-9]{1,19}[.][0-9]{1,4}$" }
+      responses:
+        "200":
+          description: A page of threads.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ThreadsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/mentions:
+    get:
+      operationId: listMentions
+      tags: [messages]
+      summary: List the messages that mention the caller, newest first
+      parameters:
+        - $ref: "#/components/parameters/Limit"
+        - name: cursor
+          in: query
+          description: The `next` value from the previous page.
+          schema: { type: string, pattern: "^[0-9]{1,19}[.][0-9]{1,19}[.][0-9]{1,4}$" }
+      responses:
+        "200":
+          description: A page of mentions.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/MentionsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/threads:
+    get:
+      operationId: listThreads
+      tags: [messages]
+      summary: List the threads of a conversation, newest root first
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/Limit"
+        - name: cursor
+          in: query
+          description: The `next` value from the previous page.
+          schema: { type: string, pattern: "^[0-9]{1,19}$" }
+      responses:
+        "200":
+          description: A page of threads.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ConversationThreadsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/threads/{seq}:
+    get:
+      operationId: readThreadState
+      tags: [messages]
+      summary: Get whether the caller follows a thread, and their read cursor
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/Seq"
+      responses:
+        "200":
+          description: The caller's state.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ThreadPayload" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/threads/{seq}/follow:
+    put:
+      operationId: followThread
+      tags: [messages]
+      summary: Follow a thread
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/Seq"
+      responses:
+        "204":
+          description: The caller follows the thread.
+        default: { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: unfollowThread
+      tags: [messages]
+      summary: Unfollow a thread until the caller replies or is mentioned
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/Seq"
+      responses:
+        "204":
+          description: The caller does not follow the thread.
         default: { $ref: "#/components/responses/Problem" }
   /v1/conversations/{id}/threads/{seq}/messages:
     get:
@@ -772,13 +908,21 @@ paths:
     get:
       operationId: readUsers
       tags: [people]
-      summary: Get or search for user profiles
-      description: Specify either `ids` or `query`.
+      summary: Get, list or search for user profiles
+      description: Without `ids`, returns a page of the users who have signed in, or fails with `forbidden` if the tenant's directory is disabled.
       parameters:
         - name: query
           in: query
-          description: A case-insensitive prefix of a display name or user id. Returns at most 20 users. Fails with `forbidden` if the tenant's directory is disabled.
-          schema: { type: string, minLength: 1, maxLength: 128, pattern: "\\S" }
+          description: The start of a user id or of any word of a display name or username, ignoring case and accents.
+          schema: { type: string, maxLength: 128 }
+        - name: limit
+          in: query
+          description: The page size. Defaults to 20 with a query, and to 50 without one.
+          schema: { type: integer, minimum: 1, maximum: 200 }
+        - name: cursor
+          in: query
+          description: The `next` value from the previous page.
+          schema: { type: string }
         - name: ids
           in: query
           description: Up to 200 comma-separated user ids. Use `/v1/users/{user}` for an id that contains a comma.
@@ -900,6 +1044,18 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/LimitsResponse" }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/backups:
+    get:
+      operationId: readBackups
+      tags: [compliance]
+      summary: Get the state of the scheduled backups (tenant admins)
+      responses:
+        "200":
+          description: The state of the backups of the tenant's zone.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/BackupsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
   /v1/config:
     get:
       operationId: readConfig
@@ -940,7 +1096,7 @@ paths:
       summary: List the caller's devices
       responses:
         "200":
-          description: The devices seen in this edge's region and all devices registered for push, most recently seen first. Devices without an id are omitted.
+          description: The devices seen in this edge's region and all devices with a push registration or a login, most recently seen first. Devices without an id are omitted.
           content:
             application/json:
               schema:
@@ -1663,6 +1819,205 @@ paths:
                 properties:
                   token: { type: string, description: The new token. }
         default: { $ref: "#/components/responses/Problem" }
+  # accounts
+  /v1/accounts:
+    post:
+      operationId: createAccount
+      tags: [accounts]
+      summary: Register with an invitation or the setup code
+      description: A wrong or used code is `forbidden`, and a username that is taken is a `conflict`.
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/CreateAccount" }
+      responses:
+        "201":
+          description: The account exists.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AccountCreated" }
+        default: { $ref: "#/components/responses/Problem" }
+    get:
+      operationId: listAccounts
+      tags: [accounts]
+      summary: List accounts
+      description: Requires the `tenant_admin` role.
+      parameters:
+        - { $ref: "#/components/parameters/UserLimit" }
+        - { name: cursor, in: query, schema: { type: string, pattern: "^([0-9a-f]{32})?$" } }
+      responses:
+        "200":
+          description: A page of accounts.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AccountsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/accounts/{user}:
+    patch:
+      operationId: changeAccount
+      tags: [accounts]
+      summary: Replace an account's roles
+      description: Requires the `tenant_admin` role. Demoting the last admin is a `conflict`.
+      parameters:
+        - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PatchAccount" }
+      responses:
+        "200":
+          description: The roles apply to existing tokens within 5 s.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AccountEntry" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/accounts/{user}/reset:
+    post:
+      operationId: createResetCode
+      tags: [accounts]
+      summary: Issue a password reset code
+      description: Requires the `tenant_admin` role.
+      parameters:
+        - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "201":
+          description: The code, which replaces any earlier one.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AccountCode" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/accounts/me/password:
+    put:
+      operationId: changePassword
+      tags: [accounts]
+      summary: Change the caller's password
+      description: A wrong current password is `forbidden`.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ChangePassword" }
+      responses:
+        "204":
+          description: All other logins have ended.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/password-resets:
+    post:
+      operationId: resetPassword
+      tags: [accounts]
+      summary: Set a password with a reset code
+      description: A wrong or used code is `forbidden`.
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ResetPassword" }
+      responses:
+        "204":
+          description: All logins have ended.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/login:
+    post:
+      operationId: logIn
+      tags: [accounts]
+      summary: Sign in with a password
+      description: An unknown user and a wrong password are both `unauthenticated`. Guessing is `rate_limited`.
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/LoginRequest" }
+      responses:
+        "200":
+          description: The tokens of the new login.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/LoginResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/login/refresh:
+    post:
+      operationId: refreshLogin
+      tags: [accounts]
+      summary: Replace the tokens of a login
+      description: A login that has ended is `unauthenticated`. If it was revoked, `WWW-Authenticate` has `error="signed_out"`.
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RefreshRequest" }
+      responses:
+        "200":
+          description: The new tokens.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/LoginResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/logout:
+    post:
+      operationId: logOut
+      tags: [accounts]
+      summary: End a login
+      description: An invalid token is not an error.
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RefreshRequest" }
+      responses:
+        "204":
+          description: The login has ended with its tokens and sessions.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/invitations:
+    post:
+      operationId: createInvitation
+      tags: [accounts]
+      summary: Invite people to register
+      description: Requires the `tenant_admin` role.
+      requestBody:
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/CreateInvitation" }
+      responses:
+        "201":
+          description: The invitation with its code.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/InvitationResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+    get:
+      operationId: listInvitations
+      tags: [accounts]
+      summary: List open invitations
+      description: Requires the `tenant_admin` role.
+      parameters:
+        - { $ref: "#/components/parameters/UserLimit" }
+        - { name: cursor, in: query, schema: { type: string, pattern: "^([0-9a-f]{32})?$" } }
+      responses:
+        "200":
+          description: A page of invitations, without their codes.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/InvitationsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/invitations/{id}:
+    delete:
+      operationId: revokeInvitation
+      tags: [accounts]
+      summary: Revoke an invitation
+      description: Requires the `tenant_admin` role.
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "204":
+          description: Its code no longer works.
+        default: { $ref: "#/components/responses/Problem" }
   # moderation
   /v1/reports:
     post:
@@ -2281,6 +2636,25 @@ paths:
         "409":
           description: At least one change was rejected.
           content: *reloaded
+  /accounts/code:
+    servers: *admin
+    post:
+      operationId: issueAccountCode
+      tags: [admin]
+      summary: Issue a reset code or, without a username, the setup code
+      security: [{ operatorToken: [] }]
+      parameters:
+        - { name: tenant, in: query, schema: { type: string } }
+        - { name: username, in: query, schema: { type: string } }
+      responses:
+        "200":
+          description: The code, which replaces any earlier one.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AccountCode" }
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
   /sessions/end:
     servers: *admin
     post:
@@ -2765,6 +3139,43 @@ components:
       examples:
         - { body: Build 7 passed., client_msg_id: build-7 }
     # Generated by tests/api from the Rust types. Do not edit below this line.
+    AccountCode:
+      type: "object"
+      description: "A reset code or a setup code, for one use."
+      required: ["code", "url", "expires_at_ms"]
+      properties:
+        code: {"type": "string", "description": "The secret code. It is not stored, so it cannot be shown again."}
+        expires_at_ms: {"type": "integer", "description": "When the code expires, in Unix milliseconds.", "minimum": 0}
+        url: {"type": "string", "description": "A link to the web client that contains the code."}
+      examples:
+        - {"code": "c41f9b7a02d35e68a1b4c7d0f3a69258", "expires_at_ms": 1767830400000, "url": "https://chat.example/#setup=c41f9b7a02d35e68a1b4c7d0f3a69258"}
+    AccountCreated:
+      type: "object"
+      description: "Response to `POST /v1/accounts`."
+      required: ["user_id"]
+      properties:
+        user_id: {"type": "string", "description": "The opaque user id."}
+      examples:
+        - {"user_id": "acc_5d1c0a7e93b24f6688e1c2d3a4b5f607"}
+    AccountEntry:
+      type: "object"
+      description: "A built-in account."
+      required: ["user_id", "username", "roles"]
+      properties:
+        roles: {"type": "array", "description": "The tenant roles.", "items": {"type": "string"}}
+        user_id: {"type": "string", "description": "The opaque user id."}
+        username: {"type": "string", "description": "The username as it was registered."}
+      examples:
+        - {"roles": ["moderator"], "user_id": "acc_5d1c0a7e93b24f6688e1c2d3a4b5f607", "username": "ann"}
+    AccountsResponse:
+      type: "object"
+      description: "Response to `GET /v1/accounts`."
+      required: ["accounts", "next"]
+      properties:
+        accounts: {"type": "array", "description": "In an arbitrary but stable order.", "items": {"$ref": "#/components/schemas/AccountEntry"}}
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+      examples:
+        - {"accounts": [{"roles": [], "user_id": "acc_5d1c0a7e93b24f6688e1c2d3a4b5f607", "username": "ann"}], "next": null}
     AckPayload:
       type: "object"
       description: "Payload of `message.ack`, and the HTTP response to a send, edit, deletion or reaction."
@@ -2861,6 +3272,23 @@ components:
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
       examples:
         - {"entries": [], "next": null}
+    BackupsResponse:
+      type: "object"
+      description: "Response to `GET /v1/backups`: the state of the scheduled backups of the tenant's zone, and of the renewal of the server's certificate."
+      required: ["configured"]
+      properties:
+        certificate_error: {"type": "string", "description": "Why the last renewal or reload of the certificate failed. Absent if it succeeded."}
+        configured: {"type": "boolean", "description": "Whether the server schedules backups itself."}
+        error: {"type": "string", "description": "Why the last finished attempt failed. Absent if it succeeded."}
+        external: {"type": "boolean", "description": "True in a deployment, where backups are left to a separate job whose state is not reported."}
+        interval_s: {"type": "integer", "description": "The seconds between backups.", "minimum": 0}
+        last_attempt_ms: {"type": "integer", "description": "When the last attempt started, in Unix milliseconds.", "minimum": 0}
+        last_success_ms: {"type": "integer", "description": "The time of the last complete backup, in Unix milliseconds.", "minimum": 0}
+        next_attempt_ms: {"type": "integer", "description": "When the next attempt starts, in Unix milliseconds. Absent during an attempt.", "minimum": 0}
+        on_data_disk: {"type": "boolean", "description": "True if the destination is on the same file system as the data."}
+        prune_error: {"type": "string", "description": "Why the last backup could not delete the expired ones."}
+      examples:
+        - {"configured": true, "interval_s": 900, "last_attempt_ms": 1767225600000, "last_success_ms": 1767225600400, "next_attempt_ms": 1767226500000}
     BanEntry:
       type: "object"
       description: "A ban or mute that is in force."
@@ -2919,14 +3347,25 @@ components:
         roles: {"type": "object", "description": "Roles to assign, by user id.", "additionalProperties": {"$ref": "#/components/schemas/Role"}, "propertyNames": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}}
       examples:
         - {"add": ["dave"], "remove": ["bob"], "roles": {"carol": "admin"}}
+    ChangePassword:
+      type: "object"
+      description: "Body of `PUT /v1/accounts/me/password`."
+      required: ["current", "password"]
+      additionalProperties: false
+      properties:
+        current: {"type": "string", "description": "The current password."}
+        password: {"type": "string", "description": "The new password: 12 to 1,024 characters, and not a common one.", "maxLength": 1024, "minLength": 12}
+      examples:
+        - {"current": "seven lamps in the harbour", "password": "correct horse battery staple"}
     ChangeSettings:
       type: "object"
       description: "Request body of `PATCH /v1/groups/{id}`. Omitted fields are left unchanged."
       additionalProperties: false
       properties:
+        auto_join: {"type": ["boolean", "null"], "description": "Whether users join this open group at their first sign-in. Requires the role `tenant_admin`."}
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the avatar. An empty string clears it.", "pattern": "^[A-Za-z0-9_-]{0,64}$"}
         history_visibility: {"description": "Whether members can see the messages from before they joined. It applies to current members too.", "anyOf": [{"$ref": "#/components/schemas/HistoryVisibility"}, {"type": "null"}]}
-        join_policy: {"description": "The members who may create invite links.", "anyOf": [{"$ref": "#/components/schemas/JoinPolicy"}, {"type": "null"}]}
+        join_policy: {"description": "The join policy.", "anyOf": [{"$ref": "#/components/schemas/JoinPolicy"}, {"type": "null"}]}
         name: {"type": ["string", "null"], "description": "The group name, 1 to 256 bytes.", "maxLength": 256, "minLength": 1}
         post_policy: {"description": "The members who may post in a group.", "anyOf": [{"$ref": "#/components/schemas/PostPolicy"}, {"type": "null"}]}
         topic: {"type": ["string", "null"], "description": "The topic, up to 1024 bytes. An empty string clears it.", "maxLength": 1024}
@@ -3001,6 +3440,7 @@ components:
       description: "Response to `GET /v1/config`: the information that a client needs before it has a token."
       required: ["region", "edges", "dev_login", "issuers", "features"]
       properties:
+        accounts: {"type": "array", "description": "The tenants whose users can sign in with a password. Absent if there are none.", "items": {"type": "string"}}
         dev_login: {"type": "boolean", "description": "Whether `POST /v1/dev/token` is available. True only in a local mesh, for a local client."}
         dev_tenants: {"type": "array", "description": "The tenants that the development login offers, with the default first. Absent without it.", "items": {"type": "string"}}
         edges: {"type": "array", "description": "The edges that currently accept clients. An edge that cannot serve a tenant responds with `wrong_zone`.", "items": {"$ref": "#/components/schemas/EdgeEntry"}}
@@ -3028,9 +3468,41 @@ components:
         marked_unread: {"type": "boolean", "description": "True if the user has marked the conversation as unread. Their next read receipt clears it."}
         muted_until_ms: {"type": ["integer", "null"], "description": "Notifications are muted until this time, in Unix milliseconds. Null if not muted.", "minimum": 0}
         notify: {"$ref": "#/components/schemas/Notify", "description": "The messages that trigger a notification."}
+        own_notify: {"type": "boolean", "description": "True if `notify` was set for this conversation. Otherwise it is the user's default."}
         pinned: {"type": "boolean", "description": "Whether the conversation is listed before unpinned ones."}
       examples:
         - {"archived": false, "marked_unread": false, "muted_until_ms": 1767312000000, "notify": "mentions", "pinned": true}
+    ConversationThreadEntry:
+      type: "object"
+      description: "A thread of a conversation."
+      required: ["seq", "last_seq"]
+      properties:
+        last_seq: {"type": "integer", "description": "The `seq` of the last reply.", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the root message.", "minimum": 0}
+      examples:
+        - {"last_seq": 12, "seq": 7}
+    ConversationThreadsResponse:
+      type: "object"
+      description: "Response to `GET /v1/conversations/{id}/threads`."
+      required: ["threads", "next"]
+      properties:
+        next: {"type": ["string", "null"], "description": "The cursor for the next page, or null on the last one. Other pages can be short or empty."}
+        threads: {"type": "array", "description": "The threads, newest root first.", "items": {"$ref": "#/components/schemas/ConversationThreadEntry"}}
+      examples:
+        - {"next": null, "threads": [{"last_seq": 12, "seq": 7}]}
+    CreateAccount:
+      type: "object"
+      description: "Body of `POST /v1/accounts`."
+      required: ["code", "username", "password"]
+      additionalProperties: false
+      properties:
+        code: {"type": "string", "description": "An invitation, or the setup code."}
+        display_name: {"type": ["string", "null"], "description": "Defaults to the username."}
+        password: {"type": "string", "description": "The new password: 12 to 1,024 characters, and not a common one.", "maxLength": 1024, "minLength": 12}
+        tenant: {"type": ["string", "null"], "description": "Required if several tenants have accounts."}
+        username: {"type": "string", "description": "Up to 128 bytes. It is unique after Unicode normalisation and case folding."}
+      examples:
+        - {"code": "c41f9b7a02d35e68a1b4c7d0f3a69258", "display_name": "Ann Lee", "password": "correct horse battery staple", "username": "ann"}
     CreateErasure:
       type: "object"
       description: "Body of `POST /v1/erasures`. Exactly one field is required."
@@ -3051,11 +3523,21 @@ components:
         encryption: {"description": "Makes the group end-to-end encrypted. Channels cannot be encrypted.", "anyOf": [{"$ref": "#/components/schemas/Encryption"}, {"type": "null"}]}
         history_visibility: {"description": "Whether members can see the messages from before they joined. Defaults to `all`.", "anyOf": [{"$ref": "#/components/schemas/HistoryVisibility"}, {"type": "null"}]}
         home_region: {"type": ["string", "null"], "description": "Name of the home region. Defaults to the nearest region in the tenant's zone."}
+        join_policy: {"description": "The join policy. Defaults to `invite`. An encrypted group cannot be `open`.", "anyOf": [{"$ref": "#/components/schemas/JoinPolicy"}, {"type": "null"}]}
         kind: {"description": "Defaults to `group`, which has up to 10,000 members. A `channel` has up to 1,000,000 members, who cannot see each other.", "anyOf": [{"$ref": "#/components/schemas/ConversationKind"}, {"type": "null"}], "enum": ["group", "channel", null]}
         members: {"type": "array", "description": "Initial members in addition to the caller.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 1000}
         name: {"type": "string", "description": "The group name, 1 to 256 bytes.", "maxLength": 256, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
       examples:
         - {"durability": "multi-region", "home_region": "us-east", "kind": "group", "members": ["bob", "carol"], "name": "lighthouse keepers"}
+    CreateInvitation:
+      type: "object"
+      description: "Body of `POST /v1/invitations`."
+      additionalProperties: false
+      properties:
+        max_uses: {"type": ["integer", "null"], "description": "The number of accounts that it can create. Defaults to 1.", "maximum": 1000000, "minimum": 1}
+        ttl_s: {"type": ["integer", "null"], "description": "Its lifetime in seconds. Defaults to 7 days.", "maximum": 31536000, "minimum": 1}
+      examples:
+        - {"max_uses": 10, "ttl_s": 86400}
     CreateInvite:
       type: "object"
       description: "Request body of `POST /v1/groups/{id}/invites`."
@@ -3285,12 +3767,28 @@ components:
         plaintext: {"type": "string", "description": "The application data after the franking key.", "contentEncoding": "base64"}
       examples:
         - {"key": "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=", "plaintext": "eyJib2R5IjoiaGkifQ=="}
+    GroupEntry:
+      type: "object"
+      description: "A group or channel in the directory."
+      required: ["conversation_id", "kind", "name", "topic", "member_count", "joined", "join_policy", "auto_join"]
+      properties:
+        auto_join: {"type": "boolean", "description": "Whether users join the group at their first sign-in."}
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
+        join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The join policy."}
+        joined: {"type": "boolean", "description": "Whether the caller is a member."}
+        kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
+        member_count: {"type": "integer", "description": "The total number of members.", "minimum": 0}
+        name: {"type": "string", "description": "The group name."}
+        topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
+      examples:
+        - {"auto_join": false, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "join_policy": "open", "joined": false, "kind": "group", "member_count": 2, "name": "lighthouse keepers", "topic": "who lights the lamp"}
     GroupPayload:
       type: "object"
       description: "A conversation of any kind, as seen by its members."
-      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "head_seq", "first_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "history_visibility", "pins"]
+      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "head_seq", "first_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "auto_join", "history_visibility", "pins"]
       properties:
         acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
+        auto_join: {"type": "boolean", "description": "Whether users join the group at their first sign-in."}
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
         durability: {"$ref": "#/components/schemas/Durability", "description": "The durability class of its messages."}
@@ -3300,7 +3798,7 @@ components:
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
         history_visibility: {"$ref": "#/components/schemas/HistoryVisibility", "description": "Whether members can see the messages from before they joined."}
         home_region: {"type": "string", "description": "The conversation's home region."}
-        join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The members who may create invite links."}
+        join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The join policy."}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
         member_count: {"type": "integer", "description": "The total number of members.", "minimum": 0}
         members: {"type": "array", "description": "One page of members.", "items": {"$ref": "#/components/schemas/MemberPayload"}}
@@ -3311,7 +3809,16 @@ components:
         topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
         zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
       examples:
-        - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "first_seq": 1, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
+        - {"acting_region": "us-east", "auto_join": false, "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "first_seq": 1, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
+    GroupsResponse:
+      type: "object"
+      description: "Response to `GET /v1/groups`."
+      required: ["groups", "next"]
+      properties:
+        groups: {"type": "array", "description": "One page of groups and channels. It can be short even if more follow.", "items": {"$ref": "#/components/schemas/GroupEntry"}}
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+      examples:
+        - {"groups": [{"auto_join": false, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "join_policy": "open", "joined": false, "kind": "group", "member_count": 2, "name": "lighthouse keepers", "topic": "who lights the lamp"}], "next": null}
     HandshakeResponse:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/mls/commits/{ver}`."
@@ -3387,6 +3894,38 @@ components:
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
       examples:
         - {"conversations": [], "next": null}
+    InvitationEntry:
+      type: "object"
+      description: "An invitation that can still be used."
+      required: ["invitation_id", "uses", "max_uses", "created_ms", "expires_at_ms"]
+      properties:
+        created_ms: {"type": "integer", "description": "When it was created, in Unix milliseconds.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "When the code expires, in Unix milliseconds.", "minimum": 0}
+        invitation_id: {"type": "string", "description": "Identifies the invitation. It is not a secret."}
+        max_uses: {"type": "integer", "description": "The number of accounts that it can create in total.", "minimum": 0}
+        uses: {"type": "integer", "description": "The number of accounts that it has created.", "minimum": 0}
+      examples:
+        - {"created_ms": 1767225600000, "expires_at_ms": 1767830400000, "invitation_id": "a83b1c5d7f9024e6b8d0a2c4f6183957", "max_uses": 10, "uses": 2}
+    InvitationResponse:
+      type: "object"
+      description: "Response to `POST /v1/invitations`."
+      required: ["invitation_id", "code", "url", "expires_at_ms"]
+      properties:
+        code: {"type": "string", "description": "The secret code. It is not stored, so it cannot be shown again."}
+        expires_at_ms: {"type": "integer", "description": "When the code expires, in Unix milliseconds.", "minimum": 0}
+        invitation_id: {"type": "string", "description": "Identifies the invitation. It is not a secret."}
+        url: {"type": "string", "description": "A link to the web client that contains the code."}
+      examples:
+        - {"code": "c41f9b7a02d35e68a1b4c7d0f3a69258", "expires_at_ms": 1767830400000, "invitation_id": "a83b1c5d7f9024e6b8d0a2c4f6183957", "url": "https://chat.example/#invitation=c41f9b7a02d35e68a1b4c7d0f3a69258"}
+    InvitationsResponse:
+      type: "object"
+      description: "Response to `GET /v1/invitations`."
+      required: ["invitations", "next"]
+      properties:
+        invitations: {"type": "array", "description": "Ordered by id.", "items": {"$ref": "#/components/schemas/InvitationEntry"}}
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+      examples:
+        - {"invitations": [], "next": null}
     InviteEntry:
       type: "object"
       description: "An invite link. Its code is not stored, so it cannot be listed."
@@ -3442,8 +3981,8 @@ components:
         - {"client_id": "hearth-web", "issuer": "https://id.acme.example", "name": "acme", "resource": "https://chat.example", "scopes": ["openid"], "signup_url": "https://id.acme.example/register"}
     JoinPolicy:
       type: "string"
-      description: "The members who may create invite links.\n\n- `invite`: Admins and owners only.\n- `link`: All members."
-      enum: ["invite", "link"]
+      description: "The policy for joining a group or channel.\n\n- `invite`: Admins and owners add members and create invite links.\n- `link`: All members may also create invite links.\n- `open`: Every user of the tenant may also find the group and join it."
+      enum: ["invite", "link", "open"]
     KeyPackageCount:
       type: "object"
       description: "The key packages that a device has left."
@@ -3559,6 +4098,29 @@ components:
         kind: {"type": "string", "const": "links"}
       examples:
         - {"allow": ["example.org"], "kind": "links"}
+    LoginRequest:
+      type: "object"
+      description: "Body of `POST /v1/login`."
+      required: ["username", "password", "device_id"]
+      additionalProperties: false
+      properties:
+        device_id: {"type": "string", "description": "The device that the tokens will name."}
+        password: {"type": "string", "description": "The password."}
+        tenant: {"type": ["string", "null"], "description": "Required if several tenants have accounts."}
+        username: {"type": "string", "description": "The username, in any case."}
+      examples:
+        - {"device_id": "phone-1", "password": "correct horse battery staple", "username": "ann"}
+    LoginResponse:
+      type: "object"
+      description: "Response to `POST /v1/login` and `POST /v1/login/refresh`."
+      required: ["user_id", "token", "expires_at_ms", "refresh_token"]
+      properties:
+        expires_at_ms: {"type": "integer", "description": "When that token expires, in Unix milliseconds.", "minimum": 0}
+        refresh_token: {"type": "string", "description": "Obtains the next token. Using it more than 30 s after it was replaced ends the login."}
+        token: {"type": "string", "description": "An identity token."}
+        user_id: {"type": "string", "description": "The opaque user id."}
+      examples:
+        - {"expires_at_ms": 1767830400000, "refresh_token": "a83b.c41f.0.9d2e", "token": "eyJhbGciOiJFZERTQSJ9.e30.c2ln", "user_id": "acc_5d1c0a7e93b24f6688e1c2d3a4b5f607"}
     MePayload:
       type: "object"
       description: "The caller's own profile and private settings. Also the payload of `user.updated` for the user's own sessions."
@@ -3567,11 +4129,13 @@ components:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the user's avatar."}
         bot: {"type": "boolean", "description": "True if the user is a bot or an incoming webhook."}
         display_name: {"type": ["string", "null"], "description": "The display name, or null if none is set."}
+        roles: {"type": "array", "description": "The tenant roles of the request's token. Absent if it has none, and in `user.updated`.", "items": {"type": "string"}}
         settings: {"$ref": "#/components/schemas/UserSettingsPayload", "description": "The user's privacy and notification settings."}
         status_text: {"type": ["string", "null"], "description": "The user's status text."}
         user_id: {"type": "string", "description": "The user id."}
+        username: {"type": "string", "description": "The username of a built-in account, which is unique in the tenant. Absent for other users."}
       examples:
-        - {"avatar_media_id": null, "display_name": "Alice Moreau", "settings": {"email_digest": false, "push_preview": "sender", "read_receipts": true, "show_last_seen": false, "show_presence": "shared"}, "status_text": "On watch", "user_id": "alice"}
+        - {"avatar_media_id": null, "display_name": "Alice Moreau", "settings": {"email_digest": false, "notify": "all", "push_preview": "sender", "read_receipts": true, "show_last_seen": false, "show_presence": "shared"}, "status_text": "On watch", "user_id": "alice"}
     MediaPayload:
       type: "object"
       description: "Response to `GET /v1/media/{id}` and `POST /v1/media/{id}/complete`."
@@ -3606,6 +4170,25 @@ components:
         user_id: {"type": "string", "description": "The user id."}
       examples:
         - {"joined_seq": 1, "role": "owner", "user_id": "alice"}
+    MentionEntry:
+      type: "object"
+      description: "A message that mentions the user."
+      required: ["conversation_id", "seq"]
+      properties:
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation."}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
+        thread: {"type": "integer", "description": "The `seq` of the root, if the message is a reply in a thread.", "minimum": 0}
+      examples:
+        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "seq": 12, "thread": 7}
+    MentionsResponse:
+      type: "object"
+      description: "Response to `GET /v1/mentions`."
+      required: ["mentions", "next"]
+      properties:
+        mentions: {"type": "array", "description": "The mentions, newest first.", "items": {"$ref": "#/components/schemas/MentionEntry"}}
+        next: {"type": ["string", "null"], "description": "The cursor for the next page, or null on the last one. Other pages can be short or empty."}
+      examples:
+        - {"mentions": [{"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "seq": 12, "thread": 7}], "next": null}
     MessageCopy:
       type: "object"
       description: "A copy of a message, kept as evidence."
@@ -3720,6 +4303,15 @@ components:
         user_id: {"type": "string", "description": "The other user. Must not be the caller.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
       examples:
         - {"kind": "direct", "user_id": "bob"}
+    PatchAccount:
+      type: "object"
+      description: "Body of `PATCH /v1/accounts/{user}`."
+      required: ["roles"]
+      additionalProperties: false
+      properties:
+        roles: {"type": "array", "description": "All roles of the account: any of `tenant_admin`, `moderator` and `compliance`.", "items": {"type": "string"}}
+      examples:
+        - {"roles": ["moderator"]}
     PatchConversationSettings:
       type: "object"
       description: "Request body of `PATCH /v1/conversations/{id}/settings`. Omitted fields are left unchanged."
@@ -3729,6 +4321,7 @@ components:
         marked_unread: {"type": ["boolean", "null"], "description": "Marks the conversation as unread until the user's next read receipt."}
         muted_until_ms: {"type": ["integer", "null"], "description": "Mutes notifications until this time, in Unix milliseconds. Null or 0 unmutes.", "maximum": 18446744073709551615, "minimum": 0}
         notify: {"description": "The messages that trigger a notification.", "anyOf": [{"$ref": "#/components/schemas/Notify"}, {"type": "null"}]}
+        own_notify: {"type": ["boolean", "null"], "description": "`false` makes `notify` follow the user's default again."}
         pinned: {"type": ["boolean", "null"], "description": "Whether the conversation is listed before unpinned ones."}
       examples:
         - {"pinned": true}
@@ -3749,6 +4342,7 @@ components:
       additionalProperties: false
       properties:
         email_digest: {"type": ["boolean", "null"], "description": "Whether unread direct messages and mentions are mailed while the user is offline."}
+        notify: {"description": "The notification level of conversations that have none of their own.", "anyOf": [{"$ref": "#/components/schemas/Notify"}, {"type": "null"}]}
         push_preview: {"description": "The amount of detail shown in push notifications.", "anyOf": [{"$ref": "#/components/schemas/PushPreview"}, {"type": "null"}]}
         read_receipts: {"type": ["boolean", "null"], "description": "Whether the user sends and receives read receipts."}
         show_last_seen: {"type": ["boolean", "null"], "description": "Whether other users can see when the user was last online."}
@@ -3836,6 +4430,7 @@ components:
       properties:
         kind: {"$ref": "#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
         seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "maximum": 18446744073709551615, "minimum": 0}
+        thread: {"type": ["integer", "null"], "description": "The `seq` of a root message, if the receipt covers only the replies in its thread.", "maximum": 18446744073709551615, "minimum": 0}
       examples:
         - {"kind": "read", "seq": 42}
     PostTyping:
@@ -3978,6 +4573,16 @@ components:
         read_count: {"type": "integer", "description": "Number of members who have read the requested `seq`.", "minimum": 0}
       examples:
         - {"members": [], "read_count": 0}
+    RefreshRequest:
+      type: "object"
+      description: "Body of `POST /v1/login/refresh` and `POST /v1/logout`."
+      required: ["refresh_token"]
+      additionalProperties: false
+      properties:
+        refresh_token: {"type": "string", "description": "The login's latest refresh token."}
+        tenant: {"type": ["string", "null"], "description": "Required if several tenants have accounts."}
+      examples:
+        - {"refresh_token": "a83b.c41f.0.9d2e"}
     ReportCreated:
       type: "object"
       description: "Response to `POST /v1/reports`."
@@ -4013,7 +4618,7 @@ components:
         actions: {"type": "array", "description": "The actions taken, oldest first. Each action appears at most once.", "items": {"$ref": "#/components/schemas/ReportDecision"}}
         context: {"type": "array", "description": "The preceding messages, oldest first.", "items": {"$ref": "#/components/schemas/MessageCopy"}}
         conversation_id: {"$ref": "#/components/schemas/ConversationId"}
-        field: {"type": "string", "description": "Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.", "enum": ["group_name", "topic", "display_name", "status_text", "reaction", null]}
+        field: {"type": "string", "description": "Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.", "enum": ["group_name", "topic", "display_name", "status_text", "reaction", "username", null]}
         message: {"$ref": "#/components/schemas/MessageCopy", "description": "The reported message. Absent if the evidence was erased."}
         note: {"type": "string", "description": "The reporter's note."}
         reason: {"type": "string", "description": "The reporter's reason, or the name of the rule."}
@@ -4026,6 +4631,17 @@ components:
         verdict: {"type": "string", "description": "The rule's verdict. Absent if a user filed the report.\n\n- `flag`: The message is kept and reported to the moderators.\n- `hold`: The message is removed until a moderator releases it.\n- `delete`: The message is removed permanently.", "enum": ["flag", "hold", "delete"]}
       examples:
         - {"actions": [], "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "reason": "spam", "report_id": "0-fe5a1c2b3d4e9f86d081884c7d659a2f", "reporter": "ann", "sender": "mal", "seq": 7, "state": "open", "ts_ms": 1767225600000}
+    ResetPassword:
+      type: "object"
+      description: "Body of `POST /v1/password-resets`."
+      required: ["code", "password"]
+      additionalProperties: false
+      properties:
+        code: {"type": "string", "description": "A reset code."}
+        password: {"type": "string", "description": "The new password: 12 to 1,024 characters, and not a common one.", "maxLength": 1024, "minLength": 12}
+        tenant: {"type": ["string", "null"], "description": "Required if several tenants have accounts."}
+      examples:
+        - {"code": "a83b-c41f", "password": "correct horse battery staple"}
     ResolveReport:
       type: "object"
       description: "Request body of `POST /v1/moderation/reports/{id}`."
@@ -4223,6 +4839,38 @@ components:
       type: "string"
       description: "A takeout is `running` until its archive can be downloaded."
       enum: ["running", "ready"]
+    ThreadEntry:
+      type: "object"
+      description: "A followed thread."
+      required: ["conversation_id", "seq", "last_seq", "read_seq", "unread", "mentions"]
+      properties:
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation."}
+        last_seq: {"type": "integer", "description": "The `seq` of the last reply, or of the root if there is none.", "minimum": 0}
+        mentions: {"type": "integer", "description": "Number of unread replies that mention the user, up to 50.", "minimum": 0}
+        read_seq: {"type": "integer", "description": "The user has read the replies up to this `seq`.", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the root message.", "minimum": 0}
+        unread: {"type": "integer", "description": "Number of unread replies, up to 1,000.", "minimum": 0}
+      examples:
+        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "last_seq": 12, "mentions": 1, "read_seq": 9, "seq": 7, "unread": 2}
+    ThreadPayload:
+      type: "object"
+      description: "The user's state of a thread. Also the payload of `thread.updated`."
+      required: ["seq", "following", "read_seq"]
+      properties:
+        following: {"type": "boolean", "description": "Whether replies notify the user."}
+        read_seq: {"type": "integer", "description": "The user has read the replies up to this `seq`.", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the root message.", "minimum": 0}
+      examples:
+        - {"following": true, "read_seq": 9, "seq": 7}
+    ThreadsResponse:
+      type: "object"
+      description: "Response to `GET /v1/threads`."
+      required: ["threads", "next"]
+      properties:
+        next: {"type": ["string", "null"], "description": "The cursor for the next page, or null on the last one. Other pages can be short or empty."}
+        threads: {"type": "array", "description": "The followed threads, newest activity first.", "items": {"$ref": "#/components/schemas/ThreadEntry"}}
+      examples:
+        - {"next": null, "threads": [{"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "last_seq": 12, "mentions": 1, "read_seq": 9, "seq": 7, "unread": 2}]}
     TypingState:
       type: "string"
       description: "Whether the user is typing.\n\n- `start`: The user started or is still typing.\n- `stop`: The user stopped typing."
@@ -4279,28 +4927,31 @@ components:
         display_name: {"type": ["string", "null"], "description": "The display name, or null if none is set."}
         status_text: {"type": ["string", "null"], "description": "The user's status text."}
         user_id: {"type": "string", "description": "The user id."}
+        username: {"type": "string", "description": "The username of a built-in account, which is unique in the tenant. Absent for other users."}
       examples:
         - {"avatar_media_id": null, "display_name": "Alice Moreau", "status_text": "On watch", "user_id": "alice"}
     UserSettingsPayload:
       type: "object"
       description: "The user's privacy and notification settings."
-      required: ["read_receipts", "show_last_seen", "push_preview", "show_presence", "email_digest"]
+      required: ["read_receipts", "show_last_seen", "push_preview", "show_presence", "email_digest", "notify"]
       properties:
         email_digest: {"type": "boolean", "description": "Whether unread direct messages and mentions are mailed while the user is offline."}
+        notify: {"$ref": "#/components/schemas/Notify", "description": "The notification level of conversations that have none of their own."}
         push_preview: {"$ref": "#/components/schemas/PushPreview", "description": "The amount of detail shown in push notifications."}
         read_receipts: {"type": "boolean", "description": "Whether the user sends and receives read receipts."}
         show_last_seen: {"type": "boolean", "description": "Whether other users can see when the user was last online."}
         show_presence: {"$ref": "#/components/schemas/ShowPresence", "description": "Who can see the user's presence and last-seen time."}
       examples:
-        - {"email_digest": false, "push_preview": "sender", "read_receipts": true, "show_last_seen": false, "show_presence": "shared"}
+        - {"email_digest": false, "notify": "all", "push_preview": "sender", "read_receipts": true, "show_last_seen": false, "show_presence": "shared"}
     UsersResponse:
       type: "object"
       description: "Response to `GET /v1/users`."
-      required: ["users"]
+      required: ["users", "next"]
       properties:
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
         users: {"type": "array", "description": "The users that were found.", "items": {"$ref": "#/components/schemas/UserPayload"}}
       examples:
-        - {"users": [{"avatar_media_id": null, "display_name": "Alice Moreau", "status_text": "On watch", "user_id": "alice"}]}
+        - {"next": null, "users": [{"avatar_media_id": null, "display_name": "Alice Moreau", "status_text": "On watch", "user_id": "alice"}]}
     WebhookEvent:
       type: "string"
       description: "An event type that a subscription can receive."
