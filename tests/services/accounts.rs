@@ -343,11 +343,13 @@ async fn a_restore_keeps_logins_and_repeats_decisions(
 ) {
     let (cat, kiosk, invitation) =
         tokio::join!(here.log_in("cat", "laptop"), here.log_in("root", "kiosk"), root.invite());
+    let (phone, lost) = tokio::join!(here.log_in("cat", "phone"), here.log_in("cat", "tablet"));
     let (reset, _) = tokio::join!(root.reset_code(&cat), root.set_roles(&cat, &["tenant_admin"]));
     let [folder, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let url = format!("file://{}", folder.path().display());
     mesh.run_ok(&["backup", "create", "--to", &url]);
 
+    cat.user.delete("/v1/devices/tablet").await;
     let statuses = tokio::join!(
         root.set_roles(&cat, &[]),
         cat.change_password(PASSWORD),
@@ -364,6 +366,10 @@ async fn a_restore_keeps_logins_and_repeats_decisions(
     let here = Visitor::at(&mesh, "us-east");
     let (root, cat) = tokio::join!(here.refresh(&root), here.refresh(&cat));
     here.assert_ended(&kiosk).await;
+    let refused = here.0.request("POST", "/v1/login/refresh", phone.body()).await;
+    assert_eq!(refused.body["detail"], "this login has ended; sign in again", "it keeps its keys");
+    let refused = here.0.request("POST", "/v1/login/refresh", lost.body()).await;
+    assert_eq!(refused.body["detail"], "this device was signed out");
     assert_eq!(cat.user.status("GET", "/v1/bots", Value::Null).await, 403);
     assert_eq!(here.try_password("cat", PASSWORD).await, 401);
     assert_eq!(here.try_password("cat", NEW_PASSWORD).await, 200);

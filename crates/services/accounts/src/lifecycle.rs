@@ -3,13 +3,14 @@
 use boxed_async::boxed_async;
 use service::decisions::{Decision, Entry};
 use service::staff::{self, Staff};
-use service::{Call, Reply, bad_request};
+use service::{Call, Reply, bad_request, revocations};
 use wire::command::Refusal;
 use wire::revocation::AccountScope;
 use wire::{Subject, UserId};
 
 use crate::account::Account;
 use crate::invitations::Invitation;
+use crate::login::Login;
 use crate::roles;
 use crate::tables::{Accounts, GRANTORS, USERS};
 
@@ -76,8 +77,18 @@ impl Accounts<'_> {
             AccountScope::AllExcept(spared_ms) => {
                 // If the entry was tampered with, the old password must still stop working.
                 let hash = encrypted_hash.and_then(|text| ledger_key.decrypt(&text, ts_ms));
+                let cutoffs = revocations::find(self.context, self.tenant, subject).await?;
+                let is_removed = |login: &Login| {
+                    cutoffs
+                        .as_ref()
+                        .is_some_and(|it| login.started_ms < it.removed_ms(&login.device))
+                };
                 let replace = |account: &mut Account| {
                     if account.password_ms < ts_ms {
+                        if let Some(login_ms) = spared_ms {
+                            // Unlike a reset, a change lets other devices keep their encryption keys.
+                            account.logins.retain(|it| it.started_ms == login_ms || is_removed(it));
+                        }
                         account.set_password(hash.clone(), spared_ms, ts_ms);
                     }
                     Ok(())
