@@ -16,6 +16,9 @@ use wire::limits::DISPLAY_NAME_BYTES;
 /// Those of the 100,000 most common passwords that are long enough, in lower case. They are taken
 /// from the `passwords` crate (MIT, Copyright 2018 magiclen.org), whose own table takes megabytes.
 const COMMON_PASSWORDS: &str = include_str!("common-passwords.txt");
+/// Exceeds the length of every valid username after folding, which turns 3 bytes into at most 18
+/// characters.
+const FOLDED_CHARS_MAX: usize = 8 * DISPLAY_NAME_BYTES;
 
 /// Returns 128 random bits in hex.
 pub(crate) fn new_secret() -> String {
@@ -30,8 +33,11 @@ pub(crate) fn digest(text: &str) -> String {
 /// Returns the key that all spellings of a username share. This is compatibility caseless matching
 /// (Unicode Standard, D146). It is part of the storage format and must never change.
 pub(crate) fn name_key(tenant: &TenantId, username: &str) -> String {
-    let folded = username.trim().nfd().default_case_fold().nfkd().default_case_fold().nfkd();
-    digest(&format!("{tenant}\0{}", folded.collect::<String>()))
+    // A login computes this before any limit on guessing applies, so the work must be bounded.
+    let chars = username.trim().chars().take(FOLDED_CHARS_MAX);
+    let folded = chars.nfd().default_case_fold().nfkd().default_case_fold().nfkd();
+    let folded: String = folded.take(FOLDED_CHARS_MAX).collect();
+    digest(&format!("{tenant}\0{folded}"))
 }
 
 pub(crate) fn check_username(username: &str) -> Result<(), Refusal> {
@@ -93,6 +99,16 @@ mod tests {
         for name in ["", " ann", "a  b", "an\u{200b}n", "a\nb", "a\u{202e}b"] {
             assert!(check_username(name).is_err(), "{name:?}");
         }
+    }
+
+    #[test]
+    fn folding_covers_the_longest_username_and_stops_soon_after() {
+        let key = |ligatures: usize, last: &str| {
+            name_key(&"team".parse().unwrap(), &("\u{fdfa}".repeat(ligatures) + last))
+        };
+        let longest = (DISPLAY_NAME_BYTES - 1) / 3;
+        assert_ne!(key(longest, "a"), key(longest, "b"));
+        assert_eq!(key(100, "a"), key(10_000, "b"));
     }
 
     #[test]
