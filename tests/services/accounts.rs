@@ -273,9 +273,12 @@ async fn roles_apply_to_existing_tokens(here: &Visitor, there: &Visitor, root: &
     assert_eq!(root.set_roles(&cat, &["tenant_admin"]).await, 200);
     let (invitation, reset) = tokio::join!(cat.invite(), cat.reset_code(root));
     let subscription = json!({"url": "http://127.0.0.1:9/", "events": ["message.new"]});
-    cat.user.request_ok("POST", "/v1/subscriptions", subscription).await;
+    cat.user.request_ok("POST", "/v1/subscriptions", subscription.clone()).await;
     let cat = here.refresh(&cat).await;
     assert_eq!(root.set_roles(&cat, &["moderator"]).await, 200);
+    // The other edge may not have polled the demotion yet.
+    let remote = User::with_token(there.0.edge.clone(), cat.user.token.clone());
+    assert_eq!(remote.status("POST", "/v1/subscriptions", subscription).await, 403);
     assert_eq!(root.user.get("/v1/subscriptions").await["subscriptions"][0]["state"], "demoted");
     assert_eq!(tokio::join!(here.register(&invitation, "friend"), here.reset(&reset)), (403, 403));
 

@@ -4,8 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::rights::{self, Action};
 use serde::{Deserialize, Serialize};
 use service::bots::Bot;
+use service::staff::Staff;
 use service::suspensions::Barred;
 use service::{Cache, Call, ServiceContext, revocations};
 use tasks::clock::unix_ms;
@@ -168,6 +170,19 @@ pub(crate) async fn reject_deleted_bot(
         return Err(Refusal::new(ErrorCode::Unauthenticated, "this bot was deleted"));
     }
     Ok(())
+}
+
+/// Returns `forbidden` if the actor is a built-in account that may not subscribe to the whole
+/// tenant, whatever its token claims.
+pub(crate) async fn reject_demoted_account(
+    context: &ServiceContext,
+    actor: &Actor,
+) -> Result<(), Refusal> {
+    if !actor.user.is_account() {
+        return Ok(());
+    }
+    let staff = Staff::load(context, &actor.tenant).await?;
+    rights::check_tenant(&staff.roles_of(&actor.user), Action::ManageSubscriptions)
 }
 
 pub(crate) async fn is_bot_listed(

@@ -156,9 +156,12 @@ impl Outgoing {
         add(&mut self.subscriptions.for_user(&actor.tenant, &actor.user).await?)?;
         let create = async {
             self.subscriptions.update(&actor.tenant, &actor.user, add).await?;
-            // Edges accept a deleted bot's token for a short time. The bot must not leave a
-            // subscription behind.
-            let checked = accounts::reject_deleted_bot(&self.context, &actor).await;
+            // Edges learn of a deletion or a demotion with a delay. This check follows the write,
+            // so a concurrent one either finds the subscription or is noticed here.
+            let mut checked = accounts::reject_deleted_bot(&self.context, &actor).await;
+            if checked.is_ok() && conversation.is_none() {
+                checked = accounts::reject_demoted_account(&self.context, &actor).await;
+            }
             if checked.is_err() {
                 self.remove(&actor.tenant, std::slice::from_ref(&subscription)).await?;
             }
