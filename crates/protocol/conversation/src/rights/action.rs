@@ -25,7 +25,7 @@ macro_rules! actions {
 
 actions! {
     ViewDetails: "see the details and members",
-    Read: "read, send receipts and report messages",
+    Read: "read, follow threads, send receipts and report messages",
     ListReactors: "list the users who reacted",
     ManageKeys: "maintain encryption keys",
     DeleteOwn: "delete their own messages",

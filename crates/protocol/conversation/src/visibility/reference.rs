@@ -1,8 +1,8 @@
 //! Generates the table of who sees which event, by applying [`sight`] to examples.
 
 use wire::change::{
-    Change, Closed, Created, Event, Expired, InvitesChanged, MembersChanged, Message, Pinned,
-    Reacted, Revised, Role, SettingsChanged,
+    Change, Closed, Created, Event, Expired, Followed, InvitesChanged, MembersChanged, Message,
+    Pinned, Reacted, Revised, Role, SettingsChanged,
 };
 use wire::codec::UnknownFields;
 use wire::message::Draft;
@@ -79,6 +79,7 @@ fn examples(newcomer: &UserId) -> Vec<(&'static str, Change)> {
     let settings = SettingsChanged { by: user("ann"), settings: Vec::new(), recovered_from: None };
     let invites = InvitesChanged { by: user("ann"), invites: Vec::new(), revokes_all: true };
     let expired = Expired { first_seq: 2, detached: Vec::new(), pins: Some(vec![3]), after_ver: 0 };
+    let followed = Followed { user: user("ann"), root: 7, from_seq: 8, is_root_recovered: false };
     vec![
         ("Ann creates the conversation alone", change(Event::Created(created))),
         ("An old message of Ann", sent(3)),
@@ -91,6 +92,7 @@ fn examples(newcomer: &UserId) -> Vec<(&'static str, Change)> {
         ("Ann is the 101st to react", reacted(7, 101)),
         ("An old message is pinned", pinned(3, vec![3])),
         ("A new message is pinned", pinned(7, vec![3, 7])),
+        ("Ann follows a thread", change(Event::Followed(followed))),
         ("Ann is added", members(|changed| changed.added = as_admin())),
         ("Ann gets another role", members(|changed| changed.roles = as_admin())),
         ("Ann leaves, or is removed or banned", members(|it| it.removed = vec![user("ann")])),
