@@ -439,6 +439,16 @@ async fn a_sync_of_ended_memberships_reads_the_users_stream_once() {
 
 #[tokio::test]
 async fn only_a_removed_reader_of_a_replay_queries_its_membership() {
+    replay_a_new_name_and_a_removal(1).await;
+}
+
+/// The owner takes the head before it reads, so the end of a replay can have later text too.
+#[tokio::test]
+async fn text_near_the_head_of_a_replay_is_withheld_from_a_removed_reader() {
+    replay_a_new_name_and_a_removal(0).await;
+}
+
+async fn replay_a_new_name_and_a_removal(later_messages: usize) {
     let harness = Harness::start().await;
     harness.owner.homes().drop_leaves = true;
     let group = harness.group("ann", &["bob", "cid"]);
@@ -450,7 +460,9 @@ async fn only_a_removed_reader_of_a_replay_queries_its_membership() {
         UserCommand::ChangeSettings(vec![Setting::Name("secret".into())]),
     );
     harness.change_members("ann", group, &[], &["bob"]);
-    harness.send_message("ann", group, "last", "last");
+    for n in 0..later_messages {
+        harness.send_message("ann", group, &format!("m{n}"), "later");
+    }
     harness.owner.homes().drop_feed = false;
     harness.owner.homes().end_streams();
     assert!(cid.next_of("conversation.updated").await.to_string().contains("secret"));
