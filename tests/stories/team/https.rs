@@ -95,7 +95,8 @@ async fn a_certificate_is_obtained_reused_and_renewed_and_failures_back_off() {
     state["attempts"] = json!(9);
     server.write("data/keys/acme.json", &state.to_string());
     server.spawn(&args).await;
-    server.logs("port 443 is open").await;
+    // If SIGHUP arrived during a retry, the kill may have interrupted a further attempt.
+    server.logs(&text(&state["error"])).await;
 
     // The new CA does not know the account.
     ca.kill().await.unwrap();
