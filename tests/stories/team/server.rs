@@ -1,5 +1,6 @@
 //! A `hearth up` whose arguments can change between starts, and which may never become ready.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,6 +11,7 @@ use hearth_stories::{HANG_TIMEOUT, eventually};
 use net::Net as _;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use parking_lot::Mutex;
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -18,8 +20,16 @@ use tokio::process::{Child, Command};
 /// Outgoing connections use 127.0.0.1, so they cannot take a port of this address during a restart.
 pub(super) const IP: &str = "127.0.58.1";
 
+/// Never returns an address twice, as the kernel could while its server is not listening.
 pub(super) async fn free_address() -> SocketAddr {
-    net::OsNet.listen(SocketAddr::new(IP.parse().unwrap(), 0)).await.unwrap().local_addr().unwrap()
+    static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    loop {
+        let listener = net::OsNet.listen(SocketAddr::new(IP.parse().unwrap(), 0)).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        if RETURNED.lock().insert(address.port()) {
+            return address;
+        }
+    }
 }
 
 /// All commands run in one temporary directory, whose data directory is `data`.
