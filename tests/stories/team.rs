@@ -16,7 +16,11 @@ use crate::text;
 const PASSWORD: &str = "a lantern by the window";
 
 async fn post(url: &str, path: &str, body: Value) -> Value {
-    let response = http::request("POST", url, path, None, body.to_string()).await.unwrap();
+    let attempt = || async {
+        let response = http::request("POST", url, path, None, body.to_string()).await.unwrap();
+        (response.status != 503).then_some(response)
+    };
+    let response = eventually(path, attempt).await;
     assert!(response.status < 300, "{path}: {}", response.body);
     response.body
 }
