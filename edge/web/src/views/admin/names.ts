@@ -2,7 +2,7 @@
 // only by a hash, the subject, so the page hashes the ids that it can list.
 
 import { signal } from "@preact/signals";
-import { http, me, scoped } from "../../connection/session.ts";
+import { account, http, me, scoped } from "../../connection/session.ts";
 import { config } from "../../identity/config.ts";
 import * as inbox from "../../model/inbox.ts";
 import type { ReadPage } from "../../model/pages.ts";
@@ -31,8 +31,9 @@ let indexedMs = 0;
 const groupNames = signal(new Map<string, string | null | undefined>());
 const requestedGroups = new Set<string>();
 
+/** The stored name is missing until the first connection after a sign-in. */
 function tenant(): string {
-  return readStored<string>(scoped("tenant")) ?? "";
+  return readStored<string>(scoped("tenant")) ?? account.tenant ?? "";
 }
 
 export function hasAccounts(): boolean {
