@@ -22,6 +22,7 @@ pub(crate) fn candidate(seq: u64, sender: &str, mentions: &[&str]) -> Candidate 
         mentions,
         keeps_cursor: false,
         thread: None,
+        hides_mentions: false,
         added_by: None,
     }
 }

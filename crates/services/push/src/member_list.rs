@@ -140,7 +140,7 @@ impl MemberList {
                     round.missed_by(user, member.joined_seq, followers).next_back()
             {
                 member.notified_seq = newest.seq;
-                if newest.thread.is_none() {
+                if newest.thread.is_none() || (newest.hides_mentions && !exempt.contains(user)) {
                     member.cooldown_until_ms = now_ms + COOLDOWN_MS;
                 }
                 selected.push((user.clone(), member.joined_seq));
@@ -178,6 +178,21 @@ mod tests {
         assert_eq!(lookups(Round { reads: [(user("u20"), 4)].into(), ..round(&[]) }, 3), 1);
         assert_eq!(lookups(round(&[]), COOLDOWN_MS), 98);
         assert_eq!(lookups(round(&[UserId::EVERYONE]), COOLDOWN_MS), 100);
+    }
+
+    #[test]
+    fn an_encrypted_reply_selects_the_members_who_do_not_follow_once_per_cooldown() {
+        let mut large = list(1_000);
+        let followers = Followers::from([(1, [(user("u0"), None)].into())]);
+        let mut lookups = |hides_mentions| {
+            let mut round = round(&[]);
+            round.candidates[0].thread = Some(1);
+            round.candidates[0].hides_mentions = hides_mentions;
+            large.select(&round, &followers, |_| true, 0).len()
+        };
+        assert_eq!(lookups(false), 1);
+        assert_eq!(lookups(true), 1_000);
+        assert_eq!(lookups(true), 1);
     }
 
     #[test]

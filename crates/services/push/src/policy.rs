@@ -30,7 +30,7 @@ pub(crate) fn choose<'a>(
 }
 
 /// Returns `false` for a reply that the user has read or does not follow. Their `states` may not
-/// reflect the reply yet.
+/// reflect the reply yet. An encrypted reply may mention them, so it passes unless they unfollowed.
 pub(crate) fn passes_threads(
     candidate: &Candidate,
     user: &UserId,
@@ -39,7 +39,8 @@ pub(crate) fn passes_threads(
 ) -> bool {
     let Some(root) = candidate.thread else { return true };
     let state = states.iter().find(|state| state.root == root);
-    let is_involved = candidate.added_by.as_ref().is_some_and(|by| !blocked.contains(by));
+    let is_involved = candidate.hides_mentions
+        || candidate.added_by.as_ref().is_some_and(|by| !blocked.contains(by));
     let follows = state.and_then(|state| state.following).unwrap_or(is_involved);
     state.is_none_or(|state| state.read_seq < candidate.seq)
         && (follows || user.is_mentioned_in(&candidate.mentions))
@@ -82,8 +83,10 @@ pub(crate) fn stricter(a: PushPreview, b: PushPreview) -> PushPreview {
 
 #[cfg(test)]
 mod tests {
+    use wire::change::StreamPosition;
+
     use super::*;
-    use crate::fixtures::{candidate, user};
+    use crate::fixtures::{candidate, conversation, user};
 
     #[test]
     fn mutes_levels_and_blocks_decide_which_message_notifies() {
@@ -101,6 +104,25 @@ mod tests {
         assert_eq!(chosen("bob", Notify::Mentions, 0, &[user("eve")]), None);
         assert_eq!(chosen("cat", Notify::Mentions, 0, &[]), None);
         assert_eq!(chosen("bob", Notify::None, 0, &[]), None);
+    }
+
+    #[test]
+    fn an_encrypted_reply_notifies_every_member_who_has_not_unfollowed() {
+        let plain = Candidate { thread: Some(1), ..candidate(2, "ann", &[]) };
+        let encrypted = Candidate { hides_mentions: true, ..plain.clone() };
+        let unfollowed = ThreadState {
+            conversation: conversation(1),
+            root: 1,
+            following: Some(false),
+            chosen_at: StreamPosition::default(),
+            read_seq: 0,
+            last_seq: 1,
+            ts_ms: 0,
+            at: StreamPosition::default(),
+        };
+        assert!(!passes_threads(&plain, &user("bob"), &[], &[]));
+        assert!(passes_threads(&encrypted, &user("bob"), &[], &[]));
+        assert!(!passes_threads(&encrypted, &user("bob"), &[unfollowed], &[]));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::mem::take;
 
 use wire::change::{Event, ThreadChanged, UserEvent};
-use wire::message::Message;
+use wire::message::{Body, Message};
 use wire::receipt::Receipt;
 use wire::{ConversationId, ConversationKind, UserId};
 
@@ -28,6 +28,8 @@ pub(crate) struct Candidate {
     pub(crate) keeps_cursor: bool,
     /// The seq of the root, if the message is a reply.
     pub(crate) thread: Option<u64>,
+    /// Whether the message is end-to-end encrypted, so that it may mention any member.
+    pub(crate) hides_mentions: bool,
     /// The recipient's [`added_by`](wire::command::MessageNote::added_by), once they are selected.
     pub(crate) added_by: Option<UserId>,
 }
@@ -42,6 +44,7 @@ impl Candidate {
             mentions,
             keeps_cursor,
             thread: message.draft.thread,
+            hides_mentions: matches!(message.draft.body, Body::Opaque(_)),
             added_by: None,
         }
     }
@@ -309,7 +312,8 @@ impl Round {
                 return (delivered < Some(&it.seq)).then(|| it.clone());
             };
             let follower = followers.get(&root).and_then(|users| users.get(user));
-            let is_concerned = follower.is_some() || user.is_mentioned_in(&it.mentions);
+            let is_concerned =
+                follower.is_some() || it.hides_mentions || user.is_mentioned_in(&it.mentions);
             (is_concerned && it.sender != *user && received < Some(&it.seq))
                 .then(|| Candidate { added_by: follower.cloned().flatten(), ..it.clone() })
         };
