@@ -46,6 +46,8 @@ pub(crate) struct Session {
     pub(crate) started_ms: u64,
     /// The age of the token that opened the session. A renewal does not escape its revocation.
     pub(crate) issued: Issued,
+    /// For a built-in account, the login of the last renewal, whose end also ends the session.
+    pub(crate) renewed_login: Mutex<Option<Issued>>,
     /// The expiry time in Unix milliseconds, and the key that signed the session's token.
     credential: Mutex<(u64, SignedBy)>,
     /// Closed when the latest `token.renew` has been processed.
@@ -118,6 +120,7 @@ impl Session {
             has_device_id,
             started_ms,
             issued,
+            renewed_login: Mutex::default(),
             credential: Mutex::new(credential),
             renewal: Mutex::default(),
             ticket: rand::random(),

@@ -212,6 +212,14 @@ async fn logins_end_with_their_tokens(here: &Visitor, there: &Visitor, root: &Lo
     phone.user.get("/v1/users/me").await;
     tokio::join!(socket.until_closed(), there.assert_ended(&kiosk), there.assert_ended(&lost));
 
+    let mut socket = here.log_in("ann", "desk").await.user.connect().await;
+    let second = here.log_in("ann", "desk").await;
+    let renewal = json!({"type": "token.renew", "payload": {"token": second.user.token}});
+    socket.send(renewal).await.unwrap();
+    socket.next_of("token.renewed").await;
+    here.0.request_ok("POST", "/v1/logout", second.body()).await;
+    socket.until_closed().await;
+
     let stolen = here.log_in("ann", "tablet").await;
     laptop.user.delete("/v1/devices/tablet").await;
     assert_eq!(laptop.change_password(NEW_PASSWORD).await, 403);

@@ -352,6 +352,11 @@ async fn renew_token(
     sessions.auth.report_roles(&claims);
     let expires_at_ms = sessions.env.limits.session_ends_ms(claims.session_exp_ms, unix_ms());
     session.renew(expires_at_ms, claims.signed_by);
+    if actor.user.is_account() {
+        *session.renewed_login.lock() = Some(claims.issued);
+        // A logout that arrived after the check above has not seen this login.
+        sessions.end_if_revoked(session);
+    }
     if !sessions.auth.verifier().trusts(claims.signed_by) {
         session.outbox.close(TOKEN_WITHDRAWN);
     }

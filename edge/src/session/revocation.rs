@@ -153,7 +153,8 @@ impl Sessions {
         let actor = &session.actor;
         let Some(cutoffs) = self.auth.revocations.of(&actor.tenant, &actor.user) else { return };
         let device = actor.device.as_ref().filter(|_| session.has_device_id);
-        let cause = cutoffs.token_cause(device, session.issued);
+        let tokens = [Some(session.issued), *session.renewed_login.lock()];
+        let cause = tokens.into_iter().flatten().find_map(|it| cutoffs.token_cause(device, it));
         match cause.filter(|_| session.outbox.closing().is_none()) {
             None => {}
             Some(Cause::SignedOut) => {
