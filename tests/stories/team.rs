@@ -178,6 +178,33 @@ async fn reloads_tenants(server: &Server, url: &str, admin: &User) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_mistakes_of_an_operator_harm_neither_the_data_nor_the_backups() {
+    let mut server = Server::new();
+    let url = format!("http://{}", free_address().await);
+    let args = format!("--url {url} --backup-to backups");
+    server.start(&args).await;
+    let latest = server.path("backups/team/latest");
+    eventually("a backup", || async { fs::read_to_string(&latest).ok() }).await;
+    backs_up_the_world_in_effect(&server).await;
+}
+
+async fn backs_up_the_world_in_effect(server: &Server) {
+    let world = server.read("data/world.toml");
+    let applied = format!("{world}sends_burst = 77\n");
+    server.write("data/world.toml", &applied);
+    server.reload("reloaded").await;
+    server.write("data/kms.toml", "bogus = ");
+    for edited in [format!("{applied}bogus = "), format!("{world}sends_burst = 78\n")] {
+        server.write("data/world.toml", &edited);
+        server.run_ok("hearth backup create --to manual").await;
+        server.run_ok("hearth backup settings --from manual --out saved").await;
+        assert_eq!(server.read("saved/world.toml"), applied);
+        assert!(!server.path("saved/kms.toml").exists());
+    }
+    fs::remove_file(server.path("data/kms.toml")).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_schedule_deletes_expired_backups() {
     let mut server = Server::new();
     let world = include_str!("../../topology/worlds/team.toml");

@@ -14,7 +14,7 @@ use backup::{
 };
 use clap::{Args, Subcommand};
 use compliance::decisions::Counts;
-use control_api::discovery::{DataDir, URL_FILE};
+use control_api::discovery::{DataDir, LocalMesh, URL_FILE};
 use control_api::out;
 use http_body_util::BodyExt as _;
 use serde_json::json;
@@ -25,7 +25,6 @@ use self::deployment::Deployment;
 use crate::backup_zone::{BackupRequest, concise};
 use crate::control_request;
 use crate::local_mesh::backups::{self, LocalData};
-use crate::node_process::read_world;
 use crate::services::Services;
 
 const GUIDE: &str = "docs/guides/backup.md#incomplete-backups";
@@ -194,13 +193,20 @@ async fn create(options: Create) -> anyhow::Result<()> {
         return options.for_each_zone(deployment.zones(), back_up).await;
     }
     let dir = &options.mesh.data.path()?;
-    // The world file of another format may not parse.
     ::store::embedded::check_format(dir)?;
-    let world = read_world(&dir.join("world.toml"));
-    let world = world.with_context(|| format!("{} holds no mesh", dir.display()))?;
-    let zones: Vec<String> = world.zones.iter().map(|zone| zone.name.clone()).collect();
+    let has_world = dir.join(backups::WORLD).try_exists();
+    let has_world = has_world.with_context(|| format!("cannot read {}", dir.display()))?;
+    ensure!(has_world || LocalMesh::find(dir).is_ok(), "{} holds no mesh", dir.display());
     if let Some(data) = LocalData::open_stopped(dir, options.mesh.services.as_deref())? {
+        let zones = data.zone_names();
         return options.for_each_zone(zones, |request| Box::pin(data.back_up(request))).await;
+    }
+    // The world file of a running mesh may have been edited since it was loaded.
+    let mut zones = Vec::new();
+    for zone in LocalMesh::find(dir)?.regions.into_iter().flat_map(|region| region.zones) {
+        if !zones.contains(&zone) {
+            zones.push(zone);
+        }
     }
     let post = |request: BackupRequest| async move {
         let body = Box::pin(control_request::post(dir, "/v1/backup", &request)).await?;

@@ -220,10 +220,11 @@ fn open(
         }
         None => None,
     };
-    let (world, founding) = match url {
+    let loaded = match url {
         Some(url) => data.production_world(options.world.as_deref(), url)?,
         None => data.world(options.world.as_deref())?,
     };
+    let world = Arc::clone(&loaded.world);
     admin::telemetry::name_regions(&world);
     crate::authority::warn_without_system_roots();
     crate::founding::warn_of_two_region_zones(&world);
@@ -250,7 +251,7 @@ fn open(
         accept_loss,
         redis,
     };
-    let (mut resources, report) = Resources::open(data, world, founding, ports, &settings)?;
+    let (mut resources, report) = Resources::open(data, loaded, ports, &settings)?;
     print_recovery_findings(&report);
     control.block_on(resources.unlock())?;
     control.block_on(losses::settle(&mut resources, &report, accept_loss))?;

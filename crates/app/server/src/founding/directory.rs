@@ -73,35 +73,49 @@ pub(crate) fn save(dir: &Path, world: &World, record: &Founding) -> anyhow::Resu
     Ok(())
 }
 
+/// A world that is in effect, which its file may no longer describe, and the record that matches it.
+pub(crate) struct LoadedWorld {
+    pub(crate) world: Arc<World>,
+    pub(crate) text: String,
+    pub(crate) founding: Founding,
+}
+
 /// Changes the record while the mesh runs.
 #[derive(Clone)]
 pub(crate) struct Writer {
     dir: PathBuf,
     /// The world as last reloaded. The lock also guards the files, which all nodes share.
-    world: Arc<Mutex<Arc<World>>>,
+    current: Arc<Mutex<Current>>,
+}
+
+struct Current {
+    world: Arc<World>,
+    text: String,
 }
 
 impl Writer {
-    pub(crate) fn new(dir: PathBuf, world: Arc<World>) -> Self {
-        Self { dir, world: Arc::new(Mutex::new(world)) }
+    pub(crate) fn new(dir: PathBuf, world: Arc<World>, text: String) -> Self {
+        Self { dir, current: Arc::new(Mutex::new(Current { world, text })) }
     }
 
     pub(crate) fn world(&self) -> Arc<World> {
-        self.world.lock().clone()
+        self.current.lock().world.clone()
     }
 
-    /// Returns the current record.
-    pub(crate) fn read(&self) -> anyhow::Result<Founding> {
-        self.extended(&self.world.lock())
+    /// Returns the current world and record.
+    pub(crate) fn read(&self) -> anyhow::Result<LoadedWorld> {
+        let current = self.current.lock();
+        let founding = self.extended(&current.world)?;
+        Ok(LoadedWorld { world: current.world.clone(), text: current.text.clone(), founding })
     }
 
     /// Records and saves a reloaded world, unless it contradicts the record.
     pub(crate) fn replace_world(&self, world: &Arc<World>, text: &str) -> anyhow::Result<()> {
-        let mut current = self.world.lock();
+        let mut current = self.current.lock();
         let record = self.extended(world)?;
         auth::private::replace(&self.dir.join("world.toml"), text.as_bytes())?;
         save(&self.dir, world, &record)?;
-        *current = Arc::clone(world);
+        *current = Current { world: Arc::clone(world), text: text.to_owned() };
         Ok(())
     }
 
@@ -114,12 +128,12 @@ impl Writer {
 #[boxed_async]
 impl service::FoundingRecord for Writer {
     async fn mark_erased(&self, tenant: &TenantId) -> Result<(), String> {
-        let (Self { dir, world }, tenant) = (self.clone(), tenant.clone());
+        let (Self { dir, current }, tenant) = (self.clone(), tenant.clone());
         let mark = move || {
-            let world = world.lock();
-            let mut record = open(&dir, &world)?;
-            record.mark_erased(&world, &tenant);
-            save(&dir, &world, &record)
+            let current = current.lock();
+            let mut record = open(&dir, &current.world)?;
+            record.mark_erased(&current.world, &tenant);
+            save(&dir, &current.world, &record)
         };
         let marked = tokio::task::spawn_blocking(mark).await.map_err(|error| error.to_string())?;
         marked.map_err(|error| format!("{error:#}"))

@@ -23,16 +23,18 @@ use super::resources::{Resources, store_options};
 use super::{copies, witnesses};
 use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
 use crate::founding;
+use crate::founding::directory::LoadedWorld;
 use crate::services::Services;
 
 pub(crate) const WORLD: &str = "world.toml";
+const KMS: &str = "kms.toml";
 pub(crate) const STREAM_KEY: &str = "keys/stream.pem";
 /// The files with which a restored mesh keeps its addresses and accepts the same tokens.
 const SETTINGS: &[&str] = &[
     WORLD,
     URL_FILE,
     "ports.json",
-    "kms.toml",
+    KMS,
     "keys/dev.pem",
     STREAM_KEY,
     "keys/ca.pem",
@@ -43,12 +45,13 @@ const SETTINGS: &[&str] = &[
 /// Those of [`SETTINGS`] that every mesh has. A restored mesh would generate different ones.
 const EXPECTED_KEYS: &[&str] = &[STREAM_KEY, "keys/ca.pem", "keys/ca.key.pem"];
 /// Entries without user data that the target of a restore may have, besides `REGION/ledger`.
-const ALLOWED_IN_TARGET: &[&str] = &["hearth.lock", "keys", "kms.toml", "lost+found"];
+const ALLOWED_IN_TARGET: &[&str] = &["hearth.lock", "keys", KMS, "lost+found"];
 
 /// The open store and the files of a data directory.
 pub(crate) struct LocalData {
     dir: PathBuf,
     world: Arc<World>,
+    world_text: String,
     founding: Founding,
     store: Arc<Embedded>,
     services: Services,
@@ -74,11 +77,13 @@ pub(super) async fn serve(
 
 impl LocalData {
     pub(super) fn of_running(resources: &Resources) -> anyhow::Result<Self> {
+        // A tenant may have been added or erased since the start.
+        let LoadedWorld { world, text, founding } = resources.record.read()?;
         Ok(Self {
             dir: resources.data_dir.clone(),
-            world: resources.record.world(),
-            // A tenant may have been erased since the start.
-            founding: resources.record.read()?,
+            world,
+            world_text: text,
+            founding,
             store: resources.store.clone(),
             services: resources.services.clone().with_defaults(),
             is_snapshot: false,
@@ -98,21 +103,21 @@ impl LocalData {
         services: Option<&Path>,
     ) -> anyhow::Result<Option<Self>> {
         let Some(data) = Data::try_open(dir)? else { return Ok(None) };
-        let (world, founding) = data.world(None)?;
+        let loaded = data.world(None)?;
         let services = match services {
             Some(file) => Services::read(Some(file))?,
             None => Services::read(ExternalFiles::load(dir)?.services.as_deref())
                 .context("cannot use the services file of the last start: pass --services FILE")?,
         };
-        Self::open(data, Arc::new(world), founding, of_local_mesh(services)).map(Some)
+        Self::open(data, loaded, of_local_mesh(services)).map(Some)
     }
 
-    fn open(
-        data: Data,
-        world: Arc<World>,
-        founding: Founding,
-        services: Services,
-    ) -> anyhow::Result<Self> {
+    pub(crate) fn zone_names(&self) -> Vec<String> {
+        self.world.zones.iter().map(|zone| zone.name.clone()).collect()
+    }
+
+    fn open(data: Data, loaded: LoadedWorld, services: Services) -> anyhow::Result<Self> {
+        let LoadedWorld { world, text: world_text, founding } = loaded;
         let is_snapshot = witnesses::may_be_snapshot(data.dir(), founding.mesh_id)?;
         let (store, report) =
             witnesses::open_offline(store_options(data.dir(), &world), founding.mesh_id)?;
@@ -124,7 +129,16 @@ impl LocalData {
         );
         let dir = std::path::absolute(data.dir())?;
         founding::directory::save(&dir, &world, &founding)?;
-        Ok(Self { dir, world, founding, store, services, is_snapshot, lock: Some(data) })
+        Ok(Self {
+            dir,
+            world,
+            world_text,
+            founding,
+            store,
+            services,
+            is_snapshot,
+            lock: Some(data),
+        })
     }
 
     async fn zone(
@@ -144,7 +158,7 @@ impl LocalData {
             region,
             raw: store.store(region),
             bulk: store.bulk(region, zone.id),
-            kms: Kms { file: dir.join("kms.toml"), generated_keys, egress },
+            kms: Kms { file: dir.join(KMS), generated_keys, egress },
             places: Vec::new(),
             ledgers: Vec::new(),
         };
@@ -168,23 +182,24 @@ impl LocalData {
             );
         }
         let (zone, mut warnings) = self.zone(&request.zone, Purpose::Backup).await?;
-        let mut settings = Settings::new();
-        for name in setting_names(&request.zone) {
+        // The world file may have an edit that was rejected, or has not been reloaded yet.
+        let mut settings = Settings::from([(WORLD.to_owned(), self.world_text.clone().into())]);
+        for name in setting_names(&request.zone).into_iter().filter(|name| name != WORLD) {
             match fs::read(self.dir.join(&name)) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 content => _ = settings.insert(name.clone(), content.context(name)?.into()),
             }
         }
-        // A restore uses this file, which may have been edited since the start.
-        let saved = settings.get(WORLD).context("world.toml is missing from the data directory")?;
-        let saved = World::parse(&String::from_utf8_lossy(saved));
-        let saved = saved.map_err(|errors| anyhow::anyhow!("{WORLD}: {errors}"))?;
-        self.founding.check(&saved).context(WORLD)?;
+        // A restore prefers the newest version, which must not replace an encrypted zone's valid one.
+        if settings.get(KMS).is_some_and(|content| !is_valid_kms_file(content)) {
+            settings.remove(KMS);
+            warnings.push(format!("{KMS} is not included: it is invalid"));
+        }
         warnings.extend(ExternalFiles::load(&self.dir)?.warnings());
         for name in EXPECTED_KEYS.iter().filter(|name| !settings.contains_key(**name)) {
             warnings.push(format!("{name} is not included: it is missing from the data directory"));
         }
-        if zone.zone.is_encrypted && settings.contains_key("kms.toml") {
+        if zone.zone.is_encrypted && settings.contains_key(KMS) {
             warnings.push(
                 "the keys that kms.toml lists are not included, and a restore needs them".into(),
             );
@@ -205,6 +220,10 @@ impl LocalData {
 
 fn zone_by_name<'a>(world: &'a World, name: &str) -> anyhow::Result<&'a Zone> {
     world.zone_by_name(name).with_context(|| format!("no zone {name:?}"))
+}
+
+fn is_valid_kms_file(content: &[u8]) -> bool {
+    config::parse::<kms::Config>(&String::from_utf8_lossy(content), |root| root.read()).is_ok()
 }
 
 fn of_local_mesh(mut services: Services) -> Services {
@@ -236,7 +255,8 @@ pub(crate) async fn restore(
     let settings = read_settings(&backups).await?;
     let line = |backup: &&Backup| format!("{} {}\n", backup.manifest().zone, backup.manifest().id);
     let marker: String = backups.iter().map(line).collect();
-    let world = World::parse(&String::from_utf8_lossy(&settings[WORLD]));
+    let text = String::from_utf8_lossy(&settings[WORLD]).into_owned();
+    let world = World::parse(&text);
     let world = Arc::new(world.map_err(|errors| anyhow::anyhow!("the backup's world: {errors}"))?);
     ensure!(
         world.retired.is_empty(),
@@ -263,7 +283,7 @@ pub(crate) async fn restore(
     for (name, content) in &settings {
         auth::private::create(&dir.join(name), content).with_context(|| name.clone())?;
     }
-    let target = LocalData::open(data, world, founding, services)?;
+    let target = LocalData::open(data, LoadedWorld { world, text, founding }, services)?;
     let mut zones = Vec::new();
     for backup in backups {
         zones.push((target.zone(&backup.manifest().zone, Purpose::Restore).await?.0, backup));

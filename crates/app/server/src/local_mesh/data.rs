@@ -25,15 +25,17 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
 use control_api::discovery::{LocalMesh, URL_FILE, data_argument, world_text};
 use net::{Net as _, OsNet};
 use serde::{Deserialize, Serialize};
-use topology::{Founding, World};
+use topology::World;
 use wire::{NodeId, NodeRole};
 
 use super::external_files;
+use crate::founding::directory::LoadedWorld;
 
 const TEAM_WORLD: &str = include_str!("../../../../../topology/worlds/team.toml");
 
@@ -136,7 +138,7 @@ impl Data {
         &self,
         given: Option<&Path>,
         url: &str,
-    ) -> anyhow::Result<(World, Founding)> {
+    ) -> anyhow::Result<LoadedWorld> {
         let opened = self.world_or(given, TEAM_WORLD)?;
         let marker = self.dir.join(URL_FILE);
         auth::private::replace(&marker, url.as_bytes())
@@ -149,11 +151,11 @@ impl Data {
     ///
     /// # Errors
     /// Fails if the file is not a valid world, or contradicts the founding record.
-    pub(super) fn world(&self, given: Option<&Path>) -> anyhow::Result<(World, Founding)> {
+    pub(super) fn world(&self, given: Option<&Path>) -> anyhow::Result<LoadedWorld> {
         self.world_or(given, topology::world::SHIPPED[0].1)
     }
 
-    fn world_or(&self, given: Option<&Path>, default: &str) -> anyhow::Result<(World, Founding)> {
+    fn world_or(&self, given: Option<&Path>, default: &str) -> anyhow::Result<LoadedWorld> {
         if self.dir.join(RESTORE_MARKER).exists() {
             let dir = self.dir.display();
             bail!("the restore into {dir} has not finished: run `hearth backup restore` again");
@@ -186,7 +188,7 @@ impl Data {
             auth::private::replace(&saved_path, text.as_bytes())
                 .with_context(|| format!("cannot write {}", saved_path.display()))?;
         }
-        Ok((world, founding))
+        Ok(LoadedWorld { world: Arc::new(world), text, founding })
     }
 
     /// Assigns a port to every node and listener, reusing the ports of the previous run if they are
@@ -324,14 +326,15 @@ mod tests {
         assert!(Data::open(dir.path()).is_err());
         let mode = |dir: &Path| fs::metadata(dir).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(dir.path()), 0o700);
-        let (world, founding) = data.world(None).unwrap();
-        assert_eq!(world, World::default_world());
+        let LoadedWorld { world, founding, .. } = data.world(None).unwrap();
+        assert_eq!(*world, World::default_world());
         // The saved ports then differ from those that a new mesh would take from the same block.
         data.reserved.assign(None).await.unwrap();
         let first = data.ports(&world).await.unwrap();
-        let other = data.world(Some(Path::new("one-region"))).unwrap_err();
+        let other = data.world(Some(Path::new("one-region"))).map(drop).unwrap_err();
         assert!(other.is::<topology::FoundingMismatch>(), "{other}");
-        assert_eq!(data.world(None).unwrap(), (world.clone(), founding));
+        let saved = data.world(None).unwrap();
+        assert_eq!((saved.world, saved.founding), (world.clone(), founding));
         // A concurrent test would take a block that is released even briefly.
         let blocks = std::mem::take(&mut data.reserved.blocks);
         drop(data);

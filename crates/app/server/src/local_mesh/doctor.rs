@@ -77,7 +77,11 @@ pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
     for status in resources.backups.lock().values().filter(|status| status.configured) {
         checks.record(match &status.error {
             None => Check::passed("bucket", "the last scheduled backup has not failed"),
-            Some(error) => Check::failed("bucket", error, "repair the destination of --backup-to"),
+            Some(error) => Check::failed(
+                "bucket",
+                error,
+                "correct the file that the error names, or repair the destination of --backup-to",
+            ),
         });
         if let Some(error) = &status.prune_error {
             let hint = "allow the server to delete expired backups at the destination";

@@ -23,7 +23,7 @@ use super::certificates::{self, Certificates};
 use super::data::{Data, Ports};
 use super::site::{self, Site};
 use super::witnesses::{self, WitnessedStore};
-use crate::founding::directory::Writer;
+use crate::founding::directory::{LoadedWorld, Writer};
 use crate::limits::UpLimits;
 use crate::services::Services;
 use crate::{assembly, authority};
@@ -118,11 +118,11 @@ impl Resources {
     /// Fails if the data directory has invalid contents or is not writable.
     pub(super) fn open(
         data: &Data,
-        world: World,
-        founding: Founding,
+        loaded: LoadedWorld,
         ports: Ports,
         settings: &ResourceOptions<'_>,
     ) -> anyhow::Result<(Self, OpenReport)> {
+        let LoadedWorld { world, text, founding } = loaded;
         let keys_dir = LocalMesh::keys(data.dir());
         let trust = Trust::load_or_create(&keys_dir, settings)
             .context("cannot load or create the token keys")?;
@@ -138,7 +138,6 @@ impl Resources {
                 .with_context(|| format!("cannot issue a certificate for {node}"))?;
             identities.insert(node, identity);
         }
-        let world = Arc::new(world);
         let conditions = Conditions::new(0);
         if settings.wan {
             for_each_pair(&world, |a, b, delay, loss| {
@@ -163,7 +162,7 @@ impl Resources {
         let resources = Self {
             kms: Kms { file: data.dir().join("kms.toml"), generated_keys: Some(keys_dir), egress },
             unlocked: BTreeMap::new(),
-            record: Writer::new(data_dir.clone(), Arc::clone(&world)),
+            record: Writer::new(data_dir.clone(), Arc::clone(&world), text),
             world,
             world_file: settings.world_file.map(Path::to_owned),
             founding,
