@@ -186,6 +186,17 @@ async fn the_mistakes_of_an_operator_harm_neither_the_data_nor_the_backups() {
     let latest = server.path("backups/team/latest");
     eventually("a backup", || async { fs::read_to_string(&latest).ok() }).await;
     backs_up_the_world_in_effect(&server).await;
+
+    // A directory in whose place a restored backup has run is refused before it starts a new era.
+    server.kill().await;
+    fs::rename(server.path("data"), server.path("old")).unwrap();
+    server.run_ok("hearth backup restore --from backups").await;
+    server.start(&format!("--url {url}")).await;
+    server.kill().await;
+    server.run_ok("hearth backup create --to backups").await;
+    let stale = server.run(&format!("hearth up {args} --data old --accept-loss main")).await;
+    let log = String::from_utf8_lossy(&stale.stderr);
+    assert!(log.contains("superseded") && !log.contains("has lost data"), "{log}");
 }
 
 async fn backs_up_the_world_in_effect(server: &Server) {

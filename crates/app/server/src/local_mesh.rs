@@ -254,6 +254,9 @@ fn open(
     let (mut resources, report) = Resources::open(data, loaded, ports, &settings)?;
     print_recovery_findings(&report);
     control.block_on(resources.unlock())?;
+    if let Some(schedule) = schedule.as_ref().filter(|_| !report.unsettled.is_empty()) {
+        control.block_on(schedule.check_owner(&resources))?;
+    }
     control.block_on(losses::settle(&mut resources, &report, accept_loss))?;
     if let Some(schedule) = &schedule {
         control.block_on(schedule.attach(&resources))?;

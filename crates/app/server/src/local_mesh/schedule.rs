@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use backup::{Check, CreateOptions, Location, NotOwner};
+use compliance::backup_owner::Identity;
 use control_api::discovery::data_argument;
 use serde::{Deserialize, Serialize};
 use tasks::Backoff;
@@ -73,15 +74,22 @@ impl Schedule {
         Ok(schedule)
     }
 
+    /// Refuses a superseded copy before it starts a new era. A zone without an identity may still
+    /// get it from the destination, and is left to [`Schedule::attach`].
+    pub(super) async fn check_owner(&self, resources: &Resources) -> anyhow::Result<()> {
+        for zone in &resources.world.zones {
+            let store = resources.store.store(zone.regions[0]);
+            if matches!(Identity::read(&*store, zone).await, Ok(Some(_))) {
+                self.check(Box::pin(check_destination(&self.to, resources, zone))).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that every zone may write to the destination, and publishes the initial state.
     pub(super) async fn attach(&self, resources: &Resources) -> anyhow::Result<()> {
         for zone in &resources.world.zones {
-            let check = async {
-                let access = LocalData::of_running(resources)?.ledgers(zone).await?;
-                let repository = self.to.create(&access.kms.egress, zone).await?;
-                backup::check_destination(&access, &repository).await
-            };
-            self.check(Box::pin(check)).await?;
+            self.check(Box::pin(check_destination(&self.to, resources, zone))).await?;
             update(resources, zone, |status| {
                 status.configured = true;
                 status.interval_s = Some(self.interval.as_secs());
@@ -238,6 +246,16 @@ fn is_on_other_disk(to: &Location, data_dir: &Path) -> bool {
     to.url
         .strip_prefix("file://")
         .is_none_or(|folder| device(Path::new(folder)) != device(data_dir))
+}
+
+async fn check_destination(
+    to: &Location,
+    resources: &Resources,
+    zone: &Zone,
+) -> anyhow::Result<()> {
+    let access = LocalData::of_running(resources)?.ledgers(zone).await?;
+    let repository = to.create(&access.kms.egress, zone).await?;
+    backup::check_destination(&access, &repository).await
 }
 
 async fn check_location(to: &Location, data: &Data, services: &Services) -> anyhow::Result<()> {
