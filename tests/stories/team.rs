@@ -187,6 +187,10 @@ async fn the_mistakes_of_an_operator_harm_neither_the_data_nor_the_backups() {
     eventually("a backup", || async { fs::read_to_string(&latest).ok() }).await;
     backs_up_the_world_in_effect(&server).await;
 
+    let up = format!("hearth up --url http://{}", free_address().await);
+    let hint = server.fails(&format!("{up} --data dtaa --backup-to backups"), "Check --data").await;
+    assert!(hint.contains("min old") && hint.contains("supersedes the server"), "{hint}");
+
     // A directory in whose place a restored backup has run is refused before it starts a new era.
     server.kill().await;
     fs::rename(server.path("data"), server.path("old")).unwrap();
@@ -241,6 +245,7 @@ async fn the_data_and_the_backups_of_a_demo_are_refused() {
     server.fails(&up, "development key").await;
     server.run_ok("hearth backup restore --from backups --data restored").await;
     server.fails(&format!("{up} --data restored"), "development key").await;
+    server.fails(&format!("{up} --data new --backup-to backups"), "backups of a demo").await;
     server.fails(&format!("{up} --data new --backup-to /proc/none"), "--backup-to").await;
     server.fails(&format!("{up} --data new --backup-to backups"), "another mesh").await;
 }

@@ -216,7 +216,8 @@ fn open(
     };
     let schedule = match &options.backup_to {
         Some(to) => {
-            Some(control.block_on(Schedule::new(to, options.backup_every, data, &services))?)
+            let schedule = Schedule::new(to, options.backup_every, data, &services, url.is_some());
+            Some(control.block_on(schedule)?)
         }
         None => None,
     };

@@ -28,6 +28,7 @@ use crate::services::Services;
 
 pub(crate) const WORLD: &str = "world.toml";
 const KMS: &str = "kms.toml";
+pub(super) const DEV_KEY: &str = "keys/dev.pem";
 pub(crate) const STREAM_KEY: &str = "keys/stream.pem";
 /// The files with which a restored mesh keeps its addresses and accepts the same tokens.
 const SETTINGS: &[&str] = &[
@@ -35,7 +36,7 @@ const SETTINGS: &[&str] = &[
     URL_FILE,
     "ports.json",
     KMS,
-    "keys/dev.pem",
+    DEV_KEY,
     STREAM_KEY,
     "keys/ca.pem",
     "keys/ca.key.pem",

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
-use backup::{Check, CreateOptions, Location, NotOwner};
+use anyhow::{Context as _, bail, ensure};
+use backup::{Backup, Check, CreateOptions, Location, NotOwner, Repository};
 use compliance::backup_owner::Identity;
 use control_api::discovery::data_argument;
 use serde::{Deserialize, Serialize};
@@ -62,6 +62,7 @@ impl Schedule {
         interval_s: u64,
         data: &Data,
         services: &Services,
+        is_production: bool,
     ) -> anyhow::Result<Self> {
         let saved = fs::read(data.dir().join(FILE)).unwrap_or_default();
         let history = match serde_json::from_slice::<History>(&saved) {
@@ -70,7 +71,7 @@ impl Schedule {
         };
         let interval = Duration::from_secs(interval_s);
         let schedule = Self { to: to.clone(), interval, history, warnings: BTreeMap::new() };
-        schedule.check(Box::pin(check_location(to, data, services))).await?;
+        schedule.check(Box::pin(check_location(to, data, services, is_production))).await?;
         Ok(schedule)
     }
 
@@ -258,7 +259,12 @@ async fn check_destination(
     backup::check_destination(&access, &repository).await
 }
 
-async fn check_location(to: &Location, data: &Data, services: &Services) -> anyhow::Result<()> {
+async fn check_location(
+    to: &Location,
+    data: &Data,
+    services: &Services,
+    is_production: bool,
+) -> anyhow::Result<()> {
     let dir = data.dir();
     if let Some(folder) = to.url.strip_prefix("file://").map(Path::new) {
         let existing = folder.ancestors().find_map(|it| it.canonicalize().ok()).unwrap_or_default();
@@ -276,14 +282,35 @@ async fn check_location(to: &Location, data: &Data, services: &Services) -> anyh
         let mut services = services.clone();
         services.egress.zones.clear();
         let found = to.open(&services.egress_client(&world)?, world.zones[0].id).await?;
+        let Some(repository) = found.first() else { return Ok(()) };
+        let newest = tokio::time::timeout(CHECK_TIMEOUT / 2, Box::pin(newest_backup(repository)));
+        let newest = newest.await.ok().and_then(Result::ok);
         ensure!(
-            found.is_empty(),
-            "it has backups, but {} has no data. Run `hearth backup restore --from {}{}` and start \
-             again, or choose an empty destination for a new server",
+            !(is_production && newest.as_ref().is_some_and(|it| it.is_of_demo)),
+            "it has the backups of a demo, which a server with --url cannot use: choose an empty \
+             destination"
+        );
+        let age = newest.map(|it| format!(" (the newest is {} min old)", it.age_ms / 60_000));
+        bail!(
+            "it has backups{}, but {} has no data. Check --data first. If the data is lost, run \
+             `hearth backup restore --from {}{}` and start again, which supersedes the server that \
+             made these backups. For a new server, choose an empty destination",
+            age.unwrap_or_default(),
             dir.display(),
             control_api::discovery::shell_word(&to.url.replace('%', "%25")),
             data_argument(dir)
         );
     }
     Ok(())
+}
+
+struct NewestBackup {
+    age_ms: u64,
+    is_of_demo: bool,
+}
+
+async fn newest_backup(repository: &Repository) -> anyhow::Result<NewestBackup> {
+    let newest = Backup::open(repository, None, Check::Sizes).await?;
+    let is_of_demo = newest.settings().await?.contains_key(backups::DEV_KEY);
+    Ok(NewestBackup { age_ms: unix_ms().saturating_sub(newest.manifest().as_of_ms()), is_of_demo })
 }
