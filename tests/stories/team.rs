@@ -190,6 +190,15 @@ async fn the_mistakes_of_an_operator_harm_neither_the_data_nor_the_backups() {
     let up = format!("hearth up --url http://{}", free_address().await);
     let hint = server.fails(&format!("{up} --data dtaa --backup-to backups"), "Check --data").await;
     assert!(hint.contains("min old") && hint.contains("supersedes the server"), "{hint}");
+    for (dir, reason) in [
+        ("backups", "backup destination"),
+        ("backups/team/new", "backup destination"),
+        ("data/main", "inside the data directory"),
+        ("data/new", "inside the data directory"),
+    ] {
+        server.fails(&format!("{up} --data {dir}"), reason).await;
+        assert!(!server.path(dir).join("hearth.lock").exists());
+    }
 
     // A directory in whose place a restored backup has run is refused before it starts a new era.
     server.kill().await;

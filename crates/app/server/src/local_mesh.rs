@@ -171,7 +171,9 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
         if options.json || site.is_some() { "warn" } else { "error" },
     );
     admin::telemetry::metrics();
-    let mut data = Data::open(&options.data.path()?)?;
+    let dir = options.data.path()?;
+    data::check_location(&dir)?;
+    let mut data = Data::open(&dir)?;
     let (resources, schedule) = open(&control, &mut data, &options, site)?;
     let (otlp, trace_ratio) = (options.otlp.clone(), options.trace_ratio);
     let telemetry = traces::Config { otlp, trace_ratio, ..traces::Config::default() };

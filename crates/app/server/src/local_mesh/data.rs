@@ -28,6 +28,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
+use compliance::backup_owner::OWNERS;
 use control_api::discovery::{LocalMesh, URL_FILE, data_argument, world_text};
 use net::{Net as _, OsNet};
 use serde::{Deserialize, Serialize};
@@ -221,6 +222,31 @@ impl Data {
             .with_context(|| format!("cannot write {}", path.display()))?;
         Ok(ports)
     }
+}
+
+/// Refuses to found a mesh among the files of another mesh or of a backup. Writes nothing.
+pub(super) fn check_location(dir: &Path) -> anyhow::Result<()> {
+    let has_record = |dir: &Path| dir.join(crate::founding::directory::FILE).is_file();
+    // The directory of a region has a copy of the record.
+    let is_founded = has_record(dir) && !dir.join("format").exists();
+    if is_founded || dir.join(external_files::FILE).exists() || dir.join(RESTORE_MARKER).exists() {
+        return Ok(());
+    }
+    let absolute = std::path::absolute(dir)?;
+    let existing = absolute.ancestors().find_map(|it| it.canonicalize().ok()).unwrap_or_default();
+    let is_mesh = |dir: &Path| has_record(dir) && dir.join("hearth.lock").exists();
+    if let Some(mesh) = existing.ancestors().find(|it| is_mesh(it)) {
+        bail!("{} is inside the data directory {}: check --data", dir.display(), mesh.display());
+    }
+    let has_backups = |zone: &Path| zone.join(OWNERS).is_dir() && zone.join("backups").is_dir();
+    let mut children = fs::read_dir(dir).into_iter().flatten().flatten();
+    ensure!(
+        !existing.ancestors().any(has_backups) && !children.any(|it| has_backups(&it.path())),
+        "{} belongs to a backup destination: check --data, or run `hearth backup restore` with an \
+         empty data directory",
+        dir.display()
+    );
+    Ok(())
 }
 
 /// Creates a directory that only its owner can access. An existing empty directory is restricted
