@@ -109,7 +109,11 @@ impl Login {
 
 fn operator_code(mesh: &Mesh, args: &[&str]) -> String {
     let link = mesh.run_ok(&[&["admin", "account"][..], args].concat());
-    link.trim().split_once('=').unwrap().1.to_owned()
+    let mut link = link.trim();
+    if let ["reset", username] = args {
+        link = link.strip_suffix(&format!("&username={username}")).unwrap();
+    }
+    link.split_once('=').unwrap().1.to_owned()
 }
 
 /// Restores a backup, and returns the command's warnings.

@@ -46,9 +46,13 @@ pub(super) async fn run(command: Command) -> anyhow::Result<()> {
     };
     let mut query = Vec::new();
     query.extend(tenant.map(|tenant| parameter("tenant", &tenant)));
-    query.extend(username.map(|username| parameter("username", &username)));
+    let username = username.map(|username| parameter("username", &username));
+    query.extend(username.clone());
     let path = format!("/accounts/code?{}", query.join("&"));
-    let code: AccountCode = core.execute_anywhere(&data, &path).await?;
+    let mut code: AccountCode = core.execute_anywhere(&data, &path).await?;
+    if let Some(username) = username {
+        code.url = format!("{}&{username}", code.url);
+    }
     if json {
         out::json(&code)?;
     } else {
