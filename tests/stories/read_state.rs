@@ -151,6 +151,7 @@ async fn read_state_is_correct_for_every_client() {
         pages_are_centred_on_a_seq_or_a_time,
         the_sdk_reads_and_marks_over_http,
         threads::participants_follow_and_an_unfollow_lasts_until_a_mention,
+        threads::the_state_reports_who_follows_before_the_first_reply,
         threads::a_mention_in_a_thread_counts_until_the_thread_is_read,
         threads::the_lists_reflect_edits_deletions_blocks_and_departures,
         threads::a_channel_has_followed_threads_and_mentions,

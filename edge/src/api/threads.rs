@@ -11,10 +11,11 @@ use wire::client::thread::{
     ConversationThreadEntry, ConversationThreadsResponse, MentionEntry, MentionsResponse,
     ThreadEntry, ThreadPayload, ThreadsResponse,
 };
-use wire::command::{ActivityCursor, Answer, Query, ThreadChange, ThreadItem};
+use wire::command::{ActivityCursor, Actor, Answer, Query, ThreadChange, ThreadItem};
 use wire::limits::{INBOX_PAGE_DEFAULT, INBOX_PAGE_MAX};
+use wire::{ConversationId, ConversationKind};
 
-use super::people::own_stream;
+use super::people::{own_stream, person};
 use crate::admission::rates::RequestKind;
 use crate::extract::{self, PathParam, PathParams, User, UserQuery};
 use crate::problem::{Refused, internal};
@@ -116,7 +117,40 @@ pub(crate) async fn state(
         shared.dispatcher.thread_state(&user.actor, conversation, seq),
     )?;
     let unknown = ThreadPayload { seq, following: false, read_seq: 0 };
-    Ok(JsonResponse(known.as_ref().map_or(unknown, ThreadPayload::from)))
+    let mut payload = known.as_ref().map_or(unknown, ThreadPayload::from);
+    if known.is_none_or(|it| it.following.is_none()) {
+        payload.following = follows_by_default(&shared, &user.actor, conversation, seq).await?;
+    }
+    Ok(JsonResponse(payload))
+}
+
+/// Returns whether the next reply makes a user follow whose stream has recorded no choice. This must
+/// agree with the store's selection of followers.
+async fn follows_by_default(
+    shared: &Arc<Shared>,
+    actor: &Actor,
+    id: ConversationId,
+    root: u64,
+) -> Result<bool, Refused> {
+    if id.kind == ConversationKind::Direct {
+        return Ok(true);
+    }
+    let query = Query::Thread { root, before: None, after: Some(root.saturating_sub(1)), limit: 1 };
+    let answer = shared.route.query(id, Some(actor.clone()), query).await?;
+    let Answer::History { messages, .. } = answer else { return Err(internal().into()) };
+    // The page starts with a reply if the root is hidden or has expired.
+    let message = messages.first().and_then(|it| it.event.message()).filter(|it| it.seq == root);
+    let Some(message) = message else { return Ok(false) };
+    if message.sender != actor.user && !message.draft.mentions.contains(&actor.user) {
+        return Ok(false);
+    }
+    let answer = shared.route.query(id, Some(actor.clone()), Query::Membership).await?;
+    let Answer::Membership { joined_seq, .. } = answer else { return Err(internal().into()) };
+    if joined_seq > root {
+        return Ok(false);
+    }
+    let own = person(shared, actor, actor.user.clone()).await?;
+    Ok(own.private.is_none_or(|it| !it.blocked.contains(&message.sender)))
 }
 
 /// `PUT /v1/conversations/{id}/threads/{seq}/follow`

@@ -32,6 +32,27 @@ test("a mention in a thread stays unread on every device until the thread is rea
   await expect.poll(row).toMatchObject({ mentions: 0 });
 });
 
+test("a mention that is edited into a root is followed before the first reply", async ({
+  chat,
+}) => {
+  const [writer, reader] = [chat.user("editor"), chat.user("named")];
+  const id = await writer.createGroup("Drafts", [reader]);
+  const seq = await writer.post(id, "Who reviews this?");
+  const tab = await chat.signIn(reader, `${id}/thread/${seq}`);
+  await expect(tab.button("Follow")).toBeVisible();
+  const url = tab.page.url();
+  await tab.place("Threads").click();
+  await expect(tab.button("Follow")).toHaveCount(0);
+  const path = { id, seq };
+  const body = { client_msg_id: "edit", body: "@named reviews this", mentions: ["named"] };
+  await writer.http.patch("/v1/conversations/{id}/messages/{seq}", { path, body });
+  const state = () => reader.http.get("/v1/conversations/{id}/threads/{seq}", { path });
+  await expect.poll(state).toMatchObject({ following: true });
+  await tab.page.goto(url);
+  await tab.press("Unfollow");
+  await expect.poll(state).toMatchObject({ following: false });
+});
+
 test("only the replies of followed threads notify", async ({ chat }) => {
   const [writer, reader] = [chat.user("planner"), chat.user("follower")];
   const id = await writer.createGroup("Plans", [reader]);

@@ -21,6 +21,14 @@ impl Member {
         .await;
     }
 
+    async fn expect_following(&self, root: u64, expected: bool) {
+        eventually(&format!("{} follows {root}: {expected}", self.name), || async {
+            let state = self.call("GET", &format!("threads/{root}"), Value::Null).await;
+            (state.body["following"] == expected).then_some(())
+        })
+        .await;
+    }
+
     async fn expect_mentions(&self, expected: &[u64]) {
         eventually(&format!("{} is mentioned in {expected:?}", self.name), || async {
             let mentions = self.user.list("/v1/mentions?limit=2", "mentions").await;
@@ -64,6 +72,38 @@ pub(super) async fn participants_follow_and_an_unfollow_lasts_until_a_mention(me
     direct.say(json!({})).await;
     direct.say(json!({"thread": 1})).await;
     cat.expect_threads(&[[1, 2, 1, 0], [2, 6, 2, 0]]).await;
+}
+
+pub(super) async fn the_state_reports_who_follows_before_the_first_reply(mesh: &Mesh) {
+    let [ann, bob, cat] = members(mesh, ["ann-t6", "bob-t6", "cat-t6"]).await;
+    ann.say(json!({"mentions": ["bob-t6", "all:"]})).await;
+    ann.expect_following(1, true).await;
+    bob.expect_following(1, true).await;
+    cat.expect_following(1, false).await;
+    let edit = json!({"client_msg_id": "e1", "body": "new", "mentions": ["bob-t6", "cat-t6"]});
+    ann.ok("PATCH", "messages/1", edit).await;
+    cat.expect_following(1, true).await;
+
+    // A receipt stores a state that has no choice.
+    bob.ok("POST", "receipts", json!({"kind": "read", "seq": 1, "thread": 1})).await;
+    let read = json!({"seq": 1, "following": true, "read_seq": 1});
+    let is_read = || async { (bob.get("threads/1").await == read).then_some(()) };
+    eventually("bob has read the root and follows it", is_read).await;
+    bob.ok("DELETE", "threads/1/follow", Value::Null).await;
+    bob.expect_following(1, false).await;
+
+    let direct = Member { id: ann.user.direct("bob-t6").await, ..ann.clone() };
+    direct.say(json!({})).await;
+    Member { id: direct.id, ..bob.clone() }.expect_following(1, true).await;
+
+    bob.say(json!({})).await;
+    bob.expect_following(2, true).await;
+    let group = format!("/v1/groups/{}", ann.id);
+    bob.ok("POST", &format!("{group}/leave"), Value::Null).await;
+    ann.ok("POST", &format!("{group}/members"), json!({"add": ["bob-t6"]})).await;
+    bob.expect_following(2, false).await;
+    cat.ok("PUT", "/v1/blocks/ann-t6", Value::Null).await;
+    cat.expect_following(1, false).await;
 }
 
 pub(super) async fn a_mention_in_a_thread_counts_until_the_thread_is_read(mesh: &Mesh) {

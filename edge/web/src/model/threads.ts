@@ -10,6 +10,11 @@ import { coalesce } from "./schedule.ts";
 
 export type Followed = ThreadsResponse["threads"][number];
 
+interface State extends Partial<ThreadPayload> {
+  /** The value of `following` in the last read. An edit of the root changes it without an event. */
+  loaded?: boolean;
+}
+
 const PAGE = 100;
 const STATES_MAX = 500;
 /** The server's list lags behind events, so it is read again after this long. */
@@ -38,7 +43,7 @@ const reloadSoon: () => void = coalesce(500, () =>
 const reloadLater = coalesce(LAG_MS, reloadSoon);
 
 /** The states from this session's events and responses, which are newer than the list. */
-const states = signal(new Map<string, Partial<ThreadPayload>>());
+const states = signal(new Map<string, State>());
 /** The threads whose receipt is in flight, with the highest seq that has been seen since. */
 const reading = new Map<string, number>();
 
@@ -63,7 +68,8 @@ export function unreadThread(conversation: string, root: number): Followed | und
 }
 
 export function isFollowing(id: string, root: number): boolean {
-  return states.value.get(keyOf(id, root))?.following ?? listed(id, root) !== undefined;
+  const state = states.value.get(keyOf(id, root));
+  return state?.following ?? state?.loaded ?? listed(id, root) !== undefined;
 }
 
 export function readSeq(id: string, root: number): number {
@@ -73,9 +79,7 @@ export function readSeq(id: string, root: number): number {
 
 export async function loadState(id: string, seq: number): Promise<void> {
   const state = await http.get("/v1/conversations/{id}/threads/{seq}", { path: { id, seq } });
-  // An event that has arrived meanwhile is newer.
-  const following = states.value.get(keyOf(id, seq))?.following ?? state.following;
-  update(id, seq, { ...state, following });
+  update(id, seq, { read_seq: state.read_seq, loaded: state.following });
 }
 
 export async function follow(id: string, seq: number, following: boolean): Promise<void> {
@@ -152,7 +156,7 @@ function listed(id: string, root: number): Followed | undefined {
   return followed.state.value.items?.find((it) => it.conversation_id === id && it.seq === root);
 }
 
-function update(id: string, root: number, change: Partial<ThreadPayload>): void {
+function update(id: string, root: number, change: State): void {
   const key = keyOf(id, root);
   const old = states.value.get(key);
   const read_seq = Math.max(old?.read_seq ?? 0, change.read_seq ?? 0);
