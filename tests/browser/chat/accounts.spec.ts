@@ -15,6 +15,8 @@ test("the first admin invites a colleague, whose reset link signs their old devi
   await ann.administer("People");
   await ann.press("Invite people", "Create link");
   const link = ann.dialog.getByRole("textbox", { name: "Link" });
+  const unused = ann.page.getByText("0 of 1 used");
+  await expect(unused).toBeVisible();
 
   const bob = await chat.newDevice();
   await bob.page.goto(await link.inputValue());
@@ -25,6 +27,14 @@ test("the first admin invites a colleague, whose reset link signs their old devi
   await bob.sendMessage("Hello, team");
   await bob.waitUntilCached("Hello, team");
   await expect(bob.button("Administration")).toHaveCount(0);
+
+  // The lists are refreshed behind the open dialog when the window gains the focus.
+  await expect(async () => {
+    await ann.page.evaluate(() => dispatchEvent(new Event("focus")));
+    await expect(ann.page.locator(".record", { hasText: /Bob Baker.*bob/ })).toBeVisible();
+    await expect(unused).toHaveCount(0);
+  }).toPass();
+  await expect(link).toBeVisible();
 
   await ann.page.reload();
   await ann.page.getByRole("button", { name: "Bob Baker" }).click();

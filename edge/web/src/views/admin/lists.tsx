@@ -8,7 +8,7 @@ import { t } from "../../text/language.ts";
 import { POLL_MS, Status } from "../controls/answer.tsx";
 import { usePages } from "../lists/frame.tsx";
 
-/** Loads a paged list, and reloads it while an item is pending. */
+/** Loads a paged list, and reloads it when the window gains the focus or an item is pending. */
 export function useRecords<T>(
   read: ReadPage<T>,
   keyOf: (item: T) => string,
@@ -17,6 +17,10 @@ export function useRecords<T>(
   const pages = usePages(read, keyOf);
   const { items, next, error } = pages.state.value;
   const reload = () => pages.reload();
+  useEffect(() => {
+    addEventListener("focus", reload);
+    return () => removeEventListener("focus", reload);
+  }, []);
   useEffect(() => {
     if (!isPending || !items?.some(isPending)) return;
     const timer = setTimeout(reload, POLL_MS);

@@ -9,7 +9,6 @@ import { inBackground } from "../../model/schedule.ts";
 import { ta } from "../../text/admin.ts";
 import { isolate, t } from "../../text/language.ts";
 import { foldName, isOpaque } from "../../text/names.ts";
-import { useFetch } from "../controls/answer.tsx";
 import { Avatar } from "../controls/avatar.tsx";
 import { show } from "../controls/dialog.tsx";
 import { useSearch } from "../controls/search-field.tsx";
@@ -30,12 +29,18 @@ async function readStanding() {
 
 export function People() {
   const { field, query } = useSearch(t.findPerson);
-  const { data, status, reload } = useFetch(readStanding);
+  // As a list of one record, this is refreshed with the other lists and survives a failed reload.
+  const { items, footer, reload } = useRecords(
+    async () => ({ items: [await readStanding()] }),
+    String,
+  );
+  const [data] = items;
   return (
     <>
       {hasAccounts() ? <Invitations /> : <p class="hint">{ta.managedByProvider}</p>}
       {field}
-      {data ? <List key={query} query={query} {...data} onChange={reload} /> : status}
+      {data && <List key={query} query={query} {...data} onChange={reload} />}
+      {footer}
     </>
   );
 }
