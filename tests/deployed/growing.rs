@@ -18,7 +18,7 @@ const UNLIMITED: &str =
     "sends_per_second = 65535\nsends_burst = 65535\nrequests_per_minute = 65535\n";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "ci: cassandra"]
+#[ignore = "soak: growing"]
 async fn an_encrypted_team_server_moves_to_cassandra_and_back() {
     let Some((deployment, _guard)) = Deployment::empty_on_shared_cluster().await else { return };
     let world = with_encryption(DEFAULT_WORLD) + UNLIMITED;
