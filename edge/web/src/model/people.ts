@@ -173,16 +173,24 @@ export async function update(body: PatchMe): Promise<void> {
   ownProfile.value = await http.patch("/v1/users/me", { body });
 }
 
+/** Caches no profile, because a stranger's name could load the table of confusable characters. */
 export async function probeDirectory(): Promise<void> {
-  await readDirectory({ limit: 1 });
+  await fetchDirectory({ limit: 1 });
 }
 
-/** Returns a page of user ids, which is empty if the tenant has turned its directory off. */
-export async function readDirectory(query: { query?: string; cursor?: string; limit?: number }) {
+type DirectoryQuery = { query?: string; cursor?: string; limit?: number };
+
+async function fetchDirectory(query: DirectoryQuery) {
   const page = await http.get("/v1/users", { query }).catch((error) => {
     if (error.code !== "forbidden") throw error;
   });
   hasDirectory.value = Boolean(page);
+  return page;
+}
+
+/** Returns a page of user ids, which is empty if the tenant has turned its directory off. */
+export async function readDirectory(query: DirectoryQuery) {
+  const page = await fetchDirectory(query);
   if (!page) return { items: [] };
   cacheProfiles(page.users);
   for (const { user_id } of page.users) requested.add(user_id);
