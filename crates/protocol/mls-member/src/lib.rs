@@ -2,16 +2,18 @@
 //! Hearth's parameters: cipher suite 1, basic credentials, public handshakes, and the ratchet tree
 //! in every Welcome and GroupInfo.
 //!
-//! This is a wrapper of mls-rs that takes and returns encoded messages and performs no I/O. It is
-//! separate from the SDK so that the generic code of mls-rs is compiled once, in parallel with the
-//! crates that the SDK depends on.
+//! This is a wrapper of mls-rs that takes and returns encoded messages and performs no I/O. The
+//! encryption core builds on it, and the edge uses it to check that a group can be joined.
 
 #![warn(missing_docs)]
 
+mod certificate;
+pub mod crypto;
 mod group;
 mod identity;
 
-pub use group::{Commit, Decrypted, Group, Leaf};
+pub use certificate::{IdentityKey, Leaf, verify_backup};
+pub use group::{Commit, Decrypted, Group, epoch_of, seal_commit};
 pub use identity::{Identity, KeyPackage};
 
 /// A failed MLS operation. The text contains no secrets.

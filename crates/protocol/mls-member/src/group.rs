@@ -1,17 +1,27 @@
 //! The state of a group at one epoch, and the operations that advance it.
 
+use mls_rs::extension::ExtensionType;
 use mls_rs::extension::built_in::RatchetTreeExt;
 use mls_rs::group::{CommitEffect, ContentType, Member, ReceivedMessage};
 use mls_rs::mls_rs_codec::{self, MlsDecode, MlsEncode, MlsSize};
 use mls_rs::storage_provider::KeyPackageData;
-use mls_rs::{Client, ExtensionList, GroupStateStorage as _, MlsMessage, MlsMessageDescription};
+use mls_rs::{
+    Client, Extension, ExtensionList, GroupStateStorage as _, MlsMessage, MlsMessageDescription,
+};
 use mls_rs_core::group::{EpochRecord, GroupState};
 
+use crate::crypto::{HpkeKey, hpke_seal};
 use crate::identity::{Config, not_before};
-use crate::{Error, Identity};
+use crate::{Error, Identity, Leaf};
 
 /// The server accepts messages of this many epochs before the current one.
 const PRIOR_EPOCHS: u64 = 2;
+/// The number of messages that are accepted from one leaf in one epoch. Skipped keys are kept, so a
+/// sender could otherwise grow the state of every member without bound.
+const GENERATIONS_MAX: u32 = 2_048;
+/// The GroupInfo extension with the epoch's key for [`seal_commit`]. The type is for private use.
+const EPOCH_KEY: ExtensionType = ExtensionType::new(0xf0e2);
+const SEALED_COMMIT: &[u8] = b"hearth sealed commit v1";
 
 /// A member's view of a group, including its secrets.
 pub struct Group {
@@ -19,17 +29,6 @@ pub struct Group {
     /// Owns the in-memory storage of `group`, which holds no other group.
     client: Box<Client<Config>>,
     group: Box<mls_rs::Group<Config>>,
-}
-
-/// A member of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leaf {
-    /// The position in the ratchet tree.
-    pub index: u32,
-    /// The identity in the basic credential.
-    pub credential: Vec<u8>,
-    /// The public signature key.
-    pub signature_key: Vec<u8>,
 }
 
 /// A commit that the delivery service has yet to accept. All messages are encoded `MLSMessage`s.
@@ -46,8 +45,8 @@ pub struct Commit {
 
 /// An authenticated application message.
 pub struct Decrypted {
-    /// The sender's credential.
-    pub sender: Vec<u8>,
+    /// The sender's leaf.
+    pub sender: Leaf,
     /// The plaintext.
     pub data: Vec<u8>,
     /// The data that was authenticated but not encrypted.
@@ -78,9 +77,14 @@ impl Group {
     ///
     /// # Errors
     /// Fails if the signature key is malformed.
-    pub fn create(identity: &Identity, group_id: Vec<u8>) -> Result<Self, Error> {
-        let (client, none) = (identity.client(), ExtensionList::new);
-        let group = client.create_group_with_id(group_id, none(), none(), Some(not_before()))?;
+    pub fn create(identity: &Identity, group_id: Vec<u8>, now_ms: u64) -> Result<Self, Error> {
+        let client = identity.client();
+        let group = client.create_group_with_id(
+            group_id,
+            ExtensionList::new(),
+            identity.leaf_extensions(),
+            Some(not_before(now_ms)),
+        )?;
         Ok(Self::new(identity, client, group))
     }
 
@@ -116,7 +120,8 @@ impl Group {
             .as_group_info()
             .and_then(|info| info.extensions().get_as::<RatchetTreeExt>().ok()?)
             .ok_or_else(|| Error::new("the GroupInfo has no ratchet tree"))?;
-        let mut builder = client.external_commit_builder()?;
+        let mut builder =
+            client.external_commit_builder()?.with_leaf_node_extensions(identity.leaf_extensions());
         let mut leaves = tree.tree_data.roster().members().into_iter().map(leaf);
         if let Some(former) = leaves.find(|leaf| leaf.credential == identity.credential) {
             builder = builder.with_removal(former.index);
@@ -167,6 +172,12 @@ impl Group {
         self.group.current_epoch()
     }
 
+    /// Returns a value that identifies the secrets of the current epoch (RFC 9420, section 8.7).
+    #[must_use]
+    pub fn epoch_authenticator(&self) -> Vec<u8> {
+        self.group.epoch_authenticator().map(|it| it.to_vec()).unwrap_or_default()
+    }
+
     /// Returns all members, including this one.
     #[must_use]
     pub fn leaves(&self) -> Vec<Leaf> {
@@ -178,10 +189,10 @@ impl Group {
     ///
     /// # Errors
     /// Fails if a key package is invalid or a leaf does not exist.
-    pub fn commit(&mut self, add: &[&[u8]], remove: &[u32]) -> Result<Commit, Error> {
+    pub fn commit(&mut self, add: &[&[u8]], remove: &[u32], now_ms: u64) -> Result<Commit, Error> {
         let saved = self.save()?;
         let mut next = Self::load(&self.identity, &saved)?;
-        let mut builder = next.group.commit_builder();
+        let mut builder = next.group.commit_builder().commit_time((now_ms / 1_000).into());
         for index in remove {
             builder = builder.remove_member(*index)?;
         }
@@ -198,12 +209,25 @@ impl Group {
         message: &MlsMessage,
         welcome: Option<&MlsMessage>,
     ) -> Result<Commit, Error> {
+        let extensions = vec![Extension::new(EPOCH_KEY, self.epoch_key()?.public)].into();
+        let group_info =
+            self.group.group_info_message_allowing_ext_commit_with_extensions(true, extensions)?;
         Ok(Commit {
             message: message.to_bytes()?,
             welcome: welcome.map(MlsMessage::to_bytes).transpose()?,
-            group_info: self.group.group_info_message_allowing_ext_commit(true)?.to_bytes()?,
+            group_info: group_info.to_bytes()?,
             next: self,
         })
+    }
+
+    fn epoch_key(&self) -> Result<HpkeKey, Error> {
+        Ok(HpkeKey::derive(&self.group.export_secret(SEALED_COMMIT, &[], 32)?))
+    }
+
+    /// Decrypts the result of [`seal_commit`] for the commit that ends the current epoch.
+    #[must_use]
+    pub fn unseal_commit(&self, sealed: &[u8]) -> Option<Vec<u8>> {
+        self.epoch_key().ok()?.open(SEALED_COMMIT, None, sealed)
     }
 
     /// Applies another member's commit. Returns `None` if it removes this member.
@@ -234,7 +258,8 @@ impl Group {
     /// Decrypts another member's application message and deletes its key.
     ///
     /// # Errors
-    /// Fails if the message is not authentic or its key is not available.
+    /// Fails if the message is not authentic or its key is not available. The state then does not
+    /// change, so that one member cannot use up the keys of another.
     pub fn decrypt(&mut self, ciphertext: &[u8]) -> Result<Decrypted, Error> {
         let not_application = || Error::new("the message is not an application message");
         let message = MlsMessage::from_bytes(ciphertext)?;
@@ -242,27 +267,42 @@ impl Group {
         if content_type(&message) != Some(ContentType::Application) {
             return Err(not_application());
         }
+        let mut next = self.group.clone();
         let ReceivedMessage::ApplicationMessage(message) =
-            self.group.process_incoming_message(message)?
+            next.process_incoming_message(message)?
         else {
             return Err(not_application());
         };
+        if message.unauthenticated_key_generation >= Some(GENERATIONS_MAX) {
+            return Err(Error::new("the sender has used too many keys in this epoch"));
+        }
+        let sender = leaf(next.roster().member_with_index(message.sender_index)?);
+        self.group = next;
         Ok(Decrypted {
-            sender: leaf(self.group.roster().member_with_index(message.sender_index)?).credential,
+            sender,
             data: message.data().to_vec(),
             authenticated_data: message.authenticated_data,
         })
     }
 }
 
+/// Encrypts a commit to the members of the epoch that it ends, given that epoch's GroupInfo. The
+/// result names no user, so it can outlive an erasure. Returns `None` if the GroupInfo has no key.
+#[must_use]
+pub fn seal_commit(group_info: &[u8], commit: &[u8]) -> Option<Vec<u8>> {
+    let group_info = MlsMessage::from_bytes(group_info).ok()?;
+    let key = group_info.as_group_info()?.extensions().get(EPOCH_KEY)?;
+    hpke_seal(&key.extension_data, SEALED_COMMIT, None, commit).ok()
+}
+
+/// Returns the epoch in the header of an encoded message, without validating it.
+#[must_use]
+pub fn epoch_of(message: &[u8]) -> Option<u64> {
+    MlsMessage::from_bytes(message).ok()?.epoch()
+}
+
 fn leaf(member: Member) -> Leaf {
-    let identity = member.signing_identity;
-    let credential = identity.credential.as_basic().map(|basic| basic.identifier.clone());
-    Leaf {
-        index: member.index,
-        credential: credential.unwrap_or_default(),
-        signature_key: identity.signature_key.to_vec(),
-    }
+    Leaf::new(member.index, &member.signing_identity, &member.extensions)
 }
 
 fn content_type(message: &MlsMessage) -> Option<ContentType> {
@@ -277,8 +317,14 @@ fn content_type(message: &MlsMessage) -> Option<ContentType> {
 mod tests {
     use super::*;
 
+    /// Years before the machine's clock, which must not matter.
+    const NOW_MS: u64 = 1_600_000_000_000;
+
     fn identity(name: &str) -> Identity {
-        Identity::generate(name.into()).unwrap()
+        let device = Identity::generate(name.into());
+        let certificate =
+            crate::IdentityKey::generate().certify(&device.credential, &device.public_key);
+        Identity { certificate: certificate.unwrap(), ..device }
     }
 
     fn reloaded(mut group: Group) -> Group {
@@ -288,9 +334,9 @@ mod tests {
 
     fn ann_and_bob() -> (Group, Group) {
         let bob = identity("bob");
-        let package = bob.key_package().unwrap();
-        let mut ann = Group::create(&identity("ann"), b"group".to_vec()).unwrap();
-        let commit = ann.commit(&[&package.message], &[]).unwrap();
+        let package = bob.key_package(NOW_MS).unwrap();
+        let mut ann = Group::create(&identity("ann"), b"group".to_vec(), NOW_MS).unwrap();
+        let commit = ann.commit(&[&package.message], &[], NOW_MS).unwrap();
         let secret_of = |it: &[u8]| (it == package.reference).then(|| package.secret.clone());
         (commit.next, Group::join(&bob, &commit.welcome.unwrap(), &secret_of).unwrap().0)
     }
@@ -301,29 +347,59 @@ mod tests {
         let mut sent = Vec::new();
         for _ in 0..3 {
             sent.push(ann.encrypt(b"text", b"tag".to_vec()).unwrap());
-            let commit = ann.commit(&[], &[]).unwrap();
+            let commit = ann.commit(&[], &[], NOW_MS).unwrap();
             (ann, bob) = (commit.next, reloaded(bob.apply(&commit.message).unwrap().unwrap()));
         }
         assert!(bob.decrypt(&sent[0]).is_err());
         let Decrypted { sender, data, authenticated_data } = bob.decrypt(&sent[1]).unwrap();
-        assert_eq!([sender, data, authenticated_data], [&b"ann"[..], b"text", b"tag"]);
+        assert_eq!([sender.credential, data, authenticated_data], [&b"ann"[..], b"text", b"tag"]);
         assert!(reloaded(bob).decrypt(&sent[1]).is_err());
+    }
+
+    #[test]
+    fn a_certificate_covers_one_credential_and_one_key() {
+        let [ann, bob] = ann_and_bob().0.leaves().try_into().unwrap();
+        assert!(ann.identity_key().is_some());
+        assert_eq!(Leaf { credential: bob.credential, ..ann.clone() }.identity_key(), None);
+        assert_eq!(Leaf { signature_key: bob.signature_key, ..ann }.identity_key(), None);
+    }
+
+    #[test]
+    fn only_the_epoch_that_a_sealed_commit_ends_can_open_it() {
+        let (mut ann, bob) = ann_and_bob();
+        let mut first = ann.commit(&[], &[], NOW_MS).unwrap();
+        let second = first.next.commit(&[], &[], NOW_MS).unwrap();
+        let sealed = seal_commit(&first.group_info, &second.message).unwrap();
+        assert_eq!([bob.unseal_commit(&sealed), second.next.unseal_commit(&sealed)], [None, None]);
+        let bob = bob.apply(&first.message).unwrap().unwrap();
+        assert_eq!(bob.unseal_commit(&sealed), Some(second.message));
+    }
+
+    #[test]
+    fn a_damaged_copy_does_not_use_up_the_key_of_a_message() {
+        let (mut ann, mut bob) = ann_and_bob();
+        let message = ann.encrypt(b"text", Vec::new()).unwrap();
+        let mut damaged = message.clone();
+        *damaged.last_mut().unwrap() ^= 1;
+        assert!(bob.decrypt(&damaged).is_err());
+        assert_eq!(bob.decrypt(&message).unwrap().data, b"text");
     }
 
     #[test]
     fn a_commit_in_place_of_a_message_is_not_applied() {
         let (mut ann, mut bob) = ann_and_bob();
-        assert!(bob.decrypt(&ann.commit(&[], &[]).unwrap().message).is_err());
+        assert!(bob.decrypt(&ann.commit(&[], &[], NOW_MS).unwrap().message).is_err());
         assert_eq!(bob.epoch(), 1);
     }
 
     #[test]
     fn an_external_commit_replaces_the_former_leaf_of_the_device() {
         let (mut ann, bob) = ann_and_bob();
-        let update = ann.commit(&[], &[]).unwrap();
+        let update = ann.commit(&[], &[], NOW_MS).unwrap();
         let rejoin = Group::join_externally(&bob.identity, &update.group_info).unwrap();
         let mut ann = update.next.apply(&rejoin.message).unwrap().unwrap();
         assert_eq!(ann.leaves().len(), 2);
+        assert!(ann.leaves().iter().all(|leaf| leaf.identity_key().is_some()));
         let message = reloaded(rejoin.next).encrypt(b"back", Vec::new()).unwrap();
         assert_eq!(ann.decrypt(&message).unwrap().data, b"back");
     }

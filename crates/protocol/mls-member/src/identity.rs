@@ -5,19 +5,19 @@ use std::time::Duration;
 use mls_rs::client_builder::{
     BaseConfig, PaddingMode, WithCryptoProvider, WithIdentityProvider, WithMlsRules,
 };
+use mls_rs::group::proposal::AddProposal;
 use mls_rs::identity::SigningIdentity;
 use mls_rs::identity::basic::{BasicCredential, BasicIdentityProvider};
 use mls_rs::mls_rs_codec::MlsEncode as _;
 use mls_rs::mls_rules::{CommitOptions, DefaultMlsRules, EncryptionOptions};
 use mls_rs::time::MlsTime;
-use mls_rs::{
-    CipherSuite, CipherSuiteProvider as _, Client, CryptoProvider as _, ExtensionList, MlsMessage,
-};
+use mls_rs::{Client, Extension, ExtensionList, MlsMessage};
 use mls_rs_crypto_rustcrypto::RustCryptoProvider;
 
-use crate::Error;
+use crate::certificate::CERTIFICATE;
+use crate::crypto::SUITE;
+use crate::{Error, IdentityKey, Leaf};
 
-const SUITE: CipherSuite = CipherSuite::CURVE25519_AES128;
 /// Less than the 90 days that the server accepts, and the 84 days that openmls accepts.
 const LIFETIME: Duration = Duration::from_secs(80 * 24 * 3600);
 /// A lifetime starts this early, so that it is valid for peers with a slow clock.
@@ -37,6 +37,8 @@ pub struct Identity {
     pub public_key: Vec<u8>,
     /// The Ed25519 secret key.
     pub secret_key: Vec<u8>,
+    /// The result of [`IdentityKey::certify`]. Empty if the device has no certificate.
+    pub certificate: Vec<u8>,
 }
 
 /// A new key package.
@@ -51,23 +53,23 @@ pub struct KeyPackage {
 
 impl Identity {
     /// Generates a signature key.
-    ///
-    /// # Errors
-    /// Fails if the operating system provides no random numbers.
-    pub fn generate(credential: Vec<u8>) -> Result<Self, Error> {
-        let suite = RustCryptoProvider::new().cipher_suite_provider(SUITE);
-        let suite = suite.expect("the provider implements the mandatory cipher suite");
-        let (secret, public) = suite.signature_key_generate().map_err(Error::new)?;
-        Ok(Self { credential, public_key: public.to_vec(), secret_key: secret.to_vec() })
+    #[must_use]
+    pub fn generate(credential: Vec<u8>) -> Self {
+        let IdentityKey { public, secret } = IdentityKey::generate();
+        Self { credential, public_key: public, secret_key: secret, certificate: Vec::new() }
     }
 
-    /// Generates a key package that is valid for 80 days.
+    /// Generates a key package that is valid for 80 days. `now_ms` is the Unix time.
     ///
     /// # Errors
     /// Fails if the signature key is malformed.
-    pub fn key_package(&self) -> Result<KeyPackage, Error> {
-        let (client, none) = (self.client(), ExtensionList::new);
-        let message = client.generate_key_package_message(none(), none(), Some(not_before()))?;
+    pub fn key_package(&self, now_ms: u64) -> Result<KeyPackage, Error> {
+        let client = self.client();
+        let message = client.generate_key_package_message(
+            ExtensionList::new(),
+            self.leaf_extensions(),
+            Some(not_before(now_ms)),
+        )?;
         let stored = client.key_package_store().key_packages().pop();
         let (reference, secret) = stored.expect("mls-rs stores the key package that it generates");
         Ok(KeyPackage {
@@ -75,6 +77,14 @@ impl Identity {
             reference,
             secret: secret.mls_encode_to_vec()?,
         })
+    }
+
+    pub(crate) fn leaf_extensions(&self) -> ExtensionList {
+        let mut extensions = ExtensionList::new();
+        if !self.certificate.is_empty() {
+            extensions.set(Extension::new(CERTIFICATE, self.certificate.clone()));
+        }
+        extensions
     }
 
     /// Returns a client with empty in-memory storage.
@@ -88,6 +98,7 @@ impl Identity {
             .crypto_provider(RustCryptoProvider::new())
             .identity_provider(BasicIdentityProvider)
             .mls_rules(rules)
+            .extension_type(CERTIFICATE)
             .key_package_lifetime(LIFETIME)
             .signing_identity(identity, self.secret_key.clone().into(), SUITE)
             .build()
@@ -95,15 +106,15 @@ impl Identity {
 }
 
 impl KeyPackage {
-    /// Returns the credential of an encoded key package, without validating it.
+    /// Returns the leaf of an encoded key package, without validating it.
     #[must_use]
-    pub fn credential(message: &[u8]) -> Option<Vec<u8>> {
-        let package = MlsMessage::from_bytes(message).ok()?.into_key_package()?;
-        Some(package.signing_identity().credential.as_basic()?.identifier.clone())
+    pub fn leaf(message: &[u8]) -> Option<Leaf> {
+        let add = AddProposal::try_from(MlsMessage::from_bytes(message).ok()?).ok()?;
+        Some(Leaf::new(0, add.signing_identity(), &add.leaf_node_extensions()))
     }
 }
 
 /// Returns the start of a new leaf's lifetime.
-pub(crate) fn not_before() -> MlsTime {
-    MlsTime::from(MlsTime::now().seconds_since_epoch().saturating_sub(CLOCK_SKEW_S))
+pub(crate) fn not_before(now_ms: u64) -> MlsTime {
+    MlsTime::from((now_ms / 1_000).saturating_sub(CLOCK_SKEW_S))
 }
