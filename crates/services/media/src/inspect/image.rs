@@ -11,8 +11,9 @@ use image::metadata::Orientation;
 use image::{
     DynamicImage, ImageDecoder, ImageEncoder, ImageError, ImageFormat, ImageReader, Limits,
 };
+use media_metadata::picture;
 
-use super::{memory, metadata};
+use super::memory;
 use crate::config::Config;
 
 /// Maximum length of a thumbnail's longer side.
@@ -69,7 +70,7 @@ pub(crate) fn prepare(
     format: ImageFormat,
     bounds: Bounds,
 ) -> Result<Prepared, TooLarge> {
-    let (full, is_intact) = metadata::strip(format, file);
+    let (full, is_intact) = picture::strip(format.to_mime_type(), file);
     let mut prepared = Prepared { full, size: None, thumbnail: None };
     let decoded = open(file, format, bounds).and_then(|decoder| match is_intact {
         true => prepared.decode(decoder, file, format, bounds),
@@ -117,7 +118,7 @@ impl Prepared {
         // Rotation needs a copy, and a lossless encoder's output can be as large again.
         let rotates = is_rotated
             && can_decode
-            && !metadata::is_animated(format, file)
+            && !picture::is_animated(format.to_mime_type(), file)
             && fits(decoded.saturating_mul(if is_jpeg { 1 } else { 2 }));
         let is_accepted = match is_jpeg {
             true => pixels / JPEG_PIXELS_PER_BYTE_MAX <= self.full.len() as u64,
@@ -147,7 +148,7 @@ impl Prepared {
             self.thumbnail = Some(encode_thumbnail(image, &colours)?);
         }
         if needs_tag {
-            metadata::add_orientation(format, &mut self.full, orientation.to_exif());
+            picture::add_orientation(format.to_mime_type(), &mut self.full, orientation.to_exif());
         }
         self.size = Some(if orientation.to_exif() > 4 { (height, width) } else { (width, height) });
         Ok(())
@@ -166,7 +167,7 @@ impl<'a> Colours<'a> {
         // The decoder converts CMYK to RGB, to which the profile no longer applies.
         let applies =
             |it: &Vec<u8>| it.len() <= PROFILE_BYTES_MAX && it.get(16..20) != Some(b"CMYK");
-        let png_chunks = (format == ImageFormat::Png).then(|| metadata::png_colour_chunks(file));
+        let png_chunks = (format == ImageFormat::Png).then(|| picture::png_colour_chunks(file));
         Self {
             profile: decoder.icc_profile().ok().flatten().filter(applies),
             png_chunks: png_chunks.unwrap_or_default(),
@@ -219,7 +220,7 @@ fn encode(
         }
         ImageFormat::Png => {
             write(image, PngEncoder::new(&mut out), colours)?;
-            metadata::add_png_chunks(&mut out, &colours.png_chunks);
+            picture::add_png_chunks(&mut out, &colours.png_chunks);
         }
         ImageFormat::WebP => write(image, WebPEncoder::new_lossless(&mut out), colours)?,
         _ => image.write_to(Cursor::new(&mut out), format)?,
@@ -317,9 +318,9 @@ mod tests {
         }
         let (mut png, gamma) =
             (blank(2, 2, ImageFormat::Png), b"\0\0\0\x04gAMA\0\x01\x86\xa0\x31\xe8\x96\x5f");
-        metadata::add_png_chunks(&mut png, &[gamma]);
+        picture::add_png_chunks(&mut png, &[gamma]);
         let (thumbnail, _) = prepare(&png, ImageFormat::Png, BOUNDS).unwrap().thumbnail.unwrap();
-        assert_eq!(metadata::png_colour_chunks(&thumbnail), [gamma]);
+        assert_eq!(picture::png_colour_chunks(&thumbnail), [gamma]);
     }
 
     #[test]
@@ -390,7 +391,9 @@ mod tests {
             assert_eq!(prepare(&file, format, small).err(), Some(TooLarge));
             let half = prepare(&file[..file.len() / 2], format, BOUNDS).unwrap();
             assert!(half.size.is_none() && !has_secret(&half.full), "{format:?}");
-            assert!((0..file.len()).all(|end| !metadata::strip(format, &file[..end]).1));
+            assert!(
+                (0..file.len()).all(|end| !picture::strip(format.to_mime_type(), &file[..end]).1)
+            );
         }
     }
 }

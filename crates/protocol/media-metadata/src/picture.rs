@@ -4,7 +4,11 @@
 //! image, where phones append further images with their own EXIF data. The functions return `None`
 //! if the container is damaged or truncated, and leave the unparsed data in `rest`.
 
-use image::ImageFormat;
+const JPEG: &str = "image/jpeg";
+const PNG: &str = "image/png";
+const WEBP: &str = "image/webp";
+const GIF: &str = "image/gif";
+pub(crate) const TYPES: [&str; 4] = [JPEG, PNG, WEBP, GIF];
 
 /// The offset in a PNG file after the signature and the header chunk.
 const PNG_HEADER_END: usize = 33;
@@ -16,13 +20,13 @@ const WEBP_EXIF: u8 = 0x08;
 
 /// Returns the stripped file, and whether its container is intact. A damaged file loses the metadata
 /// that precedes the damage, because viewers still read that.
-pub(super) fn strip(format: ImageFormat, mut file: &[u8]) -> (Vec<u8>, bool) {
+pub fn strip(content_type: &str, mut file: &[u8]) -> (Vec<u8>, bool) {
     let mut out = Vec::with_capacity(file.len());
-    let parsed = match format {
-        ImageFormat::Jpeg => jpeg(&mut file, &mut out),
-        ImageFormat::Png => png(&mut file, &mut out),
-        ImageFormat::WebP => webp(&mut file, &mut out),
-        ImageFormat::Gif => gif(&mut file, &mut out),
+    let parsed = match content_type {
+        JPEG => jpeg(&mut file, &mut out),
+        PNG => png(&mut file, &mut out),
+        WEBP => webp(&mut file, &mut out),
+        GIF => gif(&mut file, &mut out),
         _ => None,
     };
     if parsed.is_none() {
@@ -31,12 +35,62 @@ pub(super) fn strip(format: ImageFormat, mut file: &[u8]) -> (Vec<u8>, bool) {
     (out, parsed.is_some())
 }
 
+/// Returns the EXIF orientation of a picture that is not stored upright.
+pub(crate) fn orientation(content_type: &str, file: &[u8]) -> Option<u8> {
+    const TAG: usize = 0x112;
+    const ENTRY_BYTES: usize = 12;
+    let exif = match content_type {
+        JPEG => jpeg_exif(file)?,
+        // The new chunk is inserted after a header of the standard size.
+        PNG if file.get(8..16)? == b"\0\0\0\x0dIHDR" => {
+            &png_chunks(file).find(|chunk| &chunk[4..8] == b"eXIf")?[8..]
+        }
+        WEBP if file.get(12..16)? == b"VP8X" => webp_exif(file)?,
+        _ => return None,
+    };
+    let tiff = exif.strip_prefix(b"Exif\0\0").unwrap_or(exif);
+    let number = |bytes: &[u8]| {
+        let push = |number: usize, byte: &u8| number << 8 | usize::from(*byte);
+        if tiff.starts_with(b"MM") {
+            bytes.iter().fold(0, push)
+        } else {
+            bytes.iter().rfold(0, push)
+        }
+    };
+    let (count, entries) = tiff.get(number(tiff.get(4..8)?)..)?.split_at_checked(2)?;
+    let mut entries = entries.chunks_exact(ENTRY_BYTES).take(number(count));
+    let entry = entries.find(|entry| number(&entry[..2]) == TAG)?;
+    u8::try_from(number(&entry[8..10])).ok().filter(|it| (2..=8).contains(it))
+}
+
+fn jpeg_exif(file: &[u8]) -> Option<&[u8]> {
+    let mut rest = file.get(2..)?;
+    while let [0xff, marker, high, low, ..] = *rest {
+        let data = rest.split_off(..2 + usize::from(u16::from_be_bytes([high, low])))?.get(4..)?;
+        if marker == 0xe1 && data.starts_with(b"Exif\0\0") {
+            return Some(data);
+        }
+    }
+    None
+}
+
+fn webp_exif(file: &[u8]) -> Option<&[u8]> {
+    let mut rest = file.get(12..riff_size(file)?)?;
+    let mut chunks = std::iter::from_fn(|| rest.split_off(..riff_size(rest)?));
+    chunks.find(|chunk| chunk.starts_with(b"EXIF"))?.get(8..)
+}
+
+fn riff_size(chunk: &[u8]) -> Option<usize> {
+    let length = u32::from_le_bytes(*chunk.get(4..)?.first_chunk()?) as usize;
+    length.checked_add(8 + length % 2)
+}
+
 /// Adds EXIF data that contains only an orientation to an intact file that has lost its own.
-pub(super) fn add_orientation(format: ImageFormat, file: &mut Vec<u8>, orientation: u8) {
+pub fn add_orientation(content_type: &str, file: &mut Vec<u8>, orientation: u8) {
     let directory = b"II*\0\x08\0\0\0\x01\0\x12\x01\x03\0\x01\0\0\0";
     let exif = [&directory[..], &[orientation], &[0; 7]].concat();
-    match format {
-        ImageFormat::Jpeg => {
+    match content_type {
+        JPEG => {
             // A JFIF segment must stay first.
             let at = match file[2..] {
                 [0xff, 0xe0, high, low, ..] => 4 + usize::from(u16::from_be_bytes([high, low])),
@@ -44,11 +98,11 @@ pub(super) fn add_orientation(format: ImageFormat, file: &mut Vec<u8>, orientati
             };
             file.splice(at..at, [&b"\xff\xe1\0\x22Exif\0\0"[..], &exif[..]].concat());
         }
-        ImageFormat::Png => {
+        PNG => {
             let chunk = [&b"\0\0\0\x1aeXIf"[..], &exif[..]].concat();
             add_png_chunks(file, &[&chunk[..], &crc32fast::hash(&chunk[4..]).to_be_bytes()[..]]);
         }
-        ImageFormat::WebP => {
+        WEBP => {
             file.extend([&b"EXIF\x1a\0\0\0"[..], &exif[..]].concat());
             file[WEBP_FLAGS] |= WEBP_EXIF;
             let length = file.len() as u32 - 8;
@@ -59,23 +113,23 @@ pub(super) fn add_orientation(format: ImageFormat, file: &mut Vec<u8>, orientati
 }
 
 /// Returns whether a file with EXIF data has several frames.
-pub(super) fn is_animated(format: ImageFormat, file: &[u8]) -> bool {
-    match format {
-        ImageFormat::Png => png_chunks(file).any(|chunk| &chunk[4..8] == b"acTL"),
-        ImageFormat::WebP => file.get(WEBP_FLAGS).is_some_and(|flags| flags & WEBP_ANIMATION != 0),
+pub fn is_animated(content_type: &str, file: &[u8]) -> bool {
+    match content_type {
+        PNG => png_chunks(file).any(|chunk| &chunk[4..8] == b"acTL"),
+        WEBP => file.get(WEBP_FLAGS).is_some_and(|flags| flags & WEBP_ANIMATION != 0),
         _ => false,
     }
 }
 
 /// Returns the chunks with which a PNG describes its colours without an ICC profile.
-pub(super) fn png_colour_chunks(png: &[u8]) -> Vec<&[u8]> {
+pub fn png_colour_chunks(png: &[u8]) -> Vec<&[u8]> {
     let is_colour = |chunk: &&[u8]| {
         matches!(&chunk[4..8], b"cICP" | b"sRGB" | b"gAMA" | b"cHRM") && chunk.len() <= 44
     };
     png_chunks(png).filter(is_colour).take(4).collect()
 }
 
-pub(super) fn add_png_chunks(png: &mut Vec<u8>, chunks: &[&[u8]]) {
+pub fn add_png_chunks(png: &mut Vec<u8>, chunks: &[&[u8]]) {
     png.splice(PNG_HEADER_END..PNG_HEADER_END, chunks.concat());
 }
 
@@ -144,15 +198,11 @@ fn png(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
 /// Strips a WebP file (RFC 9649, section 2).
 fn webp(rest: &mut &[u8], out: &mut Vec<u8>) -> Option<()> {
     const ALLOWED: [&[u8]; 7] = [b"VP8X", b"VP8 ", b"VP8L", b"ALPH", b"ICCP", b"ANIM", b"ANMF"];
-    let size = |chunk: &[u8]| {
-        let length = u32::from_le_bytes(*chunk.get(4..)?.first_chunk()?) as usize;
-        length.checked_add(8 + length % 2)
-    };
-    let whole = rest.get(..size(rest)?);
+    let whole = rest.get(..riff_size(rest)?);
     *rest = whole.unwrap_or(rest);
     out.extend_from_slice(rest.split_off(..12)?);
     while !rest.is_empty() {
-        let (offset, chunk) = (out.len(), rest.split_off(..size(rest)?)?);
+        let (offset, chunk) = (out.len(), rest.split_off(..riff_size(rest)?)?);
         if ALLOWED.contains(&&chunk[..4]) {
             out.extend_from_slice(chunk);
         }

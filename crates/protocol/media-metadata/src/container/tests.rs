@@ -1,7 +1,8 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::inspect::content_type;
+use crate::content_type;
+use crate::tests::fixture;
 
 const LOCATIONS: [&[u8]; 2] = [b"Secretville", b"52.52"];
 const WIDE: Option<(u32, u32)> = Some((64, 48));
@@ -54,10 +55,6 @@ const TAGGED: [&str; 20] = [
     "big.tiff",
     "frames.mov",
 ];
-
-fn fixture(name: &str) -> Vec<u8> {
-    std::fs::read(format!("{}/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
-}
 
 fn container(file: &[u8]) -> Container {
     Container::detect(file, content_type(file, "")).unwrap()

@@ -12,7 +12,7 @@ pub(super) struct Edit {
 
 /// Disjoint edits in file order.
 #[derive(Debug, Default)]
-pub(crate) struct Edits(Vec<Edit>);
+pub struct Edits(Vec<Edit>);
 
 impl Edits {
     /// Sorts the edits. If two overlap, the earlier one takes precedence.
@@ -30,7 +30,7 @@ impl Edits {
         Self(edits)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -40,7 +40,7 @@ impl Edits {
     }
 
     /// Edits the chunk that starts at `offset` in the file.
-    pub(crate) fn apply(&self, offset: u64, chunk: &mut [u8]) {
+    pub fn apply(&self, offset: u64, chunk: &mut [u8]) {
         let end = offset + chunk.len() as u64;
         let first = self.0.partition_point(|edit| edit.range.end <= offset);
         for Edit { range, prefix, fill } in

@@ -14,18 +14,18 @@ const EDIT_BYTES_MAX: usize = 32 << 20;
 const READ_COST: u64 = 16;
 
 /// Returns a non-empty range that lies within the file.
-pub(crate) type Fetch<'a> = &'a mut dyn FnMut(Range<u64>) -> Option<Bytes>;
+pub type Fetch<'a> = &'a mut dyn FnMut(Range<u64>) -> Option<Bytes>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
+pub struct Plan {
     /// Replaces the type that was detected from the signature.
-    pub(crate) content_type: Option<&'static str>,
+    pub content_type: Option<&'static str>,
     /// The displayed width and height.
-    pub(crate) size: Option<(u32, u32)>,
-    pub(crate) duration_ms: Option<u64>,
-    pub(crate) edits: Edits,
+    pub size: Option<(u32, u32)>,
+    pub duration_ms: Option<u64>,
+    pub edits: Edits,
     /// Whether a location may remain after the edits. If so, the file must not be served.
-    pub(crate) keeps_location: bool,
+    pub keeps_location: bool,
 }
 
 pub(super) struct Parser<'a> {

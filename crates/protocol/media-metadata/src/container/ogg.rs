@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn the_checksum_matches_that_of_an_encoder() {
-        let original = &include_bytes!("../../../fixtures/voice.opus")[..47];
+        let original = &crate::tests::fixture("voice.opus")[..47];
         let mut page = original.to_vec();
         super::update_checksum(&mut page);
         assert_eq!(page, original);

@@ -20,12 +20,12 @@ mod tests;
 mod tiff;
 mod transport;
 
-pub(crate) use edits::Edits;
-pub(crate) use parser::Plan;
-use parser::{Fetch, Parser};
+pub use edits::Edits;
+use parser::Parser;
+pub use parser::{Fetch, Plan};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Container {
+pub enum Container {
     /// MP4, QuickTime, 3GP, HEIF, AVIF and JPEG XL.
     Boxes,
     Matroska,
@@ -51,7 +51,7 @@ pub(crate) enum Container {
 }
 
 impl Container {
-    pub(crate) fn detect(head: &[u8], content_type: &str) -> Option<Self> {
+    pub fn detect(head: &[u8], content_type: &str) -> Option<Self> {
         let has = |at: usize, magic: &[u8]| head.get(at..).is_some_and(|it| it.starts_with(magic));
         Some(match content_type {
             _ if has(4, b"ftypcrx ") => Self::CanonRaw,
@@ -73,7 +73,7 @@ impl Container {
             _ if !head.contains(&0) => return None,
             // This is a ZIP archive, whose checksums an edit would invalidate.
             "image/openraster" => return None,
-            _ if super::image::format(content_type).is_some() => return None,
+            _ if crate::picture::TYPES.contains(&content_type) => return None,
             _ if has(6, b"HEAPCCDR") || has(0, b"\0MRM") || has(0, b"FOVb") => Self::OtherPicture,
             _ if has(0, b"\0\0\0\x0cjP  ") || has(0, b"\xff\x4f\xff\x51") => Self::OtherPicture,
             _ if content_type.starts_with("image/") => Self::OtherPicture,
@@ -84,7 +84,7 @@ impl Container {
 
     /// Parses a file of `bytes` bytes. Returns `None` if `fetch` fails or the file exceeds the
     /// parser's limits, in which case it must not be served.
-    pub(crate) fn plan(self, bytes: u64, fetch: Fetch<'_>) -> Option<Plan> {
+    pub fn plan(self, bytes: u64, fetch: Fetch<'_>) -> Option<Plan> {
         let mut parser = Parser::new(bytes, fetch);
         match self {
             Self::Boxes => mp4::parse(&mut parser),
