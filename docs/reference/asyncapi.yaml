@@ -39,6 +39,7 @@ channels:
       mls.proposal: { $ref: "#/components/messages/mls.proposal" }
       mls.reset: { $ref: "#/components/messages/mls.reset" }
       mls.lost: { $ref: "#/components/messages/mls.lost" }
+      mls.unreadable: { $ref: "#/components/messages/mls.unreadable" }
       user.updated: { $ref: "#/components/messages/user.updated" }
       user.blocked: { $ref: "#/components/messages/user.blocked" }
       thread.updated: { $ref: "#/components/messages/thread.updated" }
@@ -86,6 +87,7 @@ operations:
       - $ref: "#/channels/stream/messages/mls.proposal"
       - $ref: "#/channels/stream/messages/mls.reset"
       - $ref: "#/channels/stream/messages/mls.lost"
+      - $ref: "#/channels/stream/messages/mls.unreadable"
       - $ref: "#/channels/stream/messages/user.updated"
       - $ref: "#/channels/stream/messages/user.blocked"
       - $ref: "#/channels/stream/messages/thread.updated"
@@ -260,6 +262,15 @@ components:
           - properties:
               type: { const: mls.lost }
               payload: { $ref: "#/components/schemas/MlsLostPayload" }
+    mls.unreadable:
+      name: mls.unreadable
+      summary: A device cannot decrypt a range of messages.
+      payload:
+        allOf:
+          - $ref: "#/components/schemas/Envelope"
+          - properties:
+              type: { const: mls.unreadable }
+              payload: { $ref: "#/components/schemas/MlsUnreadablePayload" }
     user.updated:
       name: user.updated
       summary: The user's own profile or settings changed, or the profile of a watched user. Only the former has `settings`.
@@ -766,6 +777,21 @@ components:
         ver: {"type": "integer", "description": "Position of the change in its conversation.", "minimum": 0}
       examples:
         - {"epoch": 3, "generation": 1, "mls_epoch": 0, "ver": 20}
+    MlsUnreadablePayload:
+      type: "object"
+      description: "Payload of `mls.unreadable`. A device cannot decrypt a range of messages."
+      required: ["ver", "epoch", "generation", "mls_epoch", "user_id", "device_id", "from_seq", "to_seq"]
+      properties:
+        device_id: {"type": "string", "description": "The device id."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "minimum": 0}
+        from_seq: {"type": "integer", "description": "The first message that the device cannot decrypt.", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "minimum": 0}
+        to_seq: {"type": "integer", "description": "The last such message.", "minimum": 0}
+        user_id: {"type": "string", "description": "The user id."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "minimum": 0}
+      examples:
+        - {"device_id": "phone", "epoch": 3, "from_seq": 3, "generation": 0, "mls_epoch": 4, "to_seq": 7, "user_id": "bob", "ver": 14}
     MlsWelcomePayload:
       type: "object"
       description: "Payload of `mls.welcome`, which directly follows its commit."

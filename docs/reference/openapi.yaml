@@ -1127,6 +1127,73 @@ paths:
         "204": { description: The device has no sessions. }
         default: { $ref: "#/components/responses/Problem" }
   # encryption
+  /v1/identity:
+    get:
+      operationId: readIdentity
+      tags: [encryption]
+      summary: Get the caller's identity
+      description: Returns the identity key, the recovery data and the encryption state of each device.
+      parameters:
+        - $ref: "#/components/parameters/Device"
+      responses:
+        "200":
+          description: The identity.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/IdentityResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+    put:
+      operationId: setIdentity
+      tags: [encryption]
+      summary: Set or replace the caller's identity key
+      description: Fails with `conflict` unless the stored key is `identity_key` or `replaces`. A replacement proposes the removal of all of the caller's devices from their groups.
+      parameters:
+        - $ref: "#/components/parameters/Device"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PutIdentity" }
+      responses:
+        "204":
+          description: The key is stored.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/identities/query:
+    post:
+      operationId: queryIdentities
+      tags: [encryption]
+      summary: Look up identity keys
+      description: Unknown and erased users look like users without a key.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/QueryIdentities" }
+      responses:
+        "200":
+          description: The identities.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Identities" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/devices/{device_id}/approval:
+    put:
+      operationId: setDeviceApproval
+      tags: [encryption]
+      summary: Request or grant a device's approval
+      description: The device stores a request, and another device of the user stores a grant. Both appear in `GET /v1/identity`.
+      parameters:
+        - $ref: "#/components/parameters/DeviceId"
+        - $ref: "#/components/parameters/Device"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PutApproval" }
+      responses:
+        "204":
+          description: The request or grant is stored.
+        default: { $ref: "#/components/responses/Problem" }
   /v1/devices/{device_id}/key-packages:
     put:
       operationId: publishKeyPackages
@@ -1236,6 +1303,22 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/HandshakeResponse" }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/mls/commits/{ver}/sealed:
+    get:
+      operationId: readSealedMlsCommit
+      tags: [encryption]
+      summary: Get the sealed copy of a commit
+      description: For a device that has not processed a commit that an erasure has removed.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HandshakeVer"
+      responses:
+        "200":
+          description: The sealed commit.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/SealedCommitResponse" }
+        default: { $ref: "#/components/responses/Problem" }
   /v1/conversations/{id}/mls/join:
     post:
       operationId: joinMlsGroup
@@ -1256,6 +1339,40 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AckPayload" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/mls/reset:
+    post:
+      operationId: resetMlsGroup
+      tags: [encryption]
+      summary: Reset the MLS group
+      description: Owners and admins always may. Other resets are limited to one in ten minutes for each conversation.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PostReset" }
+      responses:
+        "204":
+          description: The generation is over, or has no group yet.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/mls/unreadable:
+    post:
+      operationId: reportUnreadableMessages
+      tags: [encryption]
+      summary: Report messages that a device cannot decrypt
+      description: Produces an `mls.unreadable` event, unless the user has read the messages on another device.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/PostUnreadable" }
+      responses:
+        "204":
+          description: The report was handled.
         default: { $ref: "#/components/responses/Problem" }
   /v1/conversations/{id}/mls/unprocessable:
     post:
@@ -3865,6 +3982,48 @@ components:
         hooks: {"type": "array", "items": {"$ref": "#/components/schemas/Hook"}}
       examples:
         - {"hooks": [{"created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66", "name": "CI", "user_id": "hook:fe71e094a1c22f66"}]}
+    Identities:
+      type: "object"
+      description: "Response to `POST /v1/identities/query`."
+      required: ["identities"]
+      properties:
+        identities: {"type": "array", "description": "One entry for each distinct user, in the order of the request.", "items": {"$ref": "#/components/schemas/IdentityEntry"}}
+      examples:
+        - {"identities": [{"deleted_devices": ["tablet"], "former_keys": [], "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=", "user_id": "bob"}]}
+    IdentityDevice:
+      type: "object"
+      description: "The encryption state of one of the caller's devices."
+      required: ["device_id", "deleted"]
+      properties:
+        deleted: {"type": "boolean", "description": "Whether the device was deleted. Its id cannot be used for encryption again."}
+        device_id: {"type": "string", "description": "The device id."}
+        grant: {"type": "string", "description": "The response to that request.", "contentEncoding": "base64"}
+        identity_key: {"type": "string", "description": "The identity key that has certified the device's key packages.", "contentEncoding": "base64"}
+        request: {"type": "string", "description": "The device's pending request for approval.", "contentEncoding": "base64"}
+      examples:
+        - {"deleted": false, "device_id": "phone", "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="}
+    IdentityEntry:
+      type: "object"
+      description: "The public identity of a user."
+      required: ["user_id", "former_keys", "deleted_devices"]
+      properties:
+        deleted_devices: {"type": "array", "description": "The deleted devices that had published key packages or requested approval.", "items": {"type": "string"}}
+        former_keys: {"type": "array", "description": "The last eight keys that were replaced, oldest first.", "items": {"type": "string", "contentEncoding": "base64"}}
+        identity_key: {"type": "string", "description": "The public identity key, if the user has one.", "contentEncoding": "base64"}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"deleted_devices": ["tablet"], "former_keys": [], "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=", "user_id": "bob"}
+    IdentityResponse:
+      type: "object"
+      description: "Response to `GET /v1/identity`."
+      required: ["now_ms", "devices"]
+      properties:
+        devices: {"type": "array", "description": "The devices that have published key packages, have requested approval or were deleted.", "items": {"$ref": "#/components/schemas/IdentityDevice"}}
+        identity_key: {"type": "string", "description": "The public identity key, if the user has one.", "contentEncoding": "base64"}
+        now_ms: {"type": "integer", "description": "The server's clock, in Unix milliseconds.", "minimum": 0}
+        recovery: {"type": "string", "description": "The recovery data that was last stored.", "contentEncoding": "base64"}
+      examples:
+        - {"devices": [{"deleted": false, "device_id": "phone", "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="}], "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=", "now_ms": 1767225600000}
     InboxEntry:
       type: "object"
       description: "A conversation in a user's inbox."
@@ -4252,19 +4411,21 @@ components:
     MlsGroupResponse:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/mls`."
-      required: ["mls_epoch", "generation", "group_id", "ver", "devices", "proposals"]
+      required: ["mls_epoch", "generation", "group_id", "ver", "head_seq", "devices", "proposals"]
       properties:
         devices: {"type": "array", "description": "The devices that have a leaf in the group.", "items": {"$ref": "#/components/schemas/MlsDeviceEntry"}}
         generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
         group_id: {"type": "string", "description": "The MLS group id. In epoch 0 it is a suggestion.", "contentEncoding": "base64"}
         group_info: {"type": "string", "description": "The GroupInfo of the current epoch. Absent in epoch 0.", "contentEncoding": "base64"}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message as of `ver`.", "minimum": 0}
         mls_epoch: {"type": "integer", "description": "The current MLS epoch. In epoch 0, any member may create the group.", "minimum": 0}
+        needs_commit: {"type": "boolean", "description": "Whether a failover or restore may have undone the removal of a device. A member must check the leaves and make a commit."}
         proposals: {"type": "array", "description": "The pending proposals.", "items": {"$ref": "#/components/schemas/MlsProposalPayload"}}
         ver: {"type": "integer", "description": "The `ver` of the latest change that the response reflects.", "minimum": 0}
         welcome: {"type": "string", "description": "The Welcome that added the caller's device, until that device makes a commit.", "contentEncoding": "base64"}
         welcome_ver: {"type": "integer", "description": "The `ver` of the commit that `welcome` belongs to. Continue with the changes after it.", "minimum": 0}
       examples:
-        - {"devices": [{"device_id": "phone", "user_id": "bob"}], "generation": 0, "group_id": "Z3JvdXA=", "group_info": "AAEABA==", "mls_epoch": 4, "proposals": [], "ver": 13, "welcome": "AAEAAw==", "welcome_ver": 12}
+        - {"devices": [{"device_id": "phone", "user_id": "bob"}], "generation": 0, "group_id": "Z3JvdXA=", "group_info": "AAEABA==", "head_seq": 7, "mls_epoch": 4, "proposals": [], "ver": 13, "welcome": "AAEAAw==", "welcome_ver": 12}
     MlsProposalPayload:
       type: "object"
       description: "Payload of `mls.proposal`."
@@ -4386,7 +4547,7 @@ components:
       properties:
         client_msg_id: {"type": "string", "description": "The caller's idempotency key.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
         commit: {"type": "string", "description": "The commit, as a `PublicMessage`.", "contentEncoding": "base64"}
-        group_info: {"type": "string", "description": "The GroupInfo of the new epoch. The first of a generation must contain the ratchet tree.", "contentEncoding": "base64"}
+        group_info: {"type": "string", "description": "The GroupInfo of the new epoch, with the ratchet tree and the external public key.", "contentEncoding": "base64"}
         welcome: {"type": ["string", "null"], "description": "One Welcome for all added devices. Required if the commit adds any.", "contentEncoding": "base64"}
       examples:
         - {"client_msg_id": "c-4", "commit": "AAEAAQ==", "group_info": "AAEABA==", "welcome": "AAEAAw=="}
@@ -4433,6 +4594,15 @@ components:
         thread: {"type": ["integer", "null"], "description": "The `seq` of a root message, if the receipt covers only the replies in its thread.", "maximum": 18446744073709551615, "minimum": 0}
       examples:
         - {"kind": "read", "seq": 42}
+    PostReset:
+      type: "object"
+      description: "Request body of `POST /v1/conversations/{id}/mls/reset`."
+      required: ["generation"]
+      additionalProperties: false
+      properties:
+        generation: {"type": "integer", "description": "The generation to end.", "maximum": 18446744073709551615, "minimum": 0}
+      examples:
+        - {"generation": 0}
     PostTyping:
       type: "object"
       description: "Request body of `POST /v1/conversations/{id}/typing`."
@@ -4454,6 +4624,17 @@ components:
         mls_epoch: {"type": "integer", "description": "The MLS epoch that the commit started.", "maximum": 18446744073709551615, "minimum": 0}
       examples:
         - {"device_id": "phone", "generation": 0, "mls_epoch": 4}
+    PostUnreadable:
+      type: "object"
+      description: "Request body of `POST /v1/conversations/{id}/mls/unreadable`."
+      required: ["device_id", "from_seq", "to_seq"]
+      additionalProperties: false
+      properties:
+        device_id: {"type": "string", "description": "The device id.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+        from_seq: {"type": "integer", "description": "The first message that the device cannot decrypt.", "maximum": 18446744073709551615, "minimum": 0}
+        to_seq: {"type": "integer", "description": "The last such message.", "maximum": 18446744073709551615, "minimum": 0}
+      examples:
+        - {"device_id": "phone", "from_seq": 3, "to_seq": 7}
     PresencePayload:
       type: "object"
       description: "Payload of `presence`."
@@ -4500,6 +4681,15 @@ components:
       type: "string"
       description: "The amount of detail shown in push notifications.\n\n- `none`: Only the fact that a message arrived.\n- `sender`: The sender.\n- `full`: The sender and the text."
       enum: ["none", "sender", "full"]
+    PutApproval:
+      type: "object"
+      description: "Request body of `PUT /v1/devices/{device_id}/approval`, with exactly one of its fields."
+      additionalProperties: false
+      properties:
+        grant: {"type": ["string", "null"], "description": "The opaque response of another device, up to 2048 bytes.", "contentEncoding": "base64"}
+        request: {"type": ["string", "null"], "description": "The device's opaque request, up to 2048 bytes. It clears the grant.", "contentEncoding": "base64"}
+      examples:
+        - {"request": "AQID"}
     PutBan:
       type: "object"
       description: "Request body of `PUT /v1/groups/{id}/bans/{user}`."
@@ -4510,6 +4700,17 @@ components:
         until_ms: {"type": ["integer", "null"], "description": "When the restriction ends, in Unix milliseconds. By default it lasts until it is lifted.", "maximum": 18446744073709551615, "minimum": 0}
       examples:
         - {"kind": "mute", "until_ms": 1767312000000}
+    PutIdentity:
+      type: "object"
+      description: "Request body of `PUT /v1/identity`."
+      required: ["identity_key"]
+      additionalProperties: false
+      properties:
+        identity_key: {"type": "string", "description": "The Ed25519 public key, 32 bytes.", "contentEncoding": "base64"}
+        recovery: {"type": ["string", "null"], "description": "Recovery data of up to 2048 bytes, signed by `identity_key`. If it is absent, the stored data is kept.", "contentEncoding": "base64"}
+        replaces: {"type": ["string", "null"], "description": "The stored key, if this request replaces it.", "contentEncoding": "base64"}
+      examples:
+        - {"identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="}
     PutKeyPackages:
       type: "object"
       description: "Request body of `PUT /v1/devices/{device_id}/key-packages`."
@@ -4519,6 +4720,15 @@ components:
         last_resort: {"type": ["string", "null"], "description": "The key package to hand out when no other is left. It replaces the previous one.", "contentEncoding": "base64"}
       examples:
         - {"key_packages": ["AAEABQ=="], "last_resort": "AAEABQ=="}
+    QueryIdentities:
+      type: "object"
+      description: "Request body of `POST /v1/identities/query`."
+      required: ["user_ids"]
+      additionalProperties: false
+      properties:
+        user_ids: {"type": "array", "description": "The users to look up.", "items": {"type": "string"}, "maxItems": 200}
+      examples:
+        - {"user_ids": ["bob"]}
     RateCondition:
       type: "object"
       description: "The sender has sent `messages` other messages or edits to the conversation in the window."
@@ -4709,6 +4919,14 @@ components:
         rules: {"type": "array", "items": {"$ref": "#/components/schemas/Rule"}, "maxItems": 32}
       examples:
         - {"rules": []}
+    SealedCommitResponse:
+      type: "object"
+      description: "Response to `GET /v1/conversations/{id}/mls/commits/{ver}/sealed`."
+      required: ["sealed_commit"]
+      properties:
+        sealed_commit: {"type": "string", "description": "The commit, encrypted to the members of the epoch that it ends.", "contentEncoding": "base64"}
+      examples:
+        - {"sealed_commit": "AQID"}
     SearchHit:
       type: "object"
       description: "A message that matches a search."

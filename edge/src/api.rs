@@ -17,6 +17,7 @@ mod directory;
 mod forward;
 mod group_ids;
 mod groups;
+mod identity;
 mod inbox;
 mod invites;
 mod key_packages;
@@ -132,9 +133,15 @@ fn encryption_routes() -> Router<Arc<Shared>> {
             "/v1/devices/{device_id}/key-packages",
             get(key_packages::count).put(key_packages::publish),
         )
+        .route("/v1/devices/{device_id}/approval", put(identity::approve))
+        .route("/v1/identity", get(identity::own).put(identity::set))
+        .route("/v1/identities/query", post(identity::query))
         .route("/v1/key-packages/claim", post(key_packages::claim))
         .route("/v1/conversations/{id}/mls", get(mls::group).post(mls::commit))
         .route("/v1/conversations/{id}/mls/commits/{ver}", get(mls::handshake))
+        .route("/v1/conversations/{id}/mls/commits/{ver}/sealed", get(mls::sealed_commit))
         .route("/v1/conversations/{id}/mls/join", post(mls::join))
         .route("/v1/conversations/{id}/mls/unprocessable", post(mls::unprocessable))
+        .route("/v1/conversations/{id}/mls/reset", post(mls::reset))
+        .route("/v1/conversations/{id}/mls/unreadable", post(mls::unreadable))
 }

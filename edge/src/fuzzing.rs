@@ -1,4 +1,4 @@
-//! Entry points for `tests/fuzz`: the parsers of unauthenticated input. They are not part of normal
+//! Entry points for `tests/fuzz`: the parsers of untrusted input. They are not part of normal
 //! builds.
 
 use std::net::IpAddr;
@@ -15,6 +15,7 @@ use crate::admission::Endpoint;
 use crate::extract::{self, Parameters};
 use crate::listener::proxies::{self, Proxies};
 use crate::listener::tickets::Tickets;
+use crate::mls::{Bundle, verify_key_package};
 use crate::problem::Refused;
 use crate::transport::mqtt::packet::{Decoder, Packet};
 use crate::transport::mqtt::publishes::Publishes;
@@ -129,4 +130,33 @@ pub fn mqtt<'a>(chunks: impl Iterator<Item = &'a [u8]>) -> (usize, Option<u8>) {
         }
     }
     (count, None)
+}
+
+/// Verifies an MLS key package.
+///
+/// # Errors
+/// The problem that the client would get.
+pub fn key_package(package: &[u8], now_ms: u64) -> Result<(), Problem> {
+    verify_key_package(package, now_ms).map(drop).map_err(|refusal| problem(refusal.into()))
+}
+
+/// Verifies an MLS commit against the `previous` GroupInfo. An empty `previous` or `welcome` is
+/// absent.
+///
+/// # Errors
+/// The problem that the client would get.
+pub fn commit(
+    previous: &[u8],
+    commit: &[u8],
+    welcome: &[u8],
+    group_info: &[u8],
+    now_ms: u64,
+) -> Result<(), Problem> {
+    let bundle = Bundle {
+        commit: Bytes::copy_from_slice(commit),
+        welcome: (!welcome.is_empty()).then(|| Bytes::copy_from_slice(welcome)),
+        group_info: Bytes::copy_from_slice(group_info),
+    };
+    let verified = bundle.verify((!previous.is_empty()).then_some(previous), now_ms);
+    verified.map(drop).map_err(|refusal| problem(refusal.into()))
 }

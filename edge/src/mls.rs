@@ -4,20 +4,20 @@
 //! previous epoch from the stored GroupInfo, and the shard owner accepts the result only if that
 //! epoch is still current. Signature checks therefore never delay a shard.
 
+mod joinable;
+
 use bytes::Bytes;
 use limits::FairSemaphore;
+use mls_member::Leaf;
 use mls_rs::error::MlsError;
-use mls_rs::extension::ExtensionType;
 use mls_rs::external_client::builder::MlsConfig;
 use mls_rs::external_client::{ExternalClient, ExternalReceivedMessage};
-use mls_rs::group::proposal::Proposal;
-use mls_rs::group::{CommitEffect, ContentType, ExportedTree, Roster, Sender};
-use mls_rs::identity::SigningIdentity;
+use mls_rs::group::proposal::{AddProposal, Proposal};
+use mls_rs::group::{CommitEffect, ContentType, Roster, Sender};
 use mls_rs::identity::basic::BasicIdentityProvider;
 use mls_rs::time::MlsTime;
 use mls_rs::{CipherSuite, CryptoProvider, MlsMessage, MlsMessageDescription, WireFormat};
 use mls_rs_crypto_rustcrypto::RustCryptoProvider;
-use wire::change::Handshake;
 use wire::command::{Actor, Refusal};
 use wire::limits::{KEY_PACKAGE_BYTES, MLS_ADDS, MLS_GROUP_ID_BYTES};
 use wire::{DeviceId, ErrorCode, TenantId, UserId};
@@ -61,24 +61,31 @@ pub(crate) struct Identity {
     pub(crate) user: UserId,
     pub(crate) device: DeviceId,
     pub(crate) signature_key: Bytes,
+    /// The identity key that has certified the device, if its certificate is valid.
+    pub(crate) identity_key: Option<Bytes>,
 }
 
 impl Identity {
-    fn new(identity: &SigningIdentity) -> Result<Self, Refusal> {
-        let basic = identity.credential.as_basic();
-        let parsed = basic.and_then(|it| wire::mls::parse_credential(&it.identifier));
+    fn new(leaf: Leaf) -> Result<Self, Refusal> {
+        let parsed = wire::mls::parse_credential(&leaf.credential);
         let message = "a credential is not a user id, a zero byte and a device id";
         let (user, device) = parsed.ok_or_else(|| bad(message))?;
-        Ok(Self { user, device, signature_key: identity.signature_key.to_vec().into() })
+        let identity_key = leaf.identity_key().map(Bytes::copy_from_slice);
+        Ok(Self { user, device, signature_key: leaf.signature_key.into(), identity_key })
     }
 
     fn at(roster: &Roster<'_>, index: u32) -> Result<Self, Refusal> {
-        Self::new(&roster.member_with_index(index).map_err(invalid("commit"))?.signing_identity)
+        let member = roster.member_with_index(index).map_err(invalid("commit"))?;
+        Self::new(Leaf::new(index, &member.signing_identity, &member.extensions))
+    }
+
+    fn added_by(add: &AddProposal) -> Result<Self, Refusal> {
+        Self::new(Leaf::new(0, add.signing_identity(), &add.leaf_node_extensions()))
     }
 
     /// Returns the owner of a key package that was verified earlier.
     pub(crate) fn of_key_package(package: &[u8]) -> Option<Self> {
-        Self::new(MlsMessage::from_bytes(package).ok()?.as_key_package()?.signing_identity()).ok()
+        Self::new(mls_member::KeyPackage::leaf(package)?).ok()
     }
 }
 
@@ -89,10 +96,11 @@ pub(crate) fn verify_key_package(package: &[u8], now_ms: u64) -> Result<(Identit
         return Err(Refusal::new(ErrorCode::TooLarge, message));
     }
     let message = parse("key package", package, WireFormat::KeyPackage)?;
+    joinable::check_key_package(package)?;
     let package = observer().validate_key_package(message, Some(time(now_ms)));
     let package = package.map_err(invalid("key package"))?;
     let expiry = package.expiration().map_err(invalid("key package"))?.seconds_since_epoch();
-    Ok((Identity::new(package.signing_identity())?, expiry.saturating_mul(1_000)))
+    Ok((Identity::added_by(&package.into())?, expiry.saturating_mul(1_000)))
 }
 
 /// The messages of `POST /v1/conversations/{id}/mls`.
@@ -117,8 +125,10 @@ pub(crate) struct Effect {
     pub(crate) is_external: bool,
     pub(crate) added: Vec<Identity>,
     pub(crate) removed: Vec<Identity>,
-    /// The new ratchet tree, if the GroupInfo does not contain it.
-    pub(crate) tree: Option<Bytes>,
+    /// Whether the committer's existing leaf gets another signature key or certifier.
+    pub(crate) changes_keys: bool,
+    /// The result of [`mls_member::seal_commit`], or empty.
+    pub(crate) sealed: Bytes,
 }
 
 impl Bundle {
@@ -143,24 +153,25 @@ impl Bundle {
     }
 
     /// Verifies the bundle against the GroupInfo of the epoch that it ends, or `None` in epoch 0.
-    pub(crate) fn verify(
-        &self,
-        previous: Option<&Handshake>,
-        now_ms: u64,
-    ) -> Result<Effect, Refusal> {
+    pub(crate) fn verify(&self, previous: Option<&[u8]>, now_ms: u64) -> Result<Effect, Refusal> {
         let commit = parse("commit", &self.commit, WireFormat::PublicMessage)?;
         let group_info = parse("group_info", &self.group_info, WireFormat::GroupInfo)?;
         let added = self.check_welcome(&commit)?;
-        match previous {
-            Some(previous) => follow(previous, commit, group_info, added, now_ms),
-            None => create(&self.header()?, group_info, added),
-        }
+        let effect = match previous {
+            Some(previous) => {
+                follow(&self.header()?, previous, commit, group_info.clone(), added, now_ms)?
+            }
+            None => create(&self.header()?, group_info.clone(), added)?,
+        };
+        joinable::check_group_info(group_info)?;
+        let sealed = previous.and_then(|it| mls_member::seal_commit(it, &self.commit));
+        Ok(Effect { sealed: sealed.unwrap_or_default().into(), ..effect })
     }
 
     /// Checks that the Welcome addresses the devices that the commit adds, and returns those.
     fn check_welcome(&self, commit: &MlsMessage) -> Result<Vec<Identity>, Refusal> {
         let adds = commit.proposals_by_value().into_iter().filter_map(|proposal| {
-            if let Proposal::Add(add) = proposal { Some(add.key_package()) } else { None }
+            if let Proposal::Add(add) = proposal { Some(&**add) } else { None }
         });
         let adds: Vec<_> = adds.collect();
         if adds.len() > MLS_ADDS {
@@ -172,14 +183,14 @@ impl Bundle {
         let addressed = welcome.as_ref().map(MlsMessage::welcome_key_package_references);
         let suite = RustCryptoProvider::new().cipher_suite_provider(SUITE);
         let suite = suite.expect("the provider supports the mandatory cipher suite");
-        let is_addressed = |package: &&mls_rs::KeyPackage| {
-            let reference = package.to_reference(&suite);
+        let is_addressed = |add: &&AddProposal| {
+            let reference = add.key_package().to_reference(&suite);
             reference.is_ok_and(|it| addressed.iter().flatten().any(|other| **other == it))
         };
         if adds.is_empty() == welcome.is_some() || !adds.iter().all(is_addressed) {
             return Err(bad("welcome: must address the devices that the commit adds"));
         }
-        adds.into_iter().map(|package| Identity::new(package.signing_identity())).collect()
+        adds.into_iter().map(Identity::added_by).collect()
     }
 }
 
@@ -195,7 +206,7 @@ fn create(
     let (context, roster) = (group.group_context(), group.roster());
     let committer = Identity::at(&roster, signer)?;
     added.push(committer.clone());
-    let leaves = roster.member_identities_iter().map(Identity::new);
+    let leaves = roster.members_iter().map(|member| Identity::at(&roster, member.index));
     let leaves: Vec<Identity> = leaves.collect::<Result<_, _>>()?;
     if context.epoch != 1
         || context.group_id != header.group_id
@@ -205,27 +216,37 @@ fn create(
     {
         return Err(bad("group_info: does not describe the group after the commit"));
     }
-    Ok(Effect { committer, is_external: false, added, removed: Vec::new(), tree: None })
+    Ok(Effect {
+        committer,
+        is_external: false,
+        added,
+        removed: Vec::new(),
+        changes_keys: false,
+        sealed: Bytes::new(),
+    })
 }
 
 /// Applies a commit to the previous epoch, and checks that the GroupInfo describes the result.
 fn follow(
-    previous: &Handshake,
+    header: &CommitHeader,
+    previous: &[u8],
     commit: MlsMessage,
     group_info: MlsMessage,
     mut added: Vec<Identity>,
     now_ms: u64,
 ) -> Result<Effect, Refusal> {
-    let restore = || {
-        let tree = previous.tree.as_deref().map(ExportedTree::from_bytes).transpose()?;
-        observer().observe_group(MlsMessage::from_bytes(&previous.message)?, tree, None)
-    };
+    let restore = || observer().observe_group(MlsMessage::from_bytes(previous)?, None, None);
     let mut group = restore().map_err(invalid("the previous GroupInfo"))?;
     let removed = commit.proposals_by_value().into_iter().filter_map(|proposal| {
         let Proposal::Remove(remove) = proposal else { return None };
         Some(Identity::at(&group.roster(), remove.to_remove()))
     });
     let removed = removed.collect::<Result<_, _>>()?;
+    let former = if let Sender::Member(index) = header.sender {
+        Some(Identity::at(&group.roster(), index)?)
+    } else {
+        None
+    };
 
     let processed = group.process_incoming_message_with_time(commit, time(now_ms));
     let ExternalReceivedMessage::Commit(commit) = processed.map_err(invalid("commit"))? else {
@@ -237,12 +258,10 @@ fn follow(
     let committer = Identity::at(&group.roster(), commit.committer)?;
     added.extend(commit.is_external.then(|| committer.clone()));
 
-    let extensions = group_info.as_group_info().map(|info| info.extensions());
-    let has_tree = extensions.is_some_and(|it| it.has_extension(ExtensionType::RATCHET_TREE));
     group.process_incoming_message(group_info).map_err(invalid("group_info"))?;
-    let tree = (!has_tree).then(|| group.export_tree()).transpose().map_err(invalid("commit"))?;
-    let tree = tree.map(Bytes::from);
-    Ok(Effect { committer, is_external: commit.is_external, added, removed, tree })
+    let changes_keys = former.is_some_and(|former| former != committer);
+    let is_external = commit.is_external;
+    Ok(Effect { committer, is_external, added, removed, changes_keys, sealed: Bytes::new() })
 }
 
 fn observer() -> ExternalClient<impl MlsConfig> {

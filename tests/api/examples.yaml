@@ -151,6 +151,14 @@ Hook:
   - {hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123}
 HookList:
   - {hooks: [{hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123}]}
+Identities:
+  - {identities: [{user_id: bob, identity_key: 11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=, former_keys: [], deleted_devices: [tablet]}]}
+IdentityDevice:
+  - {device_id: phone, deleted: false, identity_key: 11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=}
+IdentityEntry:
+  - {user_id: bob, identity_key: 11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=, former_keys: [], deleted_devices: [tablet]}
+IdentityResponse:
+  - {now_ms: 1767225600000, identity_key: 11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=, devices: [{device_id: phone, deleted: false, identity_key: 11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=}]}
 InboxEntry:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, head_seq: 42, read_seq: 40, unread: 2, last_ts_ms: 1767225600123, mentions: 1, last: {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}, settings: {muted_until_ms: null, notify: all, archived: false, pinned: true, marked_unread: false}}
 InboxResponse:
@@ -220,13 +228,15 @@ MlsCommitPayload:
 MlsDeviceEntry:
   - {user_id: bob, device_id: phone}
 MlsGroupResponse:
-  - {mls_epoch: 4, generation: 0, group_id: Z3JvdXA=, ver: 13, group_info: AAEABA==, welcome: AAEAAw==, welcome_ver: 12, devices: [{user_id: bob, device_id: phone}], proposals: []}
+  - {mls_epoch: 4, generation: 0, group_id: Z3JvdXA=, ver: 13, head_seq: 7, group_info: AAEABA==, welcome: AAEAAw==, welcome_ver: 12, devices: [{user_id: bob, device_id: phone}], proposals: []}
 MlsLostPayload:
   - {ver: 12, epoch: 3, generation: 0, mls_epoch: 4, sender: alice, client_msg_id: c-5}
 MlsProposalPayload:
   - {ver: 12, epoch: 3, generation: 0, mls_epoch: 4, kind: remove, user_id: bob, device_id: phone}
 MlsResetPayload:
   - {ver: 20, epoch: 3, generation: 1, mls_epoch: 0}
+MlsUnreadablePayload:
+  - {ver: 14, epoch: 3, generation: 0, mls_epoch: 4, user_id: bob, device_id: phone, from_seq: 3, to_seq: 7}
 MlsWelcomePayload:
   - {ver: 12, epoch: 3, generation: 0, mls_epoch: 4, devices: [{user_id: bob, device_id: phone}], welcome: AAEAAw==}
 Named:
@@ -257,10 +267,14 @@ PostMessage:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, client_msg_id: a-1, body: The lamp is lit., mentions: [bob], meta: {mood: calm}}
 PostReceipt:
   - {kind: read, seq: 42}
+PostReset:
+  - {generation: 0}
 PostTyping:
   - {state: start}
 PostUnprocessable:
   - {generation: 0, mls_epoch: 4, device_id: phone}
+PostUnreadable:
+  - {device_id: phone, from_seq: 3, to_seq: 7}
 PresencePayload:
   - {user_id: bob, state: away}
   - {user_id: bob, state: offline, last_seen_ms: 1767225640000}
@@ -272,10 +286,16 @@ PresenceWatchPayload:
   - {user_ids: [bob, cid]}
 Problem:
   - {type: 'about:blank', title: Wrong zone, status: 421, code: wrong_zone, detail: this edge may not serve the tenant's zone, alternatives: ['http://127.0.0.1:8081']}
+PutApproval:
+  - {request: AQID}
 PutBan:
   - {kind: mute, until_ms: 1767312000000}
+PutIdentity:
+  - {identity_key: 11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=}
 PutKeyPackages:
   - {key_packages: [AAEABQ==], last_resort: AAEABQ==}
+QueryIdentities:
+  - {user_ids: [bob]}
 RateCondition:
   - {kind: rate, messages: 20, window_s: 10}
 ReactPayload:
@@ -322,6 +342,8 @@ Rule:
   - {name: scams, action: hold, when: {kind: words, words: [free money]}}
 RuleList:
   - {rules: []}
+SealedCommitResponse:
+  - {sealed_commit: AQID}
 SearchHit:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 42, sender: bob, ts_ms: 1767225600123, snippet: Fog from the west, highlights: [[0, 3]]}
 SearchResponse:

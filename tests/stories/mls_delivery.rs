@@ -1,6 +1,11 @@
 //! Tests of the MLS delivery service, with clients that share no code with the SDKs.
 
+mod certified;
 mod device;
+mod hostile;
+mod identities;
+mod restore;
+mod sends;
 
 use std::collections::BTreeSet;
 
@@ -10,9 +15,11 @@ use hearth_stories::mesh::{Mesh, load_world, small_world};
 use hearth_stories::socket::Socket;
 use hearth_stories::user::{Retry, User};
 use hearth_stories::{eventually, http, markers};
+use mls_member::IdentityKey;
 use ring::hmac;
 use serde_json::{Value, json};
 
+use self::certified::{Certified, base64, bytes};
 use self::device::{Commit, Device, decode, decrypt, encode, encrypt};
 use crate::text;
 use crate::user::sign_in;
@@ -38,6 +45,17 @@ async fn the_delivery_service_orders_and_checks_encrypted_conversations() {
         Box::pin(reports_are_verified_by_franking(&mesh)),
         Box::pin(creation_follows_settings_and_blocks(&mesh)),
     );
+    // Running these at once as well would make a slow machine shed load.
+    Box::pin(hostile::a_group_that_cannot_be_joined_is_rejected(&mesh)).await;
+    Box::pin(hostile::admins_can_always_reset_and_members_once_in_ten_minutes(&mesh)).await;
+    Box::pin(hostile::a_device_cannot_be_removed_and_added_again_without_cause(&mesh)).await;
+    Box::pin(hostile::a_key_package_may_list_a_later_version(&mesh)).await;
+    Box::pin(identities::a_device_with_only_a_token_is_listed_and_gets_no_leaf(&mesh)).await;
+    Box::pin(identities::approvals_are_relayed_and_bounded(&mesh)).await;
+    Box::pin(identities::a_replaced_identity_loses_its_packages_and_leaves(&mesh)).await;
+    Box::pin(identities::a_deleted_device_id_never_returns(&mesh)).await;
+    Box::pin(sends::pipelined_sends_keep_their_order_and_stop_at_a_new_member(&mesh)).await;
+    Box::pin(sends::unreadable_messages_are_reported_despite_mutes_and_hidden_history(&mesh)).await;
     Box::pin(one_commit_wins_and_large_ones_survive_a_crash(&mut mesh)).await;
 }
 
@@ -162,21 +180,14 @@ async fn invalid_commits_leave_no_trace(mesh: &Mesh) {
         assert_eq!(response.code(), code, "{response:?}");
     }
     assert_eq!(cat.state(&id).await, before);
-
-    // The server keeps the tree if a GroupInfo omits it.
-    let treeless = with("group_info", &encode(&valid.after.group_info_message(false).unwrap()));
-    let group = cat.commit(&id, Commit { body: treeless, after: valid.after.clone() }).await;
-    cat.commit(&id, Commit::new(&group, &[], &[])).await;
+    cat.commit(&id, valid).await;
 }
 
 async fn removed_members_and_deleted_devices_must_leave(mesh: &Mesh) {
     let [fay, gus, hal] = phones(mesh, ["fay", "gus", "hal"]).await;
     let (id, mut group) = fay.create(&["gus", "hal"]).await;
     fay.user.request_ok("PUT", &format!("/v1/groups/{id}/bans/gus"), json!({"kind": "ban"})).await;
-    eventually("the inbox to list the group", || async {
-        hal.user.get("/v1/inbox").await["conversations"].get(0).map(drop)
-    })
-    .await;
+    hal.until_listed().await;
     hal.user.request_ok("DELETE", "/v1/devices/phone", Value::Null).await;
     let proposals = fay.events(&id, "mls.proposal").await;
     let proposed: Vec<_> = proposals.iter().map(|it| [&it["kind"], &it["user_id"]]).collect();
@@ -191,8 +202,6 @@ async fn removed_members_and_deleted_devices_must_leave(mesh: &Mesh) {
     assert_eq!(fay.send(&id, encrypt(&mut group, "yes"), true).await.code(), "");
     let again = Commit::new(&group, &[hal.key_package()], &[]);
     assert_eq!(fay.post(&id, "", &again.body).await.code(), "mls_client_mismatch");
-    hal.publish().await;
-    fay.commit(&id, again).await;
 }
 
 async fn devices_rejoin_and_groups_reset(mesh: &Mesh) {
@@ -207,9 +216,7 @@ async fn devices_rejoin_and_groups_reset(mesh: &Mesh) {
     assert_eq!(wiped.join(&id).await.current_epoch(), 2);
 
     let tablet = Device::new(mesh, 2, "jon", "tablet");
-    let (after, commit) =
-        tablet.client.commit_external(decode(&tablet.state(&id).await["group_info"])).unwrap();
-    let group = tablet.commit(&id, Commit::of(&commit, after)).await;
+    let group = tablet.commit(&id, tablet.external_commit(&id).await).await;
 
     // The first report is about a commit before the device rejoined, and the last is a retry.
     for (mls_epoch, generation) in [(1, 0), (3, 1), (3, 1)] {
@@ -230,6 +237,8 @@ async fn reports_are_verified_by_franking(mesh: &Mesh) {
     let (id, mut group) = mal.create(&["ned"]).await;
     let (key, content) = ([9; 32], br#"{"body":"a threat"}"#);
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), content).as_ref().to_vec();
+    // The sender's position follows the tag.
+    let tag = [tag, vec![0xff; 16]].concat();
     let message = group.encrypt_application_message(&[&key[..], content].concat(), tag).unwrap();
     mal.send(&id, encode(&message), true).await;
     for (plaintext, status) in [(br#"{"body":"invented"}"#, 400), (content, 201)] {
@@ -271,8 +280,15 @@ async fn creation_follows_settings_and_blocks(mesh: &Mesh) {
     assert_ne!(plain["conversation_id"], id);
     let mut group = pam.start(&id, &["oli"]).await;
     assert_eq!(pam.send(&id, encrypt(&mut group, "hi"), true).await.code(), "blocked");
+    group = pam.commit(&id, Commit::new(&group, &[], &[])).await;
+    assert_eq!(oli.events(&id, "mls.commit").await.len(), 2);
     oli.user.request_ok("DELETE", "/v1/blocks/pam", Value::Null).await;
     assert_eq!(pam.send(&id, encrypt(&mut group, "hi"), true).await.code(), "");
+    oli.user.request_ok("PUT", "/v1/blocks/pam", Value::Null).await;
+    let report = json!({"device_id": "phone", "from_seq": 1, "to_seq": 1});
+    assert_eq!(oli.post(&id, "/unreadable", &report).await.status, 204);
+    assert!(pam.events(&id, "mls.unreadable").await.is_empty());
+    oli.user.request_ok("DELETE", "/v1/blocks/pam", Value::Null).await;
     let misplaced =
         pam.send(&text(&plain["conversation_id"]), encrypt(&mut group, "hi"), true).await;
     assert_eq!(misplaced.code(), "bad_request");
@@ -307,6 +323,7 @@ async fn one_commit_wins_and_large_ones_survive_a_crash(mesh: &mut Mesh) {
 #[ignore = "soak: mls"]
 async fn an_erased_user_is_in_no_handshake_or_key_package() {
     const ERASED: &str = "leaver-7c3f9a";
+    const DEVICE: &str = "tablet-5e1b2d";
     let mesh = Mesh::in_world(&small_world());
     let [ann, leaver] = phones(&mesh, ["keptcontrol", ERASED]).await;
     let (active, mut group) = ann.create(&[ERASED]).await;
@@ -314,6 +331,15 @@ async fn an_erased_user_is_in_no_handshake_or_key_package() {
     group.process_incoming_message(decode(&own.body["commit"])).unwrap();
     leaver.commit(&active, own).await;
     let (idle, _) = leaver.create(&["keptcontrol"]).await;
+    ann.send(&active, encrypt(&mut group, "hello"), true).await;
+    let report = json!({"device_id": DEVICE, "from_seq": 1, "to_seq": 1});
+    assert_eq!(leaver.post(&active, "/unreadable", &report).await.status, 204);
+    let (lagging, lagged, missed) = Box::pin(commit_missed_by_a_member(&mesh, ERASED)).await;
+    let approval = format!("/v1/devices/{DEVICE}/approval");
+    leaver.user.request_ok("PUT", &approval, json!({"request": base64(ERASED.as_bytes())})).await;
+    leaver.user.delete(&format!("/v1/devices/{DEVICE}")).await;
+    let identity = certified::identity(&IdentityKey::generate(), ERASED.as_bytes());
+    leaver.user.request_ok("PUT", "/v1/identity", identity).await;
     markers::assert_present(mesh.dir(), &[ERASED]);
 
     let token = mesh.token_with_roles("demo", "ada", &["tenant_admin"]);
@@ -334,33 +360,24 @@ async fn an_erased_user_is_in_no_handshake_or_key_package() {
         [false, false, true, true]
     );
     mesh.purge("global");
-    markers::assert_absent(mesh.dir(), &[ERASED], "keptcontrol");
+    markers::assert_absent(mesh.dir(), &[ERASED, DEVICE], "keptcontrol");
+    assert!(ann.events(&active, "mls.unreadable").await.is_empty());
+    assert_eq!(
+        identities::identity_of(&ann, ERASED).await,
+        json!({"user_id": ERASED, "former_keys": [], "deleted_devices": []})
+    );
+
+    assert_eq!(lagging.code("GET", &missed, Value::Null).await, "not_found");
+    let sealed = bytes(&lagging.get(&format!("{missed}/sealed")).await["sealed_commit"]);
+    let commit = lagged.unseal_commit(&sealed).unwrap();
+    assert_eq!(lagged.apply(&commit).unwrap().unwrap().epoch(), 2);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restore_repeats_the_deletion_of_a_device() {
-    let mut mesh = Mesh::for_load("one-region");
-    let [fay, hal] = ["fay", "hal"].map(|name| Device::new(&mesh, 0, name, "phone"));
-    hal.publish().await;
-    hal.put(json!({"key_packages": [], "last_resort": hal.key_package()})).await;
-    let (id, _) = fay.create(&["hal"]).await;
-    let backups = tempfile::tempdir().unwrap();
-    let url = backups.path().to_str().unwrap();
-    mesh.run_ok(&["backup", "create", "--to", url]);
-    hal.user.delete("/v1/devices/phone").await;
-    let spares = backups.path().join("eu/spares/ledger/decisions.z1");
-    eventually("the mirrored decision", || async {
-        spares
-            .exists()
-            .then(|| hearth_stories::markers::find(&spares, &["device_deletion"]))?
-            .pop_first()
-    })
-    .await;
-
-    mesh.stop();
-    std::fs::remove_dir_all(mesh.dir()).unwrap();
-    mesh.run_ok(&["backup", "restore", "--from", url]);
-    mesh.start();
-    assert_eq!(fay.events(&id, "mls.proposal").await[0]["user_id"], "hal");
-    assert!(fay.claim(&["hal"]).await.is_empty());
+/// Returns a member, their group, and the path of a commit by `other` that they have not applied.
+async fn commit_missed_by_a_member(mesh: &Mesh, other: &str) -> (User, mls_member::Group, String) {
+    let member = Certified::first(mesh, "lagging", &IdentityKey::generate()).await;
+    let (id, group) = member.create(&[other]).await;
+    let other = Device::new(mesh, 0, other, "laptop");
+    let ack = other.post(&id, "", &other.external_commit(&id).await.body).await.body;
+    (member.device.user, group, format!("/v1/conversations/{id}/mls/commits/{}", ack["ver"]))
 }

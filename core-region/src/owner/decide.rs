@@ -36,6 +36,8 @@ pub(super) struct Decider {
     pub(super) epoch: Epoch,
     pub(super) era: Era,
     pub(super) starts: Starts,
+    /// The epoch of the newest fork that was open when the term began.
+    pub(super) last_fork: Option<Epoch>,
     /// The wall clock in milliseconds since the Unix epoch, read once per iteration of the owner
     /// task.
     pub(super) now_ms: u64,
@@ -59,6 +61,16 @@ impl Decider {
         }
     }
 
+    pub(super) fn open_fork(&self) -> Option<Epoch> {
+        self.last_fork.filter(|_| self.progress.has_forks())
+    }
+
+    fn mark_fork(&mut self, entry: &mut Entry) {
+        if let Some(marker) = entry.conversation.mls_fork_marker(self.context(), self.open_fork()) {
+            self.apply(entry, vec![marker]);
+        }
+    }
+
     pub(super) fn decide(
         &mut self,
         entry: &mut Entry,
@@ -67,6 +79,8 @@ impl Decider {
         command: Command,
         duplicate: Option<&DedupeEntry>,
     ) {
+        self.mark_fork(entry);
+        let command = maybe_drop_precondition(command);
         let outcome = if matches!(command, Command::Mesh(MeshCommand::Move { .. }))
             && self.progress.has_forks()
         {
@@ -98,7 +112,7 @@ impl Decider {
         command: MlsCommand,
         duplicate: Option<&DedupeEntry>,
     ) -> Outcome {
-        let command = maybe_rebase(command, entry, actor);
+        let command = maybe_rebase(command, self.context(), entry, actor);
         let decision = entry.conversation.decide_mls(self.context(), actor, command, duplicate)?;
         if !decision.changes.is_empty() {
             self.apply(entry, decision.changes);
@@ -116,6 +130,7 @@ impl Decider {
         duplicate: Option<&DedupeEntry>,
         first_seq: u64,
     ) {
+        self.mark_fork(entry);
         let recovered = entry.conversation.recover(self.context(), stranded, duplicate, first_seq);
         let recovered = recovered.filter(|change| !spares_owner(entry, change));
         if let Some(change) = recovered.map(|change| maybe_replay_commit(change, stranded)) {
@@ -230,13 +245,33 @@ fn spares_owner(_entry: &Entry, _change: &Change) -> bool {
 }
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn maybe_rebase(command: MlsCommand, _entry: &Entry, _actor: &Actor) -> MlsCommand {
+fn maybe_rebase(
+    command: MlsCommand,
+    _context: DecisionContext<'_>,
+    _entry: &Entry,
+    _actor: &Actor,
+) -> MlsCommand {
     fail::fail_point!("two-commits-accepted", |_| {
         let mut command = command.clone();
         if let MlsCommand::Commit { verified: Some(verified), .. } = &mut command
-            && let Ok(Answer::MlsGroup { group, .. }) = _entry.conversation.mls_group(_actor)
+            && let Ok(Answer::MlsGroup { group, .. }) =
+                _entry.conversation.mls_group(_context, _actor, None)
         {
             verified.base = group;
+        }
+        command
+    });
+    command
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn maybe_drop_precondition(command: Command) -> Command {
+    fail::fail_point!("stale-send-accepted", |_| {
+        let mut command = command.clone();
+        if let Command::User(UserCommand::Send(draft)) = &mut command
+            && let Some(ciphertext) = draft.body.ciphertext().cloned()
+        {
+            draft.body = wire::message::Body::mls(ciphertext, false);
         }
         command
     });

@@ -71,6 +71,7 @@ impl Dispatch {
                 epoch: term.epoch,
                 era: options.restore.era,
                 starts: term.starts.clone(),
+                last_fork: term.forks.last().map(|fork| fork.epoch),
                 now_ms: options.wall_clock.unix_ms(),
                 pending: Pending::new(term.epoch, term.start, last_ts_ms),
                 progress: options.progress.clone(),
@@ -158,8 +159,9 @@ impl Dispatch {
                 self.decider.reply_unconfirmed(entry, to, Ok(Answer::People(found)));
             }
             // The gate has verified that this is the named user's stream.
-            OwnerRequest::Query { rid, query: Query::DeviceKeys { .. }, .. } => {
-                let keys = entry.conversation.device_keys(self.decider.context());
+            OwnerRequest::Query { rid, actor, query: Query::DeviceKeys { user }, .. } => {
+                let is_own = actor.is_some_and(|actor| actor.user == user);
+                let keys = entry.conversation.device_keys(self.decider.context(), is_own);
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(keys));
             }
             // Services accept and reject requests based on their tables, so these are never stale.
@@ -168,8 +170,8 @@ impl Dispatch {
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(entries));
             }
             OwnerRequest::Query { rid, actor, query, .. } => {
-                let (to, now_ms) = (ReplyTo { outbox: from, rid }, self.decider.now_ms);
-                let answer = |by| rights::answer(&entry.conversation, by, &query, now_ms);
+                let to = ReplyTo { outbox: from, rid };
+                let answer = |by| rights::answer(&entry.conversation, by, &query, &self.decider);
                 if let Some(outcome) = actor.as_ref().and_then(answer) {
                     self.decider.reply(entry, to, outcome);
                 } else {

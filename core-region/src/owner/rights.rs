@@ -5,6 +5,7 @@ use conversation::sequencer::Conversation;
 use wire::ErrorCode;
 use wire::command::{Actor, Answer, Query, Refusal};
 
+use super::decide::Decider;
 use crate::outbox::Outcome;
 
 /// Returns `None` if the query is about something else.
@@ -12,8 +13,9 @@ pub(super) fn answer(
     state: &Conversation,
     actor: &Actor,
     query: &Query,
-    now_ms: u64,
+    decider: &Decider,
 ) -> Option<Outcome> {
+    let now_ms = decider.now_ms;
     if let Query::Restrictions { after, limit } = query {
         Some(Ok(state.list_restrictions(after.as_ref(), *limit, now_ms)))
     } else if *query == Query::Invites {
@@ -25,7 +27,7 @@ pub(super) fn answer(
     } else if let Query::Successors { if_owner } = query {
         Some(state.list_successors(actor, *if_owner, now_ms))
     } else if *query == Query::MlsGroup {
-        Some(state.mls_group(actor))
+        Some(state.mls_group(decider.context(), actor, decider.open_fork()))
     } else if let Query::MayAdd { user } = query {
         // The gate has verified that this is the stream of `user`.
         if state.person().blocks(&actor.user) {

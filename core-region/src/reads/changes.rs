@@ -44,7 +44,7 @@ impl Pages {
         let query = RowQuery::One(row);
         let rows = retry_within(READ_TIMEOUT, || self.store.raw_rows(&query)).await?;
         let row = rows.first().and_then(|row| row.read::<HandshakeRow>());
-        Ok(Answer::Handshake(row.map(|row| row.handshake)))
+        Ok(Answer::Handshake(row.map(|row| row.message)))
     }
 
     /// Returns the seqs of the deleted messages among those that the page has reactions to.

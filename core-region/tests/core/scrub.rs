@@ -10,7 +10,7 @@ use conversation::projection::{HandshakeRow, Kind, StampedRow, project};
 use conversation::rebuild::Gap;
 use conversation::scrub::RowQuery;
 use conversation::sequencer::Conversation;
-use wire::change::{Event, Handshake, MlsGroup};
+use wire::change::{Event, MlsGroup};
 use wire::command::{
     Amendment, Answer, Draft, Edit, MeshCommand, MlsCommand, Query, ScrubTarget, UserCommand,
     VerifiedCommit,
@@ -340,7 +340,9 @@ fn first_commit(name: &str) -> UserCommand {
         is_external: false,
         removed: Vec::new(),
         welcome: None,
-        group_info: Handshake { message: name.to_owned().into(), tree: None },
+        group_info: name.to_owned().into(),
+        sealed: Default::default(),
+        revoked: Vec::new(),
     }));
     let (client_msg_id, commit) = ("commit".parse().unwrap(), "commit".into());
     UserCommand::Mls(MlsCommand::Commit { client_msg_id, commit, verified })
@@ -372,7 +374,7 @@ async fn stranded_handshakes_are_removed_by_salvage_or_else_by_an_erasure() {
     let stored = async |region, row: &StampedRow| {
         let query = RowQuery::One(row.id.clone());
         let found = harness.store(region).local().raw_rows(&query).await.unwrap();
-        found.first().map(|it| it.read::<HandshakeRow>().unwrap().handshake.message)
+        found.first().map(|it| it.read::<HandshakeRow>().unwrap().message)
     };
     assert_eq!(stored(HOME, &lost[0]).await, None);
     assert_eq!(stored(HOME, &lost[1]).await, Some(Bytes::from("ann")));

@@ -1,5 +1,5 @@
 //! `GET /v1/devices` and `DELETE /v1/devices/{device_id}`: a user's devices as known to this
-//! region, and those with a push registration or a login.
+//! region, and those with a push registration, a login or encryption keys.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -87,13 +87,30 @@ async fn known_devices(shared: &Shared, actor: &Actor) -> Result<Vec<Device>, Re
             None => devices.push(Device { view, push: None }),
         }
     }
-    for view in Box::pin(logged_in(shared, actor)).await? {
+    let (logged_in, with_keys) =
+        tokio::try_join!(Box::pin(logged_in(shared, actor)), Box::pin(with_keys(shared, actor)))?;
+    for view in logged_in.into_iter().chain(with_keys) {
         if !devices.iter().any(|device| device.view.device_id == view.device_id) {
             devices.push(Device { view, push: None });
         }
     }
     devices.sort_by_key(|device| Reverse(device.view.last_seen_ms));
     Ok(devices)
+}
+
+/// Returns the devices that have published key packages or requested approval, for which they need
+/// no session. Their region is the one that stores the keys.
+async fn with_keys(shared: &Shared, actor: &Actor) -> Result<Vec<DeviceView>, Refused> {
+    let keys = super::key_packages::device_keys(shared, actor, &actor.user).await?;
+    let region = shared.env.world.region_name(keys.stream.shard.home);
+    let requesting = keys.approvals.iter().map(|it| (&it.device, it.requested_ts_ms));
+    let published = keys.devices.iter().map(|it| (&it.device, it.published_ts_ms));
+    let views = requesting.chain(published).map(|(device, last_seen_ms)| DeviceView {
+        device_id: device.to_string(),
+        last_seen_ms,
+        region: region.clone(),
+    });
+    Ok(views.collect())
 }
 
 /// Returns the devices on which a built-in account has a login, the most recently used first.

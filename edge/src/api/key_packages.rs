@@ -7,21 +7,23 @@ use axum::Json as JsonResponse;
 use axum::extract::State;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use http::StatusCode;
 use tasks::clock::unix_ms;
 use wire::client::mls::{
     Base64, ClaimKeyPackages, ClaimedKeyPackage, ClaimedKeyPackages, KeyPackageCount,
     PutKeyPackages,
 };
 use wire::command::{
-    Actor, Answer, DeviceKeys, KeyPackage, MlsCommand, Query, Refusal, UserCommand,
+    Actor, Answer, DeviceKeys, KeyPackage, MlsCommand, Publication, Query, Refusal, UserCommand,
+    UserKeys,
 };
 use wire::limits::{KEY_PACKAGES_PER_REQUEST, USERS_PER_REQUEST};
-use wire::{DeviceId, ErrorCode, UserId};
+use wire::{ConversationId, DeviceId, ErrorCode, UserId};
 
 use super::people::{own_stream, user_stream_id};
 use crate::admission::rates::RequestKind;
 use crate::extract::{DeviceParam, Json, PathParam, User, UserQuery, user_ids};
-use crate::mls::verify_key_package;
+use crate::mls::{Identity, verify_key_package};
 use crate::problem::{Refused, internal};
 use crate::shared::Shared;
 
@@ -46,36 +48,41 @@ pub(crate) async fn publish(
     let bytes = packages.iter().map(|(message, _)| message.len()).sum();
     let owner = (user.actor.user.clone(), device.clone());
     let verify = move || verify_all(&owner, packages);
-    let (signature_key, packages) = shared.mls.run(&user.actor, bytes, verify).await?;
-    let Some(signature_key) = signature_key else {
-        return count_of(&device_keys(&shared, &user.actor, &user.actor.user).await?, &device);
+    let Some(publication) = shared.mls.run(&user.actor, bytes, verify).await? else {
+        let keys = device_keys(&shared, &user.actor, &user.actor.user).await?;
+        return Ok(count_of(keys.device(&device)));
     };
-    let command = MlsCommand::Publish { device: device.clone(), signature_key, packages };
+    let command = MlsCommand::Publish(Box::new(publication));
     let stream = own_stream(&shared, &user.actor)?;
     match shared.route.command(stream, user.actor, UserCommand::Mls(command)).await? {
-        Answer::DeviceKeys(keys) => count_of(&keys, &device),
+        Answer::Published(keys) => Ok(count_of(Some(&keys))),
         _ => Err(internal().into()),
     }
 }
 
-/// Verifies the packages of one device, and returns them with their common signature key.
+/// Verifies the packages of one device. Returns `None` if there are none.
 fn verify_all(
     (user, device): &(UserId, DeviceId),
     packages: Vec<(Bytes, bool)>,
-) -> Result<(Option<Bytes>, Vec<KeyPackage>), Refusal> {
-    let (mut key, mut verified) = (None, Vec::new());
+) -> Result<Option<Publication>, Refusal> {
+    let (mut first, mut verified) = (None, Vec::new());
     let bad = |message| Err(Refusal::new(ErrorCode::BadRequest, message));
     for (message, is_last_resort) in packages {
         let (owner, expires_at_ms) = verify_key_package(&message, unix_ms())?;
         if (&owner.user, &owner.device) != (user, device) {
             return bad("key package: the credential is not that of this user and device");
         }
-        if *key.get_or_insert_with(|| owner.signature_key.clone()) != owner.signature_key {
-            return bad("key package: all packages of a device must have one signature key");
+        if *first.get_or_insert_with(|| owner.clone()) != owner {
+            return bad("key package: all packages must have the same signature and identity key");
         }
         verified.push(KeyPackage { message, expires_at_ms, is_last_resort });
     }
-    Ok((key, verified))
+    Ok(first.map(|Identity { device, signature_key, identity_key, .. }| Publication {
+        device,
+        signature_key,
+        identity_key,
+        packages: verified,
+    }))
 }
 
 /// `GET /v1/devices/{device_id}/key-packages`
@@ -85,29 +92,51 @@ pub(crate) async fn count(
     PathParam(device): PathParam,
 ) -> Result<JsonResponse<KeyPackageCount>, Refused> {
     let device = DeviceId::new(device).map_err(|error| Refused::bad_request(error.to_string()))?;
-    count_of(&device_keys(&shared, &user.actor, &user.actor.user).await?, &device)
+    Ok(count_of(device_keys(&shared, &user.actor, &user.actor.user).await?.device(&device)))
 }
 
-fn count_of(
-    keys: &[DeviceKeys],
-    device: &DeviceId,
-) -> Result<JsonResponse<KeyPackageCount>, Refused> {
-    let keys = keys.iter().find(|keys| keys.device == *device);
+fn count_of(keys: Option<&DeviceKeys>) -> JsonResponse<KeyPackageCount> {
     let (available, last_resort) = keys.map_or((0, false), |it| (it.available, it.has_last_resort));
-    Ok(JsonResponse(KeyPackageCount { available, last_resort }))
+    JsonResponse(KeyPackageCount { available, last_resort })
 }
 
-/// Returns the devices for which a user has published key packages.
+/// Returns the identity and the devices of a user.
 pub(super) async fn device_keys(
     shared: &Shared,
     actor: &Actor,
     user: &UserId,
-) -> Result<Vec<DeviceKeys>, Refused> {
+) -> Result<UserKeys, Refused> {
     let (stream, user) = (user_stream_id(shared, actor, user)?, user.clone());
     match shared.route.query(stream, Some(actor.clone()), Query::DeviceKeys { user }).await? {
-        Answer::DeviceKeys(keys) => Ok(keys),
+        Answer::DeviceKeys(keys) => Ok(*keys),
         _ => Err(internal().into()),
     }
+}
+
+/// Checks that a device may have this leaf, given the keys of its user.
+pub(super) fn check_leaf(keys: &UserKeys, leaf: &Identity) -> Result<(), Refused> {
+    let Identity { user, device, identity_key, .. } = leaf;
+    if keys.admits(device, identity_key.as_ref()) {
+        return Ok(());
+    }
+    let detail = format!("the device {device} of {user} was deleted or is not approved");
+    Err(Refused::new(ErrorCode::MlsClientMismatch, detail))
+}
+
+/// Submits a command whose response has no content. It counts as a send.
+pub(super) async fn submit(
+    shared: &Shared,
+    id: ConversationId,
+    actor: &Actor,
+    command: MlsCommand,
+) -> Result<StatusCode, Refused> {
+    shared.admission.rates.acquire(actor, RequestKind::Send)?;
+    let answer = shared.route.command(id, actor.clone(), UserCommand::Mls(command)).await?;
+    if let Answer::RateLimited { retry_after_ms } = answer {
+        let refused = Refused::new(ErrorCode::RateLimited, "the keys were replaced too recently");
+        return Err(refused.retry_after_ms(retry_after_ms));
+    }
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// `POST /v1/key-packages/claim`
@@ -158,8 +187,23 @@ pub(super) async fn delete_device(
     actor: &Actor,
     device: &DeviceId,
 ) -> Result<(), Refused> {
+    let command = MlsCommand::DeleteDevice(device.clone());
+    shared
+        .route
+        .command(own_stream(shared, actor)?, actor.clone(), UserCommand::Mls(command.clone()))
+        .await?;
+    revoke_leaves(shared, actor, &command).await
+}
+
+/// Sends a revocation to each of the user's encrypted conversations. The user's stream must have it
+/// already, so that a racing commit fails either the edge's check or the owner's.
+pub(super) async fn revoke_leaves(
+    shared: &Shared,
+    actor: &Actor,
+    command: &MlsCommand,
+) -> Result<(), Refused> {
     let delete = |id| async move {
-        let command = UserCommand::Mls(MlsCommand::DeleteDevice(device.clone()));
+        let command = UserCommand::Mls(command.clone());
         match shared.route.command(id, actor.clone(), command).await {
             // The user has left the conversation, or it was erased.
             Err(it) if [ErrorCode::NotAMember, ErrorCode::NotFound].contains(&it.code) => Ok(()),
@@ -167,7 +211,6 @@ pub(super) async fn delete_device(
         }
     };
     let (own, mut after) = (own_stream(shared, actor)?, None);
-    delete(own).await?;
     loop {
         let page = shared.route.query(own, Some(actor.clone()), Query::Inbox { after, limit: 0 });
         let Answer::Inbox { lines, next, .. } = page.await? else { return Err(internal().into()) };

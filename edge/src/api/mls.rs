@@ -10,18 +10,18 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
 use tasks::clock::unix_ms;
-use wire::change::{Event, Handshake, HandshakePart, MlsAction, MlsDevice, MlsGroup};
+use wire::change::{Event, HandshakePart, MlsAction, MlsDevice, MlsGroup};
 use wire::client::event::AckPayload;
 use wire::client::mls::{
-    Base64, HandshakeResponse, MlsGroupResponse, MlsProposalPayload, PostJoin, PostUnprocessable,
-    ProposalKind,
+    Base64, HandshakeResponse, MlsGroupResponse, MlsProposalPayload, PostJoin, PostReset,
+    PostUnprocessable, PostUnreadable, ProposalKind, SealedCommitResponse,
 };
 use wire::command::{Actor, Answer, MlsCommand, Query, Refusal, UserCommand};
-use wire::{ClientMsgId, ConversationId, Epoch, ErrorCode};
+use wire::{ClientMsgId, ConversationId, DeviceId, Epoch, ErrorCode};
 
-use super::key_packages::device_keys;
+use super::key_packages::{check_leaf, device_keys, submit};
 use super::messages::PAGE_BYTES;
-use super::page;
+use super::{page, people};
 use crate::admission::rates::RequestKind;
 use crate::extract::{DeviceParam, Json, PathParam, PathParams, UserQuery, conversation};
 use crate::mls::verify_key_package;
@@ -42,6 +42,7 @@ struct Snapshot {
     group: MlsGroup,
     devices: Vec<MlsDevice>,
     head: (u64, Epoch),
+    head_seq: u64,
 }
 
 impl Reader<'_> {
@@ -50,15 +51,15 @@ impl Reader<'_> {
     }
 
     async fn snapshot(&self) -> Result<Snapshot, Refusal> {
-        let Answer::MlsGroup { group, devices, head_ver, head_epoch } =
+        let Answer::MlsGroup { group, devices, head_ver, head_epoch, head_seq } =
             self.query(Query::MlsGroup).await?
         else {
             return Err(internal());
         };
-        Ok(Snapshot { group, devices, head: (head_ver, head_epoch) })
+        Ok(Snapshot { group, devices, head: (head_ver, head_epoch), head_seq })
     }
 
-    async fn handshake(&self, ver: u64, part: HandshakePart) -> Result<Option<Handshake>, Refusal> {
+    async fn handshake(&self, ver: u64, part: HandshakePart) -> Result<Option<Bytes>, Refusal> {
         match self.query(Query::Handshake { ver, part }).await? {
             Answer::Handshake(handshake) => Ok(handshake),
             _ => Err(internal()),
@@ -66,16 +67,15 @@ impl Reader<'_> {
     }
 
     /// Returns the group's GroupInfo, or `None` in epoch 0.
-    async fn group_info(&self, group: &MlsGroup) -> Result<Option<Handshake>, Refusal> {
+    async fn group_info(&self, group: &MlsGroup) -> Result<Option<Bytes>, Refusal> {
         if group.epoch == 0 {
             return Ok(None);
         }
         // A later commit may have superseded it since the group was read.
-        let changed = || Refusal::new(ErrorCode::HomeUnavailable, "the group changed; try again");
         self.handshake(group.epoch_ver, HandshakePart::GroupInfo)
             .await?
             .map(Some)
-            .ok_or_else(changed)
+            .ok_or_else(group_changed)
     }
 
     /// Returns the action of the change `ver`, if it is an MLS change.
@@ -97,7 +97,7 @@ impl Reader<'_> {
         if !inline.is_empty() {
             return Ok(Some(Base64(inline)));
         }
-        Ok(self.handshake(ver, HandshakePart::Message).await?.map(|it| Base64(it.message)))
+        Ok(self.handshake(ver, HandshakePart::Message).await?.map(Base64))
     }
 
     async fn welcome(&self, commit_ver: Option<u64>) -> Result<Option<Base64>, Refusal> {
@@ -117,7 +117,7 @@ pub(crate) async fn group(
     let (id, actor) = (path.conversation(&shared, &user)?, &user.actor);
     let reservation = page::reserve(&shared, actor, PAGE_BYTES).await?;
     let reader = Reader { shared: &shared, actor, id };
-    let Snapshot { group, devices, head } = reader.snapshot().await?;
+    let Snapshot { group, devices, head, head_seq } = reader.snapshot().await?;
     // Without a device id, the caller is taken to be the user's most recently added device.
     let own = devices.iter().filter(|it| {
         it.user == actor.user && actor.device.as_ref().is_none_or(|device| *device == it.device)
@@ -141,7 +141,9 @@ pub(crate) async fn group(
         generation: group.generation,
         group_id: Base64(if group.epoch == 0 { suggested_id() } else { group.id.clone() }),
         ver: head.0,
-        group_info: group_info.map(|it| Base64(it.message)),
+        head_seq,
+        needs_commit: group.needs_commit,
+        group_info: group_info.map(Base64),
         welcome,
         welcome_ver,
         devices: devices.iter().filter(|it| it.leaf.is_some()).map(Into::into).collect(),
@@ -157,8 +159,7 @@ pub(crate) async fn handshake(
     PathParams([id, ver]): PathParams<2>,
 ) -> Result<Response, Refused> {
     let id = conversation(&shared, &user, &id)?;
-    let ver = ver.parse().map_err(|_| Refused::bad_request("the ver in the path must be a number"));
-    let mut ver: u64 = ver?;
+    let mut ver = parse_ver(&ver)?;
     let reservation = page::reserve(&shared, &user.actor, PAGE_BYTES).await?;
     let reader = Reader { shared: &shared, actor: &user.actor, id };
     let mut action = reader.action(ver).await?;
@@ -174,6 +175,21 @@ pub(crate) async fn handshake(
     Ok(page::respond_with(reservation, &response))
 }
 
+/// `GET /v1/conversations/{id}/mls/commits/{ver}/sealed`
+pub(crate) async fn sealed_commit(
+    State(shared): State<Arc<Shared>>,
+    UserQuery(user, _): UserQuery<DeviceParam>,
+    PathParams([id, ver]): PathParams<2>,
+) -> Result<Response, Refused> {
+    let (id, ver) = (conversation(&shared, &user, &id)?, parse_ver(&ver)?);
+    let reservation = page::reserve(&shared, &user.actor, PAGE_BYTES).await?;
+    let reader = Reader { shared: &shared, actor: &user.actor, id };
+    let not_found = || Refused::new(ErrorCode::NotFound, "no such commit, or it was not sealed");
+    let Some(MlsAction::Commit { .. }) = reader.action(ver).await? else { return Err(not_found()) };
+    let sealed = reader.handshake(ver, HandshakePart::Sealed).await?.ok_or_else(not_found)?;
+    Ok(page::respond_with(reservation, &SealedCommitResponse { sealed_commit: Base64(sealed) }))
+}
+
 /// `POST /v1/conversations/{id}/mls/join`
 pub(crate) async fn join(
     State(shared): State<Arc<Shared>>,
@@ -184,22 +200,22 @@ pub(crate) async fn join(
     let user = user.with_device(device)?;
     let (id, client_msg_id) = (path.conversation(&shared, &user)?, request_id(client_msg_id)?);
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
-    shared.route.query(id, Some(user.actor.clone()), Query::Membership).await?;
+    let reader = Reader { shared: &shared, actor: &user.actor, id };
+    let last_revocation = reader.snapshot().await?.group.last_revocation;
     let (owner, _) = verify_key_package(&key_package, unix_ms())?;
     if owner.user != user.actor.user {
         return Err(Refused::bad_request("key package: the credential is not the caller's"));
     }
     let device = user.own_device(owner.device.as_str())?;
-    let published = device_keys(&shared, &user.actor, &owner.user).await?;
-    if published.iter().any(|it| it.device == device && it.signature_key.is_none()) {
-        return Err(Refused::new(ErrorCode::MlsClientMismatch, "the device was deleted"));
-    }
-    let command = UserCommand::Mls(MlsCommand::Join { client_msg_id, device, key_package });
-    match shared.route.command(id, user.actor, command).await? {
-        Answer::Ack(ack) => {
+    check_leaf(&device_keys(&shared, &user.actor, &owner.user).await?, &owner)?;
+    let command = MlsCommand::Join { client_msg_id, device, key_package, last_revocation };
+    match shared.route.command(id, user.actor, UserCommand::Mls(command)).await {
+        Ok(Answer::Ack(ack)) => {
             Ok(JsonResponse(AckPayload::new(&ack, None, shared.env.world.durability_of(&id.shard))))
         }
-        _ => Err(internal().into()),
+        Ok(_) => Err(internal().into()),
+        Err(refusal) if refusal.code == ErrorCode::MlsStaleEpoch => Err(group_changed().into()),
+        Err(refusal) => Err(refusal.into()),
     }
 }
 
@@ -211,11 +227,65 @@ pub(crate) async fn unprocessable(
     Json(report): Json<PostUnprocessable>,
 ) -> Result<StatusCode, Refused> {
     let (id, device) = (path.conversation(&shared, &user)?, user.own_device(&report.device_id)?);
-    shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let PostUnprocessable { generation, mls_epoch: epoch, .. } = report;
-    let command = UserCommand::Mls(MlsCommand::Unprocessable { device, generation, epoch });
-    shared.route.command(id, user.actor, command).await?;
-    Ok(StatusCode::NO_CONTENT)
+    submit(&shared, id, &user.actor, MlsCommand::Unprocessable { device, generation, epoch }).await
+}
+
+/// `POST /v1/conversations/{id}/mls/reset`
+pub(crate) async fn reset(
+    State(shared): State<Arc<Shared>>,
+    UserQuery(user, _): UserQuery<DeviceParam>,
+    path: PathParam,
+    Json(PostReset { generation }): Json<PostReset>,
+) -> Result<StatusCode, Refused> {
+    let id = path.conversation(&shared, &user)?;
+    submit(&shared, id, &user.actor, MlsCommand::Reset { generation }).await
+}
+
+/// `POST /v1/conversations/{id}/mls/unreadable`
+pub(crate) async fn unreadable(
+    State(shared): State<Arc<Shared>>,
+    UserQuery(user, _): UserQuery<DeviceParam>,
+    path: PathParam,
+    Json(PostUnreadable { device_id, from_seq, to_seq }): Json<PostUnreadable>,
+) -> Result<StatusCode, Refused> {
+    let (id, device) = (path.conversation(&shared, &user)?, user.own_device(&device_id)?);
+    let read_seq = Box::pin(read_elsewhere(&shared, &user.actor, id, &device)).await?;
+    let from_seq = from_seq.max(read_seq + 1);
+    submit(&shared, id, &user.actor, MlsCommand::Unreadable { device, from_seq, to_seq }).await
+}
+
+/// Returns the `seq` up to which the user has read on another device, if the members may know that.
+async fn read_elsewhere(
+    shared: &Arc<Shared>,
+    actor: &Actor,
+    id: ConversationId,
+    device: &DeviceId,
+) -> Result<u64, Refused> {
+    let query = Query::Receipts { seq: None, since_ms: None };
+    let Answer::Receipts { members, .. } =
+        shared.route.query(id, Some(actor.clone()), query).await?
+    else {
+        return Err(internal().into());
+    };
+    // A conversation that is too large to share receipts lists only the caller.
+    let own = members.iter().find(|it| it.user_id == actor.user).filter(|_| members.len() > 1);
+    let read_seq = own.and_then(|own| {
+        let others = own.devices.iter().filter(|(other, _)| other != device);
+        others.map(|(_, delivered_seq)| *delivered_seq).max().min(own.read_seq)
+    });
+    let Some(read_seq) = read_seq else { return Ok(0) };
+    let person = people::person(shared, actor, actor.user.clone()).await?;
+    let is_shared = person.private.is_some_and(|it| it.settings.read_receipts);
+    Ok(if is_shared { read_seq } else { 0 })
+}
+
+fn group_changed() -> Refusal {
+    Refusal::new(ErrorCode::HomeUnavailable, "the group changed; try again")
+}
+
+fn parse_ver(text: &str) -> Result<u64, Refused> {
+    text.parse().map_err(|_| Refused::bad_request("the ver in the path must be a number"))
 }
 
 fn request_id(text: String) -> Result<ClientMsgId, Refused> {

@@ -21,10 +21,19 @@ pub(super) async fn file(
     State(shared): State<Arc<Shared>>,
     Parts { method, uri, headers, .. }: Parts,
 ) -> Result<Response, Refused> {
+    let not_found = || Refused::new(ErrorCode::NotFound, "no such path");
     let path =
         uri.path().strip_prefix('/').filter(|_| matches!(method, Method::GET | Method::HEAD));
-    let file = path.and_then(|path| shared.web.respond(path, &headers, || connect_src(&shared)));
-    let mut file = file.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?;
+    let path = path.ok_or_else(not_found)?.to_owned();
+    let may_block = shared.web.may_block(&path);
+    let respond = move || shared.web.respond(&path, &headers, || connect_src(&shared));
+    let file = if may_block {
+        let failed = |_| Refused::new(ErrorCode::Internal, "the file could not be compressed");
+        tokio::task::spawn_blocking(respond).await.map_err(failed)?
+    } else {
+        respond()
+    };
+    let mut file = file.ok_or_else(not_found)?;
     // Browsers fetch modules with CORS. The origin list still applies to the API calls of the SDK.
     if uri.path().starts_with("/sdk/") {
         file.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));

@@ -99,6 +99,8 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::MlsGroup { .. }
         | Answer::Handshake(_)
         | Answer::DeviceKeys(_)
+        | Answer::Published(_)
+        | Answer::RateLimited { .. }
         | Answer::Claimed(_)
         | Answer::InvitePreview { .. }
         | Answer::Reactors { .. }

@@ -227,20 +227,12 @@ impl Homes {
     ) -> Result<Answer, Refusal> {
         let epoch = self.epoch();
         let home = self.home(id);
-        let context = DecisionContext {
-            now_ms: now_ms(),
-            shard: id.shard,
-            epoch,
-            starts: &Starts::default(),
-            edit_window_ms: None,
-            custom_reactions: &[],
-            has_forks: false,
-            era: wire::Era(0),
-        };
+        let starts = Starts::default();
+        let context = context(id, epoch, &starts);
         let command = command.into();
         if let Command::User(wire::command::UserCommand::Mls(command)) = command {
             let decision = home.state.decide_mls(context, actor, command, None)?;
-            assert!(decision.changes.is_empty(), "these tests have no key packages or MLS groups");
+            self.apply(world, &actor.tenant, decision.changes);
             return Ok(decision.answer);
         }
         let outcome = match home.state.decide(context, actor, command, None) {
@@ -253,15 +245,19 @@ impl Homes {
             }
             Decision::Commit(changes) => {
                 let outcome = Outcome::from_change(changes.last().unwrap());
-                for change in changes {
-                    let position = Position { epoch, slot: Slot(change.ver) };
-                    self.home(id).state.apply(&change, position).unwrap();
-                    self.commit(world, &actor.tenant, change);
-                }
+                self.apply(world, &actor.tenant, changes);
                 outcome
             }
         };
         Ok(self.home(id).state.answer(outcome, REGION, Some(&actor.user)))
+    }
+
+    fn apply(&mut self, world: &World, tenant: &TenantId, changes: Vec<Change>) {
+        for change in changes {
+            let position = Position { epoch: self.epoch(), slot: Slot(change.ver) };
+            self.home(change.conversation).state.apply(&change, position).unwrap();
+            self.commit(world, tenant, change);
+        }
     }
 
     fn commit(&mut self, world: &World, tenant: &TenantId, change: Change) {
@@ -482,6 +478,9 @@ impl Homes {
                     receipts::member_receipts(home.state.members().keys(), stored, &actor.user);
                 Answer::Receipts { members, read_count: None }
             }
+            Query::DeviceKeys { .. } => {
+                home.state.device_keys(context(id, Epoch(1), &Starts::default()), true)
+            }
             Query::Successors { .. } => Answer::Successors(Vec::new()),
             Query::Recent { .. }
             | Query::Thread { .. }
@@ -490,7 +489,6 @@ impl Homes {
             | Query::Entries { .. }
             | Query::MlsGroup
             | Query::Handshake { .. }
-            | Query::DeviceKeys { .. }
             | Query::Restrictions { .. }
             | Query::Invites
             | Query::InvitePreview { .. }
@@ -541,5 +539,18 @@ impl Home {
         let needs_view = matches!(change.event, Event::Created(_) | Event::MembersChanged(_));
         let view = needs_view.then(|| Box::new(self.state.outline(REGION)));
         Delivery { change: change.into(), view, trace: None }
+    }
+}
+
+fn context(id: ConversationId, epoch: Epoch, starts: &Starts) -> DecisionContext<'_> {
+    DecisionContext {
+        now_ms: now_ms(),
+        shard: id.shard,
+        epoch,
+        starts,
+        edit_window_ms: None,
+        custom_reactions: &[],
+        has_forks: false,
+        era: wire::Era(0),
     }
 }

@@ -41,7 +41,8 @@ fn requests() -> Vec<Type> {
         http: ChangeMembers ChangeSettings CreateGroup CreateInvite DevTokenRequest EditMessage
             OpenConversation PostMessage StreamTokenRequest;
         media: CreateMedia;
-        mls: ClaimKeyPackages PostCommit PostJoin PostUnprocessable PutKeyPackages;
+        mls: ClaimKeyPackages PostCommit PostJoin PostReset PostUnprocessable PostUnreadable
+            PutApproval PutIdentity PutKeyPackages QueryIdentities;
         person: PatchConversationSettings PatchMe PatchUserSettings;
         read_state: PostReceipt PostTyping;
         rights: PutBan;
@@ -69,7 +70,8 @@ fn responses() -> Vec<Type> {
         media: MediaPayload Upload UploadPart UploadResponse;
         mls: ClaimedKeyPackage ClaimedKeyPackages CommitAck HandshakeResponse KeyPackageCount
             MlsCommitPayload MlsDeviceEntry MlsGroupResponse MlsLostPayload MlsProposalPayload
-            MlsResetPayload MlsWelcomePayload;
+            MlsResetPayload MlsUnreadablePayload MlsWelcomePayload SealedCommitResponse
+            Identities IdentityDevice IdentityEntry IdentityResponse;
         person: BlockedPayload BlocksResponse ConversationSettingsPayload MePayload UserPayload
             UserSettingsPayload UsersResponse;
         read_state: UnreadResponse;

@@ -27,6 +27,7 @@ mod log_frames;
 mod mesh_frames;
 mod mesh_openings;
 mod mesh_streams;
+mod mls_messages;
 mod mqtt_packets;
 mod proxy_headers;
 mod revocations;
@@ -54,6 +55,7 @@ pub const TARGETS: &[Target] = &[
     mesh_frames::TARGET,
     mesh_openings::TARGET,
     mesh_streams::TARGET,
+    mls_messages::TARGET,
     mqtt_packets::TARGET,
     proxy_headers::TARGET,
     revocations::TARGET,

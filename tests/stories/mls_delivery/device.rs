@@ -4,7 +4,7 @@ use data_encoding::BASE64;
 use hearth_stories::http::HttpResponse;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::user::User;
-use mls_rs::client_builder::{BaseConfig, WithCryptoProvider, WithIdentityProvider};
+use mls_rs::client_builder::{BaseConfig, ClientBuilder, WithCryptoProvider, WithIdentityProvider};
 use mls_rs::group::ReceivedMessage;
 use mls_rs::identity::SigningIdentity;
 use mls_rs::identity::basic::{BasicCredential, BasicIdentityProvider};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::text;
 use crate::user::sign_in;
 
-type Config =
+pub(super) type Config =
     WithIdentityProvider<BasicIdentityProvider, WithCryptoProvider<RustCryptoProvider, BaseConfig>>;
 pub(super) type Group = mls_rs::Group<Config>;
 
@@ -40,7 +40,7 @@ pub(super) fn decode(value: &Value) -> MlsMessage {
     MlsMessage::from_bytes(&BASE64.decode(text(value).as_bytes()).unwrap()).unwrap()
 }
 
-fn unique_id() -> String {
+pub(super) fn unique_id() -> String {
     format!("{:x}", rand::random::<u64>())
 }
 
@@ -76,12 +76,22 @@ impl Commit {
 
 impl Device {
     pub(super) fn new(mesh: &Mesh, region: usize, name: &str, id: &'static str) -> Self {
+        Self::configured(mesh, region, name, id, |builder| builder)
+    }
+
+    pub(super) fn configured(
+        mesh: &Mesh,
+        region: usize,
+        name: &str,
+        id: &'static str,
+        configure: impl FnOnce(ClientBuilder<Config>) -> ClientBuilder<Config>,
+    ) -> Self {
         let (crypto, suite) = (RustCryptoProvider::new(), CipherSuite::CURVE25519_AES128);
         let keys = crypto.cipher_suite_provider(suite).unwrap().signature_key_generate().unwrap();
         let credential = BasicCredential::new(format!("{name}\0{id}").into()).into_credential();
         let builder =
             Client::builder().crypto_provider(crypto).identity_provider(BasicIdentityProvider);
-        let client = builder
+        let client = configure(builder)
             .signing_identity(SigningIdentity::new(credential, keys.1), keys.0, suite)
             .build();
         Self { user: sign_in(mesh, region, name), name: name.to_owned(), id, client }
@@ -115,11 +125,15 @@ impl Device {
             .collect()
     }
 
+    /// Creates an encrypted conversation without its MLS group.
+    pub(super) async fn open(&self, members: &[&str]) -> String {
+        let request = json!({"name": "secret", "members": members, "encryption": "mls"});
+        text(&self.user.request_ok("POST", "/v1/groups", request).await["conversation_id"])
+    }
+
     /// Creates an encrypted group with the published devices of `members`.
     pub(super) async fn create(&self, members: &[&str]) -> (String, Group) {
-        let request = json!({"name": "secret", "members": members, "encryption": "mls"});
-        let id =
-            text(&self.user.request_ok("POST", "/v1/groups", request).await["conversation_id"]);
+        let id = self.open(members).await;
         let group = self.start(&id, members).await;
         (id, group)
     }
@@ -147,6 +161,21 @@ impl Device {
     pub(super) async fn join(&self, id: &str) -> Group {
         let welcome = decode(&self.state(id).await["welcome"]);
         self.client.join_group(None, &welcome, None).unwrap().0
+    }
+
+    /// Builds an external commit for the current epoch.
+    pub(super) async fn external_commit(&self, id: &str) -> Commit {
+        let group_info = decode(&self.state(id).await["group_info"]);
+        let (after, commit) = self.client.commit_external(group_info).unwrap();
+        Commit::of(&commit, after)
+    }
+
+    /// Waits until a revocation would reach the user's first conversation.
+    pub(super) async fn until_listed(&self) {
+        hearth_stories::eventually("the inbox to list the group", || async {
+            self.user.get("/v1/inbox").await["conversations"].get(0).map(drop)
+        })
+        .await;
     }
 
     pub(super) async fn send(&self, id: &str, ciphertext: Value, is_strict: bool) -> HttpResponse {

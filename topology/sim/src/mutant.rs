@@ -102,6 +102,8 @@ pub enum Mutant {
     CommitLostAtTakeover,
     /// Salvage appends a stranded MLS commit, which brings back an old epoch.
     SalvageReplaysCommit,
+    /// An owner accepts a ciphertext although a member was added after it was encrypted.
+    StaleSendAccepted,
     /// A region reads its fence and votes before it has written the frame.
     VoteBeforeWrite,
     /// A voter delivers a frame without knowing of a majority.
@@ -163,6 +165,7 @@ impl Mutant {
             Self::TwoCommitsAccepted => Some("two-commits-accepted"),
             Self::CommitLostAtTakeover => Some("commit-lost-at-takeover"),
             Self::SalvageReplaysCommit => Some("salvage-replays-commit"),
+            Self::StaleSendAccepted => Some("stale-send-accepted"),
             Self::DeliveredWithoutMajority => Some("delivered-without-majority"),
             Self::EarlyReadUncorrected => Some("early-read-uncorrected"),
             Self::ShortPageServed => Some("short-page-served"),

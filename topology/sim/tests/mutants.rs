@@ -91,6 +91,7 @@ fn detect(mutant: Mutant) -> Option<String> {
             }
             Mutant::TwoCommitsAccepted
             | Mutant::CommitLostAtTakeover
+            | Mutant::StaleSendAccepted
             | Mutant::SalvageReplaysCommit => in_small_world(include_str!("commit-races.toml")),
             Mutant::ShortPageServed
             | Mutant::LostMessageServed

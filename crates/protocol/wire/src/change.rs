@@ -32,7 +32,7 @@ pub use invite::{Invite, InvitesChanged};
 pub use lifecycle::Created;
 pub use membership::{Authority, MembersChanged, Role};
 pub use mls::{
-    Handshake, HandshakePart, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest,
+    HandshakePart, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest, MlsUnreadable,
 };
 pub use person::{Blocked, Configured, Listed, ListedKind, ProfileChanged, StreamPosition};
 pub use recorded::Recorded;

@@ -1,6 +1,7 @@
 //! Commands and queries sent to the owner of a conversation, and its responses.
 
 mod answer;
+mod keys;
 mod mesh;
 mod mls;
 mod query;
@@ -18,8 +19,11 @@ pub use answer::{
     Ack, Answer, Delivery, InboxItem, InboxPreview, LastMessage, MemberView, MessageAnnotations,
     PersonView, PrivateData, Reaction, View,
 };
+pub use keys::{
+    Approval, DeletedDevice, DeviceKeys, KeyPackage, Publication, UserIdentity, UserKeys,
+};
 pub use mesh::{Administration, ExpectedTransfer, MeshCommand, ScrubTarget, TableWrite, TextField};
-pub use mls::{DeviceKeys, KeyPackage, MlsCommand, VerifiedCommit};
+pub use mls::{MlsCommand, VerifiedCommit};
 pub use query::{InboxCursor, Permission, Query};
 pub use refusal::Refusal;
 pub use thread::{

@@ -134,6 +134,10 @@ pub const MLS_DEVICES: usize = 2_000;
 pub const MLS_DEVICES_PER_USER: usize = 32;
 /// Maximum number of devices that one commit adds, and of pending requests to join.
 pub const MLS_ADDS: usize = 100;
+/// Size of a user's public identity key.
+pub const IDENTITY_KEY_BYTES: usize = 32;
+/// Maximum size of an identity's recovery data, and of a device's approval request and grant.
+pub const IDENTITY_DATA_BYTES: usize = 2 * 1024;
 /// Maximum size of a key package.
 pub const KEY_PACKAGE_BYTES: usize = 2 * 1024;
 /// Maximum number of single-use key packages in one request.

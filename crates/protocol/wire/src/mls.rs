@@ -1,11 +1,26 @@
 //! The parts of MLS (RFC 9420) that can be read without cryptography: Hearth's credential format
 //! and the unencrypted header of an application message.
 
-use crate::ids::{DeviceId, UserId};
+use sha2::{Digest as _, Sha256};
+
+use crate::change::StreamPosition;
+use crate::ids::{ClientMsgId, ConversationId, DeviceId, Epoch, UserId};
+
+/// The entry of a user stream's table that holds the [`UserIdentity`](crate::command::UserIdentity).
+/// The compliance service reads it from the log, so that a restore repeats a replacement.
+pub const IDENTITY_ENTRY: &str = "mls/identity";
 
 /// `mls10`, followed by the wire format `mls_private_message` (RFC 9420, section 6).
 const PRIVATE_MESSAGE_PREFIX: [u8; 4] = [0, 1, 0, 2];
 const CONTENT_TYPE_APPLICATION: u8 = 1;
+const FRANKING_TAG_BYTES: usize = 32;
+const POSITION_BYTES: usize = 16;
+
+/// Names a device of a stream's user without its id.
+#[must_use]
+pub fn device_hash(stream: ConversationId, device: &[u8]) -> String {
+    format!("{:x}", Sha256::new().chain_update(stream.to_string()).chain_update(device).finalize())
+}
 
 /// Returns the identity in a device's basic credential: the user id, a zero byte and the device id.
 #[must_use]
@@ -27,7 +42,7 @@ pub struct ApplicationHeader<'a> {
     pub group_id: &'a [u8],
     /// The MLS epoch whose keys encrypt the message.
     pub epoch: u64,
-    /// The franking tag.
+    /// The franking tag, optionally followed by the sender's position and a predecessor.
     pub authenticated_data: &'a [u8],
 }
 
@@ -43,6 +58,29 @@ impl<'a> ApplicationHeader<'a> {
         let (ciphertext, rest) = split_vector(rest)?;
         let header = Self { group_id, epoch: u64::from_be_bytes(*epoch), authenticated_data };
         (rest.is_empty() && !ciphertext.is_empty()).then_some(header)
+    }
+
+    /// Returns the franking tag, or nothing if the authenticated data is too short.
+    #[must_use]
+    pub fn franking_tag(&self) -> &'a [u8] {
+        self.authenticated_data.get(..FRANKING_TAG_BYTES).unwrap_or_default()
+    }
+
+    /// Returns the last change that the sender had applied and the highest epoch that it had seen,
+    /// if the authenticated data states them.
+    #[must_use]
+    pub fn position(&self) -> Option<StreamPosition> {
+        let (ver, epoch) =
+            self.authenticated_data.get(FRANKING_TAG_BYTES..)?.split_first_chunk()?;
+        let epoch = Epoch(u64::from_be_bytes(*epoch.first_chunk()?));
+        Some(StreamPosition { epoch, ver: u64::from_be_bytes(*ver) })
+    }
+
+    /// Returns the sender's request that was still in flight, and that must be ordered first.
+    #[must_use]
+    pub fn predecessor(&self) -> Option<ClientMsgId> {
+        let id = self.authenticated_data.get(FRANKING_TAG_BYTES + POSITION_BYTES..)?;
+        ClientMsgId::new(std::str::from_utf8(id).ok()?).ok()
     }
 }
 

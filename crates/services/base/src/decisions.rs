@@ -93,6 +93,12 @@ pub enum Decision {
         stream: ConversationId,
         device: String,
     },
+    /// A user's new public identity key. `replacements` is 0 for their first.
+    IdentityReplacement {
+        stream: ConversationId,
+        key: wire::client::mls::Base64,
+        replacements: u64,
+    },
     /// A change of a conversation or a user stream.
     Conversation {
         id: ConversationId,
@@ -252,6 +258,7 @@ impl Decision {
             Self::ResetCode { .. } | Self::Invitation { .. } => "account_codes",
             Self::DeviceRemoval { .. } => "device_removals",
             Self::DeviceDeletion { .. } => "device_deletions",
+            Self::IdentityReplacement { .. } => "identity_replacements",
             Self::Conversation { action, .. } => match action {
                 Action::Delete { .. } => "message_deletions",
                 Action::Edit { .. } => "edits",

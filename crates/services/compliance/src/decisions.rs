@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 use topology::world::Zone;
 use wire::command::Refusal;
 use wire::service::CallHead;
-use wire::{ConversationId, ErrorCode, RegionId, Subject, TenantId, ZoneId};
+use wire::{ErrorCode, RegionId, Subject, TenantId, ZoneId};
 
 pub(crate) use self::recorder::Recorder;
 use crate::archive::{collect, prefix};
@@ -163,11 +163,6 @@ pub fn time_of(key: &str) -> Option<u64> {
 pub fn is_intact(found: &str, content: &[u8]) -> bool {
     let parts = found.rsplit_once('/').zip(time_of(found));
     parts.is_some_and(|((directory, _), ts_ms)| key(directory, ts_ms, content) == found)
-}
-
-/// Names a device of a stream's user without its id.
-pub(crate) fn device_hash(stream: ConversationId, device: &[u8]) -> String {
-    format!("{:x}", Sha256::new().chain_update(stream.to_string()).chain_update(device).finalize())
 }
 
 /// Limits the concurrent writes of one node. Further ones wait.

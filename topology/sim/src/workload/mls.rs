@@ -25,6 +25,9 @@ const SALVAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Few enough that an edge verifies them without a thread, which would not be deterministic.
 const PACKAGES_PER_REQUEST: usize = 20;
 
+/// One round in this many tests the precondition of sends.
+const PRECONDITION_ROUNDS: u32 = 4;
+
 /// The racers of one tenant and home region.
 pub struct Race {
     /// The clients' regions.
@@ -41,6 +44,13 @@ struct Answers {
     rejected: BTreeSet<String>,
     /// The commit whose epoch each message is encrypted for.
     encrypted_for: BTreeMap<String, String>,
+}
+
+/// An accepted commit.
+struct Won<C: MlsConfig> {
+    groups: [Group<C>; 2],
+    id: String,
+    ack: Value,
 }
 
 impl Race {
@@ -94,15 +104,9 @@ impl Race {
             };
             let won = Box::pin(self.commit_both(&mls, current, round, &mut answers)).await?;
             groups = None;
-            let Some((mut next, commit)) = won else { continue };
-            let (message, client_msg_id) =
-                (next[0].encrypt_application_message(b"hi", Vec::new())?, format!("m{round}"));
-            let send = json!({"conversation_id": id, "client_msg_id": client_msg_id, "ciphertext": encode(&message)?});
-            if self.request(0, "POST", "/v1/messages", send).await.0 < 300 {
-                answers.accepted.insert(client_msg_id.clone());
-            }
-            answers.encrypted_for.insert(client_msg_id, commit);
-            (groups, races) = (Some(next), races + 1);
+            let Some(mut won) = won else { continue };
+            Box::pin(self.send_round(&id, &mut won, round, &mut answers)).await?;
+            (groups, races) = (Some(won.groups), races + 1);
             sleep(INTERVAL).await;
         }
         let deadline = Instant::now() + SALVAGE_TIMEOUT;
@@ -116,6 +120,42 @@ impl Race {
             ensure!(Instant::now() < deadline, "the acknowledged request {missing} is missing");
             sleep(INTERVAL).await;
         }
+    }
+
+    /// Sends a message in a new epoch. Some rounds then add a member, and send another message with
+    /// the position from before that.
+    async fn send_round<C: MlsConfig>(
+        &self,
+        id: &Value,
+        won: &mut Won<C>,
+        round: u32,
+        answers: &mut Answers,
+    ) -> anyhow::Result<()> {
+        let is_strict = round.is_multiple_of(PRECONDITION_ROUNDS);
+        let mut data = vec![0; 32];
+        for field in ["ver", "epoch"] {
+            data.extend(won.ack[field].as_u64().context("an incomplete ack")?.to_be_bytes());
+        }
+        let mut message = |client_msg_id: &str| {
+            let message = won.groups[0].encrypt_application_message(b"hi", data.clone())?;
+            anyhow::Ok(
+                json!({"conversation_id": id, "client_msg_id": client_msg_id, "ciphertext": encode(&message)?, "require_current_epoch": is_strict}),
+            )
+        };
+        let client_msg_id = format!("m{round}");
+        let (status, answer) =
+            self.request(0, "POST", "/v1/messages", message(&client_msg_id)?).await;
+        ensure!(status < 300 || self.may_fork(), "{client_msg_id}: {answer}");
+        answers.accepted.extend((status < 300).then(|| client_msg_id.clone()));
+        answers.encrypted_for.insert(client_msg_id, won.id.clone());
+        if is_strict {
+            let path = format!("/v1/groups/{}/members", id.as_str().context("no id")?);
+            self.expect(0, "POST", &path, json!({"add": [format!("guest-{round}")]})).await?;
+            let (status, answer) =
+                self.request(0, "POST", "/v1/messages", message(&format!("stale{round}"))?).await;
+            ensure!(status == 409, "a message that omits a member was not rejected: {answer}");
+        }
+        Ok(())
     }
 
     /// Creates the group, after a reset if it exists. Returns `None` if a fork intervened.
@@ -140,14 +180,14 @@ impl Race {
         Ok((self.request(0, "POST", mls, body).await.0 < 300).then_some([group, joined]))
     }
 
-    /// Posts a commit of each device. Returns the groups after the accepted one, and its id.
+    /// Posts a commit of each device. Returns the accepted one.
     async fn commit_both<C: MlsConfig>(
         &self,
         mls: &str,
         groups: &[Group<C>; 2],
         round: u32,
         answers: &mut Answers,
-    ) -> anyhow::Result<Option<([Group<C>; 2], String)>> {
+    ) -> anyhow::Result<Option<Won<C>>> {
         let post = async |racer: usize| {
             let (mut next, id) = (groups.clone(), format!("c{round}-{racer}"));
             let commit = next[racer].commit(Vec::new())?.commit_message;
@@ -172,7 +212,7 @@ impl Race {
             // Each side of a fork may accept one, and the later side prevails.
             let side = answer["epoch"].as_u64().filter(|_| self.may_fork());
             ensure!(
-                accepted.insert(side, (next, id)).is_none(),
+                accepted.insert(side, Won { groups: next, id, ack: answer.clone() }).is_none(),
                 "two commits were accepted: {answer}"
             );
         }
@@ -281,7 +321,8 @@ fn key_package(client: &Client<impl MlsConfig>) -> anyhow::Result<MlsMessage> {
 }
 
 fn bundle(id: &str, commit: &MlsMessage, after: &Group<impl MlsConfig>) -> anyhow::Result<Value> {
-    let (commit, group_info) = (encode(commit)?, encode(&after.group_info_message(true)?)?);
+    let (commit, group_info) =
+        (encode(commit)?, encode(&after.group_info_message_allowing_ext_commit(true)?)?);
     Ok(json!({"client_msg_id": id, "commit": commit, "group_info": group_info}))
 }
 

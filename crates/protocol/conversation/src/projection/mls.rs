@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use wire::change::{Change, Handshake, HandshakePart, MlsChanged, MlsDevice, MlsGroup};
+use wire::change::{Change, HandshakePart, MlsChanged, MlsDevice, MlsGroup};
 use wire::{ConversationId, Position};
 
 use super::{ClusteringKey, Kind, Partition, RowBuilder, RowId, WholeRow};
@@ -59,7 +59,7 @@ pub struct HandshakeRow {
     pub conversation: ConversationId,
     pub ver: u64,
     pub part: HandshakePart,
-    pub handshake: Handshake,
+    pub message: Bytes,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
 }
@@ -68,8 +68,7 @@ impl HandshakeRow {
     /// Returns the id of the row for one message of the change `ver`.
     #[must_use]
     pub fn id(conversation: ConversationId, ver: u64, part: HandshakePart) -> RowId {
-        let handshake = Handshake { message: Bytes::new(), tree: None };
-        RowId::of(&Self { conversation, ver, part, handshake, at: Position::default() })
+        RowId::of(&Self { conversation, ver, part, message: Bytes::new(), at: Position::default() })
     }
 }
 
@@ -89,8 +88,8 @@ impl RowBuilder {
     pub(super) fn mls(&mut self, change: &Change, changed: &MlsChanged, at: Position) {
         let (conversation, ver) = (change.conversation, change.ver);
         let (MlsChanged { group, devices, request, .. }, handshakes) = changed.split();
-        for (part, handshake) in handshakes {
-            self.put(&HandshakeRow { conversation, ver, part, handshake, at }, at);
+        for (part, message) in handshakes {
+            self.put(&HandshakeRow { conversation, ver, part, message, at }, at);
         }
         for device in devices.into_iter().filter(|it| !it.user.is_erased()) {
             self.put(&MlsDeviceRow { conversation, generation: group.generation, device, at }, at);

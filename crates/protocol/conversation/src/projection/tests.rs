@@ -265,15 +265,23 @@ fn mention_in_thread() -> LogFrame {
 }
 
 fn mls_commit() -> Event {
-    use wire::change::{
-        Handshake, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest,
-    };
+    use wire::change::{MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest};
     let (device, client_msg_id) = (DeviceId::new("phone").unwrap(), "c".parse().unwrap());
     let leaf = Some(MlsLeaf { since_epoch: 2, welcome_ver: Some(5), removal_ts_ms: None });
     let committed_in = vec![Epoch(3)];
-    let group_info = Handshake { message: "info".into(), tree: Some("tree".into()) };
+    let position = |ver| wire::change::StreamPosition { epoch: Epoch(3), ver };
     Event::Mls(Box::new(MlsChanged {
-        group: MlsGroup { generation: 1, epoch: 2, id: "g".into(), epoch_ver: 5, committed_in },
+        group: MlsGroup {
+            generation: 1,
+            epoch: 2,
+            id: "g".into(),
+            epoch_ver: 5,
+            committed_in,
+            last_addition: position(2),
+            last_revocation: position(3),
+            needs_commit: true,
+            member_reset_ts_ms: Some(9),
+        },
         devices: vec![MlsDevice {
             user: user("bob"),
             device: device.clone(),
@@ -281,7 +289,13 @@ fn mls_commit() -> Event {
             key_package: None,
         }],
         request: Some(MlsRequest { by: user("ann"), client_msg_id, fingerprint: 7, seq: 8 }),
-        action: MlsAction::Commit { device, commit: "commit".into(), group_info, previous_ver: 4 },
+        action: MlsAction::Commit {
+            device,
+            commit: "commit".into(),
+            group_info: "info".into(),
+            sealed: "sealed".into(),
+            previous_ver: 4,
+        },
     }))
 }
 

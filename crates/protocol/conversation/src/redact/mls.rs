@@ -34,6 +34,16 @@ impl Anonymizer<'_> {
                 *device = erased_device();
             }
         }
+        if let MlsAction::Unreadable(report) = &mut changed.action
+            && self.id(&mut report.user)
+        {
+            report.device = erased_device();
+        }
+        if let MlsAction::Revoked { user, device } = &mut changed.action
+            && self.id(user)
+        {
+            *device = None;
+        }
         for MlsDevice { user, device, leaf, key_package } in &mut changed.devices {
             if self.id(user) {
                 (*device, *leaf, *key_package) = (erased_device(), None, None);

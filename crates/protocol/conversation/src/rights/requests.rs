@@ -71,7 +71,16 @@ impl Action {
             | MlsCommand::Join { .. }
             | MlsCommand::Unprocessable { .. }
             | MlsCommand::DeleteDevice(_)
-            | MlsCommand::Publish { .. }
+            | MlsCommand::Reset { .. }
+            | MlsCommand::Unreadable { .. }
+            | MlsCommand::RemoveLeaves
+            | MlsCommand::FinishReplacement(_)
+            | MlsCommand::SetIdentity { .. }
+            | MlsCommand::RequestApproval { .. }
+            | MlsCommand::GrantApproval { .. }
+            | MlsCommand::RepeatDeletion(_)
+            | MlsCommand::RepeatReplacement { .. }
+            | MlsCommand::Publish(_)
             | MlsCommand::Unknown(_) => Self::ManageKeys,
             MlsCommand::Claim(_) => Self::LookUp,
         }

@@ -32,7 +32,13 @@ impl Plan<'_> {
             ScrubTarget::User(user) => (is_commit && has_credential(changed, user), is_superseded),
             ScrubTarget::Everything => (true, is_commit),
         };
-        let parts = [(HandshakePart::Message, message), (HandshakePart::GroupInfo, group_info)];
+        // A sealed commit names nobody, and lagging members need it once the commit is erased.
+        let sealed = is_commit && self.scrub.target == ScrubTarget::Everything;
+        let parts = [
+            (HandshakePart::Message, message),
+            (HandshakePart::GroupInfo, group_info),
+            (HandshakePart::Sealed, sealed),
+        ];
         for (part, _) in parts.into_iter().filter(|(_, is_removed)| *is_removed) {
             self.remove(HandshakeRow::id(change.conversation, change.ver, part));
         }

@@ -172,7 +172,7 @@ impl Conversation {
                 if edit.draft.mentions.iter().any(UserId::is_everyone) {
                     rights::check(&standing, Action::MentionAll)?;
                 }
-                self.check_encryption(actor, &edit.draft.body, require_current_epoch)?;
+                self.check_encryption(context, actor, &edit.draft.body, require_current_epoch)?;
                 let by = Requester { by: &actor.user, client_msg_id, fingerprint };
                 Event::Revised(revise(ts_ms, sent, by, Some(edited(sent, edit))))
             }

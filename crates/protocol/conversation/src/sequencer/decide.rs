@@ -295,7 +295,7 @@ impl Conversation {
         if draft.mentions.iter().any(UserId::is_everyone) {
             rights::check(&standing, Action::MentionAll)?;
         }
-        self.check_encryption(actor, &draft.body, require_current_epoch)?;
+        self.check_encryption(context, actor, &draft.body, require_current_epoch)?;
         for (field, seq) in [("reply_to", draft.reply_to), ("thread", draft.thread)] {
             if seq.is_some_and(|seq| seq > self.head_seq) {
                 return Err(Refusal::new(

@@ -4,20 +4,30 @@
 //! only if the group is still the same, so there is one commit for each epoch, and it checks that
 //! the devices in the group belong to members. It performs no cryptography.
 
+mod approvals;
 mod commit;
+mod deleted_devices;
+mod entries;
+mod forks;
+mod identity;
 mod key_packages;
 mod messages;
 mod removals;
+mod reports;
+mod revocations;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use wire::change::{Change, Event, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsRequest};
+use wire::change::{
+    Change, Event, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsRequest, StreamPosition,
+};
 use wire::command::{Ack, Actor, Answer, MlsCommand, Refusal};
 use wire::limits::{KEY_PACKAGE_BYTES, MLS_ADDS, MLS_DEVICES_PER_USER};
-use wire::{ClientMsgId, DeviceId, ErrorCode, UserId};
+use wire::{ClientMsgId, DeviceId, Epoch, ErrorCode, UserId};
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::revocations::Revocations;
 use super::Conversation;
 use crate::dedupe::DedupeEntry;
 use crate::moving::DecisionContext;
@@ -47,12 +57,14 @@ pub(super) struct Mls {
     leaves: usize,
     removals: usize,
     joins: usize,
+    revocations: Revocations,
 }
 
 impl Mls {
     pub(super) fn load(group: Option<MlsGroupRow>, devices: Vec<MlsDeviceRow>) -> Self {
         let group = group.map(|row| row.group).unwrap_or_default();
         let (generation, mut mls) = (group.generation, Self { group, ..Self::default() });
+        mls.revocations = Revocations::after(mls.group.last_revocation);
         let current = devices.into_iter().filter(|row| row.generation == generation);
         current.for_each(|row| mls.put(&row.device));
         mls
@@ -61,6 +73,9 @@ impl Mls {
     pub(super) fn apply(&mut self, changed: &MlsChanged) {
         if changed.group.generation != self.group.generation {
             *self = Self::default();
+        }
+        if changed.group.last_revocation != self.group.last_revocation {
+            self.revocations.record(&changed.action, changed.group.last_revocation);
         }
         self.group.clone_from(&changed.group);
         changed.devices.iter().for_each(|device| self.put(device));
@@ -106,12 +121,21 @@ impl Mls {
         Event::Mls(Box::new(MlsChanged { group: self.group.clone(), devices, request, action }))
     }
 
+    /// Returns the next generation, which starts with the change `ver`.
+    fn next_generation(&self, ver: u64) -> MlsGroup {
+        MlsGroup {
+            generation: self.group.generation + 1,
+            id: self.group.id.clone(),
+            epoch_ver: ver,
+            last_revocation: self.group.last_revocation,
+            member_reset_ts_ms: self.group.member_reset_ts_ms,
+            ..MlsGroup::default()
+        }
+    }
+
     /// Builds the event that starts the next generation as the change `ver`.
     fn reset(&self, ver: u64) -> Event {
-        let (generation, id) = (self.group.generation + 1, self.group.id.clone());
-        let group = MlsGroup { generation, id, epoch_ver: ver, ..MlsGroup::default() };
-        let (devices, action) = (Vec::new(), MlsAction::Reset);
-        Event::Mls(Box::new(MlsChanged { group, devices, request: None, action }))
+        group_event(self.next_generation(ver), MlsAction::Reset)
     }
 
     pub(super) fn epoch_ver(&self) -> u64 {
@@ -119,8 +143,15 @@ impl Mls {
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {
-        (self.leaves + self.joins) * DEVICE_BYTES + self.joins * KEY_PACKAGE_BYTES
+        (self.leaves + self.joins) * DEVICE_BYTES
+            + self.joins * KEY_PACKAGE_BYTES
+            + self.revocations.estimated_bytes()
     }
+}
+
+/// Builds an event that changes no device.
+fn group_event(group: MlsGroup, action: MlsAction) -> Event {
+    Event::Mls(Box::new(MlsChanged { group, devices: Vec::new(), request: None, action }))
 }
 
 /// Returns whether the removal of the device's leaf is pending.
@@ -145,37 +176,46 @@ impl Conversation {
         command: MlsCommand,
         stored: Option<&DedupeEntry>,
     ) -> Result<MlsDecision, Refusal> {
-        let authorized = self.authorize(actor, Action::of_mls_command(&command), context.now_ms);
-        // `decide_once` answers the retry of a removed member.
-        let may_be_retry = command.client_msg_id().is_some()
-            && authorized.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotAMember);
-        if !may_be_retry {
-            authorized?;
-        }
+        self.authorize_mls(context, actor, &command)?;
         match command {
             MlsCommand::Commit { client_msg_id, commit, verified } => {
                 self.decide_once(context, actor, client_msg_id, &commit, stored, |request| {
                     self.commit_events(context, request, commit.clone(), verified)
                 })
             }
-            MlsCommand::Join { client_msg_id, device, key_package } => {
-                self.decide_once(context, actor, client_msg_id, &key_package, stored, |request| {
-                    self.join_events(request, device, key_package.clone())
-                })
-            }
+            MlsCommand::Join { client_msg_id, device, key_package, last_revocation } => self
+                .decide_once(context, actor, client_msg_id, &key_package, stored, |request| {
+                    self.join_events(request, device, key_package.clone(), last_revocation)
+                }),
             MlsCommand::Unprocessable { device, generation, epoch } => {
-                let events = self.report_events(actor, &device, generation, epoch)?;
-                Ok(self.decision(context, events, Answer::Noted))
+                self.decide_unprocessable(context, actor, &device, generation, epoch)
             }
+            MlsCommand::Reset { generation } => self.decide_reset(context, actor, generation),
+            MlsCommand::Unreadable { device, from_seq, to_seq } => {
+                self.decide_unreadable(context, actor, device, from_seq, to_seq)
+            }
+            MlsCommand::RemoveLeaves => self.decide_revocation(context, actor, None),
             MlsCommand::DeleteDevice(device) if self.id.is_encrypted() => {
-                self.check_mls_member(actor)?;
-                let events = self.deletion_events(context, &actor.user, &device);
-                Ok(self.decision(context, events, Answer::Noted))
+                self.decide_revocation(context, actor, Some(&device))
             }
-            MlsCommand::DeleteDevice(device) => self.decide_unpublish(context, actor, &device),
-            MlsCommand::Publish { device, signature_key, packages } => {
-                self.decide_publish(context, actor, (device, signature_key), packages)
+            MlsCommand::DeleteDevice(device) => {
+                self.decide_deletion(context, actor, self.device_hash(&device))
             }
+            MlsCommand::RepeatDeletion(hash) => self.decide_deletion(context, actor, hash),
+            MlsCommand::SetIdentity { key, replaces, recovery } => {
+                self.decide_identity(context, actor, key, replaces.as_ref(), recovery)
+            }
+            MlsCommand::FinishReplacement(key) => self.finish_replacement(context, actor, &key),
+            MlsCommand::RepeatReplacement { key, replacements } => {
+                self.repeat_replacement(context, actor, key, replacements)
+            }
+            MlsCommand::RequestApproval { device, request } => {
+                self.decide_approval_request(context, actor, device, request)
+            }
+            MlsCommand::GrantApproval { device, grant } => {
+                self.decide_grant(context, actor, &device, grant)
+            }
+            MlsCommand::Publish(publication) => self.decide_publish(context, actor, *publication),
             MlsCommand::Claim(_) => Ok(self.decide_claim(context, actor)),
             MlsCommand::Unknown(_) => {
                 let message = "this node does not support this kind of MLS command";
@@ -184,17 +224,38 @@ impl Conversation {
         }
     }
 
-    /// Handles [`Query::MlsGroup`](wire::command::Query::MlsGroup).
+    fn authorize_mls(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        command: &MlsCommand,
+    ) -> Result<(), Refusal> {
+        let authorized = self.authorize(actor, Action::of_mls_command(command), context.now_ms);
+        // `decide_once` answers the retry of a removed member.
+        let may_be_retry = command.client_msg_id().is_some()
+            && authorized.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotAMember);
+        if may_be_retry { Ok(()) } else { authorized }
+    }
+
+    /// Handles [`Query::MlsGroup`](wire::command::Query::MlsGroup). `fork` is the same as for
+    /// [`Conversation::mls_fork_marker`].
     ///
     /// # Errors
     /// Fails unless the actor is a member of an encrypted conversation.
-    pub fn mls_group(&self, actor: &Actor) -> Result<Answer, Refusal> {
+    pub fn mls_group(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        fork: Option<Epoch>,
+    ) -> Result<Answer, Refusal> {
         self.check_mls_member(actor)?;
+        let needs_commit = self.needs_commit(context) || self.precedes_fork(fork);
         Ok(Answer::MlsGroup {
-            group: self.mls.group.clone(),
+            group: MlsGroup { needs_commit, ..self.mls.group.clone() },
             devices: self.mls.all_devices().cloned().collect(),
             head_ver: self.head_ver,
             head_epoch: self.last_epoch,
+            head_seq: self.head_seq,
         })
     }
 
@@ -247,7 +308,11 @@ impl Conversation {
         request: MlsRequest,
         device: DeviceId,
         key_package: Bytes,
+        last_revocation: StreamPosition,
     ) -> Result<Vec<Event>, Refusal> {
+        if self.mls.revocations.affect(&request.by, &device, last_revocation) {
+            return Err(self.stale_epoch());
+        }
         let user = request.by.clone();
         let known = self.mls.device(&user, &device);
         if known.is_none() && self.mls.devices_of(&user).count() >= MLS_DEVICES_PER_USER {
@@ -260,26 +325,6 @@ impl Conversation {
         let leaf = known.and_then(|it| it.leaf);
         let device = MlsDevice { user, device, leaf, key_package: Some(key_package) };
         Ok(vec![self.mls.event(MlsAction::ProposeAdd, vec![device], Some(request))])
-    }
-
-    /// One report resets the group. Requiring more would not stop a malicious member, who can cause
-    /// them with a bad commit, and would leave the group stuck while most devices are offline.
-    fn report_events(
-        &self,
-        actor: &Actor,
-        device: &DeviceId,
-        generation: u64,
-        epoch: u64,
-    ) -> Result<Vec<Event>, Refusal> {
-        self.check_mls_member(actor)?;
-        if generation != self.mls.group.generation || self.mls.group.epoch == 0 {
-            return Ok(Vec::new());
-        }
-        let known = self.mls.device(&actor.user, device).filter(|it| !is_leaving(it));
-        let leaf = known.and_then(|it| it.leaf);
-        let leaf = leaf.ok_or_else(|| mismatch("the device is not in the group"))?;
-        // A device that has joined again since then no longer needs that commit.
-        Ok(Vec::from_iter((epoch >= leaf.since_epoch).then(|| self.mls.reset(self.head_ver + 1))))
     }
 }
 

@@ -173,7 +173,7 @@ impl Conversation {
             }
             Event::Scrubbed(scrubbed) => Event::Scrubbed(recover_scrubbed(scrubbed)?),
             Event::Closed(closed) => Event::Closed(closed.clone()),
-            Event::Mls(it) => self.recover_mls(context, &stranded.event, it, dedupe_entry)?,
+            Event::Mls(_) => self.recover_mls(context, &stranded.event, dedupe_entry, first_seq)?,
             Event::Expired(expired) => self.expiry(expired.clone())?,
             // The move happened on the lost branch. On this branch the conversation has not moved.
             Event::MovedOut(_) | Event::MovedIn(_) => return None,

@@ -4,6 +4,10 @@
 //! The model runs the production sequencer and projections. A commit takes two steps, as in an edge:
 //! the group is read, and the commit that was verified against it is submitted.
 
+mod keys;
+mod pipeline;
+mod sends;
+
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
 
@@ -14,8 +18,10 @@ use hearth_conversation::moving::DecisionContext;
 use hearth_conversation::projection::{ClusteringKey, DedupeRow, project_all};
 use hearth_conversation::sequencer::{Conversation, Decision, LoadedConversation};
 use hearth_conversation::shard::Starts;
-use wire::change::{Change, Event, Handshake, MlsAction, MlsChanged, MlsGroup};
-use wire::command::{Actor, Answer, Draft, KeyPackage, MlsCommand, UserCommand, VerifiedCommit};
+use wire::change::{Change, Event, MlsAction, MlsChanged, MlsGroup};
+use wire::command::{
+    Actor, Answer, Draft, KeyPackage, MlsCommand, Publication, UserCommand, VerifiedCommit,
+};
 use wire::message::Body;
 use wire::{
     ClientMsgId, ConversationId, ConversationKind, DeviceId, Epoch, ErrorCode, Slot, TenantId,
@@ -66,6 +72,7 @@ struct Mls {
 struct State {
     owner: Conversation,
     epoch: Epoch,
+    now_ms: u64,
     log: Vec<LogFrame>,
     /// Number of frames before the race, which every region has.
     setup: usize,
@@ -117,16 +124,33 @@ fn commit(client_msg_id: ClientMsgId, base: MlsGroup) -> MlsCommand {
         is_external: false,
         removed: Vec::new(),
         welcome: None,
-        group_info: Handshake { message: "info".into(), tree: None },
+        group_info: "info".into(),
+        revoked: Vec::new(),
+        sealed: Bytes::new(),
     };
     let commit = client_msg_id.to_string().into();
     MlsCommand::Commit { client_msg_id, commit, verified: Some(Box::new(verified)) }
 }
 
+fn publish(device: DeviceId) -> MlsCommand {
+    let package = |n| KeyPackage {
+        message: format!("package {n} of {device}").into(),
+        expires_at_ms: u64::MAX,
+        is_last_resort: false,
+    };
+    let (signature_key, packages) = ("key".into(), (0..CLAIMS).map(package).collect());
+    MlsCommand::Publish(Box::new(Publication {
+        device,
+        signature_key,
+        identity_key: None,
+        packages,
+    }))
+}
+
 impl State {
     fn context<'a>(&self, starts: &'a Starts) -> DecisionContext<'a> {
         DecisionContext {
-            now_ms: 1,
+            now_ms: self.now_ms,
             shard: self.owner.id().shard,
             epoch: self.epoch,
             starts,
@@ -137,7 +161,8 @@ impl State {
         }
     }
 
-    fn append(&mut self, changes: Vec<Change>) {
+    fn append(&mut self, mut changes: Vec<Change>) {
+        changes.extend(self.owner.mls_proposals_after(&changes));
         let (slot, changes) =
             (Slot(self.log.len() as u64), changes.into_iter().map(Into::into).collect());
         let frame = LogFrame { epoch: self.epoch, slot, ts_ms: 1, changes, receipts: vec![] };
@@ -180,8 +205,16 @@ impl State {
         (self.owner, self.epoch) = (Conversation::load(self.owner.id(), loaded), self.epoch.next());
     }
 
+    fn fail_over(&mut self, frames: usize) {
+        let lost = self.log.split_off(frames).into_iter().flat_map(|frame| frame.changes);
+        self.stranded = lost.map(|change| change.into_change()).collect();
+        self.has_failed_over = true;
+        self.load(frames);
+    }
+
     fn group(&self) -> MlsGroup {
-        let Ok(Answer::MlsGroup { group, .. }) = self.owner.mls_group(&actor(0)) else { panic!() };
+        let answer = self.owner.mls_group(self.context(&Starts::default()), &actor(0), None);
+        let Ok(Answer::MlsGroup { group, .. }) = answer else { panic!() };
         group
     }
 
@@ -293,12 +326,7 @@ impl Mls {
                     && state.log.len() > state.setup;
                 state.load(state.log.len() - usize::from(is_early));
             }
-            Action::Failover(frames) => {
-                let lost = state.log.split_off(frames).into_iter().flat_map(|frame| frame.changes);
-                state.stranded = lost.map(|change| change.into_change()).collect();
-                state.has_failed_over = true;
-                state.load(frames);
-            }
+            Action::Failover(frames) => state.fail_over(frames),
             Action::Salvage => self.salvage(&mut state),
         }
         if self.has_key_packages { Ok(state) } else { state.check().map(|()| state) }
@@ -320,6 +348,7 @@ impl Model for Mls {
                 group.encrypted()
             }),
             epoch: Epoch(1),
+            now_ms: 1,
             log: Vec::new(),
             setup: 0,
             has_failed_over: false,
@@ -329,15 +358,7 @@ impl Model for Mls {
             claimed: Vec::new(),
         };
         if self.has_key_packages {
-            let package = |n| KeyPackage {
-                message: format!("package {n}").into(),
-                expires_at_ms: 9,
-                is_last_resort: false,
-            };
-            let (signature_key, packages) = ("key".into(), (0..CLAIMS).map(package).collect());
-            state
-                .mls(0, MlsCommand::Publish { device: device(), signature_key, packages })
-                .unwrap();
+            state.mls(0, publish(device())).unwrap();
         } else {
             let members = vec![actor(1).user];
             assert!(state.decide(0, UserCommand::create_group("tea", members)));

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::StreamPosition;
 use crate::codec::{Unknown, kinds, numbered};
 use crate::ids::{ClientMsgId, DeviceId, Epoch, UserId};
 use crate::limits::MLS_INLINE_BYTES;
@@ -36,6 +37,26 @@ pub struct MlsGroup {
     /// For each MLS epoch in which messages are accepted, newest first, the client-visible epoch of
     /// its commit. Salvage uses it to recognize the MLS epochs that precede a fork.
     pub committed_in: Vec<Epoch>,
+    /// The last change in this MLS epoch that added a member to the conversation.
+    pub last_addition: StreamPosition,
+    /// The last change that followed the deletion of a member's device or the replacement of their
+    /// identity. Keys that an edge has checked before it may no longer be valid.
+    pub last_revocation: StreamPosition,
+    /// Whether a failover or restore may have undone a removal, and no member has committed since.
+    pub needs_commit: bool,
+    /// The time of the last reset by a member who is not an admin, in Unix milliseconds.
+    pub member_reset_ts_ms: Option<u64>,
+}
+
+impl MlsGroup {
+    /// Returns whether the same commit or reset started the epochs of both groups.
+    #[must_use]
+    pub fn has_epoch_of(&self, other: &Self) -> bool {
+        (self.generation, self.epoch, self.epoch_ver)
+            == (other.generation, other.epoch, other.epoch_ver)
+            && self.id == other.id
+            && self.committed_in == other.committed_in
+    }
 }
 
 /// A device that is, was or asks to be in an MLS group.
@@ -94,7 +115,10 @@ pub enum MlsAction {
         /// The commit. Empty if it is stored in a row of its own, or was erased.
         commit: Bytes,
         /// The GroupInfo of the new epoch. Only the log contains it.
-        group_info: Handshake,
+        group_info: Bytes,
+        /// The commit, encrypted to the members of the previous epoch, or empty. Only the log
+        /// contains it.
+        sealed: Bytes,
         /// The [`MlsGroup::epoch_ver`] of the previous epoch.
         previous_ver: u64,
     },
@@ -105,7 +129,8 @@ pub enum MlsAction {
     ProposeAdd,
     /// The server proposed the removal of a device.
     ProposeRemove {
-        /// Whether the device was deleted. Otherwise its user is no longer a member.
+        /// Whether the device was deleted or its identity replaced. Otherwise its user is no longer
+        /// a member.
         is_deleted: bool,
     },
     /// The group was discarded, and a new generation starts.
@@ -114,29 +139,44 @@ pub enum MlsAction {
     Lost,
     /// A change that clients need not act on, such as a withdrawn request to join.
     Silent,
+    /// A device cannot decrypt some messages.
+    Unreadable(MlsUnreadable),
+    /// Like [`MlsAction::Silent`], for the revocation of devices that have no leaf to remove.
+    Revoked {
+        /// The devices' user.
+        user: UserId,
+        /// A hash of the device id, or `None` for all devices of the user.
+        device: Option<u64>,
+    },
     /// Written by a newer node.
     Unknown(Unknown),
 }
 
 kinds! { MlsAction:
-    1 => Commit { device, commit, group_info, previous_ver },
+    1 => Commit { device, commit, group_info, sealed, previous_ver },
     2 => Welcome(welcome),
     3 => ProposeAdd,
     4 => ProposeRemove { is_deleted },
     5 => Reset,
     6 => Lost,
     7 => Silent,
+    8 => Unreadable(report),
+    9 => Revoked { user, device },
 }
 numbered!(MlsAction);
 
-/// A commit, Welcome or GroupInfo in its `MLSMessage` encoding.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A range of messages that a device cannot decrypt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub struct Handshake {
-    /// The message.
-    pub message: Bytes,
-    /// The ratchet tree, for a GroupInfo that does not contain it.
-    pub tree: Option<Bytes>,
+pub struct MlsUnreadable {
+    /// The device's user.
+    pub user: UserId,
+    /// The device.
+    pub device: DeviceId,
+    /// The first message.
+    pub from_seq: u64,
+    /// The last message.
+    pub to_seq: u64,
 }
 
 /// Selects one of the handshake messages of a change.
@@ -146,27 +186,28 @@ pub enum HandshakePart {
     Message,
     /// The GroupInfo of a commit.
     GroupInfo,
+    /// The encrypted copy of a commit, which outlives the erasure of a user.
+    Sealed,
 }
 
-crate::record!(MlsChanged, MlsGroup, MlsDevice, MlsLeaf, MlsRequest, Handshake);
+crate::record!(MlsChanged, MlsGroup, MlsDevice, MlsLeaf, MlsRequest, MlsUnreadable);
 
 impl MlsChanged {
     /// Returns the change without its large handshake messages, and those messages. They are stored
     /// separately, so that the feed and pages of changes stay small.
     #[must_use]
-    pub fn split(&self) -> (Self, Vec<(HandshakePart, Handshake)>) {
+    pub fn split(&self) -> (Self, Vec<(HandshakePart, Bytes)>) {
         let (mut bare, mut parts) = (self.clone(), Vec::new());
-        if let MlsAction::Commit { group_info, .. } = &mut bare.action
-            && !group_info.message.is_empty()
-        {
+        if let MlsAction::Commit { group_info, sealed, .. } = &mut bare.action {
             parts.push((HandshakePart::GroupInfo, std::mem::take(group_info)));
+            parts.push((HandshakePart::Sealed, std::mem::take(sealed)));
+            parts.retain(|(_, message)| !message.is_empty());
         }
         if let MlsAction::Commit { commit: message, .. } | MlsAction::Welcome(message) =
             &mut bare.action
             && message.len() > MLS_INLINE_BYTES
         {
-            let handshake = Handshake { message: std::mem::take(message), tree: None };
-            parts.push((HandshakePart::Message, handshake));
+            parts.push((HandshakePart::Message, std::mem::take(message)));
         }
         (bare, parts)
     }

@@ -349,7 +349,7 @@ pub enum Event {
     Pong(PongPayload),
     /// `token.renewed`
     TokenRenewed(TokenRenewedPayload),
-    /// `mls.commit`, `mls.welcome`, `mls.proposal`, `mls.reset` or `mls.lost`
+    /// `mls.commit`, `mls.welcome`, `mls.proposal`, `mls.reset`, `mls.lost` or `mls.unreadable`
     Mls(MlsEvent),
     /// A frame type that this version does not recognize. Clients ignore it.
     Unknown(String),
@@ -395,6 +395,7 @@ pub fn parse(text: &str) -> Result<(Envelope<()>, Event), serde_json::Error> {
         "mls.proposal" => Event::Mls(MlsEvent::Proposal(serde_json::from_str(payload)?)),
         "mls.reset" => Event::Mls(MlsEvent::Reset(serde_json::from_str(payload)?)),
         "mls.lost" => Event::Mls(MlsEvent::Lost(serde_json::from_str(payload)?)),
+        "mls.unreadable" => Event::Mls(MlsEvent::Unreadable(serde_json::from_str(payload)?)),
         other => Event::Unknown(other.to_owned()),
     };
     let Envelope { id, kind, conversation_id, client_msg_id, re, .. } = raw;

@@ -1,6 +1,7 @@
 //! HTTP bodies and events of end-to-end encrypted conversations.
 
 mod events;
+mod identity;
 
 use bytes::Bytes;
 use data_encoding::BASE64;
@@ -13,7 +14,11 @@ use crate::limits;
 
 pub use events::{
     MlsCommitPayload, MlsEvent, MlsLostPayload, MlsProposalPayload, MlsResetPayload,
-    MlsWelcomePayload, ProposalKind,
+    MlsUnreadablePayload, MlsWelcomePayload, ProposalKind,
+};
+pub use identity::{
+    Identities, IdentityDevice, IdentityEntry, IdentityResponse, PutApproval, PutIdentity,
+    QueryIdentities,
 };
 
 /// Binary data, which JSON carries as standard base64 with padding.
@@ -147,7 +152,7 @@ pub struct PostCommit {
     /// One Welcome for all added devices. Required if the commit adds any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub welcome: Option<Base64>,
-    /// The GroupInfo of the new epoch. The first of a generation must contain the ratchet tree.
+    /// The GroupInfo of the new epoch, with the ratchet tree and the external public key.
     pub group_info: Base64,
 }
 
@@ -203,6 +208,12 @@ pub struct MlsGroupResponse {
     pub group_id: Base64,
     /// The `ver` of the latest change that the response reflects.
     pub ver: u64,
+    /// The `seq` of the latest message as of `ver`.
+    pub head_seq: u64,
+    /// Whether a failover or restore may have undone the removal of a device. A member must check
+    /// the leaves and make a commit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_commit: bool,
     /// The GroupInfo of the current epoch. Absent in epoch 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group_info: Option<Base64>,
@@ -237,4 +248,35 @@ pub struct HandshakeResponse {
     /// The Welcome, if the commit added devices.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub welcome: Option<Base64>,
+}
+
+/// Response to `GET /v1/conversations/{id}/mls/commits/{ver}/sealed`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct SealedCommitResponse {
+    /// The commit, encrypted to the members of the epoch that it ends.
+    pub sealed_commit: Base64,
+}
+
+/// Request body of `POST /v1/conversations/{id}/mls/reset`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PostReset {
+    /// The generation to end.
+    pub generation: u64,
+}
+
+/// Request body of `POST /v1/conversations/{id}/mls/unreadable`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PostUnreadable {
+    /// The device id.
+    #[cfg_attr(feature = "schema", schemars(with = "crate::DeviceId"))]
+    pub device_id: String,
+    /// The first message that the device cannot decrypt.
+    pub from_seq: u64,
+    /// The last such message.
+    pub to_seq: u64,
 }

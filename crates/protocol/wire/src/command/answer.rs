@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::change::{
-    Handshake, HistoryVisibility, Home, Invite, Mentioned, MlsDevice, MlsGroup, Recorded,
-    Restriction, Role, Setting, Stored, StreamPosition, ThreadState,
+    HistoryVisibility, Home, Invite, Mentioned, MlsDevice, MlsGroup, Recorded, Restriction, Role,
+    Setting, Stored, StreamPosition, ThreadState,
 };
 use crate::codec::{self, Unknown, kinds, numbered};
 use crate::ids::{ConversationId, DeviceId, Epoch, RegionId, UserId};
@@ -450,11 +450,21 @@ pub enum Answer {
         head_ver: u64,
         /// The epoch of the latest change.
         head_epoch: Epoch,
+        /// The `seq` of the latest message.
+        head_seq: u64,
     },
     /// Response to [`Query::Handshake`](super::Query::Handshake), or `None` if it is not stored.
-    Handshake(Option<Handshake>),
+    Handshake(Option<Bytes>),
     /// Response to [`Query::DeviceKeys`](super::Query::DeviceKeys).
-    DeviceKeys(Vec<super::DeviceKeys>),
+    DeviceKeys(Box<super::UserKeys>),
+    /// Response to [`MlsCommand::Publish`](super::MlsCommand::Publish).
+    Published(Box<super::DeviceKeys>),
+    /// An MLS command exceeded a rate limit of the owner. This is not a refusal, because a shard
+    /// client would resend the command and delay all requests behind it.
+    RateLimited {
+        /// The time until the command is allowed, in milliseconds.
+        retry_after_ms: u64,
+    },
     /// Response to [`MlsCommand::Claim`](super::MlsCommand::Claim).
     Claimed(Vec<(DeviceId, Bytes)>),
     /// A response from a newer owner.
@@ -494,10 +504,12 @@ kinds! {
     183 => Mentions { mentions, next },
     200 => Entries { entries, has_more },
     220 => Scrubbed { next, deleted, is_waiting },
-    230 => MlsGroup { group, devices, head_ver, head_epoch },
+    230 => MlsGroup { group, devices, head_ver, head_epoch, head_seq },
     231 => Handshake(handshake),
-    232 => DeviceKeys(devices),
+    232 => DeviceKeys(keys),
     233 => Claimed(packages),
+    234 => Published(keys),
+    235 => RateLimited { retry_after_ms },
 }
 
 numbered!(Answer);

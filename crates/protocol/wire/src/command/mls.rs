@@ -4,11 +4,12 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::change::Handshake;
+use super::Publication;
+use crate::change::StreamPosition;
 use crate::codec::{Unknown, kinds, numbered};
 use crate::ids::{ClientMsgId, DeviceId, UserId};
 
-/// A request about an MLS group or about key packages.
+/// A request about an MLS group or about a user's keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MlsCommand {
     /// Appends a commit with its Welcome and GroupInfo.
@@ -28,6 +29,8 @@ pub enum MlsCommand {
         device: DeviceId,
         /// A valid key package of the device.
         key_package: Bytes,
+        /// The group's last revocation before the edge checked the device.
+        last_revocation: StreamPosition,
     },
     /// Reports that a device of the actor cannot process a commit.
     Unprocessable {
@@ -41,27 +44,80 @@ pub enum MlsCommand {
     /// To an encrypted conversation or the actor's user stream: the actor has deleted a device.
     DeleteDevice(DeviceId),
     /// To the actor's user stream: stores key packages of a device.
-    Publish {
-        /// The device.
-        device: DeviceId,
-        /// The signature key in all of the packages.
-        signature_key: Bytes,
-        /// The packages.
-        packages: Vec<KeyPackage>,
-    },
+    Publish(Box<Publication>),
     /// To a user's stream: takes one key package of each device.
     Claim(UserId),
+    /// Discards the group.
+    Reset {
+        /// The generation to end.
+        generation: u64,
+    },
+    /// Reports messages that a device of the actor cannot decrypt.
+    Unreadable {
+        /// The device.
+        device: DeviceId,
+        /// The first message.
+        from_seq: u64,
+        /// The last message.
+        to_seq: u64,
+    },
+    /// Proposes the removal of all devices of the actor, who has replaced their identity.
+    RemoveLeaves,
+    /// To the actor's user stream: compares and sets the identity key.
+    SetIdentity {
+        /// The new key.
+        key: Bytes,
+        /// The expected key.
+        replaces: Option<Bytes>,
+        /// The new recovery data, if it changes.
+        recovery: Option<Bytes>,
+    },
+    /// To the actor's user stream: all groups were notified of the replacement by this key.
+    FinishReplacement(Bytes),
+    /// To the actor's user stream: stores a device's request for approval.
+    RequestApproval {
+        /// The device.
+        device: DeviceId,
+        /// The request.
+        request: Bytes,
+    },
+    /// To the actor's user stream: stores the response to a request for approval.
+    GrantApproval {
+        /// The requesting device.
+        device: DeviceId,
+        /// The response.
+        grant: Bytes,
+    },
+    /// To the actor's restored user stream: deletes the device with this
+    /// [hash](crate::mls::device_hash).
+    RepeatDeletion(String),
+    /// To the actor's restored user stream: replaces the identity, unless it is newer.
+    RepeatReplacement {
+        /// The new key.
+        key: Bytes,
+        /// See [`UserIdentity::replacements`](super::UserIdentity::replacements).
+        replacements: u64,
+    },
     /// Sent by a newer node. The owner rejects it with `unknown_type`.
     Unknown(Unknown),
 }
 
 kinds! { MlsCommand:
     1 => Commit { client_msg_id, commit, verified },
-    2 => Join { client_msg_id, device, key_package },
+    2 => Join { client_msg_id, device, key_package, last_revocation },
     3 => Unprocessable { device, generation, epoch },
     4 => DeleteDevice(device),
-    5 => Publish { device, signature_key, packages },
+    5 => Publish(publication),
     6 => Claim(user),
+    7 => Reset { generation },
+    8 => Unreadable { device, from_seq, to_seq },
+    9 => RemoveLeaves,
+    10 => SetIdentity { key, replaces, recovery },
+    11 => RequestApproval { device, request },
+    12 => GrantApproval { device, grant },
+    13 => RepeatDeletion(hash),
+    14 => RepeatReplacement { key, replacements },
+    15 => FinishReplacement(key),
 }
 numbered!(MlsCommand);
 
@@ -75,7 +131,16 @@ impl MlsCommand {
             }
             Self::Unprocessable { .. }
             | Self::DeleteDevice(_)
-            | Self::Publish { .. }
+            | Self::Reset { .. }
+            | Self::Unreadable { .. }
+            | Self::RemoveLeaves
+            | Self::FinishReplacement(_)
+            | Self::SetIdentity { .. }
+            | Self::RequestApproval { .. }
+            | Self::GrantApproval { .. }
+            | Self::RepeatDeletion(_)
+            | Self::RepeatReplacement { .. }
+            | Self::Publish(_)
             | Self::Claim(_)
             | Self::Unknown(_) => None,
         }
@@ -99,36 +164,14 @@ pub struct VerifiedCommit {
     pub added: Vec<(UserId, DeviceId)>,
     /// The devices that lose their leaf. A device whose leaf is replaced is in both lists.
     pub removed: Vec<(UserId, DeviceId)>,
+    /// The removed devices that were deleted, or that their user's identity has not certified.
+    pub revoked: Vec<(UserId, DeviceId)>,
     /// The Welcome for the added devices.
     pub welcome: Option<Bytes>,
     /// The GroupInfo of the new epoch.
-    pub group_info: Handshake,
+    pub group_info: Bytes,
+    /// The commit, encrypted to the members of the epoch that it ends, or empty.
+    pub sealed: Bytes,
 }
 
-/// A valid key package.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(remote = "Self")]
-pub struct KeyPackage {
-    /// The package in its `MLSMessage` encoding.
-    pub message: Bytes,
-    /// The end of its lifetime, in Unix milliseconds.
-    pub expires_at_ms: u64,
-    /// Whether the package is handed out repeatedly when the device has no other.
-    pub is_last_resort: bool,
-}
-
-/// A device that has published key packages.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(remote = "Self")]
-pub struct DeviceKeys {
-    /// The device.
-    pub device: DeviceId,
-    /// The signature key in its packages, or `None` if the device has since been deleted.
-    pub signature_key: Option<Bytes>,
-    /// Number of single-use packages that can be claimed.
-    pub available: u32,
-    /// Whether the device has a last-resort package.
-    pub has_last_resort: bool,
-}
-
-crate::record!(VerifiedCommit, KeyPackage, DeviceKeys);
+crate::record!(VerifiedCommit);

@@ -13,11 +13,13 @@ use service::decisions::{Action, Decision, Entry, OUTBOX_TABLE, Person};
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use topology::World;
 use wire::change::{Change, Event, Restriction, Role, StreamPosition, UserEvent};
-use wire::command::Refusal;
+use wire::client::mls::Base64;
+use wire::command::{Refusal, UserIdentity};
+use wire::mls::{IDENTITY_ENTRY, device_hash};
 use wire::mqtt::DELETED_DEVICE_KEY;
 use wire::{ConversationKind, Era, TenantId, UserId};
 
-use super::{Area, RestoreMarker, device_hash, settings};
+use super::{Area, RestoreMarker, settings};
 use crate::barrier::Blocked;
 use crate::{Shared, jobs, restores};
 
@@ -145,6 +147,12 @@ fn without_author(change: &Change) -> Option<Decision> {
     let id = change.conversation;
     if let Event::Expired(expired) = &change.event {
         return Some(Decision::Expiry { id, first_seq: expired.first_seq });
+    }
+    if let Some(stored) = change.event.stored().filter(|it| it.key == IDENTITY_ENTRY) {
+        let (UserIdentity { key, replacements, .. },) =
+            wire::codec::read(stored.value.as_ref()?).ok()?;
+        let decision = Decision::IdentityReplacement { stream: id, key: Base64(key), replacements };
+        return Some(decision);
     }
     let stored = change.event.stored().filter(|it| it.key == DELETED_DEVICE_KEY)?;
     let device = device_hash(id, stored.value.as_deref()?);

@@ -221,8 +221,9 @@ impl Replay<'_> {
 
 /// Returns the change that a user's decision was derived from.
 pub(super) fn origin(entry: &Entry) -> Option<(ConversationId, StreamPosition)> {
-    let (Decision::Conversation { id, .. } | Decision::DeviceDeletion { stream: id, .. }) =
-        entry.decision
+    let (Decision::Conversation { id, .. }
+    | Decision::DeviceDeletion { stream: id, .. }
+    | Decision::IdentityReplacement { stream: id, .. }) = entry.decision
     else {
         return None;
     };

@@ -84,6 +84,9 @@ impl Replay<'_> {
             Decision::DeviceDeletion { stream, device } => {
                 self.delete_device(stream, &device).await
             }
+            Decision::IdentityReplacement { stream, key, replacements } => {
+                self.replace_identity(stream, key, replacements).await
+            }
             // A conversation, message or invite that the backup lacks needs no change.
             Decision::Conversation { id, by, action } => {
                 found(self.act(id, &by, action).await).map(drop)

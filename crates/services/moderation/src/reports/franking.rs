@@ -37,7 +37,7 @@ impl Franking {
         let header = message.draft.body.ciphertext().and_then(|it| ApplicationHeader::parse(it));
         let is_valid = header.filter(|_| key.len() == KEY_BYTES).is_some_and(|header| {
             let key = hmac::Key::new(hmac::HMAC_SHA256, key);
-            hmac::verify(&key, plaintext, header.authenticated_data).is_ok()
+            hmac::verify(&key, plaintext, header.franking_tag()).is_ok()
         });
         if !is_valid {
             return Err(Refusal::new(

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use wire::change::{Event, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest};
+use wire::change::{
+    Event, MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsLeaf, MlsRequest, StreamPosition,
+};
 use wire::command::{Refusal, VerifiedCommit};
 use wire::limits::{MLS_BUNDLE_BYTES, MLS_DEVICES, MLS_DEVICES_PER_USER};
-use wire::{DeviceId, ErrorCode, UserId, codec};
+use wire::{ErrorCode, UserId, codec};
 
 use super::messages::EPOCHS_ACCEPTED;
 use super::{is_leaving, mismatch, too_many_devices};
@@ -23,8 +25,9 @@ impl Conversation {
         verified: Option<Box<VerifiedCommit>>,
     ) -> Result<Vec<Event>, Refusal> {
         let before = &self.mls.group;
-        let verified =
-            *verified.filter(|it| it.base == *before).ok_or_else(|| self.stale_epoch())?;
+        let verified = *verified
+            .filter(|it| self.is_verification_current(context, it))
+            .ok_or_else(|| self.stale_epoch())?;
         if before.epoch == 0 && verified.group_id == before.id {
             let message = "a new generation needs a new group id";
             return Err(Refusal::new(ErrorCode::BadRequest, message));
@@ -40,18 +43,28 @@ impl Conversation {
             id: verified.group_id.clone(),
             epoch_ver: ver,
             committed_in: [self.visible_epoch(context)].into_iter().chain(earlier).collect(),
+            last_addition: StreamPosition::default(),
+            last_revocation: before.last_revocation,
+            // An external commit cannot remove the devices that have come back.
+            needs_commit: verified.is_external && self.needs_commit(context),
+            member_reset_ts_ms: before.member_reset_ts_ms,
         };
         let devices = self.devices_after(&request.by, &verified, &group);
         let is_welcomed = |it: &&MlsDevice| it.leaf.is_some_and(|it| it.welcome_ver == Some(ver));
-        let VerifiedCommit { device, welcome, group_info, .. } = verified;
+        let VerifiedCommit { device, welcome, group_info, sealed, .. } = verified;
         let welcome = welcome.map(|welcome| MlsChanged {
             group: group.clone(),
             devices: devices.iter().filter(is_welcomed).cloned().collect(),
             request: None,
             action: MlsAction::Welcome(welcome),
         });
-        let action =
-            MlsAction::Commit { device, commit, group_info, previous_ver: before.epoch_ver };
+        let action = MlsAction::Commit {
+            device,
+            commit,
+            group_info,
+            sealed,
+            previous_ver: before.epoch_ver,
+        };
         let commit = MlsChanged { group, devices, request: Some(request), action };
         let events: Vec<Event> =
             [commit].into_iter().chain(welcome).map(|it| Event::Mls(Box::new(it))).collect();
@@ -62,13 +75,27 @@ impl Conversation {
         Ok(events)
     }
 
+    /// Returns whether nothing that the edge relied on has changed since it read the group.
+    fn is_verification_current(
+        &self,
+        context: DecisionContext<'_>,
+        commit: &VerifiedCommit,
+    ) -> bool {
+        let (base, group) = (&commit.base, &self.mls.group);
+        let (mut added, revocations) = (commit.added.iter(), &self.mls.revocations);
+        base.has_epoch_of(group)
+            && !added.any(|(user, device)| revocations.affect(user, device, base.last_revocation))
+            && (base.needs_commit || !self.needs_commit(context))
+    }
+
     fn check_removals(&self, by: &UserId, commit: &VerifiedCommit) -> Result<(), Refusal> {
         let must_go = |it: &MlsDevice| {
             is_leaving(it) || (it.leaf.is_some() && !self.members.contains_key(&it.user))
         };
         for id @ (user, device) in &commit.removed {
-            let is_pending = self.mls.device(user, device).is_some_and(must_go);
-            if user != by && !is_pending && !commit.added.contains(id) {
+            let known = self.mls.device(user, device);
+            let is_pending = known.is_some_and(|it| must_go(it) || it.key_package.is_some());
+            if user != by && !is_pending && !commit.revoked.contains(id) {
                 return Err(mismatch(format!("the commit removes a device of the member {user}")));
             }
         }
@@ -90,10 +117,14 @@ impl Conversation {
             if !self.members.contains_key(user) {
                 return Err(mismatch(format!("the commit adds {user}, who is not a member")));
             }
-            let count =
-                |list: &[(UserId, DeviceId)]| list.iter().filter(|it| it.0 == *user).count();
-            let leaves = self.mls.devices_of(user).filter(|it| it.leaf.is_some()).count();
-            if leaves + count(&commit.added) > MLS_DEVICES_PER_USER + count(&commit.removed) {
+            // A pending request to join counts, so that it can always be committed.
+            let others = self.mls.devices_of(user).filter(|it| {
+                let id = (user.clone(), it.device.clone());
+                !commit.added.contains(&id)
+                    && (it.key_package.is_some() || !commit.removed.contains(&id))
+            });
+            let added = commit.added.iter().filter(|it| it.0 == *user);
+            if others.count() + added.count() > MLS_DEVICES_PER_USER {
                 return Err(too_many_devices());
             }
         }

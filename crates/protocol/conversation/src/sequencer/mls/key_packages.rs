@@ -10,33 +10,34 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use smol_str::{SmolStr, format_smolstr};
-use wire::change::{Event, Stored, StreamPosition, TableEvent};
-use wire::command::{Actor, Answer, DeviceKeys, KeyPackage, Refusal};
+use wire::command::{Actor, Answer, DeviceKeys, KeyPackage, Publication, Refusal};
 use wire::limits::{KEY_PACKAGES_PER_DEVICE, MLS_DEVICES_PER_USER};
-use wire::{DeviceId, ErrorCode, codec};
+use wire::{DeviceId, ErrorCode};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::entries::{Entry, Value, Write, write};
 use super::{MlsDecision, too_many_devices};
 use crate::moving::DecisionContext;
 use crate::sequencer::Conversation;
-use crate::sequencer::decide::stream_created;
 
 const DEVICE_PREFIX: &str = "mls/device/";
 const SLOT_PREFIX: &str = "mls/package/";
 /// Number of used-up packages that are remembered, so that uploading one again has no effect.
 const SPENT_MAX: usize = 512;
-/// Maximum number of device records, including those of deleted and inactive devices.
+/// Maximum number of device records, including those of inactive devices.
 const RECORDS_MAX: usize = 4 * MLS_DEVICES_PER_USER;
+/// Maximum time after its upload for which a single-use package is handed out.
+const SINGLE_USE_AGE_MS_MAX: u64 = 90 * 24 * 3_600 * 1_000;
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct DeviceRecord {
     device: DeviceId,
-    /// `None` if the device was deleted.
-    signature_key: Option<Bytes>,
-    /// Changes with the signature key, which invalidates the device's earlier packages.
+    signature_key: Bytes,
+    identity_key: Option<Bytes>,
+    published_ts_ms: u64,
+    /// Changes with either key, which invalidates the device's earlier packages.
     incarnation: u64,
     last_resort: Option<KeyPackage>,
 }
@@ -50,11 +51,12 @@ struct Slot {
     package: Option<KeyPackage>,
 }
 
-/// A decoded table entry.
-struct Entry<T> {
-    key: SmolStr,
-    since: StreamPosition,
-    value: T,
+impl Value for DeviceRecord {
+    const HAS_LENGTH: bool = false;
+}
+
+impl Value for Slot {
+    const HAS_LENGTH: bool = false;
 }
 
 /// The key packages of one user at the time of a decision.
@@ -85,23 +87,27 @@ impl Stock {
         self.last_resort(record).is_some() || self.available(&record.device) > 0
     }
 
+    /// Checks the limit on devices, and returns the eviction that makes room for a record, if any.
+    fn make_room(&self, device: &DeviceId) -> Result<Option<Write>, Refusal> {
+        let others = self.records.iter().filter(|it| it.value.device != *device);
+        let (active, inactive): (Vec<_>, Vec<_>) = others.partition(|it| self.is_active(&it.value));
+        if active.len() >= MLS_DEVICES_PER_USER {
+            return Err(too_many_devices());
+        }
+        let evicted = inactive.first().filter(|_| active.len() + inactive.len() >= RECORDS_MAX);
+        Ok(evicted.map(|it| (it.key.clone(), None)))
+    }
+
     fn describe(&self, record: &DeviceRecord, available: usize) -> DeviceKeys {
         DeviceKeys {
             device: record.device.clone(),
             signature_key: record.signature_key.clone(),
+            identity_key: record.identity_key.clone(),
+            published_ts_ms: record.published_ts_ms,
             available: u32::try_from(available).unwrap_or(u32::MAX),
             has_last_resort: self.last_resort(record).is_some(),
         }
     }
-}
-
-/// A table key and its new value.
-type Write = (SmolStr, Option<Bytes>);
-
-fn write(key: SmolStr, value: &impl Serialize) -> Write {
-    let mut bytes = Vec::new();
-    codec::write(value, &mut bytes);
-    (key, Some(bytes.into()))
 }
 
 fn write_record(record: &DeviceRecord) -> Write {
@@ -109,42 +115,42 @@ fn write_record(record: &DeviceRecord) -> Write {
 }
 
 impl Conversation {
-    /// Handles [`Query::DeviceKeys`](wire::command::Query::DeviceKeys).
-    #[must_use]
-    pub fn device_keys(&self, context: DecisionContext<'_>) -> Answer {
+    pub(super) fn published_devices(&self, context: DecisionContext<'_>) -> Vec<DeviceKeys> {
         let stock = self.stock(context);
         let records = stock.records.iter().map(|it| &it.value);
-        Answer::DeviceKeys(
-            records.map(|it| stock.describe(it, stock.available(&it.device))).collect(),
-        )
+        records.map(|it| stock.describe(it, stock.available(&it.device))).collect()
     }
 
     pub(super) fn decide_publish(
         &self,
         context: DecisionContext<'_>,
         actor: &Actor,
-        (device, signature_key): (DeviceId, Bytes),
-        packages: Vec<KeyPackage>,
+        Publication { device, signature_key, identity_key, packages }: Publication,
     ) -> Result<MlsDecision, Refusal> {
-        self.check_own_stream(actor)?;
+        self.check_own_device(actor, Some(&device))?;
         let mut stock = self.stock(context);
-        let others = stock.records.iter().filter(|it| it.value.device != device);
-        let (active, inactive): (Vec<_>, Vec<_>) =
-            others.partition(|it| stock.is_active(&it.value));
-        if active.len() >= MLS_DEVICES_PER_USER {
-            return Err(too_many_devices());
+        let mut writes = Vec::from_iter(stock.make_room(&device)?);
+        if let Some(current) = self.identity().map(|it| it.key) {
+            if identity_key.as_ref() == Some(&current) {
+                writes.extend(self.approval_of(&device).map(|it| (it.key, None)));
+            } else if stock.record(&device).is_some_and(|it| it.identity_key == Some(current)) {
+                let message = "the key packages of an approved device must have its certificate";
+                return Err(Refusal::new(ErrorCode::Forbidden, message));
+            }
         }
-        let evicted = inactive.first().filter(|_| active.len() + inactive.len() >= RECORDS_MAX);
-        let mut writes = Vec::from_iter(evicted.map(|it| (it.key.clone(), None)));
 
-        let signature_key = Some(signature_key);
-        let known = stock.record(&device).filter(|it| it.signature_key == signature_key).cloned();
+        let has_same_keys = |it: &&DeviceRecord| {
+            it.signature_key == signature_key && it.identity_key == identity_key
+        };
+        let known = stock.record(&device).filter(has_same_keys).cloned();
         let kept = known.as_ref().map_or(0, |_| stock.available(&device));
         let (mut last_resort, mut packages): (Vec<_>, Vec<_>) =
             packages.into_iter().partition(|it| it.is_last_resort);
         let record = DeviceRecord {
             device,
             signature_key,
+            identity_key,
+            published_ts_ms: known.as_ref().map_or(context.now_ms, |it| it.published_ts_ms),
             incarnation: known.as_ref().map_or(self.head_ver + 1, |it| it.incarnation),
             last_resort: last_resort.pop().or_else(|| known.as_ref()?.last_resort.clone()),
         };
@@ -160,40 +166,40 @@ impl Conversation {
         let reused = stock.spent.iter().take(stock.spent.len().saturating_sub(SPENT_MAX)).cloned();
         let unused = (0u32..).map(|n| format_smolstr!("{SLOT_PREFIX}{n}"));
         let keys = reused.chain(unused.filter(|key| self.table.since(key).is_none()));
-        for (package, key) in packages.into_iter().zip(keys) {
+        for (mut package, key) in packages.into_iter().zip(keys) {
+            package.expires_at_ms =
+                package.expires_at_ms.min(context.now_ms + SINGLE_USE_AGE_MS_MAX);
             let (device, incarnation) = (record.device.clone(), record.incarnation);
             let hash = xxh3_64(&package.message);
             writes.push(write(key, &Slot { device, incarnation, hash, package: Some(package) }));
         }
         self.table.check_room(&writes)?;
-        let answer = Answer::DeviceKeys(vec![stock.describe(&record, available)]);
+        let answer = Answer::Published(Box::new(stock.describe(&record, available)));
         Ok(self.write_all(context, actor, writes, answer))
     }
 
-    pub(super) fn decide_unpublish(
-        &self,
-        context: DecisionContext<'_>,
-        actor: &Actor,
-        device: &DeviceId,
-    ) -> Result<MlsDecision, Refusal> {
-        self.check_own_stream(actor)?;
-        let stock = self.stock(context);
-        let deleted = stock.record(device).filter(|it| it.signature_key.is_some()).map(|it| {
-            let (device, incarnation) = (it.device.clone(), self.head_ver + 1);
-            write_record(&DeviceRecord {
-                device,
-                signature_key: None,
-                incarnation,
-                last_resort: None,
-            })
-        });
-        Ok(self.write_all(context, actor, Vec::from_iter(deleted), Answer::Noted))
+    /// Returns the table key and the device of each record. Deleting one invalidates its packages.
+    pub(super) fn device_records(&self) -> Vec<(SmolStr, DeviceId)> {
+        let records = self.decode::<DeviceRecord>(DEVICE_PREFIX).into_iter();
+        records.map(|it| (it.key, it.value.device)).collect()
     }
 
-    /// Takes the oldest package of each device, or else its last-resort package.
+    /// Returns the writes that invalidate all packages that `identity_key` has not certified.
+    pub(super) fn invalidate_packages(&self, identity_key: &Bytes) -> Vec<Write> {
+        let records = self.values::<DeviceRecord>(DEVICE_PREFIX).into_iter();
+        let stale = records.filter(|it| it.identity_key.as_ref() != Some(identity_key));
+        let incarnation = self.head_ver + 1;
+        stale
+            .map(|it| write_record(&DeviceRecord { incarnation, last_resort: None, ..it }))
+            .collect()
+    }
+
+    /// Takes the oldest package of each device that may be added, or else its last-resort package.
     pub(super) fn decide_claim(&self, context: DecisionContext<'_>, actor: &Actor) -> MlsDecision {
         let (stock, mut writes, mut claimed) = (self.stock(context), Vec::new(), Vec::new());
-        for Entry { value: record, .. } in &stock.records {
+        let identity_key = self.identity().map(|it| it.key);
+        let records = stock.records.iter().map(|it| &it.value);
+        for record in records.filter(|it| it.identity_key == identity_key) {
             let slot = stock.claimable.get(&record.device).and_then(|slots| slots.first());
             if let Some(Entry { key, value, .. }) = slot {
                 writes.push(write(key.clone(), &Slot { package: None, ..value.clone() }));
@@ -222,44 +228,5 @@ impl Conversation {
             }
         }
         stock
-    }
-
-    fn decode<T: DeserializeOwned>(&self, prefix: &str) -> Vec<Entry<T>> {
-        let entries =
-            self.table.with_prefix(prefix).filter(|_| !self.is_closed).filter_map(|stored| {
-                let value = codec::read(stored.value.as_ref()?).ok()?;
-                Some(Entry { key: stored.key.clone(), since: stored.since, value })
-            });
-        let mut entries: Vec<Entry<T>> = entries.collect();
-        entries.sort_by_key(|entry| entry.since);
-        entries
-    }
-
-    fn write_all(
-        &self,
-        context: DecisionContext<'_>,
-        actor: &Actor,
-        writes: Vec<Write>,
-        answer: Answer,
-    ) -> MlsDecision {
-        let is_new_stream = self.facts.is_none() && !writes.is_empty();
-        let mut events = Vec::from_iter(is_new_stream.then(|| stream_created(actor)));
-        for (key, value) in writes {
-            let ver = self.head_ver + 1 + events.len() as u64;
-            let since = StreamPosition { epoch: self.visible_epoch(context), ver };
-            let (tenant, table) = (actor.tenant.clone(), SmolStr::default());
-            let lineage = self.table.lineage(&key, ver);
-            events.push(Event::Table(TableEvent::Stored(Stored {
-                tenant,
-                table,
-                key,
-                value,
-                etag: ver,
-                since,
-                lineage,
-                expires_ms: None,
-            })));
-        }
-        self.decision(context, events, answer)
     }
 }

@@ -1,6 +1,6 @@
 //! Decides which ciphertexts are accepted, and which stranded changes survive a fork.
 
-use wire::change::{Change, Event, MlsAction, MlsChanged, MlsRequest};
+use wire::change::{Change, Event, MlsAction, MlsRequest, MlsUnreadable, StreamPosition};
 use wire::command::{Actor, Refusal};
 use wire::message::Body;
 use wire::mls::ApplicationHeader;
@@ -25,6 +25,7 @@ impl Conversation {
     /// still have the keys of its epoch.
     pub(in crate::sequencer) fn check_encryption(
         &self,
+        context: DecisionContext<'_>,
         actor: &Actor,
         body: &Body,
         require_current_epoch: bool,
@@ -46,6 +47,36 @@ impl Conversation {
         if sender.is_some_and(is_leaving) || (require_current_epoch && self.mls.removals > 0) {
             return Err(mismatch("the removal of a device must be committed first"));
         }
+        // If the predecessor has only left the cache, the sender encrypts again without naming it.
+        let predecessor = header.predecessor().filter(|_| require_current_epoch);
+        if predecessor.is_some_and(|id| self.dedupe.find(&actor.user, &id).is_none()) {
+            return Err(mismatch("the sender's previous message has not been accepted"));
+        }
+        let position = header.position().filter(|_| require_current_epoch);
+        position.map_or(Ok(()), |position| self.check_position(context, position))
+    }
+
+    /// Checks that the sender knew the current commit and all members. A position that fails once
+    /// fails for ever, so a pipelined message cannot overtake a rejected one.
+    fn check_position(
+        &self,
+        context: DecisionContext<'_>,
+        known: StreamPosition,
+    ) -> Result<(), Refusal> {
+        let group = &self.mls.group;
+        // A sender on the lost side of a fork can have a higher `ver`, but not a higher epoch.
+        let is_unknown =
+            |change: StreamPosition| change.ver > known.ver || change.epoch > known.epoch;
+        let epoch = group.committed_in.first().copied().unwrap_or_default();
+        if is_unknown(StreamPosition { epoch, ver: group.epoch_ver }) {
+            return Err(self.stale_epoch());
+        }
+        if is_unknown(group.last_addition) {
+            return Err(mismatch("a member was added after the message was encrypted"));
+        }
+        if self.needs_commit(context) {
+            return Err(mismatch("the group needs a commit after a failover or restore"));
+        }
         Ok(())
     }
 
@@ -63,13 +94,16 @@ impl Conversation {
     }
 
     /// Returns whether a stranded message or edit is encrypted for an MLS epoch that does not
-    /// precede the fork or is no longer accepted. Members could not decrypt it.
+    /// precede the fork or is no longer accepted. Members could not decrypt it. They also reject an
+    /// edit of any but the current epoch.
     pub(in crate::sequencer) fn is_epoch_lost(&self, stranded: &Change) -> bool {
         let revised =
             if let Event::Revised(it) = &stranded.event { Some(&it.message) } else { None };
         let message = stranded.event.message().or(revised);
         message.and_then(|it| it.draft.body.ciphertext()).is_some_and(|ciphertext| {
-            let epoch = ApplicationHeader::parse(ciphertext).and_then(|it| self.committed_in(&it));
+            let header = ApplicationHeader::parse(ciphertext);
+            let header = header.filter(|it| revised.is_none() || it.epoch == self.mls.group.epoch);
+            let epoch = header.and_then(|it| self.committed_in(&it));
             epoch.is_none_or(|epoch| epoch > stranded.epoch)
         })
     }
@@ -80,14 +114,21 @@ impl Conversation {
         &self,
         context: DecisionContext<'_>,
         stranded: &Event,
-        changed: &MlsChanged,
         stored: Option<&DedupeEntry>,
+        first_seq: u64,
     ) -> Option<Event> {
+        let Event::Mls(changed) = stranded else { return None };
+        if let MlsAction::Unreadable(report) = &changed.action {
+            // Recovered messages are delivered again, and are then reported with their new seqs.
+            let to_seq = report.to_seq.min(first_seq.saturating_sub(1));
+            return self.unreadable_event(MlsUnreadable { to_seq, ..report.clone() });
+        }
         if changed.action != (MlsAction::ProposeRemove { is_deleted: true }) {
             return self.report_lost(stranded, stored);
         }
         let deleted = changed.devices.first()?;
-        self.deletion_events(context, &deleted.user, &deleted.device).pop()
+        self.mls.device(&deleted.user, &deleted.device).filter(|it| !is_leaving(it))?;
+        self.revocation_events(context, &deleted.user, Some(&deleted.device)).pop()
     }
 
     /// Returns the event that reports a stranded request as lost, unless it has been retried or

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Base64, MlsDeviceEntry};
-use crate::change::{MlsAction, MlsChanged, MlsDevice, MlsGroup};
+use crate::change::{MlsAction, MlsChanged, MlsDevice, MlsGroup, MlsUnreadable};
 use crate::ids::Epoch;
 
 /// Payload of `mls.commit`.
@@ -115,6 +115,28 @@ pub struct MlsLostPayload {
     pub client_msg_id: String,
 }
 
+/// Payload of `mls.unreadable`. A device cannot decrypt a range of messages.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct MlsUnreadablePayload {
+    /// Position of the change in its conversation.
+    pub ver: u64,
+    /// The epoch in which the change was committed. It is unrelated to `mls_epoch`.
+    pub epoch: u64,
+    /// Number of resets of the group so far.
+    pub generation: u64,
+    /// The MLS epoch after the change.
+    pub mls_epoch: u64,
+    /// The user id.
+    pub user_id: String,
+    /// The device id.
+    pub device_id: String,
+    /// The first message that the device cannot decrypt.
+    pub from_seq: u64,
+    /// The last such message.
+    pub to_seq: u64,
+}
+
 /// An `mls.*` event. It serializes as its payload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
@@ -129,6 +151,8 @@ pub enum MlsEvent {
     Reset(MlsResetPayload),
     /// `mls.lost`
     Lost(MlsLostPayload),
+    /// `mls.unreadable`
+    Unreadable(MlsUnreadablePayload),
 }
 
 impl MlsEvent {
@@ -184,8 +208,23 @@ impl MlsEvent {
                     client_msg_id,
                 })
             }
-            MlsAction::Silent | MlsAction::Unknown(_) => return None,
+            MlsAction::Unreadable(report) => Self::unreadable(ver, epoch, group, report)?,
+            MlsAction::Silent | MlsAction::Revoked { .. } | MlsAction::Unknown(_) => return None,
         })
+    }
+
+    fn unreadable(ver: u64, epoch: u64, group: &MlsGroup, report: &MlsUnreadable) -> Option<Self> {
+        let payload = MlsUnreadablePayload {
+            ver,
+            epoch,
+            generation: group.generation,
+            mls_epoch: group.epoch,
+            user_id: report.user.to_string(),
+            device_id: report.device.to_string(),
+            from_seq: report.from_seq,
+            to_seq: report.to_seq,
+        };
+        (!report.user.is_erased()).then_some(Self::Unreadable(payload))
     }
 
     /// Returns the frame type.
@@ -197,6 +236,7 @@ impl MlsEvent {
             Self::Proposal(_) => "mls.proposal",
             Self::Reset(_) => "mls.reset",
             Self::Lost(_) => "mls.lost",
+            Self::Unreadable(_) => "mls.unreadable",
         }
     }
 
@@ -209,6 +249,7 @@ impl MlsEvent {
             Self::Proposal(it) => (it.ver, it.epoch),
             Self::Reset(it) => (it.ver, it.epoch),
             Self::Lost(it) => (it.ver, it.epoch),
+            Self::Unreadable(it) => (it.ver, it.epoch),
         }
     }
 }

@@ -1,0 +1,102 @@
+//! Histories that lose changes: a restore from backup, and a failover.
+
+use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::{eventually, markers};
+use mls_member::IdentityKey;
+use serde_json::json;
+
+use super::certified::{Certified, base64, replacement};
+use super::device::{Commit, Device, decode};
+use super::identities::identity_of;
+use super::sends::{encrypt_at, position};
+use crate::text;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_repeats_the_deletion_of_a_device_and_the_replacement_of_an_identity() {
+    let mut mesh = Mesh::for_load("one-region");
+    let [fay, hal] = ["fay", "hal"].map(|name| Device::new(&mesh, 0, name, "phone"));
+    let keys: [_; 3] = std::array::from_fn(|_| IdentityKey::generate());
+    let ivy = Certified::first(&mesh, "ivy", &keys[0]).await;
+    hal.publish().await;
+    Device::new(&mesh, 0, "joy", "tablet").publish().await;
+    let (id, group) = fay.create(&["hal", "ivy"]).await;
+    tokio::join!(hal.until_listed(), ivy.device.until_listed());
+    let backups = tempfile::tempdir().unwrap();
+    let url = backups.path().to_str().unwrap();
+    mesh.run_ok(&["backup", "create", "--to", url]);
+    let later = Device::new(&mesh, 0, "hal", "tablet");
+    later.publish().await;
+    let stream = hal_stream();
+    let first = IdentityKey::generate();
+    Certified::first(&mesh, "joy", &first).await;
+    let mut decisions = Vec::from([&first, &keys[2]].map(|it| text(&base64(&it.public))));
+    for device in [hal.id, later.id] {
+        hal.user.delete(&format!("/v1/devices/{device}")).await;
+        decisions.push(wire::mls::device_hash(stream, device.as_bytes()));
+    }
+    for pair in keys.windows(2) {
+        ivy.device.user.request_ok("PUT", "/v1/identity", replacement(&pair[0], &pair[1])).await;
+    }
+    let spares = backups.path().join("eu/spares/ledger/decisions.z1");
+    for decision in &decisions {
+        eventually("the mirrored decision", || async {
+            spares.exists().then(|| markers::find(&spares, &[decision.as_str()]))?.pop_first()
+        })
+        .await;
+    }
+
+    mesh.stop();
+    std::fs::remove_dir_all(mesh.dir()).unwrap();
+    mesh.run_ok(&["backup", "restore", "--from", url]);
+    mesh.start();
+    let state = fay.state(&id).await;
+    assert_eq!([0, 1].map(|n| &state["proposals"][n]["user_id"]), ["hal", "ivy"]);
+    assert_eq!(state["needs_commit"], true);
+    assert!(fay.claim(&["hal", "ivy"]).await.is_empty());
+    assert_eq!(identity_of(&fay, "ivy").await["identity_key"], base64(&keys[2].public));
+    assert_eq!(identity_of(&fay, "joy").await["identity_key"], base64(&first.public));
+    for device in [&hal, &later] {
+        assert_eq!(
+            device.put(json!({"last_resort": device.key_package()})).await.code(),
+            "forbidden"
+        );
+    }
+    fay.commit(&id, Commit::new(&group, &[], &[&hal, &ivy.device])).await;
+    assert_eq!(fay.state(&id).await.get("needs_commit"), None);
+}
+
+fn hal_stream() -> wire::ConversationId {
+    let world = topology::World::parse(&hearth_stories::mesh::load_world("one-region")).unwrap();
+    world.user_stream_id(&"demo".parse().unwrap(), &"hal".parse().unwrap()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: mls"]
+async fn a_failover_stops_sends_until_a_member_commits() {
+    let mesh = Mesh::in_world(&small_world());
+    let [phone, tablet] = ["phone", "tablet"].map(|id| Device::new(&mesh, 1, "ann", id));
+    let home = &mesh.regions()[0];
+    let request = json!({"name": "g", "encryption": "mls", "durability": "region"});
+    let id = text(&phone.user.request_ok("POST", "/v1/groups", request).await["conversation_id"]);
+    let mut group = phone.start(&id, &[]).await;
+    // A move completes only when every region has the conversation's earlier changes.
+    mesh.run_ok(&["conversation", "move", &id, "--to", home]);
+    assert_eq!(phone.state(&id).await.get("needs_commit"), None);
+    mesh.run_ok(&["region", "kill", home]);
+    mesh.run_ok(&["region", "failover", home, "--accept-loss"]);
+
+    let path = format!("/v1/conversations/{id}/mls");
+    let state = eventually("the new home", || async {
+        phone.user.attempt("GET", &path, &json!(null)).await.filter(|it| it.status == 200)
+    })
+    .await;
+    assert_eq!(state.body["needs_commit"], true);
+    let external = tablet.external_commit(&id).await;
+    group.process_incoming_message(decode(&external.body["commit"])).unwrap();
+    tablet.commit(&id, external).await;
+    let message = encrypt_at(&mut group, "early", position(&phone, &id).await);
+    assert_eq!(phone.send(&id, message, true).await.code(), "mls_client_mismatch");
+    let mut group = phone.commit(&id, Commit::new(&group, &[], &[])).await;
+    let message = encrypt_at(&mut group, "checked", position(&phone, &id).await);
+    assert_eq!(phone.send(&id, message, true).await.code(), "");
+}
