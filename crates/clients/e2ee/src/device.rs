@@ -1,0 +1,231 @@
+//! The public operations.
+
+mod archive;
+mod identity;
+mod jobs;
+mod local;
+
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde_json::json;
+
+pub use self::archive::{ARCHIVE_NAME, Approval};
+pub use self::local::Hit;
+use crate::api::{Change, ERASED, Event, Message, Position};
+use crate::content::{Outgoing, Undecryptable};
+use crate::context::{Context, Options};
+use crate::host::{Error, Host, Job, Pending};
+use crate::messages::Opened;
+use crate::replica::{Participant, Payload, Purpose, Replica, Scope, Sealed, Unreadable};
+
+/// Number of times that [`Device::post`] encrypts a message again because the group has changed.
+const ATTEMPTS_MAX: u32 = 20;
+
+/// One device's part in its user's encrypted conversations.
+///
+/// Operations may run concurrently, and all are cancel safe. Each fails with the host's errors, with
+/// `bad_request` for a conversation that is not encrypted, and with `forbidden` if it needs an
+/// approved device and this one is not.
+pub struct Device {
+    context: Context,
+}
+
+impl Device {
+    /// Creates an instance. It does nothing until [`Self::on_connected`] or an operation is called.
+    #[must_use]
+    pub fn new(host: Arc<dyn Host>, options: Options) -> Self {
+        Self { context: Context::new(host, options) }
+    }
+
+    fn lock<'a>(&'a self, id: &'a str) -> Pending<'a, Box<Replica<'a>>> {
+        Replica::open(&self.context, id)
+    }
+
+    /// Catches up with a conversation, creates or joins its group, and commits all outstanding
+    /// additions and removals. Returns the members who have no device. Call it after creating a
+    /// conversation or changing its members. Otherwise the next sender does the work.
+    pub fn prepare<'a>(&'a self, id: &'a str) -> Pending<'a, Vec<String>> {
+        Box::pin(async move {
+            let mut replica = self.lock(id).await?;
+            replica.settle(Scope::Members).await?;
+            Ok(replica.state.absent())
+        })
+    }
+
+    /// Binds a conversation to the user as whose direct conversation it is opened or shown. Fails
+    /// with `forbidden` if it is a group or is with somebody else, and so does every send after that.
+    pub fn bind_direct<'a>(&'a self, id: &'a str, peer: &'a str) -> Pending<'a, ()> {
+        Box::pin(async move {
+            if peer == ERASED { Ok(()) } else { self.lock(id).await?.bind_peer(peer).await }
+        })
+    }
+
+    /// Encrypts messages from the front of a conversation's queue, normally without any request.
+    /// `in_flight` is the basis of the messages that have been sent and have no outcome yet.
+    ///
+    /// Send the payloads in order, and repeat them unchanged until each has an outcome. A repeated
+    /// call returns the same bytes, also after a restart. After a final rejection, seal nothing
+    /// until no message is in flight, and call [`Self::rejected`]. An error that is not transient
+    /// concerns the first message.
+    pub fn seal<'a>(
+        &'a self,
+        id: &'a str,
+        queue: &'a [Outgoing],
+        in_flight: Option<u64>,
+    ) -> Pending<'a, Sealed> {
+        Box::pin(async move { self.lock(id).await?.seal(queue, in_flight, Purpose::Chat).await })
+    }
+
+    /// Records that the server has rejected these `client_msg_id`s with an error code. Returns
+    /// whether the group has changed, in which case they go back to the front of the queue.
+    pub fn rejected<'a>(
+        &'a self,
+        id: &'a str,
+        messages: &'a [String],
+        code: &'a str,
+    ) -> Pending<'a, bool> {
+        Box::pin(async move { self.lock(id).await?.on_rejected(messages, code).await })
+    }
+
+    /// Encrypts one message or edit, sends it over HTTP, and returns the JSON of its ack. Fails with
+    /// `forbidden` where [`Self::seal`] would wait. Do not mix new messages between the two.
+    pub fn post<'a>(&'a self, id: &'a str, message: Outgoing) -> Pending<'a, String> {
+        Box::pin(self.post_for(Purpose::Chat, id, message))
+    }
+
+    async fn post_for(
+        &self,
+        purpose: Purpose,
+        id: &str,
+        message: Outgoing,
+    ) -> Result<String, Error> {
+        #[derive(Serialize)]
+        struct Body<'a> {
+            #[serde(skip_serializing_if = "Option::is_none")]
+            conversation_id: Option<&'a str>,
+            client_msg_id: &'a str,
+            #[serde(flatten)]
+            payload: Payload,
+        }
+        let (mut replica, client_msg_id) = (self.lock(id).await?, &message.client_msg_id);
+        for _ in 0..ATTEMPTS_MAX {
+            let mut payload = match replica
+                .seal(std::slice::from_ref(&message), None, purpose)
+                .await?
+            {
+                Sealed::Ready(mut batch) => batch.payloads.pop().ok_or_else(Error::contended)?,
+                Sealed::Waiting(wait) => return Err(Error::new("forbidden", wait.to_string())),
+                Sealed::Drain => continue,
+            };
+            let (method, path, conversation_id) = match payload.seq.take() {
+                Some(seq) => ("PATCH", replica.path(&format!("messages/{seq}")), None),
+                None => ("POST", self.context.as_device("/v1/messages"), Some(id)),
+            };
+            let body = Body { conversation_id, client_msg_id, payload };
+            let error = match self.context.send(method, path, &body).await {
+                Err(error) if !error.is_transient => error,
+                outcome => return outcome,
+            };
+            if !replica.on_rejected(std::slice::from_ref(client_msg_id), &error.code).await? {
+                return Err(error);
+            }
+        }
+        Err(Error::contended())
+    }
+
+    /// Applies live events of a conversation, and fetches any changes that are missing before them.
+    /// Pass every frame with a `ver`, and `conversation.left`. Returns one result for each, which
+    /// is present for every `message.new` and `message.edited`.
+    pub fn receive<'a>(
+        &'a self,
+        id: &'a str,
+        changes: &'a [Change],
+    ) -> Pending<'a, Vec<Option<Opened>>> {
+        Box::pin(async move {
+            let mut replica = self.lock(id).await?;
+            replica.advance(changes).await?;
+            let mut results = Vec::new();
+            for change in changes {
+                if change.kind == "conversation.left" && self.context.options.forget_left {
+                    self.context.host.schedule(Job::Settle(id.to_owned()), 0);
+                }
+                let event = change.event();
+                // The edit of a message that has since been deleted has no content.
+                let is_void = matches!(&event, Event::Edit(edit) if edit.ciphertext.is_none());
+                results.push(if let Event::Message(message) | Event::Edit(message) = event {
+                    Some(
+                        replica
+                            .show(&Message { deleted: message.deleted || is_void, ..message })
+                            .await?,
+                    )
+                } else {
+                    let is_malformed = matches!(&*change.kind, "message.new" | "message.edited");
+                    is_malformed.then(|| Undecryptable::NotAuthentic.into())
+                });
+            }
+            Ok(results)
+        })
+    }
+
+    /// Returns the content of each message of a history page, which reflects the change `ver`.
+    pub fn open<'a>(
+        &'a self,
+        id: &'a str,
+        ver: u64,
+        messages: &'a [Message],
+    ) -> Pending<'a, Vec<Opened>> {
+        Box::pin(async move {
+            let mut results = Vec::new();
+            let Some(epoch) = messages.iter().map(|it| it.epoch).max() else { return Ok(results) };
+            let mut replica = self.lock(id).await?;
+            replica.reach(Position { ver, epoch }, false).await?;
+            for message in messages {
+                results.push(replica.show(message).await?);
+            }
+            Ok(results)
+        })
+    }
+
+    /// Applies the changes of a conversation that this device has not received.
+    pub fn catch_up<'a>(&'a self, id: &'a str) -> Pending<'a, ()> {
+        Box::pin(async move { self.lock(id).await?.pull(0).await })
+    }
+
+    /// Lists the members and their devices from the stored state, sorted by user. Messages are
+    /// encrypted for exactly these devices, so show this list and not the server's.
+    pub fn participants<'a>(&'a self, id: &'a str) -> Pending<'a, Vec<Participant>> {
+        Box::pin(async move { self.lock(id).await?.participants().await })
+    }
+
+    /// Lists the messages that other members cannot read, from the stored state. A receipt must not
+    /// mark these as delivered or read.
+    pub fn unreadable<'a>(&'a self, id: &'a str) -> Pending<'a, Vec<Unreadable>> {
+        Box::pin(async move { Ok(self.lock(id).await?.unreadable()) })
+    }
+
+    /// Returns whether this device may send a receipt for `seq`. It first reports the messages that
+    /// it cannot decrypt, because a receipt covers all earlier ones.
+    pub fn may_acknowledge<'a>(&'a self, id: &'a str, seq: u64) -> Pending<'a, bool> {
+        Box::pin(async move {
+            self.await_imports().await?;
+            let mut replica = self.lock(id).await?;
+            replica.check_account_once().await?;
+            Ok(replica.is_approved() && replica.report(seq).await?)
+        })
+    }
+
+    /// Replaces a conversation's group with a new one. Earlier messages stay readable. Unless the
+    /// user is an admin, it fails with `rate_limited` within ten minutes of another reset.
+    pub fn reset<'a>(&'a self, id: &'a str) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let mut replica = self.lock(id).await?;
+            replica.check_account_once().await?;
+            replica.keys.approved()?;
+            let generation = replica.view().await?.generation;
+            let body = json!({"generation": generation});
+            self.context.try_send("POST", replica.path("mls/reset"), &body).await?;
+            replica.settle(Scope::Members).await
+        })
+    }
+}

@@ -1,0 +1,115 @@
+//! The work that no caller waits for.
+
+use serde::Deserialize;
+
+use super::Device;
+use crate::api::{self, Message, PAGE_MAX};
+use crate::host::{Error, Job, Pending};
+use crate::keys::Status;
+use crate::messages::conversations;
+use crate::replica::Scope;
+
+const ACCOUNT_INTERVAL_MS: u64 = 3_600_000;
+/// The same interval while the device waits for approval.
+const APPROVAL_INTERVAL_MS: u64 = 15_000;
+/// A device that stays connected still has to update its keys in quiet conversations.
+const INBOX_INTERVAL_MS: u64 = 24 * 3_600_000;
+
+#[derive(Deserialize)]
+struct History {
+    messages: Vec<Message>,
+    #[serde(default)]
+    first_seq: u64,
+}
+
+impl Device {
+    /// Schedules the work that follows a sign-in and each new connection.
+    pub fn on_connected(&self) {
+        for job in [Job::Account, Job::Import, Job::Inbox] {
+            self.context.host.schedule(job, 0);
+        }
+    }
+
+    /// Runs a job. The host should also run [`Job::Settle`] for a conversation that it learns of
+    /// without an event, or whose events it has missed.
+    pub fn run<'a>(&'a self, job: &'a Job) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let (id, result) = match job {
+                Job::Account => return self.keep_account().await,
+                Job::Inbox => return self.visit_inbox().await,
+                Job::Import => return self.import_received().await,
+                Job::Settle(id) => (id, self.settle(id, Scope::Proposals).await),
+                Job::Invite(id) => (id, self.settle(id, Scope::Members).await),
+                Job::Report(id) => (id, self.may_acknowledge(id, 0).await.map(drop)),
+                Job::Prune(id) => (id, self.prune(id).await),
+            };
+            match result {
+                Err(error) if error.is_gone() => self.forget_if_left(id).await,
+                result => result,
+            }
+        })
+    }
+
+    async fn keep_account(&self) -> Result<(), Error> {
+        self.context.host.schedule(Job::Account, ACCOUNT_INTERVAL_MS);
+        if matches!(self.account().await?.status, Status::Unapproved | Status::Replaced) {
+            self.context.host.schedule(Job::Account, APPROVAL_INTERVAL_MS);
+        }
+        Ok(())
+    }
+
+    async fn visit_inbox(&self) -> Result<(), Error> {
+        let host = &self.context.host;
+        host.schedule(Job::Inbox, INBOX_INTERVAL_MS);
+        for listed in api::inbox(&self.context).await? {
+            host.schedule(Job::Settle(listed.conversation_id), 0);
+        }
+        if self.context.options.forget_left {
+            for id in conversations(&self.context).await? {
+                host.schedule(Job::Settle(id), 0);
+            }
+        }
+        Ok(())
+    }
+
+    async fn settle(&self, id: &str, scope: Scope) -> Result<(), Error> {
+        let mut replica = self.lock(id).await?;
+        replica.check_account_once().await?;
+        replica.schedule_chores();
+        if replica.is_approved() { replica.settle(scope).await } else { replica.pull(0).await }
+    }
+
+    async fn forget_if_left(&self, id: &str) -> Result<(), Error> {
+        if !self.context.options.forget_left {
+            return Ok(());
+        }
+        // The user may have been added again, which only the home knows for sure.
+        let replica = self.lock(id).await?;
+        match replica.view().await {
+            Err(error) if error.is_gone() => replica.forget().await,
+            result => result.map(drop),
+        }
+    }
+
+    /// Compares one page of history with the stored messages. Saving schedules the next.
+    async fn prune(&self, id: &str) -> Result<(), Error> {
+        let mut replica = self.lock(id).await?;
+        replica.pull(0).await?;
+        let Some(checked) = replica.state.unpruned_seq.take() else { return Ok(()) };
+        if let Some(next) = replica.messages.next_after(checked).await? {
+            let ver = replica.state.ver.unwrap_or_default();
+            let query = format!("after={}&limit={PAGE_MAX}&at_least_ver={ver}", next - 1);
+            let page: History =
+                self.context.get(format!("/v1/conversations/{id}/messages?{query}")).await?;
+            replica.messages.expire(page.first_seq).await?;
+            for message in &page.messages {
+                let stored = replica.messages.get(message.seq).await?;
+                if message.deleted || stored.is_some_and(|it| !it.is_same(message)) {
+                    replica.on_deletion(message.seq).await?;
+                }
+            }
+            replica.state.unpruned_seq = page.messages.last().map(|last| last.seq.max(next));
+        }
+        replica.save().await
+    }
+}
