@@ -4,11 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::e2ee::{Device, Keys};
-use client::{Client, Event, Events, Http, Options};
+use client::e2ee::{Device, Keys, Status};
+use client::{Client, Event, Events, Http, Options, Pending};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tempfile::TempDir;
+use wire::client::MessageContent;
 use wire::client::event::MessagePayload;
 use wire::client::http::{ChangeMembers, CreateGroup};
 use wire::client::mls::Encryption;
@@ -16,6 +17,7 @@ use wire::{ConversationId, UserId};
 
 use crate::HANG_TIMEOUT;
 use crate::mesh::Mesh;
+use crate::user::User;
 
 /// A device that is offline. Clones share the key directory.
 #[derive(Clone)]
@@ -51,26 +53,44 @@ impl Offline {
         self.dir.path()
     }
 
-    /// Connects, and waits until the device has published key packages.
+    /// Returns the same device with a copy of its key directory, as a backup tool would make it.
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        let copy = Self::with_token(self.edges.clone(), &self.user, self.token.clone());
+        let mut command = std::process::Command::new("cp");
+        command.arg("-a").arg(self.dir().join(".")).arg(copy.dir());
+        // The last write of a closed client may still rename a file.
+        assert!((0..10).any(|_| command.status().unwrap().success()));
+        copy
+    }
+
+    /// Returns the options of a client without keys.
+    #[must_use]
+    pub fn options(&self) -> Options {
+        let (edges, token) =
+            (client::fixed(self.edges.clone()), client::fixed_token(self.token.clone()));
+        Options {
+            dial_timeout: Duration::from_secs(30),
+            http_timeout: HANG_TIMEOUT,
+            ..Options::new(Arc::new(net::OsNet), edges, token)
+        }
+    }
+
+    /// Starts a client, which connects in the background.
+    pub async fn start(&self) -> Online {
+        let keys = Keys::open(self.dir(), &UserId::new(&self.user).unwrap()).await.unwrap();
+        let (client, events) = Client::connect(Options { keys: Some(keys), ..self.options() });
+        Online { client, events, offline: self.clone() }
+    }
+
+    /// Connects, and waits until the device has published key packages or requested approval.
     pub fn connect(&self) -> BoxFuture<'_, Online> {
-        let connect = async {
-            let keys = Keys::open(self.dir(), &UserId::new(&self.user).unwrap()).await.unwrap();
-            let (edges, token) = (self.edges.clone(), self.token.clone());
-            let (client, events) = Client::connect(Options {
-                keys: Some(keys),
-                dial_timeout: Duration::from_secs(30),
-                http_timeout: HANG_TIMEOUT,
-                ..Options::new(
-                    Arc::new(net::OsNet),
-                    client::fixed(edges),
-                    client::fixed_token(token),
-                )
-            });
-            client.ready().await.unwrap();
-            client.device().unwrap().publish_key_packages().await.unwrap();
-            Online { client, events, offline: self.clone() }
-        };
-        connect.boxed()
+        Box::pin(async {
+            let online = self.start().await;
+            online.client.ready().await.unwrap();
+            online.device().publish_key_packages().await.unwrap();
+            online
+        })
     }
 }
 
@@ -88,6 +108,19 @@ impl Online {
     #[must_use]
     pub fn http(&self) -> &Http {
         self.client.http()
+    }
+
+    #[must_use]
+    pub fn device_id(&self) -> String {
+        self.device().keys().device().to_string()
+    }
+
+    /// Approves another device of the user, and waits until that has imported the history.
+    pub async fn approve(&self, other: &Self) {
+        let code = other.device().account().await.unwrap().approval_code.unwrap();
+        assert_eq!(self.device().approve(&code).await.unwrap().history_error, None);
+        assert_eq!(other.device().account().await.unwrap().status, Status::Approved);
+        other.device().import_history().await.unwrap();
     }
 
     pub async fn close(self) -> Offline {
@@ -122,7 +155,12 @@ impl Online {
 
     /// Sends a message and returns its `seq`.
     pub async fn send(&self, id: ConversationId, body: &str) -> u64 {
-        self.client.send(id, body).await.unwrap().seq
+        let sent = tokio::time::timeout(2 * HANG_TIMEOUT, self.client.send(id, body)).await;
+        sent.expect("an outcome in time").unwrap().seq
+    }
+
+    pub fn queue(&self, id: ConversationId, body: &str) -> Pending {
+        self.client.try_queue(id, self.client.new_message_id(), MessageContent::text(body)).unwrap()
     }
 
     /// Returns the [`text`] of every message in the history.
@@ -148,6 +186,11 @@ impl Online {
         tokio::time::timeout(HANG_TIMEOUT, picked).await.expect("the expected event")
     }
 
+    /// Skips events up to this one.
+    pub async fn expect(&mut self, expected: Event) {
+        self.until(|event| (event == expected).then_some(())).await;
+    }
+
     pub async fn next_message(&mut self) -> Box<MessagePayload> {
         self.until(|event| match event {
             Event::Message { message, .. } => Some(message),
@@ -155,6 +198,28 @@ impl Online {
         })
         .await
     }
+}
+
+/// Uses every kind of row that the server stores for encryption: an identity, an approval, key
+/// packages, commits with their sealed copies, and messages. `device` returns a new device of the
+/// first or the second of two new users.
+pub async fn approve_commit_and_send(device: impl Fn(usize) -> Offline) {
+    let (ann, bob) = (device(0).connect().await, device(1).connect().await);
+    let laptop = device(0).connect().await;
+    ann.approve(&laptop).await;
+    let id = ann.group(&[]).await;
+    laptop.change_members(id, &[&bob.offline.user], &[]).await;
+    ann.send(id, "from ann").await;
+    bob.send(id, "from bob").await;
+    for reader in [&ann, &laptop, &bob] {
+        assert_eq!(reader.read(id).await, ["from ann", "from bob"]);
+    }
+    let reader = User::with_token(ann.offline.edges[0].clone(), ann.offline.token.clone());
+    let page = reader.get(&format!("/v1/conversations/{id}/changes?after_ver=0")).await;
+    let commit = page["changes"].as_array().unwrap().iter().rfind(|it| it["type"] == "mls.commit");
+    let ver = &commit.unwrap()["payload"]["ver"];
+    let sealed = reader.get(&format!("/v1/conversations/{id}/mls/commits/{ver}/sealed")).await;
+    assert!(sealed["sealed_commit"].is_string(), "{sealed}");
 }
 
 /// Returns a message's body, or its `body_kind` in angle brackets.

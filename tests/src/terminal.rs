@@ -14,6 +14,8 @@ pub struct Terminal {
     script: Child,
     keyboard: ChildStdin,
     output: Arc<Mutex<Vec<u8>>>,
+    /// An interactive `hearth chat` keeps its keys here.
+    _data_home: tempfile::TempDir,
 }
 
 impl Terminal {
@@ -22,9 +24,11 @@ impl Terminal {
     #[must_use]
     pub fn run(mut environment: Command, command: &str) -> Option<Self> {
         let command = format!("stty rows 24 cols 80; {command}");
+        let data_home = tempfile::tempdir().unwrap();
         let script = environment
             .args(["--quiet", "--flush", "--command", &command, "/dev/null"])
             .env("TERM", "xterm-256color")
+            .env("XDG_DATA_HOME", data_home.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn();
@@ -42,7 +46,7 @@ impl Terminal {
             }
         });
         let keyboard = script.stdin.take().expect("the stream is piped");
-        Some(Self { script, keyboard, output })
+        Some(Self { script, keyboard, output, _data_home: data_home })
     }
 
     /// Returns all output so far, including control sequences.

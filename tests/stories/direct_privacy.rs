@@ -60,6 +60,10 @@ fn requests() -> Vec<(String, String, Value)> {
             ("POST", "/v1/conversations/ID/mls/unprocessable") => {
                 ("", json!({"generation": 0, "mls_epoch": 1, "device_id": "phone"}))
             }
+            ("POST", "/v1/conversations/ID/mls/reset") => ("", json!({"generation": 0})),
+            ("POST", "/v1/conversations/ID/mls/unreadable") => {
+                ("", json!({"device_id": "phone", "from_seq": 1, "to_seq": 1}))
+            }
             ("PATCH", "/v1/groups/ID") => ("", json!({"topic": "x"})),
             ("POST", "/v1/groups/ID/members") => ("", json!({"add": ["eve"]})),
             ("PUT", "/v1/groups/ID/bans/1") => ("", json!({"kind": "ban"})),

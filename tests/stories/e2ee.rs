@@ -1,18 +1,22 @@
 //! Tests of end-to-end encrypted conversations with the Rust SDK.
 
 mod chat;
+mod devices;
 mod faults;
 mod interop;
+mod proxy;
+mod readable;
+mod transport;
 
 use client::Event;
-use client::e2ee::DeviceError;
+use client::e2ee::{Trust, Wait};
 use futures_util::future::{FutureExt as _, join_all};
-use hearth_stories::e2ee::{Online, text};
+use hearth_stories::e2ee::{Offline, Online, approve_commit_and_send, text};
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::{eventually, http, markers};
 use serde_json::json;
-use wire::ConversationId;
 use wire::client::MessageContent;
+use wire::{ConversationId, ErrorCode};
 
 const NOT_FOR_DEVICE: &str = "<not_for_device>";
 
@@ -26,6 +30,31 @@ async fn devices_exchange_encrypted_messages() {
         concurrent_senders_and_commits_lose_nothing(&mesh).boxed(),
         key_packages_are_refilled(&mesh).boxed(),
     );
+}
+
+/// Few of these stories run at once, because an overloaded node drops receipts and rejects frames.
+#[tokio::test]
+async fn devices_withstand_attacks_and_report_unreadable_messages() {
+    let mesh = Mesh::for_load("one-region");
+    let busy = async {
+        devices::a_stolen_token_reads_no_backup_history_or_new_message(&mesh).boxed().await;
+        devices::a_deleted_device_cannot_join_again(&mesh).boxed().await;
+        devices::a_changed_identity_is_noticed_in_a_new_conversation(&mesh).boxed().await;
+        devices::a_restored_key_directory_reuses_no_key(&mesh).boxed().await;
+        readable::a_receipt_never_covers_an_unreadable_message(&mesh).boxed().await;
+        transport::a_send_is_one_pipelined_frame_and_needs_no_request(&mesh).boxed().await;
+        transport::order_holds_through_a_refusal_and_a_reconnect(&mesh).boxed().await;
+        transport::an_unreachable_conversation_delays_no_other(&mesh).boxed().await;
+        transport::the_server_cannot_supply_text_or_substitute_a_conversation(&mesh).boxed().await;
+        approve_commit_and_send(|n| Offline::new(&mesh, &format!("rows-{n}"))).boxed().await;
+    };
+    let mostly_waiting = async {
+        readable::a_direct_message_waits_for_the_first_device_of_its_recipient(&mesh).boxed().await;
+        readable::an_offline_device_loses_nothing_when_a_third_member_is_erased(&mesh)
+            .boxed()
+            .await;
+    };
+    tokio::join!(busy, mostly_waiting);
 }
 
 async fn edit(device: &Online, id: ConversationId, seq: u64, body: &str) {
@@ -85,6 +114,9 @@ async fn a_new_device_joins_alone_and_receives_the_history(mesh: &Mesh) {
     const FILE: &str = "zqfile3c1d";
     let (dan, eve) = (Online::new(mesh, "dan").await, Online::new(mesh, "eve").await);
     let id = dan.http().open_encrypted_direct("eve").await.unwrap().conversation_id;
+    let picture = b"\xff\xd8\xff\xfe\0\x0752.52\xff\xd9".to_vec();
+    let stripped = dan.device().upload("a.jpg", "image/jpeg", picture, |_, _| {}).await.unwrap();
+    assert_eq!(stripped.bytes, Some(4), "the comment with the location is removed");
     let file = dan.device().upload("plan.txt", "text/plain", FILE.into(), |_, _| {}).await.unwrap();
     let content = MessageContent { attachments: vec![file.clone()], ..MessageContent::text("old") };
     let name = dan.client.new_message_id();
@@ -96,30 +128,37 @@ async fn a_new_device_joins_alone_and_receives_the_history(mesh: &Mesh) {
     let number = dan.device().participants(id).await.unwrap().remove(1).safety_number;
     eve.device().verify(id, "dan", &number).await.unwrap();
     let code = dan.device().back_up().await.unwrap();
-    let (dan, eve) = (dan.close().await, eve.close().await);
+    let eve = eve.close().await;
 
     let mut laptop = Online::new(mesh, "dan").await;
-    laptop.send(id, "new").await;
-    assert_eq!(laptop.read(id).await, [NOT_FOR_DEVICE, "new"]);
-    let mut eve = eve.connect().await;
-    assert_eq!(eve.read(id).await, ["old", "new"]);
-    eve.until(|it| matches!(it, Event::DevicesChanged { user, .. } if user == "dan").then_some(()))
-        .await;
+    let pending = laptop.queue(id, "new");
+    laptop.expect(Event::Waiting { conversation: id, reason: Wait::Approval }).await;
+    assert_eq!(
+        dan.device().approve(&"A".repeat(16)).await.unwrap_err().code(),
+        ErrorCode::NotFound
+    );
+    dan.approve(&laptop).await;
+    let dan = dan.close().await;
+    pending.await.unwrap();
+    let eve = eve.connect().await;
+    assert_eq!([laptop.read(id).await, eve.read(id).await], [["old", "new"]; 2]);
     let seen = eve.device().participants(id).await.unwrap().remove(0);
-    assert_eq!((seen.devices.len(), seen.is_verified, seen.has_changed), (2, false, true));
-    assert!(matches!(eve.device().verify(id, "dan", &number).await, Err(DeviceError::Invalid(_))));
-
-    assert_eq!(dan.connect().await.device().transfer_history().await.unwrap(), 2);
-    laptop.until(|event| matches!(event, Event::Imported { .. }).then_some(())).await;
-    assert_eq!(laptop.read(id).await, ["old", "new"]);
+    assert_eq!((seen.devices.len(), seen.trust, seen.safety_number), (2, Trust::Verified, number));
     let download = laptop.device().download(id, 1, &file.media_id, |_, _| {}).await;
     assert_eq!(download.unwrap(), FILE.as_bytes());
     assert!(markers::find(mesh.dir(), &[FILE, "plan.txt"]).is_empty());
 
-    let tablet = Online::new(mesh, "dan").await;
-    assert!(matches!(tablet.device().restore(&"A".repeat(32)).await, Err(DeviceError::Invalid(_))));
+    let mut tablet = Online::new(mesh, "dan").await;
+    assert_eq!(
+        tablet.device().restore(&"A".repeat(32)).await.unwrap_err().code(),
+        ErrorCode::NotFound
+    );
     assert_eq!(tablet.device().restore(&code.to_lowercase()).await.unwrap(), 1);
     assert_eq!(tablet.read(id).await, ["old", NOT_FOR_DEVICE]);
+    tablet.expect(Event::Imported { messages: 1 }).await;
+    assert_eq!(dan.connect().await.device().transfer_history().await.unwrap(), 2);
+    tablet.expect(Event::Imported { messages: 1 }).await;
+    assert_eq!(tablet.read(id).await, ["old", "new"]);
 
     eve.http().report(id, 1, "abuse", None).await.unwrap();
     let moderator = mesh.token_with_roles("demo", "mod", &["moderator"]);

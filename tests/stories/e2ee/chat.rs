@@ -6,7 +6,7 @@ use std::process::{Output, Stdio};
 
 use hearth_stories::e2ee::Online;
 use hearth_stories::mesh::{Mesh, hearth, small_world};
-use hearth_stories::{HANG_TIMEOUT, cut};
+use hearth_stories::{HANG_TIMEOUT, cut, eventually};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
@@ -26,9 +26,20 @@ struct Follower {
 
 impl Chat<'_> {
     async fn spawn(&self, flags: &[&str], input: &str) -> Child {
+        self.spawn_with(flags, input, Stdio::inherit()).await
+    }
+
+    /// Runs to completion, and returns whether it succeeded, and stderr.
+    async fn attempt(&self, flags: &[&str], input: &str) -> (bool, String) {
+        let output = self.spawn_with(flags, input, Stdio::piped()).await.wait_with_output();
+        let output = tokio::time::timeout(2 * HANG_TIMEOUT, output).await.unwrap().unwrap();
+        (output.status.success(), String::from_utf8(output.stderr).unwrap())
+    }
+
+    async fn spawn_with(&self, flags: &[&str], input: &str, stderr: Stdio) -> Child {
         let args = ["chat", "--encrypted", "--user", self.user, self.target];
         let mut command = Command::from(self.mesh.command(&args));
-        command.args(flags).arg("--keys").arg(self.keys).kill_on_drop(true);
+        command.args(flags).arg("--keys").arg(self.keys).stderr(stderr).kill_on_drop(true);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         child.stdin.take().unwrap().write_all(input.as_bytes()).await.unwrap();
         child
@@ -64,6 +75,17 @@ impl Follower {
         }
         rest
     }
+}
+
+#[track_caller]
+fn has(output: &str, text: &str) {
+    assert!(output.contains(text), "no {text:?} in {output}");
+}
+
+/// Returns the rest of the line after `prefix`.
+fn after<'a>(output: &'a str, prefix: &str) -> &'a str {
+    has(output, prefix);
+    output.split_once(prefix).unwrap().1.lines().next().unwrap()
 }
 
 fn numbered(name: &str, count: usize) -> String {
@@ -119,14 +141,28 @@ async fn commands_show_devices_and_explain_missing_text(
     bob: &Chat<'_>,
     keys: &Path,
 ) {
-    let has = |output: &str, text: &str| assert!(output.contains(text), "no {text:?} in {output}");
-    let fresh = Chat { keys, ..*bob }.run(&["--plain"], "").await;
+    let laptop = Chat { keys, ..*bob };
+    let fresh = laptop.run(&["--plain"], "/identity\n").await;
     has(&fresh, "🔒");
-    has(&fresh, "<ann> (cannot be decrypted: it was sent while this device was not in");
+    has(&fresh, "<ann> (cannot be decrypted: this device has not been approved");
+    let mut follower = laptop.follow("").await;
+    let approve = format!("/approve {}\n", after(&fresh, "approval code: "));
+    let approved = bob.run(&["--plain"], &approve).await;
+    assert_eq!(follower.next().await["body"], "hello");
+    follower.kill_9().await;
+    let path = format!("/v1/devices/{}", after(&approved, "approved the device "));
+    let user = hearth_stories::user::User::new(bob.mesh, "eu-west", "demo", "bob");
+    user.delete(&path).await;
+    // The deletion also revokes the tokens of the same second.
+    eventually("the deleted device to report that", || async {
+        let (succeeded, errors) = laptop.attempt(&[], "from a deleted device\n").await;
+        assert!(!succeeded, "{errors}");
+        errors.contains("this device was deleted").then_some(())
+    })
+    .await;
 
     let output = ann.run(&["--plain"], "/devices\n/verify bob\n/search KEPT 7\n").await;
-    has(&output, "the devices of bob have changed");
-    has(&output, "bob, ⚠ changed: ");
+    has(&output, "bob, not verified: ");
     has(&output, "ann: kept 7");
     let number = output.lines().find_map(|line| line.strip_prefix("* safety number: ")).unwrap();
     has(&bob.run(&["--plain"], &format!("/verify ann {number}\n")).await, "ann is verified");
@@ -134,6 +170,64 @@ async fn commands_show_devices_and_explain_missing_text(
     // Without the flag, `@bob` is another conversation.
     let plain = ann.mesh.run_ok(&["chat", "--user", "ann", "@bob"]);
     assert!(!plain.contains("<ann>"), "{plain}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: mls"]
+async fn a_pipe_explains_why_its_message_waits_and_then_fails() {
+    let (mesh, dirs) =
+        (Mesh::for_load("one-region"), [(); 3].map(|()| tempfile::tempdir().unwrap()));
+    let ann = Chat { mesh: &mesh, user: "ann", keys: dirs[0].path(), target: "@bob" };
+    let bob = Chat { user: "bob", target: "@ann", ..ann };
+    // A sign-in without --encrypted is enough to receive encrypted messages.
+    mesh.run_ok(&["chat", "--user", "bob", "--keys", bob.keys.to_str().unwrap()]);
+    ann.run(&[], "first\n").await;
+    let shown = bob.run(&["--plain"], "/verify ann\n").await;
+    has(&shown, "<ann> first");
+    ann.run(&["--plain"], &format!("/verify bob {}\n", after(&shown, "safety number: "))).await;
+    let new_bob = Chat { keys: dirs[1].path(), ..bob };
+    let backup = new_bob.run(&["--plain"], "/identity new\n/backup\n").await;
+
+    let to_nobody = Chat { target: "@nobody", ..ann };
+    let fails = async |chat: &Chat<'_>, reason: &str| {
+        let (succeeded, errors) = chat.attempt(&[], "unsent\n").await;
+        assert!(!succeeded, "{errors}");
+        has(&errors, &format!("your message is waiting: {reason}"));
+        has(&errors, "no lines were sent; resume from line 1");
+    };
+    tokio::join!(
+        Box::pin(fails(&to_nobody, "no device is set up for encryption by nobody")),
+        Box::pin(fails(&ann, "the verified safety number of bob has changed")),
+        Box::pin(fails(&bob, "this device has not been approved")),
+    );
+    ann.run(&["--plain"], "/confirm bob\n/reset\nconfirmed\n").await;
+    let restore = format!("/restore {}\nrestored\n", after(&backup, "earlier one: "));
+    Chat { keys: dirs[2].path(), ..bob }.run(&["--plain"], &restore).await;
+    let mut follower = new_bob.follow("").await;
+    assert_eq!(follower.next().await, json!({"sender": "ann", "seq": 2, "body": "confirmed"}));
+    assert_eq!(follower.next().await["body"], "restored");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: mls"]
+async fn a_clock_that_is_two_hours_off_does_not_stop_the_client() {
+    if Command::new("faketime").output().await.is_err() {
+        return test_cluster::skip("the test of wrong clocks needs `faketime`");
+    }
+    let (mesh, dir) = (Mesh::for_load("one-region"), tempfile::tempdir().unwrap());
+    let chat = async |user: &str, offset: &str, target: &str, line: &str| {
+        let mut command = Command::new("sh");
+        command.args(["-c", "echo \"$0\" | faketime -m -f \"$@\"", line, offset]).arg(hearth());
+        command.args(["chat", "--encrypted", "--user", user, target, "--keys"]).arg(dir.path());
+        command.env("HEARTH_DATA", mesh.dir()).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        let output = command.output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    chat("fast", "+2h", "notes", "").await;
+    chat("slow", "-2h", "@fast", "one").await;
+    has(&chat("fast", "+2h", "@slow", "two").await, "<slow> one");
+    has(&chat("slow", "-2h", "@fast", "").await, "<fast> two");
 }
 
 /// The killed process joins by a Welcome or, with new keys, by an external commit. It then decrypts

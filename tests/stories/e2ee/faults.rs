@@ -57,20 +57,21 @@ async fn forged_messages_are_rejected_and_a_broken_commit_does_not_stop_the_grou
     let id = ann.group(&["bob", "mallory"]).await;
     let mallory = Mallory { edge: ann.offline.edges[0].clone(), token: mesh.token("mallory"), id };
     let info = BASE64.decode(crate::text(&mallory.view().await["group_info"]).as_bytes()).unwrap();
-    let identity = Identity::generate(b"mallory\0m".to_vec()).unwrap();
+    let identity = Identity::generate(b"mallory\0m".to_vec());
     let mut group = mallory.commit("join", Group::join_externally(&identity, &info).unwrap()).await;
 
-    let content = |name: &str| json!({"body": "hi", "client_msg_id": name});
-    let edit = json!({"body": "hi", "client_msg_id": "4", "edit_of": 1});
-    mallory.send(&mut group, "1", &content("1"), &content("1")).await;
-    mallory.send(&mut group, "2", &content("2"), &json!({"body": "harmless"})).await;
-    mallory.send(&mut group, "3", &content("1"), &content("1")).await;
+    let content = |name: &str, counter: u64| json!({"conversation_id": id, "body": "hi", "client_msg_id": name, "order": {"counter": counter}});
+    let mut edit = content("4", 4);
+    edit["edit_of"] = json!(1);
+    mallory.send(&mut group, "1", &content("1", 1), &content("1", 1)).await;
+    mallory.send(&mut group, "2", &content("2", 2), &json!({"body": "harmless"})).await;
+    mallory.send(&mut group, "3", &content("1", 3), &content("1", 3)).await;
     mallory.send(&mut group, "4", &edit, &edit).await;
     let mut expected = vec!["hi", "<not_authentic>", "<not_authentic>", "<not_authentic>"];
     assert_eq!(bob.read(id).await, expected);
 
     // The server cannot check the membership tag, which ends the message.
-    let mut broken = group.commit(&[], &[]).unwrap();
+    let mut broken = group.commit(&[], &[], tasks::clock::unix_ms()).unwrap();
     *broken.message.last_mut().unwrap() ^= 1;
     mallory.commit("broken", broken).await;
     tokio::join!(ann.prepare(id), bob.prepare(id));

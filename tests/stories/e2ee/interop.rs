@@ -1,5 +1,7 @@
-//! A group of three MLS implementations: the Rust SDK (mls-rs), the TypeScript SDK (ts-mls) and
-//! openmls. `tests/soak mls` builds the openmls driver and names it in `HEARTH_OPENMLS_BIN`.
+//! A group of three kinds of client: the Rust SDK, the TypeScript SDK (the same core as WebAssembly)
+//! and openmls.
+//!
+//! `tests/soak mls` builds the openmls driver and names it in `HEARTH_OPENMLS_BIN`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -397,7 +399,7 @@ impl OpenMls {
                 if self.is_member {
                     let field = |name: &str| BASE64.decode(text(&opened[name]).as_bytes()).unwrap();
                     let data = field("data");
-                    assert_eq!(tag(&data), field("authenticated_data"));
+                    assert_eq!(tag(&data), field("authenticated_data")[..32]);
                     assert!(
                         field("sender")
                             .starts_with(format!("{}\0", text(&change["sender"])).as_bytes())
@@ -422,7 +424,9 @@ impl OpenMls {
             let mut ack = request(&self.user, "POST", &path, commit).await;
             if ack["code"].is_null() {
                 self.catch_up(id).await;
-                let content = json!({"body": body, "client_msg_id": name}).to_string();
+                let content = json!({"conversation_id": id, "client_msg_id": name, "body": body,
+                                     "order": {"counter": 1}})
+                .to_string();
                 let data = [&rand::random::<[u8; 32]>()[..], content.as_bytes()].concat();
                 let (tag, data) = (BASE64.encode(&tag(&data)), BASE64.encode(&data));
                 let encrypt = json!({"do": "encrypt", "data": data, "authenticated_data": tag});

@@ -16,6 +16,7 @@
 //! | `push` | notifications to 3,000 offline users, against a bare HTTP/2 client |
 //! | `erasure` | throughput during the erasure of 100,000 messages, against before and after |
 //! | `mls` | adding a member to encrypted groups of 10, 200 and 1,000, against plain groups |
+//! | `encrypted-ack` | send to ack in an encrypted group with `--wan`, against a plain group |
 //! | `mqtt` | send to ack and memory per idle session over MQTT, against WebSocket |
 //! | `channel` | a channel with 100,000 members, against one with only the connected members |
 //! | `deployed` | node processes on three Cassandra datacenters, against bare CQL statements |
@@ -29,6 +30,7 @@
 
 mod channel;
 mod deployed;
+mod encrypted_ack;
 mod erasure;
 mod inbox;
 mod media;
@@ -56,6 +58,7 @@ const BENCHMARKS: &[(&str, Benchmark)] = &[
     ("push", |_| push::run()),
     ("erasure", erasure::run),
     ("mls", mls::run),
+    ("encrypted-ack", encrypted_ack::run),
     ("mqtt", |_| mqtt::run()),
     ("channel", |_| channel::run()),
     ("deployed", |_| deployed::run()),

@@ -52,7 +52,8 @@ async fn measure(mesh: &Mesh, size: usize) {
             owner.change_members(id, &[user], &[]).await;
             times.push(started_at.elapsed().as_secs_f64() * 1e3);
         }
-        let leaves = owner.device().participants(encrypted).await.unwrap().len();
+        let participants = owner.device().participants(encrypted).await.unwrap();
+        let leaves: usize = participants.iter().map(|it| it.devices.len()).sum();
         assert_eq!(leaves, size + round + 1, "the commit was not part of the measured time");
     }
     let (plain_ms, encrypted_ms) = (median(plain_ms), median(encrypted_ms));
@@ -65,7 +66,9 @@ async fn measure(mesh: &Mesh, size: usize) {
 
 /// Publishes one key package for a device that never comes online.
 async fn publish(mesh: &Mesh, edge: &str, user: &str) {
-    let package = Identity::generate(format!("{user}\0d").into()).unwrap().key_package().unwrap();
+    let package = Identity::generate(format!("{user}\0d").into())
+        .key_package(tasks::clock::unix_ms())
+        .unwrap();
     let (token, body) = (
         people::token(mesh.dir(), user),
         json!({"key_packages": [BASE64.encode(&package.message)]}),

@@ -4,68 +4,63 @@
 //! sends, edits, events, history and reports work as in any other conversation. [`Device`] has the
 //! operations that exist only for encrypted conversations.
 //!
-//! The device reads each conversation's changes once, in `ver` order, and stores what it decrypts,
-//! because MLS deletes a message's key on first use. Events and history pages get their text from
-//! that store. Every step locks the conversation's directory and loads the state from it, so any
-//! number of processes can share one device.
+//! The MLS state, the trust rules and the content format are in the crate `hearth-e2ee`, called the
+//! core here. This module performs its I/O and connects it to the rest of the client.
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `keys` | the key directory: identity, locks and atomic writes |
-//! | `content` | the plaintext format and franking |
-//! | `messages` | the decrypted messages, and local search |
-//! | `state` | a locked conversation: MLS state and read position |
-//! | `log` | applies the conversation's changes |
-//! | `commits` | joins the group, and keeps its leaves in line with the members |
-//! | `send`, `receive` | the paths of a message |
-//! | `background` | key packages, and commits that no send is waiting for |
-//! | `safety` | device lists and safety numbers |
-//! | `files`, `archive` | attachments, history transfer and backup |
+//! | `keys`, `storage` | the key directory: its owner, locks and atomic writes |
+//! | `host`, `jobs` | the environment of the core |
+//! | `background` | the task that runs jobs and starts the decryption of events |
+//! | `send`, `receive`, `receipts` | the paths of a message |
+//! | `requests` | the device's part in the methods of [`Http`] |
+//! | `account`, `conversations`, `files` | the public operations |
 
-mod archive;
+mod account;
 mod background;
-mod commits;
-mod content;
+mod conversations;
 mod files;
+mod host;
+mod jobs;
 mod keys;
-mod log;
-mod messages;
+mod receipts;
 mod receive;
-mod safety;
+mod requests;
 mod send;
-mod state;
+mod storage;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use async_trait::async_trait;
+pub use e2ee::{
+    ARCHIVE_NAME, Account, Approval, OwnDevice, Participant, Status, Trust, Undecryptable,
+    Unreadable, Wait,
+};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
+use wire::client::event::ReceiptKind;
+use wire::command::Draft;
 use wire::{ConversationId, ErrorCode};
 
-pub use self::archive::ARCHIVE_NAME;
-use self::background::{Job, Jobs};
-use self::commits::Scope;
-pub use self::content::Undecryptable;
 pub use self::files::FILE_BYTES_MAX;
+use self::host::Host;
 pub use self::keys::Keys;
-pub use self::safety::Participant;
-use self::state::Locked;
 use crate::events::Queue;
 use crate::http::{Http, HttpError, TransferError};
+use crate::{Ack, SendError};
 
 /// Delay before an operation is repeated after every edge has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Interval at which a device without a leaf checks whether it has been added.
-const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A failed operation on an encrypted conversation. The stored state remains consistent.
 #[derive(Debug, thiserror::Error)]
 pub enum DeviceError {
-    /// A request failed.
+    /// The server or the device's own rules rejected the operation, or it timed out. The code is
+    /// `forbidden` if it needs an approved device and this one is not.
     #[error(transparent)]
     Http(#[from] HttpError),
     /// An upload or download failed.
@@ -74,45 +69,76 @@ pub enum DeviceError {
     /// The key directory cannot be read or written.
     #[error("cannot use the key directory: {0}")]
     Storage(#[from] std::io::Error),
-    /// An MLS operation failed.
-    #[error("MLS: {0}")]
-    Mls(#[from] mls_member::Error),
-    /// The device has requested to join the group, but no other device has added it in time.
-    #[error("this device is waiting for another member's device to come online and add it")]
-    NotJoined,
-    /// Other commits were accepted first, many times in a row.
-    #[error("the conversation's keys are changing too quickly; try again")]
-    Contended,
     /// The operation does not apply to its arguments.
     #[error("{0}")]
     Invalid(&'static str),
 }
 
 impl DeviceError {
-    fn is_transient(&self) -> bool {
-        matches!(self, Self::Http(HttpError::TimedOut { .. }) | Self::Contended)
+    /// Returns whether the same operation may succeed later.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        matches!(self.http(), Some(HttpError::TimedOut { .. }))
+            || matches!(self, Self::Transfer(TransferError::Broken(_)))
     }
 
-    fn code(&self) -> ErrorCode {
+    /// Returns the closest error code of the protocol.
+    #[must_use]
+    pub fn code(&self) -> ErrorCode {
+        if let Some(HttpError::Refused { code, .. }) = self.http() {
+            *code
+        } else if self.is_transient() {
+            ErrorCode::HomeUnavailable
+        } else if matches!(self, Self::Invalid(_)) {
+            ErrorCode::BadRequest
+        } else {
+            ErrorCode::Internal
+        }
+    }
+
+    fn http(&self) -> Option<&HttpError> {
         match self {
-            Self::Http(HttpError::Refused { code, .. }) => *code,
-            Self::NotJoined => ErrorCode::MlsClientMismatch,
-            Self::Contended => ErrorCode::MlsStaleEpoch,
-            Self::Invalid(_) => ErrorCode::BadRequest,
-            Self::Http(_) | Self::Transfer(_) | Self::Storage(_) | Self::Mls(_) => {
-                ErrorCode::Internal
-            }
+            Self::Http(error) | Self::Transfer(TransferError::Http(error)) => Some(error),
+            Self::Transfer(_) | Self::Storage(_) | Self::Invalid(_) => None,
+        }
+    }
+
+    /// Returns the explanation without the code or the timeout.
+    fn detail(&self) -> String {
+        match self.http() {
+            Some(HttpError::Refused { detail, .. }) => detail.clone(),
+            Some(HttpError::TimedOut { last, .. }) => last.clone(),
+            Some(HttpError::Garbled { .. }) | None => self.to_string(),
         }
     }
 }
 
 impl From<DeviceError> for HttpError {
     fn from(error: DeviceError) -> Self {
-        match error {
-            DeviceError::Http(error) => error,
-            error => Self::Refused { code: error.code(), detail: error.to_string() },
-        }
+        let refused = || Self::Refused { code: error.code(), detail: error.to_string() };
+        error.http().cloned().unwrap_or_else(refused)
     }
+}
+
+/// The WebSocket, as the device uses it.
+#[async_trait]
+pub(crate) trait Connection: Send + Sync {
+    /// Sends messages back to back, and returns the outcome of each. A single message is retried as
+    /// usual. Several get one attempt, so their errors may be retryable.
+    async fn send(&self, id: ConversationId, drafts: Vec<Draft>) -> Vec<Result<Ack, SendError>>;
+
+    fn send_receipt(&self, id: ConversationId, kind: ReceiptKind, seq: u64);
+}
+
+/// The parts of a client that its device uses.
+pub(crate) struct Parts {
+    pub(crate) keys: Keys,
+    pub(crate) http: Http,
+    pub(crate) events: Arc<Queue>,
+    pub(crate) connection: Box<dyn Connection>,
+    pub(crate) wait_max: Option<Duration>,
+    /// Ends all tasks of the device.
+    pub(crate) cancel: CancellationToken,
 }
 
 /// This device's part in its user's encrypted conversations. Obtain it from
@@ -121,120 +147,88 @@ impl From<DeviceError> for HttpError {
 pub struct Device(Arc<Shared>);
 
 struct Shared {
-    keys: Keys,
-    /// Passes ciphertext through unchanged.
-    http: Http,
-    events: Arc<Queue>,
-    jobs: Jobs,
-    /// For each conversation, completes when the last queued send has had its turn.
-    last_sends: Mutex<HashMap<ConversationId, oneshot::Receiver<()>>>,
-    join_timeout: Duration,
-    /// Events may be read from a thread outside the runtime.
+    core: e2ee::Device,
+    host: Arc<Host>,
+    connection: Box<dyn Connection>,
+    /// Has an entry for each conversation whose sender task is running. Each message holds a permit
+    /// of the outbox, which bounds their number.
+    unsent: Mutex<HashMap<ConversationId, VecDeque<send::Unsent>>>,
+    /// The receipts that the core has yet to allow.
+    receipts: Mutex<HashMap<ConversationId, receipts::Wanted>>,
+    /// The conversations whose reports of unreadable messages have been fetched in this session.
+    caught_up: Mutex<HashSet<ConversationId>>,
+    wait_max: Option<Duration>,
+    /// Messages may be queued from a thread outside the runtime.
     runtime: Handle,
     cancel: CancellationToken,
 }
 
 impl std::fmt::Debug for Device {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Device").field(&self.0.keys).finish()
+        f.debug_tuple("Device").field(self.keys()).finish()
     }
 }
 
 impl Device {
-    /// Starts the background task, which runs until `cancel` is triggered.
-    pub(crate) fn start(
-        keys: Keys,
-        http: Http,
-        events: Arc<Queue>,
-        join_timeout: Duration,
-        cancel: CancellationToken,
-    ) -> Self {
-        let (jobs, last_sends) = Default::default();
-        let runtime = Handle::current();
-        let shared = Shared { keys, http, events, jobs, last_sends, join_timeout, runtime, cancel };
-        let device = Self(Arc::new(shared));
-        device.0.jobs.schedule(Job::KeyPackages, Duration::ZERO);
-        device.0.jobs.schedule(Job::Inbox, Duration::ZERO);
-        let cancel = device.0.cancel.clone();
-        tokio::spawn(cancel.run_until_cancelled_owned(Box::pin(device.clone().run_jobs())));
+    /// Starts the background task.
+    pub(crate) fn start(Parts { keys, http, events, connection, wait_max, cancel }: Parts) -> Self {
+        let options = e2ee::Options {
+            user: keys.user().to_string(),
+            device: keys.device().to_string(),
+            storage_id: keys.storage_id.clone(),
+            ..e2ee::Options::default()
+        };
+        events.hold_encrypted();
+        let host = Arc::new(Host { keys, http, events, jobs: jobs::Jobs::default() });
+        let device = Self(Arc::new(Shared {
+            core: e2ee::Device::new(host.clone(), options),
+            host,
+            connection,
+            unsent: Mutex::default(),
+            receipts: Mutex::default(),
+            caught_up: Mutex::default(),
+            wait_max,
+            runtime: Handle::current(),
+            cancel,
+        }));
+        device.spawn(Box::pin(device.clone().run_background()));
         device
     }
 
     /// Returns the device's keys.
     #[must_use]
     pub fn keys(&self) -> &Keys {
-        &self.0.keys
+        &self.0.host.keys
     }
 
-    /// Catches up with a conversation, creates or joins its MLS group, and commits all outstanding
-    /// additions and removals. Sending does this too, so call it only to wait for the result.
-    /// Returns the members who have no device in the group, and cannot read what is sent now.
-    ///
-    /// # Errors
-    /// See [`DeviceError`].
-    pub async fn prepare(&self, conversation: ConversationId) -> Result<Vec<String>, DeviceError> {
-        Ok(self.joined(conversation, Scope::Members).await?.state.without_devices)
+    /// Runs a task until it ends or the client stops.
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.0.runtime.spawn(self.0.cancel.clone().run_until_cancelled_owned(task));
     }
 
-    /// Locks a conversation that must be encrypted.
-    async fn lock(&self, conversation: ConversationId) -> Result<Locked<'_>, DeviceError> {
-        if !conversation.is_encrypted() {
-            return Err(DeviceError::Invalid("the conversation is not encrypted"));
-        }
-        Locked::open(&self.0, conversation).await
-    }
-
-    /// Locks a conversation once this device is in its group and no commit is outstanding.
-    async fn joined(&self, id: ConversationId, scope: Scope) -> Result<Locked<'_>, DeviceError> {
-        let deadline = Instant::now() + self.0.join_timeout;
-        loop {
-            let mut locked = self.lock(id).await?;
-            Box::pin(locked.settle(scope)).await?;
-            if locked.group.is_some() {
-                return Ok(locked);
-            }
-            drop(locked);
-            if Instant::now() >= deadline {
-                return Err(DeviceError::NotJoined);
-            }
-            sleep(JOIN_POLL_INTERVAL).await;
-        }
-    }
-
-    /// Repeats an operation while it fails transiently. Returns `None` if the client stops first.
-    async fn persist<T, F: Future<Output = Result<T, DeviceError>>>(
-        &self,
-        mut operation: impl FnMut() -> F,
-    ) -> Option<Result<T, DeviceError>> {
-        let attempts = async {
-            loop {
-                match Box::pin(operation()).await {
-                    Err(error) if error.is_transient() => sleep(RETRY_DELAY).await,
-                    result => return result,
-                }
-            }
+    /// Completes an operation of the core, and converts its error.
+    async fn call<T>(&self, operation: e2ee::Pending<'_, T>) -> Result<T, DeviceError> {
+        let error = match operation.await {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
         };
-        self.0.cancel.run_until_cancelled(attempts).await
+        Err(DeviceError::Http(if error.is_transient {
+            HttpError::TimedOut { timeout: self.0.host.http.timeout(), last: error.message }
+        } else {
+            let code = serde_json::from_value(error.code.into()).unwrap_or(ErrorCode::Internal);
+            HttpError::Refused { code, detail: error.message }
+        }))
     }
 }
 
-fn now_ms() -> u64 {
-    let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+/// Converts between a type of `wire` and the core's type for the same JSON.
+fn convert<T: serde::de::DeserializeOwned>(value: &impl serde::Serialize) -> T {
+    let converted = serde_json::to_string(value).and_then(|json| serde_json::from_str(&json));
+    converted.expect("both types describe the same part of the protocol")
 }
 
 fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).expect("the operating system provides random numbers");
     bytes
-}
-
-/// Returns 32 random hexadecimal digits.
-fn random_id() -> String {
-    data_encoding::HEXLOWER.encode(&random::<16>())
-}
-
-/// Returns a random duration below `max`.
-fn jitter(max: Duration) -> Duration {
-    max.mul_f64(f64::from(u16::from_le_bytes(random())) / 65_536.0)
 }

@@ -5,211 +5,21 @@
 //! instead: updates of the same conversation are merged, and only the latest connection state is
 //! kept.
 
+mod event;
+mod held;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::Notify;
-use wire::client::event::{
-    DeletedPayload, EditedPayload, ErrorPayload, Hello, JoinedPayload, MessagePayload,
-    PresencePayload, ReactionPayload, ReceiptPayload, TypingPayload, UpdatedPayload,
-};
-use wire::client::mls::MlsEvent;
-use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload, UserPayload};
-use wire::client::thread::ThreadPayload;
+use wire::client::event::UpdatedPayload;
 use wire::{ConversationId, Era};
 
+pub use self::event::Event;
+pub(crate) use self::held::Arrival;
+use self::held::Held;
 use crate::Position;
-
-/// An event delivered to the application.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub enum Event {
-    /// A session has started. Events missed while disconnected follow in order.
-    Connected(Box<Hello>),
-    /// The session was lost, and the client is reconnecting.
-    Disconnected {
-        /// Human-readable reason.
-        why: String,
-    },
-    /// A new message. Each message is delivered once, in `seq` order within its conversation.
-    ///
-    /// A single-region conversation can lose unreplicated messages when its region fails. In that
-    /// case `seq` steps back under a higher `epoch`, and the current history is delivered from that
-    /// point on.
-    Message {
-        /// The conversation that contains the message.
-        conversation: ConversationId,
-        /// The message.
-        message: Box<MessagePayload>,
-    },
-    /// A message was edited. This event, `Deleted` and `Reaction` are dropped if the application is
-    /// thousands of events behind. The history always has the current state of every message.
-    Edited {
-        /// The conversation that contains the message.
-        conversation: ConversationId,
-        /// The edited message and its new content.
-        edit: Box<EditedPayload>,
-    },
-    /// A message was deleted.
-    Deleted {
-        /// The conversation that contained the message.
-        conversation: ConversationId,
-        /// Identifies the deleted message.
-        deletion: DeletedPayload,
-    },
-    /// A user added or removed a reaction.
-    Reaction {
-        /// The conversation that contains the message.
-        conversation: ConversationId,
-        /// The message, the reaction and its new count.
-        reaction: ReactionPayload,
-    },
-    /// Too many changes happened while the client was disconnected to deliver them individually.
-    /// New messages have been delivered, but the application should reload any older messages that
-    /// it displays. Also sent if the conversation may no longer have the last delivered changes, as
-    /// after a restore from backup.
-    Outdated {
-        /// The conversation to reload.
-        conversation: ConversationId,
-    },
-    /// The server's data was restored from a backup, so reload the inbox and all other state. For
-    /// each known conversation, `Outdated` or `Left` follows.
-    Restored,
-    /// A restore has lost delivered messages. Discard them; their replacements follow.
-    Rewound {
-        /// The conversation that contained the messages.
-        conversation: ConversationId,
-        /// The last message that remains.
-        seq: u64,
-    },
-    /// The user joined a conversation while the client was disconnected. All messages since the
-    /// join follow.
-    Discovered {
-        /// The new conversation.
-        conversation: ConversationId,
-        /// The `seq` of its latest message, or 0 if there is none.
-        head_seq: u64,
-    },
-    /// An edge has listed the user's conversations, which may have extended
-    /// [`Events::position`](crate::Events::position).
-    Listed,
-    /// A user started or stopped typing. Delivery is best effort.
-    Typing {
-        /// The conversation in which the user is typing.
-        conversation: ConversationId,
-        /// The user, and how long the indicator stays valid.
-        typing: TypingPayload,
-    },
-    /// A member has read, or one of their devices has received, all messages up to a given one.
-    /// Includes receipts from this user's other devices. For each user and kind, the highest
-    /// receipt applies. Delivery is best effort.
-    Receipt {
-        /// The conversation that the receipt applies to.
-        conversation: ConversationId,
-        /// The member and their position.
-        receipt: ReceiptPayload,
-    },
-    /// The user changed their settings for a conversation, on any device. A slow application may
-    /// miss this event, `Me`, `User` and `Blocked`, and should read the current state at startup.
-    Settings {
-        /// The conversation that the settings apply to.
-        conversation: ConversationId,
-        /// The new settings.
-        settings: ConversationSettingsPayload,
-    },
-    /// The user followed or unfollowed a thread, or a followed thread has a new reply. A slow
-    /// application may miss this event and `ThreadRead`.
-    Thread {
-        /// The conversation.
-        conversation: ConversationId,
-        /// The user's new state of the thread.
-        thread: ThreadPayload,
-    },
-    /// The user has read a thread, on any device.
-    ThreadRead {
-        /// The conversation.
-        conversation: ConversationId,
-        /// The `seq` of the thread's root.
-        root: u64,
-        /// The new read cursor.
-        seq: u64,
-    },
-    /// The user's own profile or settings changed.
-    Me(Box<MePayload>),
-    /// The profile of a watched user or of a direct conversation partner changed.
-    User(Box<UserPayload>),
-    /// The user blocked or unblocked another user.
-    Blocked(BlockedPayload),
-    /// The presence of a watched user or of a direct conversation partner. Partners who are offline
-    /// from the start are not reported. A slow application receives only each user's latest
-    /// presence.
-    Presence(PresencePayload),
-    /// The user joined a conversation.
-    Joined(Box<JoinedPayload>),
-    /// Members, roles, settings or pins changed, or the conversation moved to another home. If
-    /// `rewritten` is set, a user was erased: reload any copies of the conversation's messages.
-    Updated {
-        /// The conversation that changed.
-        conversation: ConversationId,
-        /// The changes. For a slow application, several updates are merged into one.
-        update: Box<UpdatedPayload>,
-    },
-    /// Messages have expired under the retention policy. Drop any copies of them.
-    Expired {
-        /// The conversation that contained the messages.
-        conversation: ConversationId,
-        /// The first message that remains.
-        first_seq: u64,
-    },
-    /// The user left a conversation or was removed from it.
-    Left {
-        /// The conversation that the user left.
-        conversation: ConversationId,
-        /// The user who removed them, which may be the same user. Empty after a restore.
-        by: String,
-    },
-    /// The devices with which a member reads an encrypted conversation have changed, and with them
-    /// the safety number. Only the process that applies the change receives this event; see also
-    /// [`Participant::has_changed`](crate::e2ee::Participant::has_changed).
-    DevicesChanged {
-        /// The encrypted conversation.
-        conversation: ConversationId,
-        /// The member, who may be this user.
-        user: String,
-    },
-    /// Encrypted history has arrived from another device of the user. Reload any displayed history.
-    Imported {
-        /// The number of messages that this device did not have.
-        messages: usize,
-    },
-    /// An acknowledged encrypted message of this user was lost with a single-region conversation's
-    /// home, and cannot be recovered. It may be sent again with the same id.
-    Lost {
-        /// The encrypted conversation.
-        conversation: ConversationId,
-        /// The id with which the message was sent.
-        client_msg_id: String,
-    },
-    /// An MLS event on its way to the device. Applications never receive it.
-    #[doc(hidden)]
-    Handshake { conversation: ConversationId, handshake: Box<MlsEvent> },
-    /// The user exceeded the tenant's rate limit. No messages are lost: they stay in the outbox,
-    /// and the client sends them in order after the delay.
-    RateLimited {
-        /// The delay before sending resumes.
-        retry_after: Duration,
-    },
-    /// An error that is not the response to a request from this client.
-    Error(ErrorPayload),
-    /// The client has stopped permanently, for example because its token is invalid. This is the
-    /// last event.
-    Closed {
-        /// Human-readable reason.
-        why: String,
-    },
-}
 
 /// Queue length at which edits, deletions, reactions and other droppable events are discarded.
 const DROPPABLE_MAX: usize = 8_192;
@@ -222,15 +32,19 @@ pub(crate) struct Queue {
     readable: Notify,
     /// Notified when a full queue has drained to half its capacity.
     room: Notify,
+    /// Notified when there is an [`Arrival`].
+    arrived: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     events: VecDeque<Event>,
+    held: Held,
     /// Covers the messages that have left the queue.
     position: Position,
     /// The former cursors of the conversations whose `Rewound` event has not been read.
     unread_rewinds: BTreeMap<ConversationId, (u64, Era)>,
+    /// The number of messages in `events` and `held`.
     messages: usize,
     overflowed: bool,
     reader_gone: bool,
@@ -248,48 +62,49 @@ impl Queue {
             inner: Mutex::default(),
             readable: Notify::new(),
             room: Notify::new(),
+            arrived: Notify::new(),
         })
     }
 
     /// Adds an event. Only messages can be rejected.
     pub(crate) fn push(&self, event: Event) -> Result<(), Full> {
         let mut inner = self.inner.lock();
-        if inner.reader_gone {
+        // The device needs the events of encrypted conversations even without a reader.
+        let is_unwanted = inner.reader_gone && event.encrypted_conversation().is_none();
+        if inner.ended || (is_unwanted && !matches!(event, Event::Connected(_))) {
             return Ok(());
         }
-        let mut event = event;
-        match &mut event {
-            Event::Message { conversation, message } => {
-                inner.position.limit(*conversation, message.seq.saturating_sub(1));
-                if inner.messages >= self.capacity {
-                    inner.overflowed = true;
-                    return Err(Full);
-                }
-                inner.messages += 1;
+        if let Event::Message { conversation, message } = &event {
+            inner.position.limit(*conversation, message.seq.saturating_sub(1));
+            if inner.messages >= self.capacity {
+                inner.overflowed = true;
+                return Err(Full);
             }
-            Event::Edited { .. }
-            | Event::Deleted { .. }
-            | Event::Reaction { .. }
-            | Event::Typing { .. }
-            | Event::Receipt { .. }
-            | Event::Settings { .. }
-            | Event::Thread { .. }
-            | Event::ThreadRead { .. }
-            | Event::DevicesChanged { .. }
-            | Event::Handshake { .. }
-            | Event::Me(_)
-            | Event::User(_)
-            | Event::Blocked(_) => {
-                if inner.events.len() >= DROPPABLE_MAX {
-                    return Ok(());
-                }
+            inner.messages += 1;
+        }
+        if let Some(event) = inner.held.intercept(event) {
+            self.deliver(&mut inner, event);
+        }
+        if !inner.held.arrivals.is_empty() {
+            self.arrived.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Makes an event available to the reader. A message has already been counted.
+    fn deliver(&self, inner: &mut Inner, mut event: Event) {
+        if inner.reader_gone {
+            return self.on_read(inner, &event);
+        }
+        if event.is_droppable() {
+            if inner.events.len() >= DROPPABLE_MAX {
+                return;
             }
-            event => inner.coalesce_into(event),
+        } else if !matches!(event, Event::Message { .. }) {
+            inner.coalesce_into(&mut event);
         }
         inner.events.push_back(event);
-        drop(inner);
         self.readable.notify_one();
-        Ok(())
     }
 
     /// Locks the queue and returns the reader's position.
@@ -304,6 +119,7 @@ impl Queue {
         let is_restored = inner.position.enter(era);
         if is_restored {
             inner.events.retain(|event| !matches!(event, Event::Message { .. }));
+            inner.held.drop_messages();
             (inner.messages, inner.overflowed) = (0, false);
         }
         is_restored
@@ -325,10 +141,11 @@ impl Queue {
         for (id, former) in &inner.unread_rewinds {
             position.undo_rewind(*id, *former);
         }
-        for (id, ver) in inner.events.iter().filter_map(change_position) {
+        let unread = inner.events.iter().chain(inner.held.events());
+        for (id, ver) in unread.clone().filter_map(change_position) {
             position.exclude_change(id, ver);
         }
-        for event in &inner.events {
+        for event in unread {
             if let Event::Message { conversation, message } = event
                 && message.ver < position.left_ver(*conversation)
             {
@@ -363,18 +180,23 @@ impl Queue {
         let mut inner = self.inner.lock();
         inner.reader_gone = true;
         inner.events.clear();
-        inner.messages = 0;
+        inner.messages = inner.held.message_count();
         drop(inner);
         self.room.notify_one();
     }
 
     pub(crate) fn pop(&self) -> Option<Event> {
         let mut inner = self.inner.lock();
-        let event = inner.events.pop_front();
-        if let Some(Event::Rewound { conversation, .. }) = &event {
+        let event = inner.events.pop_front()?;
+        self.on_read(&mut inner, &event);
+        Some(event)
+    }
+
+    fn on_read(&self, inner: &mut Inner, event: &Event) {
+        if let Event::Rewound { conversation, .. } = event {
             inner.unread_rewinds.remove(conversation);
         }
-        if let Some(Event::Message { conversation, message }) = &event {
+        if let Event::Message { conversation, message } = event {
             inner.position.advance(*conversation, message.seq, message.epoch);
             inner.messages -= 1;
             if inner.overflowed && inner.messages <= self.capacity / 2 {
@@ -382,7 +204,6 @@ impl Queue {
                 self.room.notify_one();
             }
         }
-        event
     }
 }
 
@@ -429,6 +250,7 @@ impl Inner {
             )
             | (Event::RateLimited { .. }, Event::RateLimited { .. })
             | (Event::Listed, Event::Listed)
+            | (Event::StatusChanged, Event::StatusChanged)
             | (Event::Error(_), Event::Error(_)) => false,
             _ => true,
         });
@@ -437,6 +259,8 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
+    use wire::client::event::MessagePayload;
+
     use super::*;
 
     fn message(seq: u64) -> Event {

@@ -1,5 +1,6 @@
 //! The [`Client`] handle, which is the SDK's main entry point.
 
+mod connection;
 mod stream;
 
 use std::pin::Pin;
@@ -16,8 +17,9 @@ use wire::client::event::ReceiptKind;
 use wire::client::request::PresenceChoice;
 use wire::{ClientMsgId, ConversationId, ErrorCode, UserId};
 
+use self::connection::DeviceConnection;
 pub use self::stream::Events;
-use crate::e2ee::Device;
+use crate::e2ee::{Device, Parts};
 use crate::events::Queue;
 use crate::presence::Presences;
 use crate::service::{Draft, Follows, Inputs, Receipts, Service, State, Typing};
@@ -62,6 +64,8 @@ impl Client {
         let http = Http::new(&options);
         // This channel never fills up, because every message in it holds an outbox permit.
         let (drafts, drafts_rx) = mpsc::channel(options.outbox_messages.max(1));
+        // The senders of encrypted messages wait while this one is full.
+        let (flights, flights_rx) = mpsc::channel(1);
         let follows = Arc::new(Follows::default());
         let (state_tx, state) = watch::channel(State::Connecting);
         let cancel = CancellationToken::new();
@@ -73,6 +77,7 @@ impl Client {
         let presences = Arc::new(Presences::default());
         let inputs = Inputs {
             drafts: drafts_rx,
+            flights: flights_rx,
             follows: follows.clone(),
             typing: typing.clone(),
             receipts: receipts.clone(),
@@ -81,7 +86,14 @@ impl Client {
         };
         let device = options.keys.clone().map(|keys| {
             options.device = Some(keys.device().clone());
-            Device::start(keys, http.clone(), queue.clone(), options.http_timeout, cancel.clone())
+            Device::start(Parts {
+                keys,
+                http: http.clone(),
+                events: queue.clone(),
+                connection: Box::new(DeviceConnection { flights, receipts: receipts.clone() }),
+                wait_max: options.wait_max,
+                cancel: done.clone(),
+            })
         });
         let service =
             Service::new(options, http.clone(), queue.clone(), inputs, state_tx, service_rng);
@@ -104,7 +116,7 @@ impl Client {
             done,
         });
         let http = http.with_encryption(device.clone().map(|device| Arc::new(device) as _));
-        let events = Events::new(queue, device.clone(), shared.clone());
+        let events = Events::new(queue, device.is_some(), shared.clone());
         (Self { shared, http, device }, events)
     }
 
@@ -178,13 +190,14 @@ impl Client {
             .map_err(|(code, message)| SendError::Refused { code, message })?;
         let (reply, reply_rx) = oneshot::channel();
         if let Some((device, client_msg_id, payload)) = to_encrypt {
-            device.enqueue(conversation, client_msg_id, payload, move |outcome| {
+            let finish = Box::new(move |outcome| {
                 drop(permit);
                 _ = reply.send(outcome);
             });
+            device.enqueue(conversation, client_msg_id, payload, finish)?;
             return Ok(Pending(reply_rx));
         }
-        let draft = Draft { conversation, draft: Box::new(draft), permit, reply };
+        let draft = Draft { conversation, draft: Box::new(draft), permit: Some(permit), reply };
         match self.shared.drafts.try_send(draft) {
             Ok(()) => Ok(Pending(reply_rx)),
             Err(mpsc::error::TrySendError::Full(_)) => Err(SendError::Full),
@@ -217,15 +230,23 @@ impl Client {
 
     /// Marks all messages up to `seq` as read. The receipt is stored and is visible to other
     /// members and to the user's other devices. Cheap to call: only the highest receipt is sent, at
-    /// most once per second.
+    /// most once per second. In an encrypted conversation, only an approved device sends receipts.
     pub fn read(&self, conversation: ConversationId, seq: u64) {
-        self.shared.receipts.record(conversation, ReceiptKind::Read, seq);
+        self.acknowledge(conversation, ReceiptKind::Read, seq);
     }
 
     /// Marks all messages up to `seq` as delivered to this device. Not needed for messages marked
     /// as [read](Client::read).
     pub fn delivered(&self, conversation: ConversationId, seq: u64) {
-        self.shared.receipts.record(conversation, ReceiptKind::Delivered, seq);
+        self.acknowledge(conversation, ReceiptKind::Delivered, seq);
+    }
+
+    fn acknowledge(&self, conversation: ConversationId, kind: ReceiptKind, seq: u64) {
+        if !conversation.is_encrypted() {
+            self.shared.receipts.record(conversation, kind, seq);
+        } else if let Some(device) = &self.device {
+            device.acknowledge(conversation, kind, seq);
+        }
     }
 
     /// Sets the presence that this device reports for the user. The default is `Online`. The choice

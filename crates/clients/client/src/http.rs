@@ -10,7 +10,6 @@ mod encryption;
 mod groups;
 mod hooks;
 mod media;
-mod mls;
 mod moderation;
 mod people;
 mod push;
@@ -39,7 +38,7 @@ use wire::{ClientMsgId, ConversationId, ErrorCode};
 
 use crate::rotation::Rotation;
 use crate::{Ack, Endpoints, Tokens, Trust};
-pub(crate) use encryption::{Encryption, NO_KEYS};
+pub(crate) use encryption::{Encryption, NO_KEYS, conceal, conceal_message};
 pub use hooks::{Bot, DeliveryError, Hook, Subscription, SubscriptionTest};
 pub use media::TransferError;
 pub use moderation::{Evidence, Report, ReportAction, ReportPage};
@@ -89,6 +88,8 @@ pub struct Http {
     timeout: Duration,
     backoff_max: Duration,
     encryption: Option<Arc<dyn Encryption>>,
+    /// Whether `rate_limited` is final.
+    fails_if_limited: bool,
 }
 
 impl std::fmt::Debug for Http {
@@ -118,7 +119,15 @@ impl Http {
     pub(crate) fn with_settings(settings: Settings) -> Self {
         let Settings { net, trust, endpoints, tokens, timeout, backoff_max } = settings;
         let transport = Transport::new(net, trust);
-        Self { transport, endpoints, tokens, timeout, backoff_max, encryption: None }
+        Self {
+            transport,
+            endpoints,
+            tokens,
+            timeout,
+            backoff_max,
+            encryption: None,
+            fails_if_limited: false,
+        }
     }
 
     /// Returns a copy that uses different edges, for example to query a specific region.
@@ -161,7 +170,8 @@ impl Http {
     }
 
     /// Fetches the members' receipts. In a conversation with more than 200 members, returns only
-    /// the user's own.
+    /// the user's own. In an encrypted one, it needs keys, and each receipt ends before the first
+    /// message that the member cannot read.
     ///
     /// # Errors
     /// See [`HttpError`].
@@ -169,7 +179,10 @@ impl Http {
         &self,
         conversation: ConversationId,
     ) -> Result<ReceiptsResponse, HttpError> {
-        self.get(&format!("/v1/conversations/{conversation}/receipts")).await
+        if conversation.is_encrypted() {
+            return self.device()?.whole_receipts(conversation).await;
+        }
+        self.unchecked_receipts(conversation).await
     }
 
     /// Edits one of the user's messages. Retries with the same `client_msg_id` count as one edit.
@@ -183,13 +196,7 @@ impl Http {
         edit: &EditMessage,
     ) -> Result<Ack, HttpError> {
         if conversation.is_encrypted() && edit.ciphertext.is_none() {
-            let no_keys =
-                HttpError::Refused { code: ErrorCode::BadRequest, detail: NO_KEYS.into() };
-            return self
-                .encryption_of(conversation)
-                .ok_or(no_keys)?
-                .edit(conversation, seq, edit)
-                .await;
+            return self.device()?.edit(conversation, seq, edit).await;
         }
         let path = format!("/v1/conversations/{conversation}/messages/{seq}");
         self.request(Method::PATCH, &path, Some(json_body(edit))).await
@@ -266,7 +273,7 @@ impl Http {
             page = self.get(&format!("{base}&cursor={}", encode(&cursor))).await?;
             all.append(&mut page.conversations);
         }
-        Ok(all)
+        self.check_inbox(all).await
     }
 
     /// Requests a stream token for a device from the edge at `url`, without retrying.
@@ -389,7 +396,9 @@ impl Http {
             {
                 retry("the token was rejected".to_owned())
             }
-            CallResult::Responded { status, body } => classify_error(url, status, &body),
+            CallResult::Responded { status, body } => {
+                classify_error(url, status, &body, self.fails_if_limited)
+            }
         }
     }
 }
@@ -438,8 +447,11 @@ impl Plain {
     }
 }
 
-fn classify_error(url: &str, status: StatusCode, body: &[u8]) -> Outcome {
+fn classify_error(url: &str, status: StatusCode, body: &[u8], fails_if_limited: bool) -> Outcome {
     match serde_json::from_slice::<Problem>(body) {
+        Ok(Problem { code: code @ ErrorCode::RateLimited, detail, .. }) if fails_if_limited => {
+            Outcome::Final(HttpError::Refused { code, detail })
+        }
         Ok(problem) if should_retry(problem.code, &problem.alternatives) => Outcome::Elsewhere {
             reason: format!("{}: {}", problem.code, problem.detail),
             alternatives: problem.alternatives,

@@ -37,6 +37,9 @@ pub struct Options {
     /// The device's keys, which enable [end-to-end encryption](crate::e2ee). Their device id
     /// replaces `device`, and a token must not name another one.
     pub keys: Option<Keys>,
+    /// Maximum time for messages to be [waiting](crate::Event::Waiting) before they fail with
+    /// `forbidden`. By default they wait until the client stops.
+    pub wait_max: Option<Duration>,
     /// The last known `seq` of each conversation. Delivery resumes after it.
     pub cursors: BTreeMap<ConversationId, u64>,
     /// The position that an earlier client of this user has reached. Every later message is
@@ -47,7 +50,7 @@ pub struct Options {
     pub read: Read,
     /// Maximum number of unacknowledged messages in flight per conversation. With 1, messages get
     /// their `seq` in send order despite any failure. With more, a retried message may be sequenced
-    /// after later ones.
+    /// after later ones. It does not apply to the messages that the client encrypts.
     pub window: usize,
     /// Maximum total number of unacknowledged messages. At the limit, `send` waits and `try_queue`
     /// fails.
@@ -90,6 +93,7 @@ impl Options {
             tokens,
             device: None,
             keys: None,
+            wait_max: None,
             cursors: BTreeMap::new(),
             position: Position::default(),
             read: Read::Everything,

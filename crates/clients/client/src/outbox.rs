@@ -34,6 +34,8 @@ struct Queue<F, T> {
     entries: VecDeque<Entry<F, T>>,
     not_before: Option<Instant>,
     rejections: u32,
+    /// See [`Outbox::make_flight`].
+    is_flight: bool,
 }
 
 /// All unacknowledged messages. `F` is the frame type, and `T` is the handle through which a
@@ -67,15 +69,22 @@ impl<F: Clone, T> Outbox<F, T> {
             entries: VecDeque::new(),
             not_before: None,
             rejections: 0,
+            is_flight: false,
         });
         queue.entries.push_back(Entry { id, frame, waiter, sent: false });
         self.conversations.insert(id, conversation);
     }
 
+    /// Sends a conversation's queued messages regardless of the window, but only once, because
+    /// their sender repeats them together. Any rejection or disconnect returns their handles.
+    pub(crate) fn make_flight(&mut self, conversation: ConversationId) {
+        self.queues.entry(conversation).and_modify(|queue| queue.is_flight = true);
+    }
+
     /// Returns the next frame that may be sent now, and marks it as sent.
     pub(crate) fn next(&mut self, now: Instant) -> Option<F> {
-        let window = self.window;
         for queue in self.queues.values_mut() {
+            let window = if queue.is_flight { usize::MAX } else { self.window };
             if queue.not_before.is_some_and(|at| at > now) {
                 continue;
             }
@@ -129,7 +138,9 @@ impl<F: Clone, T> Outbox<F, T> {
             return RejectOutcome::Unknown;
         };
         let ambiguous = matches!(code, wire::ErrorCode::Internal | wire::ErrorCode::TokenExpired);
-        if code.is_retryable() || (ambiguous && queue.rejections < AMBIGUOUS_RETRIES_MAX) {
+        let is_transient =
+            code.is_retryable() || (ambiguous && queue.rejections < AMBIGUOUS_RETRIES_MAX);
+        if is_transient && !queue.is_flight {
             let backoff = RETRY_MIN.saturating_mul(1 << queue.rejections.min(8)).min(RETRY_MAX);
             queue.rejections += 1;
             queue.not_before = Some(now + retry_after.unwrap_or(backoff));
@@ -143,13 +154,22 @@ impl<F: Clone, T> Outbox<F, T> {
         entry.map_or(RejectOutcome::Unknown, |entry| RejectOutcome::Failed(entry.waiter))
     }
 
-    /// Marks all messages for immediate resending after a disconnect.
-    pub(crate) fn on_disconnect(&mut self) {
+    /// Marks all messages for immediate resending after a disconnect. Removes those of flights, and
+    /// returns their handles.
+    pub(crate) fn on_disconnect(&mut self) -> Vec<T> {
+        let mut interrupted = Vec::new();
+        for (_, flight) in self.queues.extract_if(.., |_, queue| queue.is_flight) {
+            for entry in flight.entries {
+                self.conversations.remove(&entry.id);
+                interrupted.push(entry.waiter);
+            }
+        }
         for queue in self.queues.values_mut() {
             queue.not_before = None;
             queue.rejections = 0;
             queue.entries.iter_mut().for_each(|entry| entry.sent = false);
         }
+        interrupted
     }
 
     /// Removes all messages and returns their handles.
@@ -192,6 +212,20 @@ mod tests {
         outbox.push(conversation(1), 2, "two", 'b');
         outbox.push(conversation(1), 3, "three", 'c');
         outbox
+    }
+
+    #[tokio::test]
+    async fn a_flight_is_sent_at_once_and_never_repeated() {
+        let now = Instant::now();
+        let mut outbox = outbox(1);
+        outbox.make_flight(conversation(1));
+        assert!(std::iter::from_fn(|| outbox.next(now)).eq(["one", "two", "three"]));
+        assert_eq!(
+            outbox.on_rejected(1, ErrorCode::Overloaded, None, now),
+            RejectOutcome::Failed('a')
+        );
+        assert_eq!(outbox.on_disconnect(), ['b', 'c']);
+        assert!(outbox.is_empty());
     }
 
     #[tokio::test]

@@ -15,8 +15,8 @@ pub enum SendError {
     /// The outbox is full ([`crate::Options::outbox_messages`]). Nothing was sent.
     #[error("the outbox is full")]
     Full,
-    /// The client stopped before an acknowledgement arrived, so the message may or may not have
-    /// been appended. Resend it with the same `client_msg_id` to find out.
+    /// The client or its encryption stopped before an acknowledgement arrived, so the message may
+    /// or may not have been appended. Resend it with the same `client_msg_id` to find out.
     #[error("the client has stopped: {0}")]
     Closed(String),
 }

@@ -72,6 +72,8 @@ pub enum State {
 /// The inputs from the client handle to the connection task.
 pub(crate) struct Inputs {
     pub(crate) drafts: mpsc::Receiver<Draft>,
+    /// Encrypted messages that are sent back to back.
+    pub(crate) flights: mpsc::Receiver<Vec<Draft>>,
     pub(crate) follows: Arc<Follows>,
     pub(crate) typing: Arc<Typing>,
     pub(crate) receipts: Arc<Receipts>,
@@ -83,7 +85,8 @@ pub(crate) struct Inputs {
 pub(crate) struct Draft {
     pub(crate) conversation: ConversationId,
     pub(crate) draft: Box<wire::command::Draft>,
-    pub(crate) permit: OwnedSemaphorePermit,
+    /// The device keeps the permit of an encrypted message.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
     pub(crate) reply: Reply,
 }
 
@@ -131,7 +134,7 @@ type Reply = oneshot::Sender<Result<Ack, SendError>>;
 /// The reply channel for a message's outcome, together with its outbox permit.
 pub(crate) struct Waiter {
     reply: Reply,
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Waiter {
@@ -257,7 +260,10 @@ impl Service {
         self.enter_era(session.hello.restore);
         self.emit(Event::Connected(Box::new(session.hello.clone())));
         let end = Box::pin(self.serve(session)).await;
-        self.outbox.on_disconnect();
+        for waiter in self.outbox.on_disconnect() {
+            let message = "the session ended".to_owned();
+            waiter.complete(Err(SendError::Refused { code: ErrorCode::Draining, message }));
+        }
         self.resync_all();
         let is_stable = started.elapsed() >= STABLE_MIN;
         if is_stable {
@@ -379,6 +385,14 @@ impl Service {
         }
         self.emit(Event::Closed { why: why.to_owned() });
         self.events.end();
+    }
+
+    fn accept_flight(&mut self, flight: Vec<Draft>) {
+        let pipelined = flight.get(1).map(|draft| draft.conversation);
+        flight.into_iter().for_each(|draft| self.accept(draft));
+        if let Some(conversation) = pipelined {
+            self.outbox.make_flight(conversation);
+        }
     }
 
     fn accept(&mut self, draft: Draft) {

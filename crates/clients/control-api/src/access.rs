@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use async_trait::async_trait;
@@ -32,6 +32,8 @@ pub struct Access {
     regions: Vec<String>,
     trust: Trust,
     issuer: auth::DevIssuer,
+    /// The mesh's clock minus that of this process, modulo 2^64.
+    clock_offset_ms: u64,
 }
 
 impl Access {
@@ -50,7 +52,30 @@ impl Access {
             regions,
             trust: trust(&mesh)?,
             issuer: issuer(dir)?,
+            clock_offset_ms: 0,
         })
+    }
+
+    /// Dates tokens by the mesh's clock if this process has a different one, for example in a
+    /// virtual machine. Does nothing if the mesh does not respond promptly.
+    pub async fn adopt_mesh_clock(&mut self) {
+        /// A `Date` header is too coarse to correct less than this.
+        const OFFSET_MS_MIN: u64 = 30_000;
+        let mesh_ms = tokio::time::timeout(Duration::from_secs(3), self.mesh_ms()).await;
+        if let Ok(Some(mesh_ms)) = mesh_ms
+            && mesh_ms.abs_diff(clock::unix_ms()) >= OFFSET_MS_MIN
+        {
+            self.clock_offset_ms = mesh_ms.wrapping_sub(clock::unix_ms());
+        }
+    }
+
+    async fn mesh_ms(&self) -> Option<u64> {
+        let control = LocalMesh::find(&self.dir).ok()?.control;
+        let request = http::Request::head(control).body(Vec::new().into()).ok()?;
+        let response = Plain::new(Arc::new(net::OsNet)).send(request).await.ok()?;
+        let date = response.headers().get(http::header::DATE)?.to_str().ok()?;
+        let time = httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok()?;
+        time.as_millis().try_into().ok()
     }
 
     pub fn tenant(&self) -> &TenantId {
@@ -85,9 +110,10 @@ impl Access {
     pub fn tokens(&self, user: &UserId, device: Option<&DeviceId>) -> Arc<dyn Tokens> {
         let (issuer, tenant, user, device) =
             (self.issuer.clone(), self.tenant.clone(), user.clone(), device.cloned());
+        let offset_ms = self.clock_offset_ms;
         Arc::new(move || {
-            let token =
-                issuer.issue(&tenant, &user, device.as_ref(), TOKEN_TTL_S, clock::unix_ms());
+            let now_ms = clock::unix_ms().wrapping_add(offset_ms);
+            let token = issuer.issue(&tenant, &user, device.as_ref(), TOKEN_TTL_S, now_ms);
             std::future::ready(Ok::<_, TokenError>(token))
         })
     }

@@ -25,6 +25,7 @@ use wire::client::event::GroupPayload;
 use wire::client::http::ChangeMembers;
 use wire::{ConversationId, ConversationKind, UserId};
 
+use self::encryption::KeyState;
 use self::files::Transfer;
 use self::outcomes::Outcome;
 use super::input::{HELP, Input};
@@ -63,8 +64,7 @@ pub(super) struct Controller {
     initial_room: Option<String>,
     /// The conversation and seq of each result of the last search.
     hits: Vec<(ConversationId, u64)>,
-    /// The groups that carry the user's encrypted archives.
-    hidden: BTreeSet<ConversationId>,
+    keys: KeyState,
     /// Progress of the current file transfer. Only the latest value matters.
     progress: (watch::Sender<String>, watch::Receiver<String>),
     /// Error messages of the operations that failed.
@@ -104,11 +104,12 @@ impl Controller {
             watched: BTreeSet::new(),
             initial_room,
             hits: Vec::new(),
-            hidden: BTreeSet::new(),
+            keys: KeyState::default(),
             progress: watch::channel(String::new()),
             failures: Vec::new(),
             exits_on_failure: false,
         };
+        controller.check_account();
         controller.load_inbox();
         (controller, events)
     }
@@ -168,7 +169,8 @@ impl Controller {
                 Ok(()) = self.progress.1.changed() => {
                     return Outcome::Transfer(Transfer::Progress(self.progress.1.borrow().clone()));
                 }
-                joined = self.tasks.join_next() => joined,
+                joined = self.tasks.join_next(), if !self.tasks.is_empty() => joined,
+                Some(joined) = self.keys.polls.join_next() => Some(joined),
             };
             match joined {
                 Some(Ok(outcome)) => return outcome,
@@ -181,6 +183,7 @@ impl Controller {
 
     /// Closes the session.
     pub(super) async fn close(&self) {
+        self.finish_sign_in().await;
         self.client.close().await;
     }
 
@@ -370,14 +373,15 @@ impl Controller {
             self.spawn_request(move |http| async move {
                 Outcome::Newest(id, http.history(id, None, None, PAGE).await)
             });
-            self.spawn_request(move |http| async move {
-                Outcome::Receipts(id, http.receipts(id).await)
-            });
+            self.load_receipts(id);
         }
     }
 
     /// Marks the current room as read up to its newest message.
     pub(super) fn mark_read(&mut self) {
+        if self.model.room().is_some_and(|room| self.is_reloading(room.id)) {
+            return;
+        }
         if let Some((id, seq)) = self.model.mark_read() {
             self.client.read(id, seq);
         }
@@ -468,6 +472,9 @@ impl Controller {
     /// Handles the outcome of a background task. Once the room is open, runs the queued input.
     pub(super) fn on_outcome(&mut self, outcome: Outcome) -> Flow {
         self.apply_outcome(outcome);
+        if self.keys.is_unusable {
+            return Flow::Rejected;
+        }
         self.watch_members();
         while !self.is_opening()
             && let Some(text) = self.model.typed_ahead.pop_front()

@@ -7,19 +7,26 @@
 use std::convert::Infallible;
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::Context as _;
-use client::e2ee::{Device, DeviceError};
+use client::e2ee::{Device, Status, Undecryptable};
 use client::{Client, Event, Events, Http, HttpError};
 use control_api::interrupt::{Interrupted, Interrupts};
 use control_api::out;
 use control_api::text::sanitize;
 use serde_json::{Value, json};
-use wire::{ConversationId, UserId};
+use wire::client::event::MessagePayload;
+use wire::limits::HISTORY_PAGE_MAX;
+use wire::{ConversationId, ErrorCode, UserId};
 
-use super::encrypted;
+use super::account;
+use super::encrypted::{self, Notices};
 use super::model::explain;
 use super::pipe::Lines;
+
+/// Interval at which a message is fetched again while its text is temporarily missing.
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Runs until a signal arrives or stdout is closed.
 ///
@@ -31,10 +38,16 @@ pub(super) async fn run(
     key_dir: &Path,
     target: String,
 ) -> anyhow::Result<()> {
-    let group = encrypted::open(Http::new(&options), target).await;
+    let group = encrypted::open(Http::new(&options), target.clone()).await;
     let group = group.context("failed to open the conversation")?;
     let id = group.conversation_id;
-    let output = Output { id, cursor: key_dir.join(format!("followed-{id}")), last_note: None };
+    let output = Output {
+        id,
+        cursor: key_dir.join(format!("followed-{id}")),
+        last_note: None,
+        notices: Notices::default(),
+        fetched: Vec::new(),
+    };
     let printed = std::fs::read_to_string(&output.cursor).ok().and_then(|it| it.parse().ok());
     let own_row = group.members.iter().find(|member| member.user_id == user.as_str());
     let after = printed.unwrap_or(own_row.map_or(0, |row| row.joined_seq.saturating_sub(1)));
@@ -43,9 +56,21 @@ pub(super) async fn run(
     client.follow(id, after)?;
     let device = client.device().context("--follow requires --encrypted")?;
     let mut interrupts = Interrupts::listen(&[Interrupted::Interrupt, Interrupted::Terminate])?;
+    let follow = async {
+        // The request above had no keys, so it has not checked who the conversation is with.
+        let checked = match target.strip_prefix('@') {
+            Some(peer) => client.http().open_encrypted_direct(peer).await,
+            None => client.http().group(id).await,
+        };
+        let checked = checked.context("failed to open the conversation")?;
+        anyhow::ensure!(checked.conversation_id == id, "the server returned another conversation");
+        tokio::select! {
+            printed = Box::pin(output.print_all(&client, device, events)) => printed,
+            Err(error) = Box::pin(join_and_send(&client, device, id)) => Err(error),
+        }
+    };
     let result = tokio::select! {
-        printed = output.print_all(events) => printed,
-        Err(error) = join_and_send(&client, device, id) => Err(error),
+        followed = Box::pin(follow) => followed,
         interrupted = interrupts.next() => Err(interrupted.into()),
     };
     client.close().await;
@@ -63,12 +88,8 @@ async fn join_and_send(
             encrypted::enter(device.clone(), id).await
         };
         match Box::pin(entered).await {
-            Ok(lines) => break lines.iter().for_each(|it| out::note(format_args!("hearth: {it}"))),
-            Err(
-                error @ (DeviceError::NotJoined
-                | DeviceError::Contended
-                | DeviceError::Http(HttpError::TimedOut { .. })),
-            ) => out::note(format_args!("hearth: {error}")),
+            Ok(lines) => break lines.iter().for_each(|it| note(it)),
+            Err(error) if error.is_transient() => out::note(format_args!("hearth: {error}")),
             Err(error) => return Err(error).context("failed to join the conversation"),
         }
     }
@@ -91,7 +112,30 @@ async fn join_and_send(
     std::future::pending().await
 }
 
+fn note(line: &str) {
+    out::note(format_args!("hearth: {}", sanitize(line)));
+}
+
+/// Shows the approval code until the device is approved. Fails if it was deleted.
+async fn await_approval(device: &Device) -> anyhow::Result<()> {
+    let mut account = loop {
+        match account::check(device).await {
+            Err(error) if error.is_transient() => note(&error.to_string()),
+            result => break result?,
+        }
+    };
+    while let Some(code) = account.approval_code.clone() {
+        account::warnings(&account).iter().for_each(|line| note(line));
+        account = account::await_change(device, &code).await?;
+    }
+    anyhow::ensure!(account.status != Status::Deleted, account::DELETED);
+    Ok(())
+}
+
 struct Output {
+    notices: Notices,
+    /// The rest of the page that [`Self::retry`] has fetched.
+    fetched: Vec<MessagePayload>,
     id: ConversationId,
     cursor: PathBuf,
     /// A run of messages that cannot be decrypted for the same reason is reported once.
@@ -99,8 +143,21 @@ struct Output {
 }
 
 impl Output {
-    async fn print_all(mut self, mut events: Events) -> anyhow::Result<()> {
-        while let Some(event) = events.next().await {
+    async fn print_all(
+        mut self,
+        client: &Client,
+        device: &Device,
+        mut events: Events,
+    ) -> anyhow::Result<()> {
+        await_approval(device).await?;
+        while let Some(mut event) = events.next().await {
+            if event == Event::StatusChanged {
+                await_approval(device).await?;
+            } else if let Event::Message { conversation, message } = &mut event
+                && *conversation == self.id
+            {
+                self.retry(client, message).await?;
+            }
             match self.handle(event) {
                 Ok(None) => {}
                 Ok(Some(why)) => anyhow::bail!("{}", sanitize(&why)),
@@ -111,8 +168,47 @@ impl Output {
         Ok(())
     }
 
+    /// Fetches a message again if it arrived before the device's approval or its history. Waits
+    /// while its text is only temporarily missing, so that the cursor does not skip it.
+    async fn retry(&mut self, client: &Client, message: &mut MessagePayload) -> anyhow::Result<()> {
+        use Undecryptable::{KeysUnavailable, NotApproved, NotForDevice, Unconfirmed};
+        let problem =
+            |it: &MessagePayload| it.body_kind.as_deref().and_then(Undecryptable::from_kind);
+        while matches!(
+            problem(message),
+            Some(NotApproved | NotForDevice | KeysUnavailable | Unconfirmed)
+        ) {
+            if self.fetched.iter().all(|it| it.seq != message.seq) {
+                let after = message.seq.checked_sub(1);
+                self.fetched =
+                    match client.http().history(self.id, None, after, HISTORY_PAGE_MAX).await {
+                        Err(HttpError::TimedOut { .. }) => {
+                            tokio::time::sleep(RETRY_INTERVAL).await;
+                            continue;
+                        }
+                        Err(HttpError::Refused { code: ErrorCode::NotAMember, .. }) => break,
+                        page => page?.messages,
+                    };
+            }
+            let Some(at) = self.fetched.iter().position(|it| it.seq == message.seq) else { break };
+            *message = self.fetched.swap_remove(at);
+            if problem(message) != Some(Unconfirmed) {
+                break;
+            }
+            self.print(&json!({"seq": message.seq}), message.body_kind.as_deref())?;
+            self.fetched.clear();
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     /// Returns the reason if the client has stopped.
     fn handle(&mut self, event: Event) -> std::io::Result<Option<String>> {
+        if let Some((about, line)) = self.notices.describe(&event)
+            && about.is_none_or(|id| id == self.id)
+        {
+            note(&line);
+        }
         match event {
             Event::Message { conversation, message } if conversation == self.id => {
                 let (sender, seq, body) = (&message.sender, message.seq, &message.content.body);
@@ -120,6 +216,9 @@ impl Output {
                     let mut line = json!({"sender": sender, "seq": seq, "body": body});
                     if !message.content.attachments.is_empty() {
                         line["attachments"] = json!(message.content.attachments);
+                    }
+                    if message.recovered {
+                        line["recovered"] = json!(true);
                     }
                     self.print(&line, message.body_kind.as_deref())?;
                 }
@@ -131,9 +230,6 @@ impl Output {
                 self.print(&line, edit.body_kind.as_deref())?;
             }
             Event::Rewound { conversation, seq } if conversation == self.id => self.save(seq)?,
-            Event::DevicesChanged { conversation, user } if conversation == self.id => {
-                out::note(format_args!("hearth: {}", encrypted::change_warning(&user)));
-            }
             Event::Left { conversation, .. } if conversation == self.id => {
                 out::note("hearth: you are no longer in this conversation");
             }

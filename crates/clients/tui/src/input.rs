@@ -120,6 +120,16 @@ pub(super) enum KeyCommand {
     Backup,
     /// Imports the backup with this recovery code.
     Restore(String),
+    /// Approves the user's device that shows this code.
+    Approve(String),
+    /// Accepts this user's changed safety number.
+    Confirm(String),
+    /// Replaces the room's keys.
+    Reset,
+    /// Lists the user's own devices.
+    Identity,
+    NewIdentity,
+    ReinstateIdentity,
 }
 
 impl KeyCommand {
@@ -132,6 +142,12 @@ impl KeyCommand {
             ("transfer", []) => Self::Transfer,
             ("backup", []) => Self::Backup,
             ("restore", [_, ..]) => Self::Restore(rest.concat()),
+            ("approve", [_, ..]) => Self::Approve(rest.concat()),
+            ("confirm", [user]) => Self::Confirm(strip_at(user)),
+            ("reset", []) => Self::Reset,
+            ("identity", []) => Self::Identity,
+            ("identity", [action]) if action == "new" => Self::NewIdentity,
+            ("identity", [action]) if action == "reinstate" => Self::ReinstateIdentity,
             _ => return None,
         })
     }
@@ -174,9 +190,13 @@ pub(super) const HELP: &[&str] = &[
     "/hooks             list incoming webhooks; /hooks add NAME; /hooks remove ID",
     "/devices           list the devices that can read this encrypted room",
     "/verify USER [N]   show your safety number with USER, or confirm that it is N",
-    "/transfer          send your encrypted history to your other devices",
-    "/backup            back up your encrypted history under a new recovery code",
-    "/restore CODE      import the backup with this recovery code",
+    "/confirm USER      accept the changed safety number of USER without verifying it",
+    "/reset             replace the keys of this encrypted room if it is stuck",
+    "/identity          list your own devices; /identity new; /identity reinstate",
+    "/approve CODE      approve your new device that shows CODE",
+    "/transfer          send your encrypted history to your other approved devices",
+    "/backup            back up your identity and history under a new recovery code",
+    "/restore CODE      approve this device and import the backup with this recovery code",
     "/bell on|off       ring the bell for direct messages and mentions",
     "/name NAME         set your display name",
     "/whois USER        show a user's profile",

@@ -11,9 +11,11 @@
 //! | [`pipe`] | pipe mode, in which every line is a message |
 //! | [`follow`] | follow mode, which prints an encrypted conversation as JSON lines |
 //! | [`encrypted`] | requests for encrypted conversations: opening, devices and safety numbers |
+//! | [`account`] | requests for the user's identity: approval, backup and recovery |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod account;
 mod compose;
 mod controller;
 mod draw;
@@ -30,6 +32,7 @@ mod terminal;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
+use anyhow::Context as _;
 use client::e2ee::Keys;
 use control_api::access::Access;
 use control_api::discovery::DataDir;
@@ -68,9 +71,10 @@ pub struct Options {
     /// ones too
     #[arg(long)]
     encrypted: bool,
-    /// Directory for this device's keys and decrypted messages. Several processes can share it
+    /// Directory for this device's keys and decrypted messages. Several processes can share it. A
+    /// pipe uses keys only with this option or --encrypted
     /// [default: hearth-keys in the user's data directory]
-    #[arg(long, value_name = "DIR", requires = "encrypted")]
+    #[arg(long, value_name = "DIR")]
     keys: Option<PathBuf>,
     /// Print each decrypted message as a JSON line until interrupted, starting after the last one
     /// that this device printed
@@ -96,9 +100,17 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     control_api::runtime::block_on(chat(options, offset))
 }
 
+/// Returns the device's keys and their directory.
+async fn open_keys(options: &Options, access: &Access) -> anyhow::Result<(Keys, PathBuf)> {
+    let dir = encrypted::key_dir(options.keys.clone(), access.tenant(), &options.user)?;
+    let keys = Keys::open(&dir, &options.user).await.with_context(|| dir.display().to_string())?;
+    Ok((keys, dir))
+}
+
 async fn chat(options: Options, offset: UtcOffset) -> anyhow::Result<()> {
     let dir = options.data.path()?;
-    let access = Access::open(&dir, options.tenant.as_deref())?;
+    let mut access = Access::open(&dir, options.tenant.as_deref())?;
+    access.adopt_mesh_clock().await;
     let region = match &options.region {
         Some(region) => control_api::discovery::LocalMesh::find(&dir)?.region(region)?.name.clone(),
         None => access.regions().first().cloned().unwrap_or_default(),
@@ -111,17 +123,25 @@ async fn chat(options: Options, offset: UtcOffset) -> anyhow::Result<()> {
         ));
     }
     let mut client = access.options(&options.user, None, &region);
-    if options.encrypted {
-        let dir = encrypted::key_dir(options.keys, access.tenant(), &options.user)?;
-        let keys = Keys::open(&dir, &options.user).await?;
-        client.tokens = access.tokens(&options.user, Some(keys.device()));
-        client.keys = Some(keys);
-        model.prefers_encrypted = true;
-        if let Some(target) = options.conversation.clone().filter(|_| options.follow) {
-            return Box::pin(follow::run(client, &options.user, &dir, target)).await;
+    let is_interactive = std::io::stdin().is_terminal();
+    model.prefers_encrypted = options.encrypted;
+    model.requires_keys = options.encrypted || options.keys.is_some();
+    if model.requires_keys || is_interactive {
+        match open_keys(&options, &access).await {
+            Ok((keys, dir)) => {
+                client.tokens = access.tokens(&options.user, Some(keys.device()));
+                client.keys = Some(keys);
+                client.wait_max = (!is_interactive).then_some(encrypted::PIPE_WAIT_MAX);
+                if let Some(target) = options.conversation.clone().filter(|_| options.follow) {
+                    return Box::pin(follow::run(client, &options.user, &dir, target)).await;
+                }
+            }
+            Err(error) if model.requires_keys => return Err(error),
+            Err(error) => {
+                model.show_notice(None, &format!("⚠ encryption is unavailable: {error:#}"))
+            }
         }
     }
-    let is_interactive = std::io::stdin().is_terminal();
     let has_commands = options.plain || options.conversation.is_none() || is_interactive;
     let (controller, events) = Controller::start(client, model, options.conversation);
     if is_interactive && std::io::stdout().is_terminal() && !options.plain {

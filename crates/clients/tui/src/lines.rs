@@ -32,10 +32,12 @@ pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyho
         controller.exits_on_failure &= controller.is_opening();
         print_output(&mut controller)?;
         controller.mark_read();
+        // A line may depend on the outcome of an earlier command.
+        let is_busy = controller.is_opening() || controller.is_using_keys();
         let flow = tokio::select! {
             Some(event) = events.next() => controller.on_event(event),
             outcome = controller.next_outcome() => controller.on_outcome(outcome),
-            line = stdin.next_line(), if !controller.is_opening() && controller.sending() < SENDING_MAX => match line? {
+            line = stdin.next_line(), if !is_busy && controller.sending() < SENDING_MAX => match line? {
                 Some(line) => controller.submit(&line),
                 None => break,
             },
@@ -95,6 +97,7 @@ pub(super) fn print_output(controller: &mut Controller) -> anyhow::Result<()> {
                 let body = indented(body);
                 out::line(format_args!("{time} <you> {body}  \u{2713} {seq} {durability}"))?;
             }
+            OutputLine::Warning(text) => out::note(format_args!("hearth: {text}")),
             OutputLine::Status(text) => out::line(format_args!("* {text}"))?,
         }
     }

@@ -45,8 +45,10 @@ pub(super) struct Model {
     pub(super) me: UserId,
     pub(super) tenant: TenantId,
     offset: UtcOffset,
-    /// Whether a name means the encrypted room if both kinds exist, and new rooms are encrypted.
+    /// Whether a name means only the encrypted room, and new rooms are encrypted.
     pub(super) prefers_encrypted: bool,
+    /// Whether the user has requested keys, so that the client exits if they are unusable.
+    pub(super) requires_keys: bool,
     pub(super) link: Link,
     /// The user's rooms, in the order in which they appeared.
     pub(super) rooms: Vec<Room>,
@@ -111,6 +113,7 @@ pub(super) enum OutputLine {
     Message { room: Option<String>, time: String, sender: String, body: String },
     Delivered { seq: u64, time: String, body: String, durability: Durability },
     Status(String),
+    Warning(String),
 }
 
 impl Model {
@@ -120,6 +123,7 @@ impl Model {
             tenant,
             offset,
             prefers_encrypted: false,
+            requires_keys: false,
             link: Link::Connecting,
             rooms: Vec::new(),
             current: None,
@@ -158,9 +162,12 @@ impl Model {
         };
         let preferred =
             |room: &Room| named(room) && room.id.is_encrypted() == self.prefers_encrypted;
+        // The server could otherwise put a plain room in the place of an encrypted one.
+        let allowed =
+            |room: &Room| named(room) && (!self.prefers_encrypted || room.id.to_string() == name);
         by_number
             .or_else(|| self.rooms.iter().position(preferred))
-            .or_else(|| self.rooms.iter().position(named))
+            .or_else(|| self.rooms.iter().position(allowed))
     }
 
     pub(super) fn on_connected(&mut self, region: &str) {
@@ -192,6 +199,24 @@ impl Model {
     /// Shows a status line in the current room, or outside any room if none is open.
     pub(super) fn show_status(&mut self, text: String) {
         self.output.push_back(OutputLine::Status(text.clone()));
+        self.record_status(text);
+    }
+
+    /// Like [`Self::show_status`], but a line that starts with `⚠` is printed to stderr. One that
+    /// concerns another room is shown there too.
+    pub(super) fn show_notice(&mut self, about: Option<ConversationId>, line: &str) {
+        let mut text = sanitize(line);
+        let elsewhere = about.filter(|id| self.room().is_none_or(|room| room.id != *id));
+        if let Some(room) = elsewhere.and_then(|id| self.room_mut(id)) {
+            room.show_status(text.clone());
+            text = format!("[{}] {text}", room.label());
+        }
+        let output = if line.starts_with('⚠') { OutputLine::Warning } else { OutputLine::Status };
+        self.output.push_back(output(text.clone()));
+        self.record_status(text);
+    }
+
+    fn record_status(&mut self, text: String) {
         match self.current {
             Some(n) => self.rooms[n].show_status(text),
             None => push_bounded(&mut self.status_lines, text, STATUS_LINES_MAX),

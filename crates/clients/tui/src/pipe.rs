@@ -112,7 +112,7 @@ impl Pipe {
         events: &mut Events,
     ) -> anyhow::Result<()> {
         let deadline = Instant::now() + STALL_MAX;
-        while controller.is_opening() || controller.sending() > 0 {
+        while controller.is_opening() || controller.is_using_keys() || controller.sending() > 0 {
             tokio::select! {
                 flow = self.reporter.handle_next(controller, events) => if flow? != Flow::Continue {
                     return controller.check_failures();
@@ -237,9 +237,20 @@ impl<R: AsyncRead + Unpin> Lines<R> {
         if line.len() > limits::BODY_BYTES {
             return Err(too_long());
         }
+        anyhow::ensure!(
+            !has_secret_code(&line),
+            "line {number} has a secret code, and would be sent as a message; add --plain to run commands"
+        );
         self.number = number;
         Ok(Some(line))
     }
+}
+
+/// Recognizes a command with a recovery code or an approval code.
+fn has_secret_code(line: &str) -> bool {
+    let Some((command, code)) = line.trim().split_once(' ') else { return false };
+    let length = code.chars().filter(char::is_ascii_alphanumeric).count();
+    matches!((command, length), ("/restore", 32) | ("/approve", 16))
 }
 
 #[cfg(test)]
@@ -277,6 +288,13 @@ mod tests {
             let (lines, error) = read(format!("one\n{}\n", "x".repeat(long)).as_bytes()).await;
             assert!(lines.len() == 1 && error.unwrap().starts_with("line 2 is longer"));
         }
+    }
+
+    #[tokio::test]
+    async fn a_recovery_code_is_not_sent_as_a_message() {
+        let input = format!("/restore it\n/restore {}\n", ["ABCD"; 8].join("-"));
+        let (lines, error) = read(input.as_bytes()).await;
+        assert!(lines == ["/restore it"] && error.unwrap().starts_with("line 2 has a secret"));
     }
 
     #[tokio::test]

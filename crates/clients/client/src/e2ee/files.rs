@@ -3,30 +3,34 @@
 
 use std::io::Cursor;
 
+use e2ee::{Attachment, Bytes};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use wire::ConversationId;
 use wire::client::AttachmentPayload;
-use wire::client::mls::Base64;
 
-use super::content::sha256;
-use super::keys::Descriptor;
-use super::messages::Messages;
 use super::{Device, DeviceError, random};
+use crate::Http;
 
 /// Maximum size of an encrypted attachment, which is held in memory as a whole.
 pub const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// The storage key of the latest uploads, newest first.
+const UPLOADS: &str = "uploads";
 /// Number of uploads whose keys are kept for attaching. The oldest is dropped first.
 const UPLOADS_MAX: usize = 64;
 /// The size of the nonce and the authentication tag.
 const OVERHEAD_BYTES: u64 = 28;
 const TOO_LARGE: DeviceError = DeviceError::Invalid("an encrypted file may have at most 256 MiB");
+const KEEPS_LOCATION: DeviceError =
+    DeviceError::Invalid("the location cannot be removed from this file");
 
 impl Device {
     /// Encrypts and uploads a file. Put the result in the `attachments` of a message to an
     /// encrypted conversation. `progress` works as in [`Http::upload`](crate::Http::upload).
+    /// A picture, video or recording first loses its location and other metadata.
     ///
     /// # Errors
-    /// Fails if the file exceeds [`FILE_BYTES_MAX`] or cannot be uploaded.
+    /// Fails if the file exceeds [`FILE_BYTES_MAX`], has a location that cannot be removed, or
+    /// cannot be uploaded.
     pub async fn upload(
         &self,
         name: &str,
@@ -34,14 +38,32 @@ impl Device {
         bytes: Vec<u8>,
         progress: impl FnMut(u64, u64),
     ) -> Result<AttachmentPayload, DeviceError> {
-        let descriptor = self.store_file(name, content_type, bytes, progress).await?;
-        let attachment = descriptor.to_attachment();
-        let remember = |file: &mut super::keys::DeviceFile| {
-            file.uploads.push_back(descriptor);
-            file.uploads.drain(..file.uploads.len().saturating_sub(UPLOADS_MAX));
-        };
-        self.0.keys.update(remember).await?;
+        let stripped = tokio::task::spawn_blocking(|| media_metadata::strip(bytes)).await;
+        let bytes = stripped.ok().and_then(Result::ok).ok_or(KEEPS_LOCATION)?;
+        let descriptor = store(&self.0.host.http, name, content_type, bytes, progress).await?;
+        let attachment = describe(&descriptor);
+        let storage = &self.keys().storage;
+        let _lock = storage.lock(UPLOADS).await?;
+        let mut uploads: Vec<Attachment> = storage.load(UPLOADS)?.unwrap_or_default();
+        uploads.insert(0, descriptor);
+        uploads.truncate(UPLOADS_MAX);
+        storage.store(UPLOADS, &uploads).await?;
         Ok(attachment)
+    }
+
+    /// Returns the keys of files that this device has uploaded.
+    pub(super) fn uploaded(
+        &self,
+        files: &[AttachmentPayload],
+    ) -> Result<Vec<Attachment>, DeviceError> {
+        let find = |file: &AttachmentPayload| {
+            let uploads: Vec<Attachment> = self.keys().storage.load(UPLOADS)?.unwrap_or_default();
+            let upload = uploads.into_iter().find(|upload| upload.media_id == file.media_id);
+            let unknown = DeviceError::Invalid("the attachment was not encrypted by this device");
+            let AttachmentPayload { width, height, duration_ms, .. } = *file;
+            Ok(Attachment { width, height, duration_ms, ..upload.ok_or(unknown)? })
+        };
+        files.iter().map(find).collect()
     }
 
     /// Downloads and decrypts an attachment of the message `seq`.
@@ -55,66 +77,77 @@ impl Device {
         media_id: &str,
         progress: impl FnMut(u64, u64),
     ) -> Result<Vec<u8>, DeviceError> {
-        let mut messages = Messages::new(&self.0.keys.dir_of(conversation));
-        let content = messages.get(seq)?.and_then(|message| message.content().ok());
-        let mut files = content.into_iter().flat_map(|content| content.attachments);
+        let files = self.call(self.0.core.attachments(&conversation.to_string(), seq)).await?;
         let descriptor = files
+            .into_iter()
             .find(|file| file.media_id == media_id)
             .ok_or(DeviceError::Invalid("this device does not have the key of that file"))?;
-        self.fetch_file(&descriptor, progress).await
-    }
-
-    pub(super) async fn store_file(
-        &self,
-        name: &str,
-        content_type: &str,
-        plaintext: Vec<u8>,
-        progress: impl FnMut(u64, u64),
-    ) -> Result<Descriptor, DeviceError> {
-        let (bytes, key) = (plaintext.len() as u64, random());
-        if bytes > FILE_BYTES_MAX {
-            return Err(TOO_LARGE);
-        }
-        let sealed = seal(&key, plaintext);
-        let sha256 = sha256(&sealed);
-        let media = Box::pin(self.0.http.upload("file", Cursor::new(sealed), progress)).await?;
-        let (name, content_type, key) =
-            (name.into(), content_type.into(), Base64(key.to_vec().into()));
-        Ok(Descriptor { media_id: media.media_id, name, content_type, bytes, key, sha256 })
-    }
-
-    pub(super) async fn fetch_file(
-        &self,
-        descriptor: &Descriptor,
-        progress: impl FnMut(u64, u64),
-    ) -> Result<Vec<u8>, DeviceError> {
-        if descriptor.bytes > FILE_BYTES_MAX {
-            return Err(TOO_LARGE);
-        }
-        // A download that is longer than the descriptor says fails at the end of this buffer.
-        let length = usize::try_from(descriptor.bytes + OVERHEAD_BYTES).map_err(|_| TOO_LARGE)?;
-        let mut sealed = vec![0; length];
-        let target = Cursor::new(&mut sealed[..]);
-        Box::pin(self.0.http.download(&descriptor.media_id, target, progress)).await?;
-        let intact = Some(sealed).filter(|sealed| sha256(sealed) == descriptor.sha256);
-        intact
-            .and_then(|sealed| unseal(&descriptor.key.0, sealed))
-            .ok_or(DeviceError::Invalid("the file is not the one that was sent"))
+        fetch(&self.0.host.http, &descriptor, progress).await
     }
 }
 
-impl Descriptor {
-    pub(super) fn to_attachment(&self) -> AttachmentPayload {
-        AttachmentPayload {
-            name: Some(self.name.clone()),
-            content_type: Some(self.content_type.clone()),
-            bytes: Some(self.bytes),
-            ..AttachmentPayload::new(&self.media_id)
-        }
+pub(super) async fn store(
+    http: &Http,
+    name: &str,
+    content_type: &str,
+    plaintext: Vec<u8>,
+    progress: impl FnMut(u64, u64),
+) -> Result<Attachment, DeviceError> {
+    let (bytes, key) = (plaintext.len() as u64, random());
+    if bytes > FILE_BYTES_MAX {
+        return Err(TOO_LARGE);
+    }
+    let sealed = seal(&key, plaintext);
+    let sha256 = sha256(&sealed);
+    let media = Box::pin(http.upload("file", Cursor::new(sealed), progress)).await?;
+    Ok(Attachment {
+        media_id: media.media_id,
+        name: name.into(),
+        content_type: content_type.into(),
+        bytes,
+        key: Bytes(key.to_vec()),
+        sha256,
+        ..Attachment::default()
+    })
+}
+
+pub(super) async fn fetch(
+    http: &Http,
+    descriptor: &Attachment,
+    progress: impl FnMut(u64, u64),
+) -> Result<Vec<u8>, DeviceError> {
+    if descriptor.bytes > FILE_BYTES_MAX {
+        return Err(TOO_LARGE);
+    }
+    // A download that is longer than the descriptor says fails at the end of this buffer.
+    let length = usize::try_from(descriptor.bytes + OVERHEAD_BYTES).map_err(|_| TOO_LARGE)?;
+    let mut sealed = vec![0; length];
+    let target = Cursor::new(&mut sealed[..]);
+    Box::pin(http.download(&descriptor.media_id, target, progress)).await?;
+    let intact = Some(sealed).filter(|sealed| sha256(sealed) == descriptor.sha256);
+    intact
+        .and_then(|sealed| unseal(&descriptor.key.0, sealed))
+        .ok_or(DeviceError::Invalid("the file is not the one that was sent"))
+}
+
+/// Returns what the application sees of a file.
+pub(super) fn describe(file: &Attachment) -> AttachmentPayload {
+    AttachmentPayload {
+        media_id: file.media_id.clone(),
+        name: Some(file.name.clone()),
+        content_type: Some(file.content_type.clone()),
+        bytes: Some(file.bytes),
+        width: file.width,
+        height: file.height,
+        duration_ms: file.duration_ms,
     }
 }
 
-pub(super) fn seal(key: &[u8; 32], mut bytes: Vec<u8>) -> Vec<u8> {
+fn sha256(bytes: &[u8]) -> Bytes {
+    Bytes(ring::digest::digest(&ring::digest::SHA256, bytes).as_ref().to_vec())
+}
+
+fn seal(key: &[u8; 32], mut bytes: Vec<u8>) -> Vec<u8> {
     let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).expect("the key has 32 bytes"));
     let nonce = random();
     key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes)
@@ -123,7 +156,7 @@ pub(super) fn seal(key: &[u8; 32], mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-pub(super) fn unseal(key: &[u8], mut bytes: Vec<u8>) -> Option<Vec<u8>> {
+fn unseal(key: &[u8], mut bytes: Vec<u8>) -> Option<Vec<u8>> {
     let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).ok()?);
     let nonce = Nonce::assume_unique_for_key(*bytes.first_chunk()?);
     let length = key.open_within(nonce, Aad::empty(), &mut bytes, NONCE_LEN..).ok()?.len();

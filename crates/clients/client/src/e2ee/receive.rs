@@ -1,110 +1,68 @@
-//! Replaces the ciphertext in events and history pages with the stored plaintext.
+//! Replaces the ciphertext in events and history pages with what the core has authenticated.
 
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
-use wire::ConversationId;
+use e2ee::{Change, Job, Opened, Undecryptable};
+use tokio::time::sleep;
+use wire::client::MessageContent;
 use wire::client::event::MessagePayload;
 use wire::client::http::HistoryResponse;
-use wire::client::mls::MlsEvent;
-use wire::client::{Event as Frame, MessageContent};
+use wire::{ConversationId, UserId};
 
-use super::background::Job;
-use super::content::Undecryptable;
-use super::keys::Descriptor;
-use super::messages::{Messages, Stored};
-use super::{Device, DeviceError, jitter};
+use super::files::describe;
+use super::jobs::Task;
+use super::receipts::qualify;
+use super::{Device, DeviceError, RETRY_DELAY, convert};
 use crate::Event;
 
 /// Time that a new member leaves for the device that added it to send a Welcome.
 const WELCOME_GRACE: Duration = Duration::from_secs(2);
-/// Every online device could commit a proposal. Each waits for a random part of this, so that
-/// usually only one does.
-const COMMIT_DELAY_MAX: Duration = Duration::from_secs(1);
 
 impl Device {
-    /// Schedules the background work that an event calls for. Returns whether the event must go
-    /// through [`Self::decrypt_event`].
-    pub(crate) fn observe(&self, event: &Event) -> bool {
-        let jobs = &self.0.jobs;
-        let settle = |id: ConversationId| {
-            if id.is_encrypted() {
-                jobs.schedule(Job::Settle(id), WELCOME_GRACE);
-            }
-        };
-        match event {
-            Event::Message { conversation, .. }
-            | Event::Edited { conversation, .. }
-            | Event::Deleted { conversation, .. }
-            | Event::Updated { conversation, .. }
-            | Event::Handshake { conversation, .. } => return conversation.is_encrypted(),
-            Event::Connected(_) => {
-                jobs.schedule(Job::KeyPackages, Duration::ZERO);
-                jobs.schedule(Job::Inbox, WELCOME_GRACE);
-            }
-            Event::Joined(joined) => settle(joined.conversation_id),
-            Event::Discovered { conversation, .. }
-            | Event::Expired { conversation, .. }
-            | Event::Outdated { conversation } => settle(*conversation),
-            _ => {}
-        }
-        false
-    }
-
-    /// Applies an event to the device's state. Returns the event for the application, if any. While
-    /// the changes before it cannot be fetched, this waits, so that no message is skipped.
-    pub(crate) fn decrypt_event(&self, event: Event) -> JoinHandle<Option<Event>> {
-        self.0.runtime.spawn(Box::pin(self.clone().handle_event(event)))
-    }
-
-    async fn handle_event(self, event: Event) -> Option<Event> {
-        match event {
-            Event::Message { conversation, mut message } => {
-                let stored = self.advance(conversation, Frame::Message((*message).clone())).await;
-                let stored = stored.and_then(|messages| read(messages, message.seq));
-                fill_message(&mut message, stored);
-                Some(Event::Message { conversation, message })
-            }
-            Event::Edited { conversation, mut edit } => {
-                let stored = self.advance(conversation, Frame::Edited((*edit).clone())).await;
-                let stored = stored.and_then(|messages| read(messages, edit.seq));
-                edit.body_kind = fill(&mut edit.content, &edit.sender, edit.ts_ms, stored).err();
-                Some(Event::Edited { conversation, edit })
-            }
-            Event::Deleted { conversation, deletion } => {
-                _ = self.advance(conversation, Frame::Deleted(deletion.clone())).await;
-                Some(Event::Deleted { conversation, deletion })
-            }
-            Event::Updated { conversation, update } => {
-                // It may have been merged from several changes, so it cannot be applied directly.
-                _ = self
-                    .persist(|| async {
-                        self.lock(conversation).await?.reach(update.ver, update.epoch).await
-                    })
-                    .await;
-                Some(Event::Updated { conversation, update })
-            }
-            Event::Handshake { conversation, handshake } => {
-                if matches!(*handshake, MlsEvent::Proposal(_) | MlsEvent::Reset(_)) {
-                    self.0.jobs.schedule(Job::Settle(conversation), jitter(COMMIT_DELAY_MAX));
+    /// Passes the held events of a conversation on to the application, until none is left. While
+    /// the changes before them cannot be fetched, this waits, so that no message is skipped.
+    pub(super) async fn decrypt_events(self, id: ConversationId) {
+        let queue = &self.0.host.events;
+        while let Some((ticket, mut events)) = queue.peek_held(id) {
+            let result = self.decrypt(id, &mut events).await;
+            if let Err(error) = &result {
+                tracing::debug!(conversation = %id, %error, "cannot apply changes");
+                if error.is_transient() && queue.may_keep_holding() {
+                    sleep(RETRY_DELAY).await;
+                    continue;
                 }
-                _ = self.advance(conversation, Frame::Mls(*handshake)).await;
-                None
+                events.retain(|event| !matches!(event, Event::Receipt { .. }));
+                events.iter_mut().for_each(|it| fill(it, Undecryptable::KeysUnavailable.into()));
             }
-            event => Some(event),
+            events.retain(|event| !matches!(event, Event::Handshake { .. }));
+            queue.release(ticket, events);
         }
     }
 
-    async fn advance(&self, id: ConversationId, change: Frame) -> Result<Messages, Undecryptable> {
-        let advance = || async { self.lock(id).await?.advance(&change).await };
-        match self.persist(advance).await {
-            Some(Ok(())) => Ok(Messages::new(&self.0.keys.dir_of(id))),
-            Some(Err(error)) => {
-                tracing::debug!(conversation = %id, %error, "cannot apply a change");
-                Err(Undecryptable::KeysUnavailable)
-            }
-            None => Err(Undecryptable::KeysUnavailable),
+    async fn decrypt(
+        &self,
+        id: ConversationId,
+        events: &mut Vec<Event>,
+    ) -> Result<(), DeviceError> {
+        if events.iter().any(follows_gap) {
+            self.0.caught_up.lock().remove(&id);
+            self.0.host.jobs.schedule(Task::Core(Job::Settle(id.to_string())), WELCOME_GRACE);
         }
+        let (changes, logged): (Vec<_>, Vec<_>) =
+            events.iter_mut().filter_map(|event| Some((change_of(event)?, event))).unzip();
+        if !changes.is_empty() {
+            let results = self.call(self.0.core.receive(&id.to_string(), &changes)).await?;
+            for (event, opened) in logged.into_iter().zip(results) {
+                fill(event, opened.unwrap_or_else(|| Undecryptable::NotAuthentic.into()));
+            }
+        }
+        if events.iter().any(|event| matches!(event, Event::Receipt { .. })) {
+            match self.unreadable_in_session(id).await {
+                Ok(all) => *events = events.drain(..).flat_map(|it| qualify(it, &all)).collect(),
+                Err(_) => events.retain(|event| !matches!(event, Event::Receipt { .. })),
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn decrypt_page(
@@ -112,59 +70,69 @@ impl Device {
         id: ConversationId,
         page: &mut HistoryResponse,
     ) -> Result<(), DeviceError> {
-        if page.messages.is_empty() {
-            return Ok(());
-        }
-        let mut locked = self.lock(id).await?;
-        let epoch = page.messages.iter().map(|message| message.epoch).max().unwrap_or_default();
-        Box::pin(locked.reach(page.ver, epoch)).await?;
-        for message in &mut page.messages {
-            let stored = locked.messages.get(message.seq)?.cloned();
-            fill_message(message, stored.ok_or(Undecryptable::NotForDevice));
+        let messages: Vec<_> = page.messages.iter().map(convert).collect();
+        let results = self.call(self.0.core.open(&id.to_string(), page.ver, &messages)).await?;
+        for (message, opened) in page.messages.iter_mut().zip(results) {
+            fill_message(message, opened);
         }
         Ok(())
     }
 }
 
-fn read(mut messages: Messages, seq: u64) -> Result<Stored, Undecryptable> {
-    let stored = messages.get(seq).map_err(|_| Undecryptable::KeysUnavailable)?;
-    stored.cloned().ok_or(Undecryptable::NotForDevice)
+/// Returns whether the event shows that the client has missed others.
+fn follows_gap(event: &Event) -> bool {
+    matches!(event, Event::Discovered { .. } | Event::Expired { .. } | Event::Outdated { .. })
 }
 
-fn fill_message(message: &mut MessagePayload, stored: Result<Stored, Undecryptable>) {
-    if message.deleted {
-        message.content = MessageContent { thread: message.content.thread, ..Default::default() };
-        return;
-    }
-    let edited_ms = message.edited_ts_ms.unwrap_or_default();
-    match fill(&mut message.content, &message.sender, edited_ms, stored) {
-        Ok(device) => {
-            (message.device_id, message.body_kind) = (device.or(message.device_id.take()), None)
-        }
-        Err(kind) => message.body_kind = Some(kind),
-    }
-}
-
-/// Replaces every field that the server could have forged. Returns the sending device, or the
-/// `body_kind` that explains why there is no text.
-fn fill(
-    target: &mut MessageContent,
-    sender: &str,
-    edited_ms: u64,
-    stored: Result<Stored, Undecryptable>,
-) -> Result<Option<String>, String> {
-    let is_encrypted = target.ciphertext.is_some();
-    let (reply_to, thread) = (target.reply_to, target.thread);
-    *target = MessageContent { reply_to, thread, ..MessageContent::default() };
-    let checked = match stored {
-        _ if !is_encrypted => Err(Undecryptable::NotAuthentic),
-        Ok(stored) if stored.sender != sender => Err(Undecryptable::NotAuthentic),
-        Ok(stored) if stored.edited_ms < edited_ms => Err(Undecryptable::Damaged),
-        Ok(stored) => stored.content().map(|content| (content, stored.device_id)),
-        Err(reason) => Err(reason),
+/// Returns the frame of an event that is part of the conversation's log.
+fn change_of(event: &Event) -> Option<Change> {
+    let (kind, payload) = if let Event::Message { message, .. } = event {
+        ("message.new", convert(message))
+    } else if let Event::Edited { edit, .. } = event {
+        ("message.edited", convert(edit))
+    } else if let Event::Deleted { deletion, .. } = event {
+        ("message.deleted", convert(deletion))
+    } else if let Event::Reaction { reaction, .. } = event {
+        ("reaction", convert(reaction))
+    } else if let Event::Updated { update, .. } = event {
+        ("conversation.updated", convert(update))
+    } else if let Event::Joined(joined) = event {
+        ("conversation.joined", convert(joined))
+    } else if let Event::Handshake { handshake, .. } = event {
+        (handshake.kind(), convert(handshake))
+    } else {
+        return None;
     };
-    let (content, device) = checked.map_err(|reason| reason.kind().to_owned())?;
-    (target.body, target.mentions, target.meta) = (content.body, content.mentions, content.meta);
-    target.attachments = content.attachments.iter().map(Descriptor::to_attachment).collect();
-    Ok(device)
+    Some(Change { kind: kind.to_owned(), payload })
+}
+
+fn fill(event: &mut Event, opened: Opened) {
+    if let Event::Message { message, .. } = event {
+        fill_message(message, opened);
+    } else if let Event::Edited { edit, .. } = event {
+        edit.body_kind = opened.problem.map(Undecryptable::kind);
+        edit.content = content_of(opened);
+    }
+}
+
+/// Replaces every field with which the server could put words into the sender's mouth.
+fn fill_message(message: &mut MessagePayload, mut opened: Opened) {
+    message.username = None;
+    message.bot = UserId::new(&message.sender).is_ok_and(|sender| sender.is_bot());
+    message.device_id = opened.device_id.take();
+    message.recovered |= opened.recovered;
+    message.body_kind = opened.problem.map(Undecryptable::kind);
+    message.content = content_of(opened);
+}
+
+fn content_of(opened: Opened) -> MessageContent {
+    MessageContent {
+        body: opened.body,
+        reply_to: opened.reply_to,
+        thread: opened.thread,
+        mentions: opened.mentions,
+        meta: opened.meta.and_then(|meta| wire::client::Meta::new(meta.get().to_owned())),
+        attachments: opened.attachments.iter().map(describe).collect(),
+        ..MessageContent::default()
+    }
 }

@@ -1,11 +1,14 @@
 //! The points at which requests for an encrypted conversation involve the device's keys.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use wire::client::event::GroupPayload;
-use wire::client::http::{EditMessage, HistoryResponse};
-use wire::{ConversationId, ErrorCode};
+use e2ee::{Franking, Undecryptable};
+use wire::client::MessageContent;
+use wire::client::event::{GroupPayload, MessagePayload};
+use wire::client::http::{EditMessage, HistoryResponse, InboxEntry, ReceiptsResponse};
+use wire::{ConversationId, ConversationKind, ErrorCode};
 
 use super::{Http, HttpError};
 use crate::Ack;
@@ -16,6 +19,11 @@ pub(crate) const NO_KEYS: &str = "the conversation is encrypted, and this client
 /// Implemented by the device.
 #[async_trait]
 pub(crate) trait Encryption: Send + Sync {
+    fn user(&self) -> &str;
+
+    /// Fails with `forbidden` unless this is the direct conversation with `peer`.
+    async fn bind_direct(&self, conversation: ConversationId, peer: &str) -> Result<(), HttpError>;
+
     /// Updates the MLS group. If that fails, the next sender does it.
     async fn on_members_changed(&self, conversation: ConversationId);
 
@@ -35,10 +43,43 @@ pub(crate) trait Encryption: Send + Sync {
     ) -> Result<Ack, HttpError>;
 
     /// Returns the `franking` field for the report of a decrypted message.
-    fn franking(&self, conversation: ConversationId, seq: u64) -> Option<serde_json::Value>;
+    async fn franking(
+        &self,
+        conversation: ConversationId,
+        seq: u64,
+    ) -> Result<Option<Franking>, HttpError>;
+
+    /// Fails unless this device may send a receipt for `seq`.
+    async fn check_receipt(&self, conversation: ConversationId, seq: u64) -> Result<(), HttpError>;
+
+    /// Fetches the receipts, and ends each before the first message that its member cannot read.
+    async fn whole_receipts(
+        &self,
+        conversation: ConversationId,
+    ) -> Result<ReceiptsResponse, HttpError>;
 }
 
 impl Http {
+    /// Sends a request of the encryption core.
+    pub(crate) async fn forward(&self, request: e2ee::Request) -> Result<String, HttpError> {
+        let e2ee::Request { method, path, body, fails_if_limited } = request;
+        let method = method.parse().expect("the core uses standard methods");
+        let http = Self { fails_if_limited, ..self.clone() };
+        let (url, body) = http.request_raw(method, &path, body.map(Into::into)).await?;
+        String::from_utf8(body.into()).map_err(|_| HttpError::Garbled { url, status: 200 })
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    pub(crate) async fn unchecked_receipts(
+        &self,
+        conversation: ConversationId,
+    ) -> Result<ReceiptsResponse, HttpError> {
+        self.get(&format!("/v1/conversations/{conversation}/receipts")).await
+    }
+
     pub(crate) fn with_encryption(self, encryption: Option<Arc<dyn Encryption>>) -> Self {
         Self { encryption, ..self }
     }
@@ -48,11 +89,58 @@ impl Http {
         conversation: ConversationId,
         path: &str,
     ) -> Result<HistoryResponse, HttpError> {
-        let mut page = self.get(path).await?;
+        let mut page: HistoryResponse = self.get(path).await?;
         if let Some(encryption) = self.encryption_of(conversation) {
             encryption.decrypt(conversation, &mut page).await?;
+        } else if conversation.is_encrypted() {
+            page.messages.iter_mut().for_each(conceal_message);
         }
         Ok(page)
+    }
+
+    /// Removes the server's previews of encrypted conversations, and omits those that it lists
+    /// with the wrong user.
+    pub(super) async fn check_inbox(
+        &self,
+        entries: Vec<InboxEntry>,
+    ) -> Result<Vec<InboxEntry>, HttpError> {
+        let mut checked = Vec::new();
+        for mut entry in entries {
+            let id = entry.conversation_id;
+            entry.encryption = entry.encryption.filter(|_| id.is_encrypted());
+            if let Some(last) = entry.last.as_mut().filter(|_| id.is_encrypted()) {
+                last.preview.clear();
+            }
+            if let Some((encryption, peer)) = self.encryption_of(id).zip(entry.counterpart.as_ref())
+            {
+                match encryption.bind_direct(id, peer).await {
+                    Err(HttpError::Refused { code: ErrorCode::Forbidden, .. }) => continue,
+                    result => result?,
+                }
+            }
+            checked.push(entry);
+        }
+        Ok(checked)
+    }
+
+    /// Checks the server's description of the conversation `id`, and binds a direct one to its peer.
+    pub(super) async fn check_group(
+        &self,
+        id: ConversationId,
+        mut group: GroupPayload,
+    ) -> Result<GroupPayload, HttpError> {
+        if group.conversation_id != id {
+            let detail = "the server returned another conversation".to_owned();
+            return Err(HttpError::Refused { code: ErrorCode::Forbidden, detail });
+        }
+        group.encryption = group.encryption.filter(|_| id.is_encrypted());
+        let is_direct = [id.kind, group.kind].contains(&ConversationKind::Direct);
+        if let Some(encryption) = self.encryption_of(id).filter(|_| is_direct) {
+            for member in group.members.iter().filter(|it| it.user_id != encryption.user()) {
+                encryption.bind_direct(id, &member.user_id).await?;
+            }
+        }
+        Ok(group)
     }
 
     /// Follows a change of members. `is_requested` is whether the caller asked for encryption.
@@ -66,6 +154,7 @@ impl Http {
             let detail = "the server returned a conversation that is not encrypted".to_owned();
             return Err(HttpError::Refused { code: ErrorCode::Unsupported, detail });
         }
+        let group = self.check_group(id, group).await?;
         if let Some(encryption) = self.encryption_of(id) {
             encryption.on_members_changed(id).await;
         }
@@ -75,4 +164,22 @@ impl Http {
     pub(super) fn encryption_of(&self, conversation: ConversationId) -> Option<&dyn Encryption> {
         self.encryption.as_deref().filter(|_| conversation.is_encrypted())
     }
+
+    pub(super) fn device(&self) -> Result<&dyn Encryption, HttpError> {
+        let no_keys = || HttpError::Refused { code: ErrorCode::BadRequest, detail: NO_KEYS.into() };
+        self.encryption.as_deref().ok_or_else(no_keys)
+    }
+}
+
+/// Removes all text from a message of an encrypted conversation, for a client without keys.
+pub(crate) fn conceal_message(message: &mut MessagePayload) {
+    message.username = None;
+    message.body_kind = conceal(&mut message.content).filter(|_| !message.deleted);
+}
+
+/// Keeps only the ciphertext and the references. Returns the `body_kind`.
+pub(crate) fn conceal(content: &mut MessageContent) -> Option<String> {
+    let MessageContent { ciphertext, reply_to, thread, .. } = std::mem::take(content);
+    *content = MessageContent { ciphertext, reply_to, thread, ..MessageContent::default() };
+    content.ciphertext.is_none().then(|| Undecryptable::NotAuthentic.kind())
 }

@@ -34,7 +34,15 @@ impl Http {
             user_id: user.to_owned(),
             encryption: None,
         };
-        self.post("/v1/conversations", &request).await
+        self.open(&request).await
+    }
+
+    async fn open(&self, request: &OpenConversation) -> Result<GroupPayload, HttpError> {
+        let group: GroupPayload = self.post("/v1/conversations", request).await?;
+        if let Some(encryption) = self.encryption_of(group.conversation_id) {
+            encryption.bind_direct(group.conversation_id, &request.user_id).await?;
+        }
+        self.with_members(group, request.encryption.is_some()).await
     }
 
     /// Returns the encrypted direct conversation with another user, creating it if necessary. It
@@ -45,8 +53,7 @@ impl Http {
     pub async fn open_encrypted_direct(&self, user: &str) -> Result<GroupPayload, HttpError> {
         let (kind, encryption) = (ConversationKind::Direct, Some(Encryption::Mls));
         let request = OpenConversation { kind, user_id: user.to_owned(), encryption };
-        let group = self.post("/v1/conversations", &request).await?;
-        self.with_members(group, true).await
+        self.open(&request).await
     }
 
     /// Atomically adds members, removes members and changes roles. A change that is already in
@@ -60,7 +67,7 @@ impl Http {
         change: &ChangeMembers,
     ) -> Result<GroupPayload, HttpError> {
         let group = self.post(&format!("/v1/groups/{conversation}/members"), change).await?;
-        self.with_members(group, false).await
+        self.with_members(group, conversation.is_encrypted()).await
     }
 
     /// Fetches a conversation with the first page of its members.
@@ -68,7 +75,8 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn group(&self, conversation: ConversationId) -> Result<GroupPayload, HttpError> {
-        self.get(&format!("/v1/groups/{conversation}")).await
+        let group = self.get(&format!("/v1/groups/{conversation}")).await?;
+        self.check_group(conversation, group).await
     }
 
     /// Fetches all members, following pagination.

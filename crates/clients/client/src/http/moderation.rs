@@ -82,10 +82,10 @@ impl Http {
         }
         let mut body =
             json!({"conversation_id": conversation, "seq": seq, "reason": reason, "note": note});
-        if let Some(proof) =
-            self.encryption_of(conversation).and_then(|it| it.franking(conversation, seq))
+        if let Some(encryption) = self.encryption_of(conversation)
+            && let Some(proof) = encryption.franking(conversation, seq).await?
         {
-            body["franking"] = proof;
+            body["franking"] = json!(proof);
         }
         Ok(self.post::<Created>("/v1/reports", &body).await?.report_id)
     }

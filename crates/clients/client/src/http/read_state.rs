@@ -20,6 +20,9 @@ impl Http {
         kind: ReceiptKind,
         seq: u64,
     ) -> Result<(), HttpError> {
+        if conversation.is_encrypted() {
+            self.device()?.check_receipt(conversation, seq).await?;
+        }
         let path = format!("/v1/conversations/{conversation}/receipts");
         let body = json_body(&PostReceipt { kind, seq, thread: None });
         self.request_raw(Method::POST, &path, Some(body)).await.map(drop)
@@ -58,7 +61,7 @@ impl Http {
         limit: u16,
     ) -> Result<HistoryResponse, HttpError> {
         let path = format!("/v1/conversations/{conversation}/messages?limit={limit}&around={seq}");
-        self.get(&path).await
+        self.page(conversation, &path).await
     }
 
     /// Fetches the page of messages that is centred on the first message at or after `at_ms`, in
@@ -73,6 +76,6 @@ impl Http {
         limit: u16,
     ) -> Result<HistoryResponse, HttpError> {
         let path = format!("/v1/conversations/{conversation}/messages?limit={limit}&at_ms={at_ms}");
-        self.get(&path).await
+        self.page(conversation, &path).await
     }
 }

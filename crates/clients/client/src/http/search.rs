@@ -84,6 +84,9 @@ impl Http {
         ] {
             path.extend(value.map(|value| format!("&{name}={}", encode(&value))));
         }
-        self.get(&path).await
+        let mut page: SearchPage = self.get(&path).await?;
+        // The server cannot read these, so it would have made up the text.
+        page.hits.retain(|hit| !hit.conversation_id.is_encrypted());
+        Ok(page)
     }
 }

@@ -79,6 +79,9 @@ impl Http {
         root: u64,
         seq: u64,
     ) -> Result<(), HttpError> {
+        if conversation.is_encrypted() {
+            self.device()?.check_receipt(conversation, seq).await?;
+        }
         let path = format!("/v1/conversations/{conversation}/receipts");
         let body = json_body(&PostReceipt { kind: ReceiptKind::Read, seq, thread: Some(root) });
         self.request_raw(Method::POST, &path, Some(body)).await.map(drop)

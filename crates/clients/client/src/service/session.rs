@@ -203,6 +203,7 @@ impl Service {
                 }
                 None => return Err(SessionEnd::Closed),
             },
+            Some(flight) = self.inputs.flights.recv() => self.accept_flight(flight),
             Some(token) = state.renewals.next() => state.fresh_token = Some(token),
             Some((conversation, start)) = state.late_starts.next() => self.on_start(conversation, start),
             () = follows.changed.notified() => self.follow(),

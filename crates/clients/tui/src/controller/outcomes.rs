@@ -1,6 +1,5 @@
 //! Applies the results of background tasks to the model.
 
-use client::e2ee::DeviceError;
 use client::http::SearchPage;
 use client::{Ack, HttpError, SendError};
 use wire::ConversationId;
@@ -8,6 +7,7 @@ use wire::client::event::{GroupPayload, MemberPayload};
 use wire::client::http::{HistoryResponse, InboxEntry, InviteResponse, ReceiptsResponse};
 
 use super::Controller;
+use super::encryption::KeyOutcome;
 use super::files::Transfer;
 use super::search::Context;
 use crate::profile::Notice;
@@ -35,10 +35,7 @@ pub(in super::super) enum Outcome {
     Left(Result<(), HttpError>),
     Invited(Result<InviteResponse, HttpError>),
     Notice(Notice),
-    /// The status lines of a command that uses the device's keys.
-    Lines(Result<Vec<String>, DeviceError>),
-    /// The number of messages imported from a backup.
-    Imported(Result<usize, DeviceError>),
+    Keys(KeyOutcome),
     SearchResults(Result<SearchPage, HttpError>),
     Jumped(Result<Context, HttpError>),
     Transfer(Transfer),
@@ -54,15 +51,6 @@ impl Controller {
             Err(error) => self.fail(format!("failed to load your inbox: {error}")),
         }
         self.open_initial_room();
-    }
-
-    fn on_lines(&mut self, lines: Result<Vec<String>, DeviceError>) {
-        match lines {
-            Ok(lines) => {
-                lines.iter().for_each(|it| self.model.show_status(control_api::text::sanitize(it)))
-            }
-            Err(error) => self.fail(error.to_string()),
-        }
     }
 
     pub(super) fn apply_outcome(&mut self, outcome: Outcome) {
@@ -125,9 +113,7 @@ impl Controller {
             Outcome::Invited(outcome) => self.on_invite(outcome),
             Outcome::Notice(Ok(info)) => self.model.show_status(control_api::text::sanitize(&info)),
             Outcome::Notice(Err(error)) => self.fail(format!("the command failed: {error}")),
-            Outcome::Lines(lines) => self.on_lines(lines),
-            Outcome::Imported(Ok(count)) => self.on_imported(count),
-            Outcome::Imported(Err(error)) => self.on_lines(Err(error)),
+            Outcome::Keys(outcome) => self.on_key_outcome(outcome),
             Outcome::SearchResults(page) => self.on_search_results(page),
             Outcome::Jumped(context) => self.on_jump(context),
             Outcome::Transfer(transfer) => self.on_transfer(transfer),

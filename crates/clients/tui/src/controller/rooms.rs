@@ -11,14 +11,7 @@ impl Controller {
     /// Requests the inbox, after which the initial room is opened.
     pub(super) fn load_inbox(&mut self) {
         self.opening += 1;
-        let device = self.client.device().cloned();
         self.spawn_request(|http| async move {
-            // Even a short run must leave key packages, so that others can add this device.
-            if let Some(device) = device
-                && let Err(error) = Box::pin(device.publish_key_packages()).await
-            {
-                return Outcome::Inbox(Err(error.into()), Vec::new());
-            }
             let (inbox, blocks) = tokio::join!(Box::pin(http.inbox()), Box::pin(http.blocks()));
             // Without the list, messages are not folded.
             Outcome::Inbox(inbox, blocks.unwrap_or_default())

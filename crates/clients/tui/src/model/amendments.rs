@@ -22,16 +22,19 @@ const TYPING_USERS_MAX: usize = 20;
 pub(in super::super) struct Amendments {
     is_edited: bool,
     is_deleted: bool,
+    /// Whether it was appended again after a failover, so that it may be out of order.
+    is_recovered: bool,
     /// Number of users who reacted with each emoji.
     reactions: BTreeMap<String, u32>,
 }
 
 impl Amendments {
-    pub(super) fn from_message(message: &MessagePayload) -> Self {
-        let reactions = message.reactions.iter();
+    pub(super) fn from_message(id: ConversationId, message: &MessagePayload) -> Self {
+        let reactions = message.reactions.iter().filter(|entry| may_show(id, &entry.emoji));
         Self {
             is_edited: message.edited_ts_ms.is_some(),
             is_deleted: message.deleted,
+            is_recovered: message.recovered,
             reactions: reactions.map(|entry| (sanitize(&entry.emoji), entry.count)).collect(),
         }
     }
@@ -48,16 +51,28 @@ impl Amendments {
         } else if self.is_edited {
             parts.push("edited".to_owned());
         }
+        parts.extend(self.is_recovered.then(|| "recovered".to_owned()));
         let reactions = self.reactions.iter().take(REACTIONS_SHOWN);
         parts.extend(reactions.map(|(emoji, count)| format!("{emoji} {count}")));
         (!parts.is_empty()).then(|| parts.join(" "))
     }
 }
 
+/// Reactions are not authenticated, so those in an encrypted room must not be able to carry text.
+fn may_show(id: ConversationId, reaction: &str) -> bool {
+    let span = ratatui::text::Span::raw(reaction);
+    let is_symbol = span.styled_graphemes(span.style).count() == 1;
+    !id.is_encrypted() || (is_symbol && !reaction.chars().all(char::is_alphanumeric))
+}
+
 impl Model {
     /// Applies an edit.
     pub(in super::super) fn on_edit(&mut self, id: ConversationId, edit: &EditedPayload) {
         let shown = self.room_mut(id).and_then(|room| room.messages.get(&edit.seq));
+        // A server must not attribute one member's encrypted edit to another.
+        if id.is_encrypted() && shown.is_some_and(|shown| shown.sender_id != edit.sender) {
+            return;
+        }
         let body = text_of(
             &edit.content,
             edit.body_kind.as_deref(),
@@ -87,6 +102,9 @@ impl Model {
     /// Applies an added or removed reaction.
     pub(in super::super) fn on_reaction(&mut self, id: ConversationId, reaction: &ReactionPayload) {
         let ReactionPayload { seq, sender, emoji, active, count, removed_by, .. } = reaction;
+        if !may_show(id, emoji) {
+            return;
+        }
         let (user, emoji) = (sanitize(removed_by.as_ref().unwrap_or(sender)), sanitize(emoji));
         let user = if user.is_empty() { "a reader" } else { &user };
         let action = if *active { "reacted to" } else { "removed a reaction from" };

@@ -66,8 +66,9 @@ impl Model {
         let is_own = message.sender == self.me.as_str();
         let is_folded = self.folds(id, &message.sender);
         let room = &mut self.rooms[n];
-        // The conversation's details may not have arrived yet.
-        if id.kind == ConversationKind::Direct && !is_own {
+        // The conversation's details may not have arrived yet. Only authentic messages count.
+        let is_authentic = !id.is_encrypted() || (message.body_kind.is_none() && !message.deleted);
+        if id.kind == ConversationKind::Direct && !is_own && is_authentic {
             room.title = direct_title(&message.sender);
         }
         let view_is_stale = live && message.epoch > room.epoch;
@@ -75,8 +76,22 @@ impl Model {
         if let Some(shown) = room.messages.get_mut(&message.seq) {
             // History contains the current version of each message.
             if !live {
+                if id.is_encrypted() && !message.deleted && shown.body != body_of(message) {
+                    let line = format!(
+                        "message {} from {}: {}",
+                        message.seq,
+                        sender_of(message),
+                        body_of(message)
+                    );
+                    self.output.extend(
+                        (is_current && !is_folded).then(|| OutputLine::Status(sanitize(&line))),
+                    );
+                }
+                // The sender of a message that could not be decrypted was only the server's claim.
+                shown.sender = sender_of(message);
+                shown.sender_id.clone_from(&message.sender);
                 (shown.body, shown.amendments) =
-                    (body_of(message), Amendments::from_message(message));
+                    (body_of(message), Amendments::from_message(id, message));
                 shown.files.clone_from(&message.content.attachments);
             }
             return view_is_stale;
@@ -98,7 +113,7 @@ impl Model {
                 .reply_to
                 .or(message.content.thread)
                 .map(|to| room.quote(to)),
-            amendments: Amendments::from_message(message),
+            amendments: Amendments::from_message(id, message),
         };
         room.typing_users.remove(&sanitize(&shown.sender_id));
         let is_muted = !is_current && message.ts_ms < room.muted_until_ms;

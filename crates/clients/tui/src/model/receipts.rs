@@ -18,8 +18,10 @@ pub(in super::super) struct ReadState {
     others: BTreeMap<String, Cursors>,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct Cursors {
+    /// The inclusive ranges of encrypted messages to which the cursors do not apply.
+    unreadable: Vec<(u64, u64)>,
     read: u64,
     delivered: u64,
 }
@@ -45,6 +47,18 @@ impl Model {
             room.read_up_to(read, |sender| counts(&self.me, &self.blocked, sender));
         } else {
             room.read_state.advance(&receipt.user_id, read, receipt.seq);
+        }
+    }
+
+    /// Records all encrypted messages that a member cannot read.
+    pub(in super::super) fn set_unreadable(
+        &mut self,
+        id: ConversationId,
+        user: &str,
+        ranges: Vec<(u64, u64)>,
+    ) {
+        if let Some(room) = self.room_mut(id) {
+            room.read_state.others.entry(user.to_owned()).or_default().unreadable = ranges;
         }
     }
 
@@ -124,6 +138,9 @@ impl Room {
             self.read_state.others.iter().filter(|(user, _)| self.members.contains_key(*user));
         let (mut by, mut delivered) = (0, false);
         for (_, cursors) in others {
+            if cursors.unreadable.iter().any(|(from, to)| (*from..=*to).contains(&seq)) {
+                continue;
+            }
             by += usize::from(cursors.read >= seq);
             delivered |= cursors.delivered >= seq;
         }
@@ -180,6 +197,10 @@ mod tests {
         assert_eq!(model.rooms[n].receipt_status(3), ReceiptStatus::Delivered);
         receipt(&mut model, "cem", ReceiptKind::Read, 3);
         assert_eq!(model.rooms[n].receipt_status(2), ReceiptStatus::Read { by: 2, all: true });
+        model.set_unreadable(id, "bob", vec![(1, 2)]);
+        model.set_unreadable(id, "cem", vec![(1, 1)]);
+        assert_eq!(model.rooms[n].receipt_status(1), ReceiptStatus::Sent);
+        assert_eq!(model.rooms[n].receipt_status(2), ReceiptStatus::Read { by: 1, all: false });
 
         receipt(&mut model, "ann", ReceiptKind::Read, 2);
         assert_eq!(model.rooms[n].unread, 1);

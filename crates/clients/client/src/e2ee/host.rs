@@ -1,0 +1,115 @@
+//! Performs the core's requests, storage operations and timers.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use e2ee::{Attachment, Error, Guard, Job, Notice, Pending, Request};
+
+use super::jobs::{Jobs, Task};
+use super::{DeviceError, Keys, files};
+use crate::events::{Event, Queue};
+use crate::http::Http;
+
+pub(super) struct Host {
+    pub(super) keys: Keys,
+    /// Does not call back into the device.
+    pub(super) http: Http,
+    pub(super) events: Arc<Queue>,
+    pub(super) jobs: Jobs,
+}
+
+impl e2ee::Host for Host {
+    fn request(&self, request: Request) -> Pending<'_, String> {
+        Box::pin(async move { self.http.forward(request).await.map_err(failure) })
+    }
+
+    fn upload(&self, archive: String) -> Pending<'_, Attachment> {
+        Box::pin(async move {
+            let bytes = archive.into_bytes();
+            let file =
+                files::store(&self.http, "archive.json", "application/json", bytes, |_, _| {});
+            file.await.map_err(failure)
+        })
+    }
+
+    fn download(&self, archive: Attachment) -> Pending<'_, String> {
+        Box::pin(async move {
+            let bytes = files::fetch(&self.http, &archive, |_, _| {}).await.map_err(failure)?;
+            String::from_utf8(bytes)
+                .map_err(|_| Error::new("unsupported", "unknown archive format"))
+        })
+    }
+
+    fn read(&self, key: String) -> Pending<'_, Option<String>> {
+        Box::pin(async move {
+            // The files are small, but a search reads all of them.
+            tokio::task::coop::consume_budget().await;
+            self.keys.storage.read(&key).map_err(failure)
+        })
+    }
+
+    fn keys(&self, prefix: String) -> Pending<'_, Vec<String>> {
+        Box::pin(async move { self.keys.storage.keys(&prefix).map_err(failure) })
+    }
+
+    fn write(&self, changes: Vec<(String, Option<String>)>) -> Pending<'_, ()> {
+        Box::pin(async move { self.keys.storage.write(changes).await.map_err(failure) })
+    }
+
+    fn lock(&self, name: String) -> Pending<'_, Guard> {
+        Box::pin(async move {
+            let lock = self.keys.storage.lock(&name).await.map_err(failure)?;
+            Ok(Box::new(lock) as Guard)
+        })
+    }
+
+    fn sleep(&self, delay_ms: u64) -> Pending<'_, ()> {
+        Box::pin(async move {
+            tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+            Ok(())
+        })
+    }
+
+    fn now_ms(&self) -> u64 {
+        let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn schedule(&self, job: Job, delay_ms: u64) {
+        self.jobs.schedule(Task::Core(job), Duration::from_millis(delay_ms));
+    }
+
+    fn notify(&self, notice: Notice) {
+        if let Some(event) = event_of(notice) {
+            _ = self.events.push(event);
+        }
+    }
+}
+
+fn event_of(notice: Notice) -> Option<Event> {
+    Some(match notice {
+        Notice::StatusChanged => Event::StatusChanged,
+        Notice::IdentityChanged { user } => Event::IdentityChanged { user },
+        Notice::RecipientsChanged { conversation, added } => {
+            Event::DevicesChanged { conversation: conversation.parse().ok()?, added }
+        }
+        Notice::Intruder { conversation, user } => {
+            Event::Intruder { conversation: conversation.parse().ok()?, user }
+        }
+        Notice::Unreadable { conversation, user, from_seq, to_seq } => {
+            Event::Unreadable { conversation: conversation.parse().ok()?, user, from_seq, to_seq }
+        }
+        Notice::Lost { conversation, client_msg_id } => {
+            Event::Lost { conversation: conversation.parse().ok()?, client_msg_id }
+        }
+        Notice::Imported { messages, .. } => Event::Imported { messages },
+    })
+}
+
+fn failure(error: impl Into<DeviceError>) -> Error {
+    let error = error.into();
+    Error {
+        is_transient: error.is_transient(),
+        ..Error::new(error.code().as_str(), error.detail())
+    }
+}
