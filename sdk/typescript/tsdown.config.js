@@ -1,5 +1,4 @@
 import { fileURLToPath } from "node:url";
-import { licenses, patchMls } from "./patch-mls.js";
 
 const shared = {
   format: ["esm", "cjs"],
@@ -17,7 +16,7 @@ const plainClient = {
   resolveId: {
     order: "pre",
     handler: (source, importer) =>
-      source === "../index.ts" &&
+      source.endsWith("../index.ts") &&
       importer.startsWith(fileURLToPath(new URL("src/mls/", import.meta.url)))
         ? { id: "@hearth/client", external: true }
         : null,
@@ -47,8 +46,8 @@ export default [
     ...shared,
     entry: { index: "src/mls/index.ts", link: "src/mls/link.ts" },
     outDir: "dist/mls",
-    deps: { onlyBundle: ["ts-mls", "@hpke/core", "@hpke/common"] },
-    plugins: [plainClient, patchMls(), licenses],
+    copy: ["src/mls/core.wasm", "src/mls/metadata.wasm", "src/mls/LICENSES.txt"],
+    plugins: [plainClient],
   },
   {
     ...shared,

@@ -67,7 +67,12 @@ export type ClientEvent =
    */
   | { type: "restored" }
   | { type: "typing"; conversation: string; payload: wire.TypingPayload }
-  | { type: "receipt"; conversation: string; payload: wire.ReceiptPayload }
+  /** In an encrypted conversation, a receipt does not cover the inclusive ranges in `unreadable`. */
+  | {
+      type: "receipt";
+      conversation: string;
+      payload: wire.ReceiptPayload & { unreadable?: [from: number, to: number][] };
+    }
   /** The user has read the thread `payload.thread` up to `payload.seq`, on any device. */
   | { type: "threadRead"; conversation: string; payload: wire.ReceiptPayload }
   /** The user followed or unfollowed a thread, or a followed thread has a new reply. */

@@ -6,6 +6,7 @@
  * therefore work in the same way for every transport.
  */
 
+import { isEncrypted } from "./core/encrypted.ts";
 import type { ClientFrame, ServerFrame } from "./core/frames.ts";
 import { asHearthError, type Failure, isRetryable, isTokenRejected } from "./error.ts";
 import { catchUp } from "./fallback/catch-up.ts";
@@ -35,7 +36,9 @@ type Echo = Pick<ServerFrame, "re" | "conversation_id">;
 export class HttpLink implements Link {
   onFrame: Link["onFrame"];
   onClose: Link["onClose"];
+  readonly reorders = true;
   readonly #http: Http;
+  readonly #device: string | undefined;
   readonly #stream: EventStream;
   readonly #watches = new Watches();
   readonly #requests = new Set<AbortController>();
@@ -52,6 +55,7 @@ export class HttpLink implements Link {
 
   constructor(settings: Settings, edge: string, transport: Transport, presence?: PresenceChoice) {
     this.#http = new Http({ ...settings, edges: [edge] });
+    this.#device = settings.device;
     this.#stream = new EventStream(settings, edge, transport, (frame) => this.#receive(frame));
     this.#stream.configure({ device_id: settings.device, presence });
     this.#stream.run().catch((error) => this.#fail(asHearthError(error)));
@@ -115,15 +119,16 @@ export class HttpLink implements Link {
     const http = this.#http;
     const { re: client_msg_id = "", conversation_id: id = "" } = echo;
     const query = { client_msg_id };
+    const sender = { query: { device_id: isEncrypted(id) ? this.#device : undefined }, signal };
     const ack = (payload: AckPayload) => this.onFrame?.({ ...echo, type: "message.ack", payload });
     switch (frame.type) {
       case "message.send": {
         const body = { ...frame.payload, conversation_id: id, client_msg_id };
-        return ack(await http.post("/v1/messages", { body, signal }));
+        return ack(await http.post("/v1/messages", { ...sender, body }));
       }
       case "message.edit": {
         const { seq, ...body } = { ...frame.payload, client_msg_id };
-        return ack(await http.patch(MESSAGE, { path: { id, seq }, body, signal }));
+        return ack(await http.patch(MESSAGE, { ...sender, path: { id, seq }, body }));
       }
       case "message.delete":
         return ack(await http.delete(MESSAGE, { path: { id, ...frame.payload }, query, signal }));
@@ -191,7 +196,10 @@ export class HttpLink implements Link {
     for (let next: Signal | undefined = frame; next; next = this.#signals.get(key)) {
       try {
         await (next.type === "receipt.send"
-          ? this.#http.post("/v1/conversations/{id}/receipts", { path, body: next.payload })
+          ? this.#http.unchecked("POST", "/v1/conversations/{id}/receipts", {
+              path,
+              body: next.payload,
+            })
           : this.#http.post("/v1/conversations/{id}/typing", { path, body: next.payload }));
         if (this.#signals.get(key) === next) this.#signals.delete(key);
       } catch (error) {

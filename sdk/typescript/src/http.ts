@@ -5,6 +5,7 @@
  * except that a lost response may leave a second, unused link, hook or upload.
  */
 
+import { checkRequest, checkResponse, type Exchange } from "./core/encrypted.ts";
 import { Rotation } from "./core/rotation.ts";
 import { asHearthError, type HearthError, isPermanent, isTokenRejected } from "./error.ts";
 import type { Call, Method } from "./http/routes.ts";
@@ -23,6 +24,8 @@ interface Input {
   query?: Record<string, unknown>;
   body?: unknown;
   signal?: AbortSignal;
+  /** Throws `rate_limited` instead of waiting. */
+  failsIfLimited?: boolean;
 }
 
 /** Each call throws a `HearthError`, or the reason of its aborted signal. */
@@ -46,11 +49,20 @@ export class Http {
   }
 
   #call<M extends Method>(method: M): Call<M> {
-    const call = (route: string, input = {}) => this.#retry(method.toUpperCase(), route, input);
+    const call = async (route: string, input: Input = {}) => {
+      const id = String(input.path?.id ?? "");
+      const exchange: Exchange = { method: method.toUpperCase(), route, id, body: input.body };
+      checkRequest(exchange);
+      exchange.response = await this.unchecked(exchange.method, route, input);
+      checkResponse(exchange);
+      await this.#settings.inspect?.(exchange);
+      return exchange.response;
+    };
     return call as unknown as Call<M>;
   }
 
-  async #retry(method: string, route: string, input: Input): Promise<unknown> {
+  /** For this package's own use. It skips the checks that protect encrypted conversations. */
+  async unchecked(method: string, route: string, input: Input): Promise<unknown> {
     const { now, random, httpTimeoutMs } = this.#settings;
     const pollMs = Number(input.query?.wait_ms ?? 0);
     const deadline = now() + httpTimeoutMs + pollMs;
@@ -72,6 +84,7 @@ export class Http {
           if (input.signal?.aborted) throw input.signal.reason;
           const error = asHearthError(thrown);
           if (isFinal(error, lastError) || now() >= deadline) throw error;
+          if (error.code === "rate_limited" && input.failsIfLimited) throw error;
           lastError = error;
           delayMs = Math.max(delayMs, error.retryAfterMs ?? 0);
           // Rate limits apply to the user. Trying another region would only circumvent the limit.

@@ -9,9 +9,10 @@
 
 export { Client } from "./client.ts";
 export type { Conversation, Page } from "./conversation.ts";
+export { type Exchange, isEncrypted } from "./core/encrypted.ts";
 export type { ClientFrame, ServerFrame } from "./core/frames.ts";
 export type { Cursor } from "./core/order.ts";
-export type { Operation, OutboxEntry } from "./core/outbox.ts";
+export type { Ack, Operation, OutboxEntry, Wait } from "./core/outbox.ts";
 export type { Position } from "./core/position.ts";
 export { type Failure, HearthError } from "./error.ts";
 export type { ClientEvent, EventOf, Events, State } from "./events.ts";

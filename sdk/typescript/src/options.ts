@@ -1,5 +1,6 @@
 /** The client options and their defaults. */
 
+import type { Exchange } from "./core/encrypted.ts";
 import type { Cursor } from "./core/order.ts";
 import type { Position } from "./core/position.ts";
 import type { Link } from "./session/link.ts";
@@ -56,6 +57,8 @@ export interface HttpOptions extends Partial<Bounds> {
   now?: () => number;
   /** Returns a random number between 0 and 1, used for jitter. */
   random?: () => number;
+  /** Can change or reject a response of `Http`. `@hearth/client/mls` uses it to verify some. */
+  inspect?(exchange: Exchange): Promise<void>;
 }
 
 export interface Options extends HttpOptions {

@@ -3,13 +3,12 @@
  */
 
 import { validateOperation } from "./core/frames.ts";
-import { type Operation, Outbox, type OutboxEntry } from "./core/outbox.ts";
+import { type Ack, type Operation, Outbox, type OutboxEntry } from "./core/outbox.ts";
 import type { Emitter } from "./emitter.ts";
 import { type Failure, HearthError } from "./error.ts";
 import type { Settings } from "./options.ts";
 import { MemoryStore } from "./store/memory.ts";
 import type { Store } from "./store.ts";
-import type { AckPayload } from "./types.gen.ts";
 import { type Deferred, deferred, withTimeout } from "./waiting.ts";
 
 /** A store operation that takes longer than this counts as failed. */
@@ -31,7 +30,7 @@ export interface Sent {
   /** Resolves when the entry is in the store, or only in memory if `state.storeFailed` is set. */
   queued: Promise<void>;
   /** Resolves when the change is durable on the server, with the durability stated in the ack. */
-  acked: Promise<AckPayload>;
+  acked: Promise<Ack>;
   /** See `Client.discard`. */
   cancel(): Promise<boolean>;
 }
@@ -47,7 +46,7 @@ export class Sends {
   readonly #store: Store;
   readonly #capacity: number;
   readonly #emitter: Emitter;
-  readonly #acks = new Map<string, Deferred<AckPayload>>();
+  readonly #acks = new Map<string, Deferred<Ack>>();
   readonly #writes = new Set<Promise<unknown>>();
   /**
    * New entries wait for this promise, so that they are queued after those from the previous run.
@@ -64,7 +63,7 @@ export class Sends {
 
   enqueue(operation: Operation, id: string = newMessageId()): Sent {
     const queued = deferred();
-    const acked = deferred<AckPayload>();
+    const acked = deferred<Ack>();
     this.#admit(id, operation, acked).then(queued.resolve, (error) => {
       queued.reject(error);
       acked.reject(error);
@@ -111,7 +110,7 @@ export class Sends {
     }
   }
 
-  async #admit(id: string, input: Operation, acked: Deferred<AckPayload>): Promise<void> {
+  async #admit(id: string, input: Operation, acked: Deferred<Ack>): Promise<void> {
     if (this.#emitter.isClosed) throw new HearthError({ code: "closed", message: "client closed" });
     const operation = validateOperation(id, input);
     await this.#restored;

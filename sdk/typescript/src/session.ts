@@ -3,6 +3,7 @@
  * due.
  */
 
+import { isEncrypted, NEEDS_ENCRYPTION, removeContent } from "./core/encrypted.ts";
 import { type ClientFrame, frameOf, type ServerFrame } from "./core/frames.ts";
 import { Liveness } from "./core/liveness.ts";
 import { Typing } from "./core/typing.ts";
@@ -66,6 +67,11 @@ export class Session {
     this.#link = parts.settings.intercept?.(connection.link) ?? connection.link;
     this.#link.onFrame = (frame) => this.#read(frame);
     this.#link.onClose = ({ code, message }) => this.end(code, this.#forbiddenReason ?? message);
+    this.#link.onWait = (id, wait) => {
+      void parts.sends.changed(parts.sends.outbox.onWait(id, wait));
+      return parts.sends.outbox.taken(id) !== undefined;
+    };
+    this.#link.onReturn = (id) => void parts.sends.changed(parts.sends.outbox.onReturn(id));
     this.#send(options.ticket ? parts.syncs.resume(options.ticket) : parts.syncs.open());
     this.wake();
     void this.#renew(connection);
@@ -134,6 +140,7 @@ export class Session {
       this.#forbiddenReason =
         frame.payload.code === "forbidden" ? frame.payload.message : undefined;
     }
+    if (!this.#link.encrypts) removeContent(frame);
     if (frame) receive(this.#parts, frame, this.#lastReceivedAt);
     this.wake();
   }
@@ -143,11 +150,14 @@ export class Session {
     const now = settings.now();
     this.#send(...syncs.due(now), ...presence.due(), ...receipts.due(now));
     for (const entry of sends.outbox.due(now)) {
-      this.#send(frameOf(entry.id, entry));
-      void sends.changed(entry);
+      const frame = frameOf(entry.id, entry);
+      this.#send(frame);
+      void sends.changed(
+        this.#maySend(frame) ? entry : sends.outbox.onRejected(entry.id, NEEDS_ENCRYPTION, now),
+      );
     }
     emitter.update({ behind: syncs.isBehind });
-    const ack = sends.outbox.entries.some((entry) => entry.status !== "failed");
+    const ack = sends.outbox.isAwaitingAck;
     this.#liveness.setAwaiting({ ack, sync: syncs.isAwaitingResponse }, now);
     this.#checkDeadlines(now);
     if (this.#stop.signal.aborted) return;
@@ -175,6 +185,11 @@ export class Session {
 
   #send(...frames: ClientFrame[]): void {
     if (this.#stop.signal.aborted) return;
-    for (const frame of frames) this.#link.send(frame);
+    for (const frame of frames) if (this.#maySend(frame)) this.#link.send(frame);
+  }
+
+  #maySend({ type, conversation_id }: { type: string; conversation_id?: string }): boolean {
+    const needsCipher = ["message.send", "message.edit", "receipt.send"].includes(type);
+    return this.#link.encrypts || !needsCipher || !isEncrypted(conversation_id);
   }
 }

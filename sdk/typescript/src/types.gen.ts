@@ -968,6 +968,70 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/identity": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get the caller's identity
+         * @description Returns the identity key, the recovery data and the encryption state of each device.
+         */
+        get: operations["readIdentity"];
+        /**
+         * Set or replace the caller's identity key
+         * @description Fails with `conflict` unless the stored key is `identity_key` or `replaces`. A replacement proposes the removal of all of the caller's devices from their groups.
+         */
+        put: operations["setIdentity"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/identities/query": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Look up identity keys
+         * @description Unknown and erased users look like users without a key.
+         */
+        post: operations["queryIdentities"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/devices/{device_id}/approval": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Request or grant a device's approval
+         * @description The device stores a request, and another device of the user stores a grant. Both appear in `GET /v1/identity`.
+         */
+        put: operations["setDeviceApproval"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/devices/{device_id}/key-packages": {
         parameters: {
             query?: never;
@@ -1056,6 +1120,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/conversations/{id}/mls/commits/{ver}/sealed": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get the sealed copy of a commit
+         * @description For a device that has not processed a commit that an erasure has removed.
+         */
+        get: operations["readSealedMlsCommit"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/conversations/{id}/mls/join": {
         parameters: {
             query?: never;
@@ -1070,6 +1154,46 @@ export interface paths {
          * @description Produces an `mls.proposal` that any device in the group can commit.
          */
         post: operations["joinMlsGroup"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/mls/reset": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Reset the MLS group
+         * @description Owners and admins always may. Other resets are limited to one in ten minutes for each conversation.
+         */
+        post: operations["resetMlsGroup"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/mls/unreadable": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Report messages that a device cannot decrypt
+         * @description Produces an `mls.unreadable` event, unless the user has read the messages on another device.
+         */
+        post: operations["reportUnreadableMessages"];
         delete?: never;
         options?: never;
         head?: never;
@@ -2139,6 +2263,7 @@ export interface components {
             "mls.proposal": components["schemas"]["MlsProposalPayload"];
             "mls.reset": components["schemas"]["MlsResetPayload"];
             "mls.lost": components["schemas"]["MlsLostPayload"];
+            "mls.unreadable": components["schemas"]["MlsUnreadablePayload"];
             "user.updated": components["schemas"]["MePayload"] | components["schemas"]["UserPayload"];
             "user.blocked": components["schemas"]["BlockedPayload"];
             "thread.updated": components["schemas"]["ThreadPayload"];
@@ -3888,6 +4013,128 @@ export interface components {
             region: string;
         };
         /**
+         * @description Response to `GET /v1/identity`.
+         * @example {
+         *       "devices": [
+         *         {
+         *           "deleted": false,
+         *           "device_id": "phone",
+         *           "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="
+         *         }
+         *       ],
+         *       "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=",
+         *       "now_ms": 1767225600000
+         *     }
+         */
+        IdentityResponse: {
+            /** @description The devices that have published key packages, have requested approval or were deleted. */
+            devices: components["schemas"]["IdentityDevice"][];
+            /** @description The public identity key, if the user has one. */
+            identity_key?: string;
+            /** @description The server's clock, in Unix milliseconds. */
+            now_ms: number;
+            /** @description The recovery data that was last stored. */
+            recovery?: string;
+        };
+        /**
+         * @description The encryption state of one of the caller's devices.
+         * @example {
+         *       "deleted": false,
+         *       "device_id": "phone",
+         *       "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="
+         *     }
+         */
+        IdentityDevice: {
+            /** @description Whether the device was deleted. Its id cannot be used for encryption again. */
+            deleted: boolean;
+            /** @description The device id. */
+            device_id: string;
+            /** @description The response to that request. */
+            grant?: string;
+            /** @description The identity key that has certified the device's key packages. */
+            identity_key?: string;
+            /** @description The device's pending request for approval. */
+            request?: string;
+        };
+        /**
+         * @description Request body of `PUT /v1/identity`.
+         * @example {
+         *       "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="
+         *     }
+         */
+        PutIdentity: {
+            /** @description The Ed25519 public key, 32 bytes. */
+            identity_key: string;
+            /** @description Recovery data of up to 2048 bytes, signed by `identity_key`. If it is absent, the stored data is kept. */
+            recovery?: string | null;
+            /** @description The stored key, if this request replaces it. */
+            replaces?: string | null;
+        };
+        /**
+         * @description Request body of `POST /v1/identities/query`.
+         * @example {
+         *       "user_ids": [
+         *         "bob"
+         *       ]
+         *     }
+         */
+        QueryIdentities: {
+            /** @description The users to look up. */
+            user_ids: string[];
+        };
+        /**
+         * @description Response to `POST /v1/identities/query`.
+         * @example {
+         *       "identities": [
+         *         {
+         *           "deleted_devices": [
+         *             "tablet"
+         *           ],
+         *           "former_keys": [],
+         *           "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=",
+         *           "user_id": "bob"
+         *         }
+         *       ]
+         *     }
+         */
+        Identities: {
+            /** @description One entry for each distinct user, in the order of the request. */
+            identities: components["schemas"]["IdentityEntry"][];
+        };
+        /**
+         * @description The public identity of a user.
+         * @example {
+         *       "deleted_devices": [
+         *         "tablet"
+         *       ],
+         *       "former_keys": [],
+         *       "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=",
+         *       "user_id": "bob"
+         *     }
+         */
+        IdentityEntry: {
+            /** @description The deleted devices that had published key packages or requested approval. */
+            deleted_devices: string[];
+            /** @description The last eight keys that were replaced, oldest first. */
+            former_keys: string[];
+            /** @description The public identity key, if the user has one. */
+            identity_key?: string;
+            /** @description The user id. */
+            user_id: string;
+        };
+        /**
+         * @description Request body of `PUT /v1/devices/{device_id}/approval`, with exactly one of its fields.
+         * @example {
+         *       "request": "AQID"
+         *     }
+         */
+        PutApproval: {
+            /** @description The opaque response of another device, up to 2048 bytes. */
+            grant?: string | null;
+            /** @description The device's opaque request, up to 2048 bytes. It clears the grant. */
+            request?: string | null;
+        };
+        /**
          * @description Request body of `PUT /v1/devices/{device_id}/key-packages`.
          * @example {
          *       "key_packages": [
@@ -3971,6 +4218,7 @@ export interface components {
          *       "generation": 0,
          *       "group_id": "Z3JvdXA=",
          *       "group_info": "AAEABA==",
+         *       "head_seq": 7,
          *       "mls_epoch": 4,
          *       "proposals": [],
          *       "ver": 13,
@@ -3987,8 +4235,12 @@ export interface components {
             group_id: string;
             /** @description The GroupInfo of the current epoch. Absent in epoch 0. */
             group_info?: string;
+            /** @description The `seq` of the latest message as of `ver`. */
+            head_seq: number;
             /** @description The current MLS epoch. In epoch 0, any member may create the group. */
             mls_epoch: number;
+            /** @description Whether a failover or restore may have undone the removal of a device. A member must check the leaves and make a commit. */
+            needs_commit?: boolean;
             /** @description The pending proposals. */
             proposals: components["schemas"]["MlsProposalPayload"][];
             /** @description The `ver` of the latest change that the response reflects. */
@@ -4063,7 +4315,7 @@ export interface components {
             client_msg_id: string;
             /** @description The commit, as a `PublicMessage`. */
             commit: string;
-            /** @description The GroupInfo of the new epoch. The first of a generation must contain the ratchet tree. */
+            /** @description The GroupInfo of the new epoch, with the ratchet tree and the external public key. */
             group_info: string;
             /** @description One Welcome for all added devices. Required if the commit adds any. */
             welcome?: string | null;
@@ -4112,6 +4364,16 @@ export interface components {
             welcome?: string;
         };
         /**
+         * @description Response to `GET /v1/conversations/{id}/mls/commits/{ver}/sealed`.
+         * @example {
+         *       "sealed_commit": "AQID"
+         *     }
+         */
+        SealedCommitResponse: {
+            /** @description The commit, encrypted to the members of the epoch that it ends. */
+            sealed_commit: string;
+        };
+        /**
          * @description Request body of `POST /v1/conversations/{id}/mls/join`.
          * @example {
          *       "client_msg_id": "j-1",
@@ -4123,6 +4385,32 @@ export interface components {
             client_msg_id: string;
             /** @description A new key package of the device. */
             key_package: string;
+        };
+        /**
+         * @description Request body of `POST /v1/conversations/{id}/mls/reset`.
+         * @example {
+         *       "generation": 0
+         *     }
+         */
+        PostReset: {
+            /** @description The generation to end. */
+            generation: number;
+        };
+        /**
+         * @description Request body of `POST /v1/conversations/{id}/mls/unreadable`.
+         * @example {
+         *       "device_id": "phone",
+         *       "from_seq": 3,
+         *       "to_seq": 7
+         *     }
+         */
+        PostUnreadable: {
+            /** @description The device id. */
+            device_id: string;
+            /** @description The first message that the device cannot decrypt. */
+            from_seq: number;
+            /** @description The last such message. */
+            to_seq: number;
         };
         /**
          * @description Request body of `POST /v1/conversations/{id}/mls/unprocessable`.
@@ -5875,6 +6163,37 @@ export interface components {
             ver: number;
         };
         /**
+         * @description Payload of `mls.unreadable`. A device cannot decrypt a range of messages.
+         * @example {
+         *       "device_id": "phone",
+         *       "epoch": 3,
+         *       "from_seq": 3,
+         *       "generation": 0,
+         *       "mls_epoch": 4,
+         *       "to_seq": 7,
+         *       "user_id": "bob",
+         *       "ver": 14
+         *     }
+         */
+        MlsUnreadablePayload: {
+            /** @description The device id. */
+            device_id: string;
+            /** @description The epoch in which the change was committed. It is unrelated to `mls_epoch`. */
+            epoch: number;
+            /** @description The first message that the device cannot decrypt. */
+            from_seq: number;
+            /** @description Number of resets of the group so far. */
+            generation: number;
+            /** @description The MLS epoch after the change. */
+            mls_epoch: number;
+            /** @description The last such message. */
+            to_seq: number;
+            /** @description The user id. */
+            user_id: string;
+            /** @description Position of the change in its conversation. */
+            ver: number;
+        };
+        /**
          * @description Payload of `user.blocked`, sent to the blocking user's own sessions.
          * @example {
          *       "blocked": true,
@@ -6436,6 +6755,13 @@ export type DevTokenRequest = components['schemas']['DevTokenRequest'];
 export type DevTokenResponse = components['schemas']['DevTokenResponse'];
 export type DevicesResponse = components['schemas']['DevicesResponse'];
 export type DeviceView = components['schemas']['DeviceView'];
+export type IdentityResponse = components['schemas']['IdentityResponse'];
+export type IdentityDevice = components['schemas']['IdentityDevice'];
+export type PutIdentity = components['schemas']['PutIdentity'];
+export type QueryIdentities = components['schemas']['QueryIdentities'];
+export type Identities = components['schemas']['Identities'];
+export type IdentityEntry = components['schemas']['IdentityEntry'];
+export type PutApproval = components['schemas']['PutApproval'];
 export type PutKeyPackages = components['schemas']['PutKeyPackages'];
 export type KeyPackageCount = components['schemas']['KeyPackageCount'];
 export type ClaimKeyPackages = components['schemas']['ClaimKeyPackages'];
@@ -6448,7 +6774,10 @@ export type ProposalKind = components['schemas']['ProposalKind'];
 export type PostCommit = components['schemas']['PostCommit'];
 export type CommitAck = components['schemas']['CommitAck'];
 export type HandshakeResponse = components['schemas']['HandshakeResponse'];
+export type SealedCommitResponse = components['schemas']['SealedCommitResponse'];
 export type PostJoin = components['schemas']['PostJoin'];
+export type PostReset = components['schemas']['PostReset'];
+export type PostUnreadable = components['schemas']['PostUnreadable'];
 export type PostUnprocessable = components['schemas']['PostUnprocessable'];
 export type SearchResponse = components['schemas']['SearchResponse'];
 export type SearchHit = components['schemas']['SearchHit'];
@@ -6539,6 +6868,7 @@ export type MlsCommitPayload = components['schemas']['MlsCommitPayload'];
 export type MlsWelcomePayload = components['schemas']['MlsWelcomePayload'];
 export type MlsResetPayload = components['schemas']['MlsResetPayload'];
 export type MlsLostPayload = components['schemas']['MlsLostPayload'];
+export type MlsUnreadablePayload = components['schemas']['MlsUnreadablePayload'];
 export type BlockedPayload = components['schemas']['BlockedPayload'];
 export type TypingPayload = components['schemas']['TypingPayload'];
 export type ReceiptPayload = components['schemas']['ReceiptPayload'];
@@ -8140,6 +8470,105 @@ export interface operations {
             };
         };
     };
+    readIdentity: {
+        parameters: {
+            query?: {
+                /** @description The device id, used if the token has none. */
+                device_id?: components["parameters"]["Device"];
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The identity. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["IdentityResponse"];
+                };
+            };
+        };
+    };
+    setIdentity: {
+        parameters: {
+            query?: {
+                /** @description The device id, used if the token has none. */
+                device_id?: components["parameters"]["Device"];
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PutIdentity"];
+            };
+        };
+        responses: {
+            /** @description The key is stored. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    queryIdentities: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["QueryIdentities"];
+            };
+        };
+        responses: {
+            /** @description The identities. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Identities"];
+                };
+            };
+        };
+    };
+    setDeviceApproval: {
+        parameters: {
+            query?: {
+                /** @description The device id, used if the token has none. */
+                device_id?: components["parameters"]["Device"];
+            };
+            header?: never;
+            path: {
+                device_id: components["parameters"]["DeviceId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PutApproval"];
+            };
+        };
+        responses: {
+            /** @description The request or grant is stored. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
     countKeyPackages: {
         parameters: {
             query?: never;
@@ -8299,6 +8728,30 @@ export interface operations {
             };
         };
     };
+    readSealedMlsCommit: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                /** @description The `ver` of an `mls.commit` or `mls.welcome` event. */
+                ver: components["parameters"]["HandshakeVer"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The sealed commit. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SealedCommitResponse"];
+                };
+            };
+        };
+    };
     joinMlsGroup: {
         parameters: {
             query?: {
@@ -8325,6 +8778,54 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["AckPayload"];
                 };
+            };
+        };
+    };
+    resetMlsGroup: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PostReset"];
+            };
+        };
+        responses: {
+            /** @description The generation is over, or has no group yet. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    reportUnreadableMessages: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PostUnreadable"];
+            };
+        };
+        responses: {
+            /** @description The report was handled. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
         };
     };

@@ -11,7 +11,7 @@ const DIST = new URL("../dist/", import.meta.url);
 const require = createRequire(import.meta.url);
 
 test.each([
-  ["the client", false, 15_000],
+  ["the client", false, 16_000],
   ["the HTTP fallback", true, 4_000],
 ])("%s, minified and gzipped, stays within its size budget", (part, isLazy, budgetBytes) => {
   const modules = readdirSync(DIST).filter((name) => name.endsWith(".js"));
@@ -30,11 +30,21 @@ test("the MLS code is a separate entry point within its own size budget", () => 
   const read = (name: string) => readFileSync(new URL(name, DIST), "utf8");
   const bytes = gzipSync(minifySync("mls.js", read("mls/index.js")).code).length;
   console.info(`MLS: ${bytes} bytes`);
-  expect(bytes).toBeLessThanOrEqual(50_000);
+  expect(bytes).toBeLessThanOrEqual(10_000);
+  expect(gzipSync(readFileSync(new URL("mls/core.wasm", DIST))).length).toBeLessThanOrEqual(
+    450_000,
+  );
   expect(read("index.js") + read("client.js")).not.toContain("mls/");
-  expect(read("mls/link.js").match(/from "[^"]+"/g)).toEqual(['from "@hearth/client"']);
+  const imports = (read("mls/link.js") + read("mls/link2.js")).match(/(?<=from ")[^"]+/g);
+  expect(imports).toEqual(["./link2.js", "@hearth/client"]);
+  expect(read("mls/link2.js")).not.toContain("WebAssembly");
   const { EncryptedClient } = require("@hearth/client/mls");
   expect(EncryptedClient.prototype).toBeInstanceOf(require("@hearth/client").Client);
+});
+
+test("the CommonJS build finds the WebAssembly module", async () => {
+  const { attachment } = await require("@hearth/client/mls").encryptFile(new File(["abc"], "a"));
+  expect(attachment.bytes).toBe(3);
 });
 
 test("the CommonJS build has the same exports, and the package has no dependencies", () => {

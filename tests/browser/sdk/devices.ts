@@ -1,7 +1,7 @@
 // Devices that run the TypeScript SDK in this process, against one mesh that the tests share.
 
 import { Http, type MessagePayload } from "@hearth/client";
-import { EncryptedClient, MemoryKeyStore } from "@hearth/client/mls";
+import { EncryptedClient, MemoryKeyStore, type Notice } from "@hearth/client/mls";
 import { test as base, expect } from "@playwright/test";
 import WebSocket from "ws";
 import { Mesh } from "../support/mesh.ts";
@@ -14,6 +14,9 @@ export class Device {
   /** The bodies of all HTTP requests and all WebSocket frames that the device has sent. */
   readonly transmitted: string[] = [];
   intercept: Interceptor = (_, send) => send();
+  /** Decides when the device's `message.send` frames leave. */
+  interceptSend = (send: () => void, _socket: WebSocket): unknown => send();
+  readonly notices: Notice[] = [];
   client!: EncryptedClient;
   #token: Promise<{ token: string }> | undefined;
 
@@ -31,17 +34,24 @@ export class Device {
     return this.client.http;
   }
 
+  async token(): Promise<string> {
+    const body = { user: this.user };
+    this.#token ??= new Http({ edges: [this.edge] }).post("/v1/dev/token", { body });
+    return (await this.#token).token;
+  }
+
   async start(options: Partial<ConstructorParameters<typeof EncryptedClient>[0]> = {}) {
     const edges = [this.edge];
-    this.#token ??= new Http({ edges }).post("/v1/dev/token", { body: { user: this.user } });
-    const { token } = await this.#token;
+    const token = await this.token();
     const { transmitted } = this;
+    const interceptSend: Device["interceptSend"] = (...all) => this.interceptSend(...all);
     this.client = new EncryptedClient({
       edges,
       discovery: "off",
       token: () => token,
       device: this.name,
       keys: this.keys,
+      onNotice: (notice) => this.notices.push(notice),
       httpTimeoutMs: 120_000,
       fetch: (url, init) => {
         transmitted.push(`${url} ${init?.body}`);
@@ -50,19 +60,41 @@ export class Device {
       WebSocket: class extends WebSocket {
         override send(data: string) {
           transmitted.push(data);
-          super.send(data);
+          if (JSON.parse(data).type === "message.send") interceptSend(() => super.send(data), this);
+          else super.send(data);
         }
       },
       ...options,
     });
     this.client.on("message", ({ payload }) => this.received.push(payload));
     await this.client.ready();
-    await this.encryption.publishKeys();
+    await this.encryption.account();
     return this;
   }
 
   stop(): Promise<void> {
     return this.client.close();
+  }
+
+  async approve(other: Device): Promise<void> {
+    const { approvalCode = "" } = await other.encryption.account();
+    expect(await this.encryption.approve(approvalCode)).toEqual({ device: other.name });
+    expect(await other.encryption.account()).toMatchObject({ status: "approved" });
+  }
+
+  async openDirect(user_id: string): Promise<string> {
+    const body = { kind: "direct", user_id, encryption: "mls" } as const;
+    return (await this.http.post("/v1/conversations", { body })).conversation_id;
+  }
+
+  async member(id: string, { user }: Device) {
+    return (await this.encryption.members(id)).find((member) => member.user === user);
+  }
+
+  /** Returns the payloads of the frames of one type that the device has sent. */
+  frames(type: string): Record<string, unknown>[] {
+    const all = this.transmitted.filter((it) => it.startsWith("{")).map((it) => JSON.parse(it));
+    return all.filter((it) => it.type === type).map((it) => it.payload);
   }
 
   async createGroup(...others: Device[]): Promise<string> {

@@ -5,20 +5,17 @@ import { isEncrypted, MemoryKeyStore } from "@hearth/client/mls";
 import { expect } from "@playwright/test";
 import { type Device, test } from "./devices.ts";
 
-const BEFORE_JOINING = "mls_not_a_recipient";
+const BEFORE_JOINING = "not_for_device";
 
 const isCommit = ({ method, url }: Request) => method === "POST" && /\/mls\?/.test(url);
-const isSend = ({ method, url }: Request) => method === "POST" && url.includes("/v1/messages");
 const bodies = ({ received }: Device) => received.map(({ body, body_kind }) => body_kind ?? body);
 
 test("messages, edits and files reach every device, and no plaintext is transmitted", async ({
   device,
 }) => {
-  const [ann, laptop, bob] = await Promise.all([
-    device("ann-1"),
-    device("ann-2"),
-    device("bob-1", "us-east"),
-  ]);
+  const [ann, bob] = await Promise.all([device("ann-1"), device("bob-1", "us-east")]);
+  const laptop = await device("ann-2");
+  await ann.approve(laptop);
   const id = await ann.createGroup(bob);
   const body = { name: "Plain", members: [bob.user] };
   const plain = (await ann.http.post("/v1/groups", { body })).conversation_id;
@@ -64,7 +61,7 @@ test("a device that was offline for many epochs reads exactly what was sent to i
   const guests = await Promise.all([..."cdefgh"].map((name) => device(`${name}-1`)));
   const id = await ann.createGroup(bob);
   await ann.send(id, "original");
-  await bob.expectHistory(id, ["original"]);
+  await expect.poll(() => bodies(bob)).toEqual(["original"]);
   const cursors = { [id]: { seq: 1, ver: 1 } };
   await bob.stop();
   await ann.send(id, "draft");
@@ -101,27 +98,28 @@ test("of two racing commits one wins, and a stale message is encrypted again", a
   device,
 }) => {
   const [ann, bob, cat] = await Promise.all([device("ann-1"), device("bob-1"), device("cat-1")]);
-  const id = await ann.createGroup(bob);
+  const created = ann.createGroup(bob);
   const rejected: string[] = [];
-  /** Runs `before` ahead of the device's first matching request. */
-  const delay = (target: Device, matches: typeof isSend, before: () => Promise<unknown>) => {
-    let waiting: Promise<unknown> | undefined;
-    target.intercept = async (request, send) => {
-      if (!matches(request)) return send();
-      waiting ??= before();
-      await waiting;
-      const response = await send();
-      if (!response.ok) rejected.push((await response.clone().json()).code);
-      return response;
-    };
+  let winner: Promise<unknown> | undefined;
+  ann.intercept = async (request, send) => {
+    if (!isCommit(request)) return send();
+    winner ??= created.then((id) => bob.send(id, "bob's group"));
+    await winner;
+    const response = await send();
+    if (!response.ok) rejected.push((await response.clone().json()).code);
+    return response;
   };
-  delay(ann, isCommit, () => bob.send(id, "bob's group"));
+  const id = await created;
   await ann.send(id, "ann's message");
   expect(rejected).toEqual(["mls_stale_epoch"]);
 
-  delay(ann, isSend, () => ann.changeMembers(id, [cat]).then(() => bob.encryption.sync(id)));
+  let added: Promise<unknown> | undefined;
+  ann.interceptSend = (send) => {
+    added ??= ann.changeMembers(id, [cat]);
+    return added.then(send);
+  };
   await ann.send(id, "for cat too");
-  expect(rejected).toEqual(["mls_stale_epoch", "mls_stale_epoch"]);
+  expect(new Set(ann.frames("message.send").map((it) => it.ciphertext)).size).toBe(3);
   await bob.expectHistory(id, ["bob's group", "ann's message", "for cat too"]);
   await cat.expectHistory(id, [BEFORE_JOINING, BEFORE_JOINING, "for cat too"]);
 });
@@ -147,7 +145,7 @@ test("a crash after any write to the key store loses and repeats nothing", async
     let writes = 0;
     const crashing = Object.assign(new MemoryKeyStore(), {
       get: keys.get.bind(keys),
-      list: keys.list.bind(keys),
+      keys: keys.keys.bind(keys),
       async write(changes: Map<string, string | undefined>) {
         if (++writes === 1) return keys.write(changes);
         if (writes === 2) await ann.stop();
@@ -181,76 +179,6 @@ test("two clients that share a key store never use a key twice", async ({ device
   expect(await second.send(id, { body: "again" }, { id: "same" }).acked).toMatchObject({ seq: 11 });
   const repeated = await second.send(id, { body: "again" }, { id: "same" }).acked;
   expect(repeated).toMatchObject({ seq: 11, duplicate: true });
-});
-
-test("a new device joins by itself, raises a warning, and gets history by transfer or backup", async ({
-  device,
-}) => {
-  const [ann, bob] = [await device("ann-1"), await device("bob-1")];
-  const body = { kind: "direct", user_id: bob.user, encryption: "mls" } as const;
-  const id = (await ann.http.post("/v1/conversations", { body })).conversation_id;
-  await ann.send(id, "early");
-  await ann.send(id, "deleted later");
-  await bob.expectHistory(id, ["early", "deleted later"]);
-  const seenBy = async (viewer: Device, { user }: Device) =>
-    (await viewer.encryption.members(id)).find((member) => member.user === user);
-  const safetyNumber = (await seenBy(ann, bob))?.safetyNumber ?? "";
-  expect(safetyNumber).toMatch(/^\d{5}( \d{5}){11}$/);
-  expect(await bob.encryption.verify(id, ann.user, safetyNumber)).toBe(true);
-  expect(await seenBy(bob, ann)).toMatchObject({ trust: "verified" });
-  const code = await ann.encryption.backUp();
-  await ann.client.delete(id, 2).acked;
-  await Promise.all([ann.stop(), bob.stop()]);
-
-  const laptop = await device("ann-2");
-  await laptop.send(id, "from the laptop");
-  await laptop.expectHistory(id, [BEFORE_JOINING, "deleted", "from the laptop"]);
-  await expect(laptop.encryption.restoreBackup("A".repeat(32))).rejects.toMatchObject({
-    code: "not_found",
-  });
-  await laptop.encryption.restoreBackup(code.toLowerCase());
-  const all = ["early", "deleted", "from the laptop"];
-  await laptop.expectHistory(id, all);
-  expect(await laptop.encryption.search("deleted later")).toEqual([]);
-
-  await bob.start();
-  await bob.expectHistory(id, all);
-  const devices = [
-    { device: "ann-1", isNew: false },
-    { device: "ann-2", isNew: true },
-  ];
-  expect(await seenBy(bob, ann)).toMatchObject({ trust: "changed", devices });
-  expect(await bob.encryption.verify(id, ann.user, safetyNumber)).toBe(false);
-  await bob.encryption.acknowledge(ann.user);
-  expect(await seenBy(bob, ann)).toMatchObject({ trust: "unverified" });
-
-  // The first device has lost its keys, and replaces its old leaf.
-  ann.keys = new MemoryKeyStore();
-  await ann.start();
-  await ann.send(id, "with new keys");
-  await laptop.encryption.transferHistory();
-  for (const each of [ann, bob]) await each.expectHistory(id, [...all, "with new keys"]);
-  expect(await seenBy(bob, ann)).toMatchObject({ trust: "changed" });
-
-  await ann.http.delete("/v1/devices/{device_id}", { path: { device_id: laptop.name } });
-  await expect.poll(() => bob.leaves(id)).toEqual(["ann-1", "bob-1"]);
-});
-
-test("a device that cannot join by external commit is added by another one", async ({ device }) => {
-  const ann = await device("ann-1");
-  const id = await ann.createGroup();
-  await ann.send(id, "early");
-  await ann.stop();
-  const laptop = await device("ann-2");
-  laptop.intercept = async (request, send) =>
-    isCommit(request) ? Response.json({ code: "forbidden" }, { status: 403 }) : send();
-  const sent = laptop.send(id, "late");
-  await expect
-    .poll(async () => (await laptop.group(id)).proposals)
-    .toMatchObject([{ kind: "add" }]);
-  await ann.start();
-  await sent;
-  await ann.expectHistory(id, ["early", "late"]);
 });
 
 test("a commit that the members cannot process leads to a new group", async ({ device }) => {
@@ -314,6 +242,7 @@ test("a server cannot forge, move or reattribute a message", async ({ device }) 
     { sender: cat.user },
     { ciphertext: undefined, body_kind: undefined, body: "forged" },
     { client_msg_id: "another" },
+    { body: "forged", username: "forged", meta: "forged" },
   ];
   bob.intercept = async (request, send) => {
     if (!/\/(changes|messages)\?/.test(request.url)) return send();
@@ -324,7 +253,8 @@ test("a server cannot forge, move or reattribute a message", async ({ device }) 
     return Response.json(page);
   };
   await bob.start();
-  await bob.expectHistory(id, ["mls_invalid", "mls_invalid", "mls_invalid", "intact"]);
+  await bob.expectHistory(id, ["not_authentic", "not_authentic", "not_authentic", "intact"]);
+  expect(JSON.stringify(await bob.client.conversation(id).history())).not.toContain("forged");
 });
 
 test("a report with franking is accepted only with the real plaintext", async ({ device }) => {
@@ -351,7 +281,9 @@ test("after a restore from backup, devices that are ahead of the server join aga
   await ann.send(id, "kept");
   await bob.expectHistory(id, ["kept"]);
   // In this conversation only a message is lost, and returns as it would after a failover.
-  const other = await ann.createGroup(bob);
+  const { conversation_id: other } = await ann.http.post("/v1/groups", {
+    body: { name: "Other", members: [bob.user], encryption: "mls", durability: "region" },
+  });
   await ann.encryption.sync(other);
   await mesh.backUp();
   await ann.send(other, "recovered");
@@ -370,9 +302,18 @@ test("after a restore from backup, devices that are ahead of the server join aga
   await expect.poll(() => bob.encryption.search("lost")).toEqual([]);
 
   await bob.send(other, "meanwhile");
+  await bob.stop();
   const { ciphertext, client_msg_id = "" } = original ?? {};
   await ann.http.post("/v1/messages", {
     body: { conversation_id: other, client_msg_id, ciphertext },
   });
-  for (const each of [ann, bob]) await each.expectHistory(other, ["meanwhile", "recovered"]);
+  // It is a replay unless the server marks it as recovered, which the user then sees.
+  await ann.expectHistory(other, ["meanwhile", "not_authentic"]);
+  bob.intercept = async ({ url }, send) => {
+    const response = await send();
+    if (!url.includes("/changes?")) return response;
+    const marked = (await response.text()).replace(`"${ciphertext}"`, '$&,"recovered":true');
+    return new Response(marked, { status: response.status });
+  };
+  await (await bob.start()).expectHistory(other, ["meanwhile", "recovered"]);
 });

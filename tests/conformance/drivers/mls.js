@@ -19,7 +19,7 @@ const commands = {
     const onError = (error) => console.error(`${device}: ${error}`);
     client = new EncryptedClient({ edges, token: () => token, device, keys, onError, WebSocket });
     await client.ready();
-    await retry(() => client.encryption.publishKeys());
+    await retry(() => client.encryption.account());
   },
 
   async send({ conversation, body }) {

@@ -4,6 +4,7 @@
 
 import { HearthError } from "../error.ts";
 import type { ClientPayloads, ServerPayloads } from "../types.gen.ts";
+import { FRAME_BYTES_MAX } from "./limits.ts";
 import type { Operation } from "./outbox.ts";
 
 type Frames<Payloads> = {
@@ -21,7 +22,6 @@ type Frames<Payloads> = {
 export type ServerFrame = Frames<ServerPayloads>;
 export type ClientFrame = Frames<Omit<ClientPayloads, "ping">> | { type: "ping" };
 
-const FRAME_BYTES_MAX = 65_536;
 const FRAME_DEPTH_MAX = 32;
 
 /** Parses a frame. Returns `undefined` if it is malformed. */

@@ -3,10 +3,15 @@
  *
  * Only one entry per conversation is in flight at a time, so retries cannot reorder entries. An
  * entry is always sent with the same id, so the server appends it only once.
+ *
+ * Consecutive messages of an encrypted conversation are the exception, because its home enforces
+ * their order. The encrypting link restarts them after a failure.
  */
 
 import { type Failure, isRetryable, mayBeTransient } from "../error.ts";
 import type { AckPayload, ClientPayloads } from "../types.gen.ts";
+import { isEncrypted } from "./encrypted.ts";
+import { PIPELINE_MAX } from "./limits.ts";
 
 type Acknowledged = "message.send" | "message.edit" | "message.delete" | "reaction.set";
 
@@ -14,6 +19,20 @@ type Acknowledged = "message.send" | "message.edit" | "message.delete" | "reacti
 export type Operation = {
   [Type in Acknowledged]: { conversation: string; type: Type; payload: ClientPayloads[Type] };
 }[Acknowledged] & { traceparent?: string };
+
+export interface Ack extends AckPayload {
+  /** The members who cannot read an encrypted message, because they have no device. */
+  unreachable?: string[];
+}
+
+/** The reason why a message cannot be encrypted yet. */
+export type Wait =
+  /** This device needs approval. */
+  | { reason: "approval" }
+  /** The other user of a direct conversation has no device. */
+  | { reason: "no_device"; users: string[] }
+  /** Verified contacts have a new identity, which the user must confirm or verify. */
+  | { reason: "confirmation"; users: string[] };
 
 /** An operation in the outbox. Every change creates a new object. */
 export type OutboxEntry = Operation & {
@@ -25,7 +44,9 @@ export type OutboxEntry = Operation & {
   queuedAtMs: number;
   /** A `failed` entry remains until it is retried or discarded. It does not block other entries. */
   status: "queued" | "sending" | "acked" | "failed" | "discarded";
-  ack?: AckPayload;
+  ack?: Ack;
+  /** Set while a `queued` entry waits, for any length of time. Later ones queue behind it. */
+  waiting?: Wait;
   /** The reason why the entry failed or is waiting for a retry. */
   error?: Failure;
 };
@@ -57,14 +78,41 @@ export class Outbox {
 
   /** Returns the entries to send now, and marks them as sent. */
   due(now: number): OutboxEntry[] {
-    return this.#sendable()
+    const due = this.#sendable()
       .filter((entry) => this.#notBefore(entry) <= now)
-      .map((entry) => this.#update({ ...entry, status: "sending", error: undefined }));
+      .map((entry) =>
+        this.#update({ ...entry, status: "sending", error: undefined, waiting: undefined }),
+      );
+    return due.length > 0 ? [...due, ...this.due(now)] : due;
   }
 
   /** Returns the time at which `due` will next return an entry, unless something else changes. */
   nextDeadline(): number {
     return Math.min(...this.#sendable().map((entry) => this.#notBefore(entry)));
+  }
+
+  /** Whether any conversation depends on the edge for progress. */
+  get isAwaitingAck(): boolean {
+    return this.#queues().some(([first]) => !first?.waiting);
+  }
+
+  /** Returns the entry if the link has it, in flight or waiting. */
+  taken(id: string): OutboxEntry | undefined {
+    const entry = this.find(id);
+    return entry?.status === "sending" || entry?.waiting ? entry : undefined;
+  }
+
+  /** Records that the link holds an entry back or, without a reason, that it sends it now. */
+  onWait(id: string, waiting?: Wait): OutboxEntry | undefined {
+    const entry = this.taken(id);
+    if (!entry || JSON.stringify(entry.waiting) === JSON.stringify(waiting)) return undefined;
+    this.#retries.set(id, { rejections: 0, notBefore: waiting ? Infinity : 0 });
+    return this.#update({ ...entry, status: waiting ? "queued" : "sending", waiting });
+  }
+
+  onReturn(id: string): OutboxEntry | undefined {
+    const entry = this.taken(id);
+    return entry && this.#update({ ...entry, status: "queued" });
   }
 
   acked(id: string, ack: AckPayload): OutboxEntry | undefined {
@@ -73,14 +121,19 @@ export class Outbox {
   }
 
   onRejected(id: string, error: Failure, now: number): OutboxEntry | undefined {
-    const entry = this.find(id);
-    if (entry?.status !== "sending") return undefined;
+    const entry = this.taken(id);
+    if (!entry) return undefined;
     const rejections = this.#retries.get(id)?.rejections ?? 0;
     const canRetry =
       isRetryable(error) || (mayBeTransient(error) && rejections < UNCERTAIN_RETRIES_MAX);
     const delayMs = error.retryAfterMs ?? Math.min(RETRY_MIN_MS * 2 ** rejections, RETRY_MAX_MS);
     this.#retries.set(id, { rejections: rejections + 1, notBefore: now + delayMs });
-    return this.#update({ ...entry, status: canRetry ? "queued" : "failed", error });
+    return this.#update({
+      ...entry,
+      status: canRetry ? "queued" : "failed",
+      error,
+      waiting: undefined,
+    });
   }
 
   /** Removes an entry. An entry that is in flight cannot be discarded. */
@@ -97,14 +150,26 @@ export class Outbox {
     return inFlight.map((entry) => this.#update({ ...entry, status: "queued" }));
   }
 
-  /** Returns the first entry of each conversation, unless it is in flight. */
+  /** Returns the first queued entry of each conversation, if it may follow those in flight. */
   #sendable(): OutboxEntry[] {
-    const firsts = new Map<string, OutboxEntry>();
+    const isPipelined = (it: OutboxEntry) =>
+      it.type === "message.send" && isEncrypted(it.conversation);
+    return this.#queues().flatMap((queue) => {
+      const front = queue.slice(0, queue.findIndex((it) => it.status === "queued") + 1);
+      return front.length === 1 || front.every(isPipelined) ? front.slice(-1) : [];
+    });
+  }
+
+  /** Returns the first pending entries of each conversation. */
+  #queues(): OutboxEntry[][] {
+    const queues = new Map<string, OutboxEntry[]>();
     for (const entry of this.#entries.values()) {
-      if (entry.status === "failed" || firsts.has(entry.conversation)) continue;
-      firsts.set(entry.conversation, entry);
+      const queue = queues.get(entry.conversation) ?? [];
+      if (entry.status === "failed" || queue.length >= PIPELINE_MAX) continue;
+      queue.push(entry);
+      queues.set(entry.conversation, queue);
     }
-    return [...firsts.values()].filter((entry) => entry.status === "queued");
+    return [...queues.values()];
   }
 
   #notBefore({ id }: OutboxEntry): number {

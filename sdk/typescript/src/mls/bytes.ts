@@ -1,4 +1,4 @@
-/** Conversions between bytes and text, and the hash that identifies ciphertexts and keys. */
+/** Conversions between bytes and text, and the hash that identifies files. */
 
 export type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -20,9 +20,8 @@ export function toUtf8(text: string): Bytes {
   return new TextEncoder().encode(text);
 }
 
-/** Throws unless `toUtf8` would return the same bytes, which a franking tag depends on. */
 export function fromUtf8(bytes: Uint8Array): string {
-  return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+  return new TextDecoder().decode(bytes);
 }
 
 export function concat(...parts: ArrayLike<number>[]): Bytes {
@@ -41,8 +40,4 @@ export function randomBytes(length: number): Bytes {
 
 export async function sha256(bytes: Bytes): Promise<Bytes> {
   return new Uint8Array(await crypto.subtle.digest("SHA-256", bytes));
-}
-
-export async function digestOf(text: string): Promise<string> {
-  return toBase64(await sha256(toUtf8(text)));
 }

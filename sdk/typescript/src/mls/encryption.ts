@@ -1,172 +1,200 @@
-/** The public API for encrypted conversations, and the background work that keeps groups current. */
+/** The public API for encrypted conversations. */
 
 import {
-  type AckPayload,
   type AttachmentPayload,
-  FileUpload,
   HearthError,
   type HistoryResponse,
   type Http,
-  type InboxEntry,
-  newMessageId,
+  type ReceiptKind,
   type ServerFrame,
   type UploadOptions,
 } from "../index.ts";
-import * as archive from "./archive.ts";
-import { Background } from "./background.ts";
-import { toBase64, toUtf8 } from "./bytes.ts";
-import type { EncryptedAttachment, Franking } from "./content.ts";
-import { type Context, isRejection } from "./context.ts";
-import { loadIdentity, refillKeyPackages } from "./device.ts";
-import { downloadFile, encryptFile } from "./files.ts";
-import { type Cipher, isEncrypted, type SendFrame } from "./link.ts";
-import { review } from "./membership.ts";
-import {
-  type Found,
-  messageKey,
-  type StoredMessage,
-  searchMessages,
-  withPlaintext,
-} from "./messages.ts";
-import { prune } from "./receiver.ts";
-import { conversationKey, Replica } from "./replica.ts";
-import { send } from "./sender.ts";
-import { type KeyStore, Transaction } from "./store.ts";
-import * as trust from "./trust.ts";
+import { deferred, withTimeout } from "../waiting.ts";
+import { Core, fromSnakeCase } from "./core.ts";
+import { isTransient, LoadError } from "./errors.ts";
+import { downloadFile, encryptFile, uploadFile } from "./files.ts";
+import { type Job, Jobs } from "./jobs.ts";
+import type { Cipher, Sealed, SendFrame } from "./link.ts";
+import { matcherOf, type Opened, present, withPlaintext } from "./messages.ts";
+import type { KeyStore } from "./store.ts";
+import type {
+  Account,
+  Approval,
+  EncryptedAttachment,
+  Found,
+  Franking,
+  Member,
+  Notice,
+  UnreadableRanges,
+} from "./types.ts";
+import type { WasmSources } from "./wasm.ts";
 
-/**
- * Every online device could commit a change of members. Each waits for a random time that grows
- * with the group, so that few of them race.
- */
-const REVIEW_MS_PER_DEVICE = 300;
-const REVIEW_MIN_MS = 1_000;
-const REVIEW_MAX_MS = 60_000;
-const REFILL_MS = 5_000;
+/** The name of the group that carries a user's archives. Applications should hide it. */
+export const ARCHIVE_NAME = "hearth:archive";
+/** A waiting message is tried again this often, because another tab or user may end the wait. */
+const RECHECK_MS = 2_000;
 
 export interface EncryptionOptions {
   http: Http;
   /** This device's id. If the token has a `device` claim, it must be the same. */
   device: string;
   keys: KeyStore;
+  /** The user's id. By default, it is requested once and kept in the key store. */
+  user?: string;
   /** Transfers files through an edge. See `FileUpload`. */
   proxy?: boolean;
   /** Deletes the keys and decrypted messages of the conversations that the user leaves. */
   forgetLeft?: boolean;
-  /** Called when an archive has made earlier messages of a conversation readable. */
-  onImport?(conversation: string): void;
-  /**
-   * Called when background work fails. Temporary failures are retried. The code `mls_lost` means
-   * that something this user sent was lost with a region after it had been acknowledged.
-   */
+  /** Needed only with a bundler that ignores `new URL(file, import.meta.url)`. */
+  wasm?: WasmSources;
+  onNotice?(notice: Notice): void;
+  /** Called when background work fails. Temporary failures are retried. */
   onError?(error: unknown, conversation?: string): void;
 }
 
 /**
  * The encrypted conversations of one device. `EncryptedClient` creates one. Several instances may
- * share a key store, for example one in each tab.
+ * share a key store, for example one in each tab. A method that needs an approved device throws
+ * `forbidden` on any other.
  */
 export class Encryption implements Cipher {
   readonly #options: EncryptionOptions;
   readonly #stop = new AbortController();
-  readonly #background = new Background(this.#stop.signal);
-  #context: Promise<Context> | undefined;
+  readonly #core: Core;
+  readonly #jobs: Jobs;
+  readonly #waiters = new Set<() => void>();
 
   constructor(options: EncryptionOptions) {
+    const { signal } = this.#stop;
+    const run = (job: Job) => this.#core.call(job === "on_connected" ? [job] : ["run", job]);
+    const schedule = (job: Job, delayMs: number) => this.#jobs.schedule(job, delayMs);
+    const notify = (notice: unknown) => {
+      this.#wake();
+      options.onNotice?.(fromSnakeCase(notice));
+    };
     this.#options = options;
-  }
-
-  /** Uploads key packages if needed. Until a device has some, others cannot add it to a group. */
-  async publishKeys(): Promise<void> {
-    await refillKeyPackages(await this.#load());
+    this.#jobs = new Jobs({ run, onError: (error, id) => options.onError?.(error, id) }, signal);
+    this.#core = new Core({ ...options, signal }, { schedule, notify });
   }
 
   /**
-   * Publishes keys, catches up in all encrypted conversations, and joins those that lack this
+   * Checks this device with the server and takes the next step: a user's first device creates the
+   * identity, a further one requests or collects its approval, and an approved one publishes key
+   * packages. Call it every few seconds while the approval code is on screen.
+   */
+  account(): Promise<Account> {
+    return this.#call("account");
+  }
+
+  /**
+   * Approves the user's device that shows this code, and sends it the history. Throws `bad_request`
+   * for a malformed code and `not_found` for a wrong one.
+   */
+  approve(code: string): Promise<Approval> {
+    return this.#call("approve", code);
+  }
+
+  /** Starts a new identity. Contacts are warned, and all other devices need approval again. */
+  resetIdentity(): Promise<void> {
+    return this.#call("reset_identity");
+  }
+
+  /** Publishes this device's identity again, if its status is `replaced`. */
+  reinstateIdentity(): Promise<void> {
+    return this.#call("reinstate_identity");
+  }
+
+  /**
+   * Checks the account, catches up in all encrypted conversations, and joins those that lack this
    * device. It runs in the background. Call it after each connection, unless `EncryptedClient` does.
    */
   refresh(): void {
-    this.#schedule("refresh", 0, async () => {
-      await this.publishKeys();
-      const ids = new Set((await this.#encryptedInbox()).map((row) => row.conversation_id));
-      for (const id of ids) await this.#locked(id, (it) => it.catchUp().catch(ignoreRejection));
-      if (!this.#options.forgetLeft) return;
-      for (const [id] of await new Transaction(this.#options.keys).list(conversationKey("")))
-        if (!ids.has(id)) this.#forgetSoon(id);
-    });
+    this.#jobs.schedule("on_connected", 0);
   }
 
   /**
    * Creates or joins a conversation's group and commits all changes of members now. Otherwise that
-   * happens in the background, or before the next send.
+   * happens before the next send. Returns the members who have no device.
    */
-  sync(conversation: string): Promise<void> {
-    return this.#locked(conversation, async (replica) => {
-      await replica.catchUpWithHome();
-      await review(replica, true);
-    });
+  sync(conversation: string): Promise<string[]> {
+    return this.#call("prepare", conversation);
   }
 
-  /** Adds the plaintext to a page of an encrypted conversation's history or of one of its threads. */
-  decrypt(conversation: string, page: HistoryResponse): Promise<HistoryResponse> {
-    return this.#locked(conversation, async (replica) => {
-      const epoch = Math.max(0, ...page.messages.map((message) => message.epoch));
-      await replica.reach({ ver: page.ver, epoch }).catch(ignoreRejection);
-      const messages = page.messages.map(async (it) =>
-        withPlaintext(it, await read(replica, it.seq)),
-      );
-      return { ...page, messages: await Promise.all(messages) };
-    });
-  }
-
-  /** Returns the users who have devices in the group. It is empty until this device has joined. */
-  members(conversation: string): Promise<trust.Member[]> {
-    return this.#locked(conversation, ({ group, context }) =>
-      trust.membersOf(context.store, group?.leaves ?? [], context.identity.user),
-    );
+  /** Applies the changes that this device has missed, which `members` and `unreadable` do not. */
+  catchUp(conversation: string): Promise<void> {
+    return this.#call("catch_up", conversation);
   }
 
   /**
-   * Marks a user's devices as verified. Resolves to false, and changes nothing, if `safetyNumber`
-   * is not the current one.
+   * Replaces a conversation's group with a new one. Unless the user is an admin, it throws
+   * `rate_limited` within ten minutes of another reset.
    */
-  verify(conversation: string, user: string, safetyNumber: string): Promise<boolean> {
-    return this.#locked(conversation, async ({ group, context: { store, identity } }) => {
-      const leaves = group?.leaves ?? [];
-      const member = (await trust.membersOf(store, leaves, identity.user)).find(
-        (it) => it.user === user,
-      );
-      if (member?.safetyNumber !== safetyNumber) return false;
-      await trust.review(
-        store,
-        user,
-        leaves.filter((leaf) => leaf.user === user),
-      );
-      return true;
-    });
+  reset(conversation: string): Promise<void> {
+    return this.#call("reset", conversation);
   }
 
-  /** Clears the `changed` state of a user without verifying the new devices. */
-  acknowledge(user: string): Promise<void> {
-    return trust.review(this.#options.keys, user, []);
+  /**
+   * Records that a conversation is shown as the direct one with `peer`. Throws `forbidden` if it is
+   * a group or is with somebody else, and so does every send after that.
+   */
+  bindDirect(conversation: string, peer: string): Promise<void> {
+    return this.#call("bind_direct", conversation, peer);
   }
 
-  /** Searches the messages that this device has decrypted. It sends nothing to the server. */
-  search(query: string): Promise<Found[]> {
-    return searchMessages(new Transaction(this.#options.keys), query);
+  /** Adds the plaintext to a page of an encrypted conversation's history or of one of its threads. */
+  async decrypt(conversation: string, page: HistoryResponse): Promise<HistoryResponse> {
+    const opened = await this.#core.call<Opened[]>(["open", conversation, page.ver, page.messages]);
+    return { ...page, messages: page.messages.map((it, at) => withPlaintext(it, opened[at])) };
+  }
+
+  /** Lists exactly those for whom this device encrypts. Show this list, and not the server's. */
+  members(conversation: string): Promise<Member[]> {
+    return this.#call("participants", conversation);
+  }
+
+  /** Marks a user as verified. Resolves to false if `safetyNumber` is not the current one. */
+  verify(user: string, safetyNumber: string): Promise<boolean> {
+    return this.#call<boolean>("verify", user, safetyNumber).finally(() => this.#wake());
+  }
+
+  /**
+   * Accepts a user's new identity without verifying it. Pass the number that was shown, so that it
+   * resolves to false if the identity has changed again.
+   */
+  confirm(user: string, safetyNumber?: string): Promise<boolean> {
+    return this.#call<boolean>("confirm", user, safetyNumber).finally(() => this.#wake());
+  }
+
+  /** Lists the messages that other members cannot read. Never show those as delivered or read. */
+  unreadable(conversation: string): Promise<UnreadableRanges[]> {
+    return this.#call("unreadable", conversation);
+  }
+
+  /** Reports the messages that this device cannot read, and returns whether a receipt may follow. */
+  mayAcknowledge(conversation: string, seq: number): Promise<boolean> {
+    return this.#call("may_acknowledge", conversation, seq);
+  }
+
+  /** Sends a receipt over HTTP. Does nothing unless `mayAcknowledge` allows it. */
+  async sendReceipt(id: string, kind: ReceiptKind, seq: number, thread?: number): Promise<void> {
+    if (!(await this.mayAcknowledge(id, seq))) return;
+    const input = { path: { id }, body: { kind, seq, thread }, signal: this.#stop.signal };
+    await this.#options.http.unchecked("POST", "/v1/conversations/{id}/receipts", input);
+  }
+
+  /** Searches the messages that this device has decrypted, newest first. It makes no request. */
+  async search(query: string, limit = 1_000): Promise<Found[]> {
+    return fromSnakeCase(await this.#core.call(["search", limit], matcherOf(query)));
   }
 
   /** Returns the `franking` field for a report. It reveals this one message to the moderators. */
-  async franking(conversation: string, seq: number): Promise<Franking | undefined> {
-    const { plaintext } = (await this.#locked(conversation, (it) => read(it, seq))) ?? {};
-    return plaintext && { plaintext: toBase64(toUtf8(plaintext.content)), key: plaintext.key };
+  franking(conversation: string, seq: number): Promise<Franking | undefined> {
+    return this.#call("franking", conversation, seq);
   }
 
-  /** Encrypts and uploads a file. Pass the result in the `attachments` of a message. */
+  /** Uploads the result of `encryptFile`. Pass what it returns in a message's `attachments`. */
   async upload(plain: File, options?: UploadOptions): Promise<EncryptedAttachment> {
-    const { http, proxy } = this.#options;
-    const { file, attachment } = await encryptFile(plain);
-    const { media_id } = await new FileUpload(http, file, { proxy }).run(options);
-    return { ...attachment, media_id };
+    return uploadFile(this.#options, await encryptFile(plain, this.#options), options);
   }
 
   /** Downloads and decrypts an attachment. Throws `rejected` if the file was altered. */
@@ -175,176 +203,78 @@ export class Encryption implements Cipher {
     return downloadFile(http, attachment, { proxy, signal });
   }
 
-  /** Sends this device's decrypted history to all of the user's other devices. */
-  transferHistory(): Promise<void> {
-    return this.#postArchive();
+  /** Sends this device's messages to the user's other approved devices, and returns their number. */
+  transferHistory(): Promise<number> {
+    return this.#call("transfer_history");
   }
 
   /**
-   * Like `transferHistory`, but a later device can also restore this history with the returned
-   * recovery code. Pass an earlier code to use it again.
+   * Stores the identity key and the history under the returned recovery code, in place of the
+   * previous backup. Pass an earlier code to use it again.
    */
-  async backUp(code: string = archive.newRecoveryCode()): Promise<string> {
-    await this.#postArchive(code);
-    return code;
+  backUp(code?: string): Promise<string> {
+    return this.#call("back_up", code);
   }
 
-  /** Imports the newest backup under this code. Throws `not_found` if there is none. */
-  async restoreBackup(code: string): Promise<void> {
-    const context = await this.#load();
-    for (const id of await archive.archiveGroups(context, await this.#encryptedInbox())) {
-      const found = await archive.findBackup(context, id, code);
-      if (found) return this.#import(found);
-    }
-    throw new HearthError({ code: "not_found", message: "no backup has this recovery code" });
+  /**
+   * Approves this device with the recovery code, imports the backup, and returns the number of new
+   * messages. Throws `not_found` for a wrong code. A backup of an earlier identity restores only
+   * the history, so check `account` afterwards.
+   */
+  restoreBackup(code: string): Promise<number> {
+    return this.#call("restore", code);
   }
 
-  /** Stops the background work, and aborts all requests. */
+  /** Stops the background work, and aborts all requests. Later operations throw `closed`. */
   close(): void {
     this.#stop.abort(new HearthError({ code: "closed", message: "closed by the program" }));
+    this.#wake();
   }
 
-  send(id: string, frame: SendFrame): Promise<AckPayload> {
-    return this.#locked(id, (replica) => send(replica, frame.client_msg_id ?? "", frame.payload));
-  }
-
-  receive(id: string, frame: ServerFrame): Promise<ServerFrame> {
-    if (frame.type === "conversation.left" && this.#options.forgetLeft) this.#forgetSoon(id);
-    return this.#locked(id, async (replica) => {
-      const position = frame.payload as { ver: number; epoch: number };
-      const wasApplied = position.ver <= (replica.saved.ver ?? 0);
-      await replica.accept(frame, position).catch(ignoreRejection);
-      if (frame.type === "mls.lost" && frame.payload.sender === replica.context.identity.user) {
-        const message = `${frame.payload.client_msg_id} was lost in a failover`;
-        this.#options.onError?.(new HearthError({ code: "mls_lost", message }), id);
-      }
-      if (frame.type !== "message.new" && frame.type !== "message.edited") return frame;
-      const { seq } = frame.payload;
-      // A frame from a `sync` may carry an edit from an epoch that this device has not reached.
-      if (!wasApplied && (await read(replica, seq))?.problem === "mls_invalid")
-        await replica.catchUp().catch(ignoreRejection);
-      const payload = withPlaintext(frame.payload, await read(replica, seq));
-      return { ...frame, payload } as ServerFrame;
+  async seal(id: string, queue: SendFrame[], inFlight?: number): Promise<Sealed> {
+    const messages = queue.map(({ type, payload, client_msg_id }) => {
+      const edit_of = type === "message.edit" ? payload.seq : undefined;
+      return { ...payload, client_msg_id, edit_of };
+    });
+    return this.#core.call<Sealed>(["seal", id, messages, inFlight]).catch((error) => {
+      if (error.code !== "bad_request" || queue.length === 1) throw error;
+      // A malformed message must not fail those before it.
+      return this.seal(id, queue.slice(0, -1), inFlight);
     });
   }
 
-  /** Runs `work` on the latest saved state, and then schedules any background work that is due. */
-  async #locked<Value>(id: string, work: (replica: Replica) => Promise<Value>): Promise<Value> {
-    const context = await this.#load();
-    return context.store.lock(conversationKey(id), async () => {
-      context.signal.throwIfAborted();
-      const replica = await Replica.load(context, id);
-      const value = await work(replica);
-      const { needsReview, pending, needsPruning, archives } = replica.saved;
-      if (replica.usedKeyPackage) this.#schedule("keys", REFILL_MS, () => this.publishKeys());
-      if (
-        (needsReview || pending || needsPruning || archives.length > 0) &&
-        !this.#background.isWaiting(id)
-      ) {
-        const spreadMs = REVIEW_MS_PER_DEVICE * (replica.group?.leaves.length ?? 1);
-        const delayMs = REVIEW_MIN_MS + Math.random() * Math.min(spreadMs, REVIEW_MAX_MS);
-        this.#schedule(id, delayMs, () => this.#maintain(id));
-      }
-      return value;
-    });
+  onRejected(id: string, messages: string[], code: string): Promise<boolean> {
+    return this.#call("rejected", id, messages, code);
   }
 
-  async #maintain(id: string): Promise<void> {
-    const [next] = await this.#locked(id, async (replica) => {
-      if (replica.saved.needsPruning) await prune(replica);
-      if (replica.saved.needsReview || replica.saved.pending) {
-        await replica.catchUp();
-        await review(replica, false);
-      }
-      return replica.saved.archives;
-    });
-    if (!next) return;
-    await this.#import(next).catch((error) => {
-      ignoreRejection(error);
+  async nextChance(): Promise<void> {
+    const { promise, resolve } = deferred();
+    this.#waiters.add(resolve);
+    await withTimeout(RECHECK_MS, undefined, () => promise).catch(() => {});
+    this.#waiters.delete(resolve);
+  }
+
+  async receive(id: string, frames: ServerFrame[]): Promise<ServerFrame[]> {
+    const has = (type: ServerFrame["type"]) => frames.some((it) => it.type === type);
+    // Ending the session would not help, and would also interrupt all other conversations.
+    const tolerate = (error: HearthError) => {
+      if (isTransient(error) && !(error instanceof LoadError)) throw error;
       this.#options.onError?.(error, id);
-    });
-    await this.#locked(id, (replica) => {
-      replica.saved.archives = replica.saved.archives.filter((it) => it.key !== next.key);
-      return replica.save();
-    });
+      return undefined;
+    };
+    if (has("sync.reset")) this.#jobs.schedule({ settle: id }, 0);
+    const opened = frames.some(({ payload }) => "ver" in payload)
+      ? await this.#core.call<(Opened | null)[]>(["receive", id, frames]).catch(tolerate)
+      : undefined;
+    const unreadable = has("receipt") ? await this.unreadable(id).catch(tolerate) : undefined;
+    return present(frames, opened, unreadable);
   }
 
-  #forgetSoon(id: string): void {
-    this.#schedule(`forget ${id}`, 0, () => this.#locked(id, (replica) => replica.eraseIfLeft()));
+  async #call<Value>(...operation: unknown[]): Promise<Value> {
+    return fromSnakeCase(await this.#core.call(operation));
   }
 
-  /** `name` is a conversation's id for the work on its group. */
-  #schedule(name: string, delayMs: number, work: () => Promise<void>): void {
-    const conversation = isEncrypted(name) ? name : undefined;
-    const onError = (error: unknown) => this.#options.onError?.(error, conversation);
-    this.#background.schedule(name, delayMs, work, onError);
+  #wake(): void {
+    for (const wake of this.#waiters) wake();
   }
-
-  async #postArchive(code?: string): Promise<void> {
-    const context = await this.#load();
-    let [id] = await archive.archiveGroups(context, await this.#encryptedInbox());
-    const body = { name: archive.ARCHIVE_GROUP, members: [], encryption: "mls" as const };
-    id ??= (await context.http.post("/v1/groups", { body })).conversation_id;
-    const file = await this.upload(await archive.writeArchive(context.store));
-    const meta = code === undefined ? undefined : { key_backup: await archive.wrapKey(code, file) };
-    await this.#locked(id, async (replica) => {
-      // Include devices that have published keys but have not joined this group yet.
-      Object.assign(replica.saved, { needsReview: true, addsOwnDevices: true });
-      await send(replica, newMessageId(), { body: "", attachments: [file], archive: true, meta });
-    });
-  }
-
-  async #import(file: EncryptedAttachment): Promise<void> {
-    const conversations = archive.readArchive(await this.download(file, this.#stop.signal));
-    for (const { conversation_id: id } of await this.#encryptedInbox()) {
-      const messages = conversations.get(id);
-      if (!messages) continue;
-      const isChanged = await this.#locked(id, async (replica) => {
-        let added = 0;
-        for (const [seq, message] of messages) {
-          const old = await read(replica, seq);
-          if (old && old.problem !== "mls_not_a_recipient") continue;
-          replica.transaction.set(messageKey(id, seq), message);
-          added++;
-        }
-        // The archive may contain messages that have been deleted since.
-        if (added > 0) await prune(replica);
-        return added > 0;
-      });
-      if (isChanged) this.#options.onImport?.(id);
-    }
-  }
-
-  async #encryptedInbox(): Promise<InboxEntry[]> {
-    const rows: InboxEntry[] = [];
-    let cursor: string | undefined;
-    do {
-      const request = { query: { cursor, limit: 200 }, signal: this.#stop.signal };
-      const page = await this.#options.http.get("/v1/inbox", request);
-      rows.push(...page.conversations.filter((row) => isEncrypted(row.conversation_id)));
-      cursor = page.next ?? undefined;
-    } while (cursor);
-    return rows;
-  }
-
-  #load(): Promise<Context> {
-    const { http, keys: store, device } = this.#options;
-    this.#context ??= loadIdentity(store, http, device).then(
-      (identity) => ({ http, store, identity, signal: this.#stop.signal }),
-      (error) => {
-        this.#context = undefined;
-        throw error;
-      },
-    );
-    return this.#context;
-  }
-}
-
-function read({ id, transaction }: Replica, seq: number): Promise<StoredMessage | undefined> {
-  return transaction.get(messageKey(id, seq));
-}
-
-/** For reads that can do without the server's answer, for example after the user was removed. */
-function ignoreRejection(error: unknown): void {
-  if (!isRejection(error)) throw error;
 }

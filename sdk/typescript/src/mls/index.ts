@@ -1,19 +1,17 @@
 /**
  * End-to-end encrypted conversations with MLS (RFC 9420). See docs/reference/encryption.md.
  *
- * `link` takes sends out of a session and passes them to `encryption`. There, `sender` encrypts
- * them after `membership` has brought the group's devices up to date. Incoming changes pass from
- * `link` to `replica`, which applies them to the MLS `group` and saves the result, the decrypted
- * `messages` and its position in one write to the `store`.
+ * The MLS state, the trust rules and the content format are in the Rust core, which `wasm` loads.
+ * `link` passes a session's frames to `encryption`, `core` runs the resulting operations, and `host`
+ * and `jobs` provide their requests, their `store` and their timers.
  */
 
+export { isEncrypted, type Wait } from "../index.ts";
 export { EncryptedClient, type EncryptedOptions } from "./client.ts";
-export type { EncryptedAttachment, Franking } from "./content.ts";
-export { Encryption, type EncryptionOptions } from "./encryption.ts";
-export { encryptFile } from "./files.ts";
-export { isEncrypted } from "./link.ts";
-export type { Found, Unreadable } from "./messages.ts";
+export { ARCHIVE_NAME, Encryption, type EncryptionOptions } from "./encryption.ts";
+export { type EncryptedFile, encryptFile } from "./files.ts";
 export { IndexedDbKeyStore } from "./store/indexeddb.ts";
 export { MemoryKeyStore } from "./store/memory.ts";
 export type { KeyStore } from "./store.ts";
-export type { Member } from "./trust.ts";
+export type * from "./types.ts";
+export type { WasmSources } from "./wasm.ts";

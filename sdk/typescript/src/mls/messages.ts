@@ -1,96 +1,92 @@
-/**
- * The decrypted messages on this device. MLS deletes each key after use, so a ciphertext can be
- * decrypted only once, and history is displayed from here.
- */
+/** Combines the server's messages and receipts with what the core has authenticated. */
 
-import type { EditedPayload, MessagePayload } from "../index.ts";
-import { type Plaintext, parseContent } from "./content.ts";
-import type { Transaction } from "./store.ts";
+import type { EditedPayload, MessagePayload, ServerFrame } from "../index.ts";
+import type { EncryptedAttachment, Unreadable, UnreadableRanges } from "./types.ts";
 
-/**
- * The `body_kind` of a message whose `body` is empty because this device cannot read it:
- * - `mls_not_a_recipient`: it was sent while this device was not in the group.
- * - `mls_invalid`: it failed decryption or verification, or was not encrypted.
- */
-export type Unreadable = "mls_not_a_recipient" | "mls_invalid";
-
-export interface StoredMessage {
-  sender: string;
-  tsMs: number;
-  /** The `message_id`. After a failover with data loss, another message may take the same seq. */
-  id?: string;
-  /** The hash of the ciphertext that contained `plaintext`. */
-  digest?: string;
-  plaintext?: Plaintext;
-  problem?: Unreadable | "deleted";
+/** See `Opened` in crates/clients/e2ee. */
+export interface Opened {
+  problem: Unreadable | null;
+  device_id?: string | null;
+  body?: string;
+  mentions?: string[];
+  meta?: unknown;
+  attachments?: EncryptedAttachment[];
+  reply_to?: number | null;
+  thread?: number | null;
+  recovered?: boolean;
 }
 
-export interface Found {
-  conversation: string;
-  seq: number;
-  sender: string;
-  tsMs: number;
-  /** The body, followed by the names of any attachments. */
-  text: string;
-}
-
-export function messageKey(conversation: string, seq: number | ""): string {
-  return `message/${conversation}/${seq}`;
-}
-
-export async function allMessages(
-  transaction: Transaction,
-): Promise<{ conversation: string; seq: number; stored: StoredMessage }[]> {
-  return (await transaction.list<StoredMessage>("message/")).map(([key, stored]) => {
-    const [conversation = "", seq] = key.split("/");
-    return { conversation, seq: Number(seq), stored };
-  });
-}
-
-/** Returns whether a stored message is the one that the server has at its seq. */
-export function isSameMessage(
-  stored: StoredMessage,
-  payload: MessagePayload | EditedPayload,
-): boolean {
-  return !stored.id || !("message_id" in payload) || stored.id === payload.message_id;
-}
+/** The only fields of the server that an application sees. */
+const ENVELOPE: string[] = [
+  "seq",
+  "ver",
+  "epoch",
+  "message_id",
+  "client_msg_id",
+  "sender",
+  "ts_ms",
+  "edited_ts_ms",
+  "deleted",
+  "deleted_by",
+  "reactions",
+  "thread_replies",
+  "thread_last_seq",
+] satisfies (keyof MessagePayload)[];
 
 /** Replaces all content that the server has sent with the content that this device has decrypted. */
 export function withPlaintext<Payload extends MessagePayload | EditedPayload>(
   payload: Payload,
-  found: StoredMessage | undefined,
+  opened: Opened | null | undefined,
 ): Payload {
-  const { ciphertext, body_kind, mentions, meta, attachments, ...rest } = payload;
-  const empty = { ...rest, body: "" } as Payload;
-  const stored = found && isSameMessage(found, payload) ? found : undefined;
-  if (("deleted" in payload && payload.deleted) || stored?.problem === "deleted")
-    return { ...empty, deleted: true };
-  const content =
-    stored?.sender === payload.sender && stored.plaintext && parseContent(stored.plaintext.content);
-  if (!content) {
-    const fallback = stored || !ciphertext ? "mls_invalid" : "mls_not_a_recipient";
-    return { ...empty, body_kind: stored?.problem ?? fallback };
-  }
-  return {
-    ...empty,
-    body: content.body,
-    ...(content.mentions?.length && { mentions: content.mentions }),
-    ...(content.meta !== undefined && { meta: content.meta }),
-    ...(content.attachments?.length && { attachments: content.attachments }),
+  const known: Opened = opened ?? { problem: "keys_unavailable" };
+  const { problem, mentions, attachments, recovered, ...rest } = known;
+  const content = {
+    body: "",
+    ...rest,
+    body_kind: problem,
+    mentions: mentions?.length ? mentions : null,
+    attachments: attachments?.length ? attachments : null,
+    recovered: recovered || null,
   };
+  return Object.fromEntries([
+    ...Object.entries(payload).filter(([name]) => ENVELOPE.includes(name)),
+    ...Object.entries(content).filter(([, value]) => value !== null),
+  ]) as Payload;
 }
 
-/** Returns the messages that contain every word, ignoring case and accents. Newest first. */
-export async function searchMessages(transaction: Transaction, query: string): Promise<Found[]> {
+/** Without the core's results, messages have no text and receipts are dropped. */
+export function present(
+  frames: ServerFrame[],
+  opened?: (Opened | null)[],
+  unreadable?: UnreadableRanges[],
+): ServerFrame[] {
+  return frames.flatMap((frame, at) => {
+    if (frame.type === "message.new" || frame.type === "message.edited")
+      return { ...frame, payload: withPlaintext(frame.payload, opened?.[at]) } as ServerFrame;
+    if (frame.type !== "receipt") return frame;
+    if (!unreadable) return [];
+    const ranges = rangesOf(unreadable, frame.payload.user_id);
+    const seq = lastReadable(frame.payload.seq, ranges);
+    return seq > 0 ? { ...frame, payload: { ...frame.payload, seq, unreadable: ranges } } : [];
+  });
+}
+
+export function rangesOf(all: UnreadableRanges[], user: string): UnreadableRanges["ranges"] {
+  return all.find((it) => it.user === user)?.ranges ?? [];
+}
+
+/** Returns the last message up to `seq` that is in none of the ranges, or 0. */
+export function lastReadable(seq: number, ranges: UnreadableRanges["ranges"]): number {
+  const range = ranges.find(([from, to]) => from <= seq && seq <= to);
+  return range ? Math.max(range[0] - 1, 0) : seq;
+}
+
+/** Returns a test for text that contains every word, ignoring case and accents. */
+export function matcherOf(query: string): (text: string) => boolean {
   const fold = (text: string) => text.normalize("NFKD").replace(/\p{M}/gu, "").toLowerCase();
   const words = fold(query).split(/\s+/);
-  const found = (await allMessages(transaction)).flatMap(({ conversation, seq, stored }) => {
-    const content = stored.plaintext && parseContent(stored.plaintext.content);
-    if (!content || content.archive) return [];
-    const text = [content.body, ...(content.attachments ?? []).map(({ name }) => name)].join(" ");
+  return (text) => {
     const folded = fold(text);
-    if (!words.every((word) => folded.includes(word))) return [];
-    return { conversation, seq, sender: stored.sender, tsMs: stored.tsMs, text };
-  });
-  return found.sort((a, b) => b.tsMs - a.tsMs || b.seq - a.seq);
+    return words.every((word) => folded.includes(word));
+  };
 }

@@ -1,10 +1,22 @@
 /** The interface between a session and its transport, and the WebSocket implementation. */
 
 import { type ClientFrame, parse, type ServerFrame } from "../core/frames.ts";
+import type { Wait } from "../core/outbox.ts";
 import type { Failure } from "../error.ts";
 import type { Settings } from "../options.ts";
 
 export interface Link {
+  /** Only a link that encrypts is given the text and the receipts of encrypted conversations. */
+  encrypts?: boolean;
+  /**
+   * Reports that the link holds an outbox entry back or, without a reason, is about to send it.
+   * Returns false if the entry has been discarded.
+   */
+  onWait?(id: string, wait?: Wait): boolean;
+  /** Returns an entry to the outbox, because one before it has to wait. */
+  onReturn?(id: string): void;
+  /** Whether a frame can overtake an earlier one. */
+  reorders?: boolean;
   onFrame?(frame: ServerFrame | undefined): void;
   onClose?(error: Failure): void;
   send(frame: ClientFrame): void;

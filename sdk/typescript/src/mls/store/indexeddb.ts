@@ -17,13 +17,10 @@ export class IndexedDbKeyStore implements KeyStore {
     return (await this.#transact("readonly", (table) => table.get(key))).result;
   }
 
-  async list(prefix: string): Promise<[string, string][]> {
+  async keys(prefix: string): Promise<string[]> {
     const range = IDBKeyRange.bound(prefix, `${prefix}\uffff`);
-    const { keys, values } = await this.#transact("readonly", (table) => ({
-      keys: table.getAllKeys(range),
-      values: table.getAll(range),
-    }));
-    return keys.result.map((key, index) => [String(key), values.result[index]]);
+    const { result } = await this.#transact("readonly", (table) => table.getAllKeys(range));
+    return result.map(String);
   }
 
   write(changes: ReadonlyMap<string, string | undefined>): Promise<void> {

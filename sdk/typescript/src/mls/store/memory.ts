@@ -12,8 +12,8 @@ export class MemoryKeyStore implements KeyStore {
     return this.#values.get(key);
   }
 
-  async list(prefix: string): Promise<[string, string][]> {
-    return [...this.#values].filter(([key]) => key.startsWith(prefix));
+  async keys(prefix: string): Promise<string[]> {
+    return [...this.#values.keys()].filter((key) => key.startsWith(prefix));
   }
 
   async write(changes: ReadonlyMap<string, string | undefined>): Promise<void> {
