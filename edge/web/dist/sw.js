@@ -2,10 +2,12 @@
 // also shows push notifications. It never handles /v1 requests, because messages are cached in
 // IndexedDB.
 
-const FILES = ["./assets/ar.js","./assets/area.css","./assets/avatar-editor.js","./assets/avatar.js","./assets/bans.js","./assets/client.js","./assets/conversation.js","./assets/database.js","./assets/de.js","./assets/details.js","./assets/device.js","./assets/devices.js","./assets/devices2.js","./assets/dialog.js","./assets/directory.js","./assets/encryption.css","./assets/fallback.js","./assets/file-lists.css","./assets/files.js","./assets/form.js","./assets/forms.css","./assets/forms.js","./assets/forward.js","./assets/frame.css","./assets/frame.js","./assets/history.js","./assets/history2.js","./assets/hooks.js","./assets/icon.js","./assets/icon.svg","./assets/index.css","./assets/index.js","./assets/jsxRuntime.js","./assets/link-preview.css","./assets/link-preview.js","./assets/link.js","./assets/media.css","./assets/media.js","./assets/mentions.js","./assets/message.js","./assets/more.js","./assets/name.js","./assets/notices.js","./assets/oidc.js","./assets/own-data.js","./assets/password.js","./assets/player.js","./assets/plural.js","./assets/preact.js","./assets/preload-helper.js","./assets/profile.js","./assets/reactors.js","./assets/recorder.js","./assets/rolldown-runtime.js","./assets/route.js","./assets/search-field.js","./assets/search-hits.js","./assets/search.js","./assets/session.js","./assets/threads.js","./assets/vault.js","./assets/viewer.js"];
+const FILES = ["./assets/ar.js","./assets/area.css","./assets/avatar-editor.js","./assets/avatar.js","./assets/bans.js","./assets/client.js","./assets/conversation.js","./assets/database.js","./assets/de.js","./assets/details.js","./assets/device.js","./assets/devices.js","./assets/dialog.js","./assets/directory.js","./assets/fallback.js","./assets/file-lists.css","./assets/files.js","./assets/form.js","./assets/forms.css","./assets/forms.js","./assets/forward.js","./assets/frame.css","./assets/frame.js","./assets/history.js","./assets/hooks.js","./assets/icon.js","./assets/icon.svg","./assets/index.css","./assets/index.js","./assets/jsxRuntime.js","./assets/keys.js","./assets/link-preview.css","./assets/link-preview.js","./assets/media.css","./assets/media.js","./assets/mentions.js","./assets/message.js","./assets/more.js","./assets/name.js","./assets/notices.js","./assets/oidc.js","./assets/own-data.js","./assets/password.js","./assets/player.js","./assets/plural.js","./assets/preact.js","./assets/preload-helper.js","./assets/profile.js","./assets/reactors.js","./assets/recorder.js","./assets/rolldown-runtime.js","./assets/route.js","./assets/search-field.js","./assets/search-hits.js","./assets/search.js","./assets/session.js","./assets/threads.js","./assets/vault.js","./assets/viewer.js","./assets/views.css","./assets/views.js"];
 // The edge includes the digest of the build in each path.
 const CACHE = `hearth ${FILES[0]}`;
 const NETWORK_TIMEOUT_MS = 2_000;
+const BASE32 = "abcdefghijklmnopqrstuvwxyz234567";
+const ENCRYPTED_MARKER = 0xe2_4d_4c_53_00_01;
 
 self.addEventListener("install", (event) => event.waitUntil(precache()));
 self.addEventListener("activate", (event) => event.waitUntil(dropOlderBuilds()));
@@ -114,13 +116,22 @@ async function notify({
   if (renotify && !("renotify" in Notification.prototype)) existing.close();
   await self.registration.showNotification(heading, {
     ...filter,
-    body: from + (body || words?.[type] || ""),
+    body: from + ((!isEncrypted(conversation) && body) || words?.[type] || ""),
     data: { conversation, seq, thread, isEdited, path: pathOf(conversation, thread) },
     renotify,
     // An edit is shown even without its original, which it may have replaced at the push service.
     silent: isEdited || isSilenced(alerts) || null,
   });
   await navigator.setAppBadge?.(badge);
+}
+
+// The server cannot know the text of an encrypted message, so any text in its push is forged. This
+// file is not bundled, and repeats the SDK's function.
+function isEncrypted(conversation) {
+  const bits = String(conversation)
+    .slice("cnv_".length)
+    .replace(/./g, (digit) => BASE32.indexOf(digit).toString(2).padStart(5, "0"));
+  return Number.parseInt(bits.slice(64, 112), 2) === ENCRYPTED_MARKER;
 }
 
 function pathOf(conversation, thread) {

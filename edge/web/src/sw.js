@@ -6,6 +6,8 @@ const FILES = BUILT_FILES;
 // The edge includes the digest of the build in each path.
 const CACHE = `hearth ${FILES[0]}`;
 const NETWORK_TIMEOUT_MS = 2_000;
+const BASE32 = "abcdefghijklmnopqrstuvwxyz234567";
+const ENCRYPTED_MARKER = 0xe2_4d_4c_53_00_01;
 
 self.addEventListener("install", (event) => event.waitUntil(precache()));
 self.addEventListener("activate", (event) => event.waitUntil(dropOlderBuilds()));
@@ -114,13 +116,22 @@ async function notify({
   if (renotify && !("renotify" in Notification.prototype)) existing.close();
   await self.registration.showNotification(heading, {
     ...filter,
-    body: from + (body || words?.[type] || ""),
+    body: from + ((!isEncrypted(conversation) && body) || words?.[type] || ""),
     data: { conversation, seq, thread, isEdited, path: pathOf(conversation, thread) },
     renotify,
     // An edit is shown even without its original, which it may have replaced at the push service.
     silent: isEdited || isSilenced(alerts) || null,
   });
   await navigator.setAppBadge?.(badge);
+}
+
+// The server cannot know the text of an encrypted message, so any text in its push is forged. This
+// file is not bundled, and repeats the SDK's function.
+function isEncrypted(conversation) {
+  const bits = String(conversation)
+    .slice("cnv_".length)
+    .replace(/./g, (digit) => BASE32.indexOf(digit).toString(2).padStart(5, "0"));
+  return Number.parseInt(bits.slice(64, 112), 2) === ENCRYPTED_MARKER;
 }
 
 function pathOf(conversation, thread) {

@@ -1,5 +1,6 @@
 import { expect } from "@playwright/test";
 import { Mesh } from "../support/mesh.ts";
+import { publishedDevice } from "./support/encryption.ts";
 import { test } from "./support/stage.ts";
 import { Tab } from "./support/tab.ts";
 import { User } from "./support/user.ts";
@@ -99,6 +100,8 @@ test("a frozen leader tab is replaced, and the message it blocked is sent once",
   const second = new Tab(await first.page.context().newPage());
   await second.page.goto(first.page.url());
   await expect(second.connection).toContainText("Connected");
+  // The key store must not be the one that writes next.
+  await publishedDevice(user);
   const devtools = await first.page.context().newCDPSession(first.page);
   await devtools.send("Debugger.enable");
   const frozen = new Promise((resolve) => devtools.once("Debugger.paused", resolve));

@@ -11,6 +11,9 @@ import { test } from "./support/stage.ts";
 const DIST = join(ROOT, "edge/web/dist");
 /** Emoji names, grammars and look-alike letters, which load on first use. */
 const DATA = /emoji-\w+\.js|highlight|unhomoglyph/;
+const CORE = "assets/core.wasm";
+/** Removes the location from a file before it is encrypted, and loads on first use. */
+const METADATA = "assets/metadata.wasm";
 /** Lighthouse's "slow 4G". */
 const SLOW = {
   offline: false,
@@ -34,15 +37,24 @@ test("the page stays within its size budgets, is installable, and renders from i
   await page.goto(`${user.edge}/#/login/zoe`);
   console.log(`first paint over slow 4G: ${await firstPaintMs(page)} ms`);
   await devtools.detach();
-  await zoe.press("Sign in");
+  expect(loaded).not.toContain(basename(CORE));
+  const [core] = await Promise.all([page.waitForResponse(/\.wasm$/), zoe.press("Sign in")]);
+  expect(core.headers()).toMatchObject({
+    "content-type": "application/wasm",
+    "content-encoding": "gzip",
+  });
   await zoe.inboxRow("Porch").click();
   await zoe.waitUntilCached("Good morning");
 
-  const files = readdirSync(DIST, { recursive: true, encoding: "utf8" }).filter((name) =>
-    name.includes("."),
+  const files = readdirSync(DIST, { recursive: true, encoding: "utf8" }).filter(
+    (name) => name.includes(".") && !name.endsWith(".wasm"),
   );
   const first = files.filter((name) => loaded.has(basename(name)));
   console.log(`gzip: first load ${gzipBytes(first)} bytes, all ${gzipBytes(files)} bytes`);
+  console.log(`gzip: encryption core ${gzipBytes([CORE])} bytes`);
+  expect(gzipBytes([CORE])).toBeLessThanOrEqual(450_000);
+  expect(gzipBytes([METADATA])).toBeLessThanOrEqual(70_000);
+  expect(loaded).not.toContain(basename(METADATA));
   expect(first).toContain("assets/index.js");
   expect(gzipBytes(first)).toBeLessThanOrEqual(130_000);
   expect(gzipBytes(files.filter((name) => !DATA.test(name)))).toBeLessThanOrEqual(250_000);

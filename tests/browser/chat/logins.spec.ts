@@ -53,8 +53,10 @@ test("removing a device and signing out delete its data, but a new password does
   chat,
   team,
 }) => {
-  await team.register("ann", "Ann Archer");
+  const api = await team.register("ann", "Ann Archer");
   const laptop = await team.signIn(await chat.newDevice(), "ann");
+  const withKeys = async () => (await api.get("/v1/identity")).devices.filter((it) => !it.deleted);
+  await expect.poll(withKeys).toHaveLength(1);
   const phone = await team.signIn(await chat.newDevice(), "ann");
   const expectWiped = async (tab: Tab, notices: string[]) => {
     await expect(tab.button("Sign in")).toBeVisible();
@@ -74,6 +76,7 @@ test("removing a device and signing out delete its data, but a new password does
   await team.signIn(phone, "ann");
   await phone.inboxRow("general").click();
   await phone.composer.fill("Another draft");
+  await expect.poll(withKeys).toHaveLength(2);
   await laptop.press("Change password");
   await laptop.submit({ "Current password": "wrong", "New password": "lantern meadow copper" });
   await expect(laptop.dialog).toContainText("The current password is wrong");
@@ -85,7 +88,8 @@ test("removing a device and signing out delete its data, but a new password does
   await laptop.sendMessage("Still here");
   await expect(laptop.message("Still here")).toHaveAttribute("aria-posinset");
   await laptop.press("Settings");
-  await expect(laptop.dialog.getByText("Chrome on Linux")).toHaveCount(1);
+  // The phone has no login, but stays listed with its encryption keys so that it can be removed.
+  await expect(laptop.dialog.getByText("Chrome on Linux")).toHaveCount(2);
   await laptop.press("Sign out", "Sign out");
   await expectWiped(laptop, []);
 

@@ -12,6 +12,7 @@ import { startPebble } from "./pebble.ts";
 
 const PASSWORD = "kettle orbit walnut";
 const NEW_PASSWORD = "lantern meadow copper";
+const SECRET = "The door code is 4711";
 const PROGRAMS = ["certutil", "curl", "firefox-esr", "openssl", "pebble"];
 
 test.skip(
@@ -52,6 +53,7 @@ for (const name of ["Chromium", "Firefox"] as const) {
     const cat = await register(await open(await invite(ann)), "Cat Cooper", "cat");
     await sharePicture(bob, cat);
     await mentionInThread(bob, cat);
+    await writeEncrypted(bob, cat);
 
     // Bob forgets his password.
     await ann.press("Groups", "People", "Bob Baker", "Reset password");
@@ -65,6 +67,7 @@ for (const name of ["Chromium", "Firefox"] as const) {
     // Cat loses her phone.
     const phone = await open(url, NARROW);
     await phone.submit({ Username: "cat", Password: PASSWORD });
+    await approve(phone, cat);
     await phone.press("general");
     await phone.showsPicture();
     await cat.press("Settings", `Sign out: ${name === "Firefox" ? name : "Chrome"} on`, "Confirm");
@@ -124,6 +127,31 @@ async function mentionInThread(bob: Device, cat: Device): Promise<void> {
   await bob.page.keyboard.type("which desk is yours?\n");
   await cat.press("Mentions");
   await cat.shows("@Cat Cooper which desk is yours?", "main");
+}
+
+async function writeEncrypted(bob: Device, cat: Device): Promise<void> {
+  await bob.press("New conversation", "End-to-end encryption");
+  await bob.page.type("dialog [role=combobox]", "Cat");
+  await bob.shows("Cat Cooper", "dialog [role=listbox]");
+  await bob.page.keyboard.press("Enter");
+  await bob.shows("Without a recovery code");
+  await bob.submit({ "Write a message": SECRET });
+  await cat.press("Hearth", "Bob Baker");
+  await cat.shows(SECRET, "main");
+  await cat.press("Mentions");
+}
+
+async function approve(phone: Device, approved: Device): Promise<void> {
+  await phone.press("Set up this device");
+  await phone.shows("Never give this code");
+  const code = await phone.page.$eval(".key-code", (it) => it.textContent);
+  await approved.press("Settings", "End-to-end encryption");
+  await approved.submit({ "Code on the new device": code });
+  await phone.shows("This device is approved");
+  await approved.press("Close");
+  await phone.press("Close", "Bob Baker");
+  await phone.shows(SECRET, "main");
+  await phone.press("Back");
 }
 
 /** Waits for a scheduled backup that includes everything up to now. */

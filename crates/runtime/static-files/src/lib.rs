@@ -18,17 +18,20 @@ use flate2::read::GzEncoder;
 use http::{HeaderMap, HeaderName, Response, StatusCode, header};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-/// The Content Security Policy, except for `media-src` and `connect-src`. The Trusted Types policy
-/// `hearth` is only used for the service worker's script URL.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+/// The Content Security Policy, except for the directives that [`policy`] adds. The Trusted Types
+/// policy `hearth` is only used for the service worker's script URL.
+const POLICY: &str = "default-src 'none'; style-src 'self'; \
     img-src 'self' blob:; font-src 'self'; worker-src 'self'; manifest-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types hearth";
+const WASM: &str = "application/wasm";
 
 /// The files of one web app. Cheap to clone. The default bundle is empty.
 #[derive(Clone, Default)]
 pub struct Bundle {
     digest: u64,
+    /// Only an app that has a WebAssembly module may compile one.
+    has_wasm: bool,
     files: Arc<HashMap<String, File>>,
 }
 
@@ -61,7 +64,15 @@ impl Bundle {
             let (content_type, gzip) = (content_type(path), OnceLock::new());
             (served_as, File { content_type, cache_control, uncompressed, gzip })
         };
-        Self { digest, files: Arc::new(dist.iter().map(file).collect()) }
+        let has_wasm = dist.iter().any(|(path, _)| content_type(path) == WASM);
+        Self { digest, has_wasm, files: Arc::new(dist.iter().map(file).collect()) }
+    }
+
+    /// Returns whether [`Self::respond`] may still have to compress a WebAssembly module for this
+    /// path, which takes too long for a thread of an asynchronous runtime.
+    #[must_use]
+    pub fn may_block(&self, path: &str) -> bool {
+        self.files.get(path).is_some_and(|it| it.content_type == WASM && it.gzip.get().is_none())
     }
 
     /// Builds the response to a `GET` request. Returns `None` if there is no such file.
@@ -77,7 +88,7 @@ impl Bundle {
         connect_src: impl FnOnce() -> Vec<String>,
     ) -> Option<Response<Bytes>> {
         let file = self.files.get(if path.is_empty() { "index.html" } else { path })?;
-        let policy = policy(&connect_src());
+        let policy = policy(&connect_src(), self.has_wasm);
         // Browsers keep the old policy after a 304, so a new policy needs a new ETag.
         let tag = format!("\"{:016x}\"", self.digest ^ xxh3_64(policy.as_bytes()));
         let response = Response::builder()
@@ -114,6 +125,7 @@ fn content_type(path: &str) -> &'static str {
         Some("js") => "text/javascript; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",
         Some("webmanifest") => "application/manifest+json",
+        Some("wasm") => WASM,
         Some("svg") => "image/svg+xml",
         Some("png") => "image/png",
         _ => "application/octet-stream",
@@ -122,11 +134,12 @@ fn content_type(path: &str) -> &'static str {
 
 /// Builds the Content Security Policy. Some origins come from identity providers, which must not be
 /// able to inject directives or wildcards.
-fn policy(connect_src: &[String]) -> String {
+fn policy(connect_src: &[String], has_wasm: bool) -> String {
     let is_safe = |c: char| c.is_ascii_alphanumeric() || ":/.-_".contains(c);
     let origins = connect_src.iter().filter(|origin| origin.chars().all(is_safe));
     let sources = origins.fold("'self'".to_owned(), |sources, origin| sources + " " + origin);
-    format!("{POLICY}; media-src blob: {sources}; connect-src {sources}")
+    let scripts = if has_wasm { "'self' 'wasm-unsafe-eval'" } else { "'self'" };
+    format!("{POLICY}; script-src {scripts}; media-src blob: {sources}; connect-src {sources}")
 }
 
 /// Returns the elements of a list-valued header (RFC 9110, section 5.6.1).
@@ -187,7 +200,20 @@ mod tests {
     #[test]
     fn an_origin_cannot_inject_directives_into_the_policy() {
         let origins = ["wss://edge:8443", "https://a;script-src", "https://*", "a b", "a\n"];
-        assert!(policy(&origins.map(String::from)).ends_with("connect-src 'self' wss://edge:8443"));
+        let policy = policy(&origins.map(String::from), false);
+        assert!(policy.ends_with("connect-src 'self' wss://edge:8443"));
+    }
+
+    #[test]
+    fn only_an_app_with_a_webassembly_module_may_compile_one() {
+        let allows_wasm = |response: &Response<Bytes>| {
+            let policy = response.headers()["content-security-policy"].to_str().unwrap();
+            policy.contains("'wasm-unsafe-eval'")
+        };
+        let module = get(&Bundle::new(&[("core.wasm", b"\0asm")]), "core.wasm").unwrap();
+        assert_eq!(module.headers()["content-type"], "application/wasm");
+        assert!(allows_wasm(&module));
+        assert!(!allows_wasm(&get(&bundle("plain"), "").unwrap()));
     }
 
     #[test]

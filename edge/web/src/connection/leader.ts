@@ -17,7 +17,7 @@ export class Leader {
     scope: string,
     device: string,
     token: TokenSource,
-    cipher: Cipher,
+    cipher: () => Promise<Cipher>,
     private post: (message: TabMessage) => void,
   ) {
     const store = new IndexedDbStore(`${scope}outbox`);

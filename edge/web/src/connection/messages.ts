@@ -1,6 +1,7 @@
 // The messages exchanged between the tabs of one account.
 
 import type { Client, ClientEvent, Failure, Operation } from "@hearth/client";
+import type { Notice } from "@hearth/client/mls";
 
 /** The client methods that any tab may call. None of them returns a result. */
 export type Method =
@@ -23,4 +24,5 @@ export type TabMessage =
   | { kind: "event"; event: ClientEvent }
   | { kind: "queued"; id: string; error?: Failure }
   // To all tabs.
+  | { kind: "encryption"; notice?: Notice }
   | { kind: "signed-out" };

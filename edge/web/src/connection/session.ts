@@ -10,14 +10,19 @@ import { Database } from "../storage/database.ts";
 import { readStored, writeStored } from "../storage/local.ts";
 import { type Listener, Tabs } from "./tabs.ts";
 
+/** Kept short, because the user is waiting to be signed out. */
+const REMOVAL_TIMEOUT_MS = 3_000;
+
 export let account: Account;
 /** The user's own id. */
 export let me: string;
 export let http: Http;
 export let tabs: Tabs;
 export let cache: Database;
+let device: string;
 
 export const state = signal<State>({ phase: "connecting", behind: false, storeFailed: false });
+export const isSigningOut = signal(false);
 export const online = computed(() => state.value.phase === "online");
 /** The moderator's reason, while the user is suspended. */
 export const suspension = computed(
@@ -27,6 +32,7 @@ export const suspension = computed(
 export function openSession(signedIn: Account, listener: Listener): void {
   account = signedIn;
   me = account.user;
+  device = account.device ?? storedDeviceId();
   const token = tokenSource();
   cache = new Database(scoped("cache"));
   http = new Http({ edges: edgeUrls(), token });
@@ -34,9 +40,15 @@ export function openSession(signedIn: Account, listener: Listener): void {
 }
 
 export function deviceId(): string {
-  if (account.device) return account.device;
-  const id = readStored<string>("device") ?? newDeviceId();
-  writeStored("device", id);
+  return device;
+}
+
+/** The id is erased with the account, because a removed device can never publish keys again. */
+function storedDeviceId(): string {
+  // Earlier versions had one id for all accounts, under which a push subscription may exist.
+  const id = readStored<string>(scoped("device")) ?? readStored<string>("device") ?? newDeviceId();
+  writeStored(scoped("device"), id);
+  writeStored("device", undefined);
   return id;
 }
 
@@ -45,6 +57,16 @@ export function scoped(key: string): string {
 }
 
 export async function signOut(): Promise<void> {
+  isSigningOut.value = true;
+  // Nobody may encrypt for keys that are about to be deleted. A built-in account removes its device
+  // when it ends its login.
+  if (!account.username) {
+    const request = {
+      path: { device_id: device },
+      signal: AbortSignal.timeout(REMOVAL_TIMEOUT_MS),
+    };
+    await http.delete("/v1/devices/{device_id}", request).catch(() => {});
+  }
   await eraseAccount(account).finally(() => tabs.post({ kind: "signed-out" }));
 }
 

@@ -9,6 +9,7 @@ import {
   type Operation,
   type TokenSource,
 } from "@hearth/client";
+import type { Notice } from "@hearth/client/mls";
 import type { Cipher } from "@hearth/client/mls/link";
 import { Leader } from "./leader.ts";
 import type { Method, TabMessage } from "./messages.ts";
@@ -19,9 +20,11 @@ export interface Listener {
    * Called when a new client has started. It does not yet know what this tab follows and watches.
    */
   elected(): void;
+  /** Called when any tab has changed the stored state of encryption. */
+  encryptionChanged(notice?: Notice): void;
   signedOut(): void;
   /** Used only while this tab is the leader. */
-  cipher: Cipher;
+  cipher: () => Promise<Cipher>;
 }
 
 const UNCONFIRMED_MAX = 64;
@@ -148,6 +151,9 @@ export class Tabs {
         if (message.error) this.unconfirmed.get(message.id)?.reject(new HearthError(message.error));
         else this.unconfirmed.get(message.id)?.resolve();
         this.unconfirmed.delete(message.id);
+        break;
+      case "encryption":
+        this.listener.encryptionChanged(message.notice);
         break;
       case "signed-out":
         this.listener.signedOut();

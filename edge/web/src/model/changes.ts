@@ -12,6 +12,8 @@ export function applyChange(message: Message, { type, payload }: Change, me: str
   if (payload.seq !== message.seq || message.deleted) return message;
   switch (type) {
     case "edited":
+      // A server could list an encrypted message under another name, and then deliver its edit.
+      if (payload.sender !== message.sender) return message;
       return {
         ...message,
         body: payload.body,

@@ -14,10 +14,11 @@ import { cache, http, me, tabs } from "../connection/session.ts";
 import { navigate, openId, paths } from "../route.ts";
 import { Activity, type Position } from "./activity.ts";
 import { applyChange, type Change } from "./changes.ts";
-import { decryptPage, UNAVAILABLE } from "./encryption.ts";
+import { awaitsKeys, decryptPage, isEncrypted } from "./encryption.ts";
 import * as inbox from "./inbox.ts";
 import { isBlocked } from "./people.ts";
 import { Receipts } from "./receipts.ts";
+import { Recipients } from "./recipients.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 import * as threads from "./threads.ts";
 import { MESSAGES_MAX, PAGE, type Target, Timeline, type Window } from "./timeline.ts";
@@ -34,7 +35,12 @@ export interface Cached {
 }
 
 export class Conversation {
-  readonly group = signal<GroupPayload | undefined>(undefined);
+  readonly group = computed(() => {
+    const listed = this.listedGroup.value;
+    return listed && this.recipients ? this.recipients.correct(listed) : listed;
+  });
+  /** Present if the conversation is encrypted. */
+  readonly recipients?: Recipients;
   readonly timeline: Timeline;
   readonly receipts: Receipts;
   readonly activity: Activity;
@@ -48,6 +54,8 @@ export class Conversation {
   readonly canModerate = computed(() => this.role.value !== "member" && !this.muted.value);
   readonly mayPost = computed(() => this.roleMayPost.value && !this.muted.value);
 
+  /** The group as the server describes it. */
+  private readonly listedGroup = signal<GroupPayload | undefined>(undefined);
   private readonly roleMayPost = computed(
     () => this.group.value?.post_policy !== "admins" || this.role.value !== "member",
   );
@@ -75,7 +83,12 @@ export class Conversation {
       (query) => http.get("/v1/conversations/{id}/changes", { path: { id }, query }),
       me,
     );
-    this.receipts = new Receipts(id);
+    if (isEncrypted(id))
+      this.recipients = new Recipients(id, {
+        messages: () => this.loadedMessages(),
+        reload: this.resetSoon,
+      });
+    this.receipts = new Receipts(id, this.recipients);
     this.timeline.window.subscribe(this.saveSoon);
   }
 
@@ -86,6 +99,7 @@ export class Conversation {
   async enter(): Promise<void> {
     this.readGroupSoon();
     inBackground(this.receipts.refresh());
+    this.recipients?.retryUnavailable();
     if (!this.cursor) await this.restore();
     if (!this.cursor && !inbox.row(this.id)) await inbox.firstPage;
     const row = inbox.row(this.id);
@@ -114,6 +128,7 @@ export class Conversation {
 
   /** Records that the user has seen a timeline up to this message. */
   markRead({ thread }: Timeline, seq: number): void {
+    if (this.recipients && !this.recipients.mayMarkRead(seq)) return;
     const { messages = [] } = this.timeline.window.value ?? {};
     if (!thread) {
       const next = messages.find((message) => message.seq > seq && this.timeline.shows(message));
@@ -223,6 +238,11 @@ export class Conversation {
     }
   }
 
+  private loadedMessages(): Message[] {
+    const windows = [this.timeline, this.openThread].map((it) => it?.window.value?.messages ?? []);
+    return [...windows.flat(), ...this.quoted.value];
+  }
+
   private handleChange(change: Change): void {
     const { type, payload } = change;
     if (type === "updated" || (type === "deleted" && payload.pins)) this.readGroupSoon();
@@ -274,7 +294,7 @@ export class Conversation {
     if ((inbox.row(this.id)?.head_seq ?? 0) > cached.cursor.seq + MESSAGES_MAX) return;
     this.cursor = cached.cursor;
     batch(() => {
-      this.group.value ??= cached.group;
+      this.listedGroup.value ??= cached.group;
       this.timeline.show(cached.window, cached.cursor.ver ?? 0);
     });
     this.readWindowActivity();
@@ -282,9 +302,10 @@ export class Conversation {
   }
 
   private save(): void {
+    if (openId() === this.id) this.recipients?.retryUnavailable();
     const window = this.timeline.window.value;
     if (!window || window.hasNewer || !this.cursor || this.unavailable.value) return;
-    if (window.messages.some(({ body_kind }) => body_kind === UNAVAILABLE)) return;
+    if (window.messages.some(awaitsKeys)) return;
     cache.write(this.id, { window, cursor: this.cursor, group: this.group.value } satisfies Cached);
   }
 
@@ -346,11 +367,12 @@ export class Conversation {
 
   private async readGroup(): Promise<void> {
     const requestId = ++this.groupRequestId;
+    this.recipients?.readSoon();
     const knownSeq = this.cursor?.seq ?? 0;
     try {
       const group = await fetchFullGroup(this.id);
       if (requestId !== this.groupRequestId) return;
-      this.group.value = group;
+      this.listedGroup.value = group;
       const own = group.members.find(({ user_id }) => user_id === me);
       this.timeline.firstVisibleSeq.value =
         own && group.history_visibility === "joined" ? own.joined_seq : 1;

@@ -1,100 +1,144 @@
-// Loads the MLS code once the user has an end-to-end encrypted conversation. The leader tab encrypts
-// sends and decrypts events. Every tab decrypts the history that it reads.
+// Loads the encryption core after the first paint. The leader tab encrypts sends and decrypts
+// events. Every tab decrypts the history that it reads.
 
-import {
-  type ClientEvent,
-  HearthError,
-  type HistoryResponse,
-  type MessagePayload,
-  type ServerFrame,
-} from "@hearth/client";
-import type { Encryption } from "@hearth/client/mls";
-import { type Cipher, isEncrypted } from "@hearth/client/mls/link";
+import { HearthError, type HistoryResponse, type MessagePayload } from "@hearth/client";
+import { Encryption, IndexedDbKeyStore, type Notice } from "@hearth/client/mls";
+import { isEncrypted } from "@hearth/client/mls/link";
 import { signal } from "@preact/signals";
-import { deviceId, http, scoped, tabs } from "../connection/session.ts";
+import { deviceId, http, isSigningOut, me, scoped, tabs } from "../connection/session.ts";
 import { readStored, writeStored } from "../storage/local.ts";
-import { inBackground } from "./schedule.ts";
+import { t } from "../text/language.ts";
 
 export { isEncrypted };
 
-/** The `body_kind` of a message while the MLS code or the key store does not work. */
-export const UNAVAILABLE = "mls_unavailable";
+/** With more users in one warning, the earliest are dropped. */
+const NEWCOMERS_MAX = 200;
+const BASE32 = "abcdefghijklmnopqrstuvwxyz234567";
+const KIND_DIRECT = 1;
+
+/** The users who have appeared in a conversation's group since the user last dismissed them. */
+export type Newcomers = "added" | "intruders";
 
 /** Changes whenever the devices in a conversation, or the user's trust in them, may have changed. */
 export const devicesVersion = signal(0);
+export const firstPaint = Promise.withResolvers<void>();
 
 let loading: Promise<Encryption> | undefined;
+/** The latest binding of each direct conversation, which keeps the sends that await it in order. */
+const bindings = new Map<string, { peer: string; done: Promise<void> }>();
 
 export function loadEncryption(): Promise<Encryption> {
-  loading ??= create().catch((error) => {
-    loading = undefined;
-    throw error;
-  });
+  loading ??= create();
   return loading;
 }
 
-/** Returns whether this browser has keys for the account. */
-export function usesEncryption(): boolean {
-  return readStored<boolean>(scoped("encryption")) ?? false;
+/** The kind is part of the id, like the encryption. See `ConversationId` in crates/protocol/wire. */
+export function isEncryptedDirect(id: string): boolean {
+  const digit = (index: number) => BASE32.indexOf(id.charAt("cnv_".length + index));
+  return isEncrypted(id) && (((digit(0) & 1) << 2) | (digit(1) >> 3)) === KIND_DIRECT;
 }
 
-/** Sets up this device when the inbox lists its first encrypted conversation. */
-export function noteConversation(id: string): void {
-  if (isEncrypted(id) && !usesEncryption()) inBackground(loadEncryption());
+/** Fails unless `id` is the encrypted conversation with `peer` and nobody else. */
+export function bindDirect(id: string, peer: string): Promise<void> {
+  const known = bindings.get(id);
+  if (known?.peer === peer) return known.done;
+  if (!wasBound(id, peer)) writeStored(scoped(`peer/${id}`), undefined);
+  const done = loadEncryption()
+    .then((encryption) => encryption.bindDirect(id, peer))
+    .then(() => writeStored(scoped(`peer/${id}`), peer))
+    .catch((error) => {
+      bindings.delete(id);
+      throw error.code === "forbidden" ? new WrongPeerError(t.e2ee.wrongPeer) : error;
+    });
+  bindings.set(id, { peer, done });
+  return done;
 }
 
-export function apply(event: ClientEvent): void {
-  if (event.type === "connected" && tabs.isLeader && usesEncryption())
-    inBackground(loading ? loading.then((it) => it.refresh()) : loadEncryption());
-  if (event.type === "updated" && isEncrypted(event.conversation)) devicesVersion.value++;
+/** Returns whether the latest binding, possibly of an earlier visit, has succeeded with `peer`. */
+export function wasBound(id: string, peer: string): boolean {
+  return readStored(scoped(`peer/${id}`)) === peer;
 }
+
+export class WrongPeerError extends Error {}
 
 export async function decryptPage(id: string, page: HistoryResponse): Promise<HistoryResponse> {
   if (!isEncrypted(id)) return page;
   try {
     return await (await loadEncryption()).decrypt(id, page);
   } catch (error) {
-    return { ...page, messages: page.messages.map((message) => unavailable(message, error)) };
+    // A failed request is repeated.
+    if (!isLocalFailure(error)) throw error;
+    console.warn("messages could not be decrypted", error);
+    return { ...page, messages: page.messages.map(unavailable) };
   }
 }
 
-export const cipher: Cipher = {
-  send: async (id, frame) => (await loadEncryption()).send(id, frame),
-  async receive(id, frame) {
-    try {
-      return await (await loadEncryption()).receive(id, frame);
-    } catch (error) {
-      if (frame.type !== "message.new" && frame.type !== "message.edited") return frame;
-      return { ...frame, payload: unavailable(frame.payload, error) } as ServerFrame;
-    }
-  },
-};
+/** Returns whether the core or its key store has failed, as opposed to a request. */
+export function isLocalFailure(error: unknown): boolean {
+  return !(error instanceof HearthError) || error.code === "internal";
+}
+
+/** Returns whether a message has no text until keys have been loaded, approved or confirmed. */
+export function awaitsKeys(message?: MessagePayload): boolean {
+  return ["keys_unavailable", "not_approved", "unconfirmed"].includes(message?.body_kind ?? "");
+}
+
+/** Sends a read receipt over HTTP. An unapproved device sends none for encrypted messages. */
+export async function sendRead(id: string, seq: number, thread?: number): Promise<unknown> {
+  if (isEncrypted(id)) return (await loadEncryption()).sendReceipt(id, "read", seq, thread);
+  const body = { kind: "read", seq, thread } as const;
+  return http.post("/v1/conversations/{id}/receipts", { path: { id }, body });
+}
+
+export function newcomers(id: string, kind: Newcomers): string[] {
+  return readStored<string[]>(scoped(`${kind}/${id}`)) ?? [];
+}
+
+export function dismissNewcomers(id: string, kind: Newcomers, shown: string[]): void {
+  const rest = newcomers(id, kind).filter((user) => !shown.includes(user));
+  writeStored(scoped(`${kind}/${id}`), rest.length > 0 ? rest : undefined);
+  tabs.post({ kind: "encryption" });
+}
+
+function addNewcomers(id: string, kind: Newcomers, users: string[]): void {
+  const all = [...new Set([...newcomers(id, kind), ...users])].slice(-NEWCOMERS_MAX);
+  if (users.length > 0) writeStored(scoped(`${kind}/${id}`), all);
+}
 
 async function create(): Promise<Encryption> {
-  const { Encryption, IndexedDbKeyStore } = await import("./mls.ts");
-  const post = (event: ClientEvent) => tabs.post({ kind: "event", event });
+  await firstPaint.promise;
+  // Opening the key store would create it again.
+  if (isSigningOut.value) throw new Error("the user is signing out");
   const encryption = new Encryption({
     http,
+    user: me,
     device: deviceId(),
     keys: new IndexedDbKeyStore(scoped("mls")),
     proxy: true,
     forgetLeft: true,
-    onImport: (conversation) => post({ type: "outdated", conversation }),
-    onError(error, conversation) {
-      const { code, message } = error as HearthError;
-      if (code === "mls_lost") post({ type: "error", conversation, error: { code, message } });
-      else console.debug("encryption is not up to date", error);
-    },
+    onNotice,
+    onError: (error) => console.debug("encryption is not up to date", error),
   });
-  writeStored(scoped("encryption"), true);
-  encryption.refresh();
+  isSigningOut.subscribe((isLeaving) => isLeaving && encryption.close());
   return encryption;
 }
 
-/** A failed request is repeated. Any other failure must not stop the plain conversations. */
-function unavailable<Payload extends Partial<MessagePayload>>(payload: Payload, error: unknown) {
-  if (error instanceof HearthError) throw error;
-  console.warn("a message could not be decrypted", error);
-  const hidden = { mentions: undefined, meta: undefined, attachments: undefined };
-  return { ...payload, ...hidden, body: "", body_kind: UNAVAILABLE };
+/** Runs only in the tab whose operation caused the notice. */
+function onNotice(notice: Notice): void {
+  if (isSigningOut.value) return;
+  if (notice.type === "intruder") addNewcomers(notice.conversation, "intruders", [notice.user]);
+  if (notice.type === "recipients_changed" && !isEncryptedDirect(notice.conversation)) {
+    const others = notice.added.filter((user) => user !== me);
+    addNewcomers(notice.conversation, "added", others);
+  }
+  if (notice.type === "imported")
+    for (const conversation of notice.conversations)
+      tabs.post({ kind: "event", event: { type: "outdated", conversation } });
+  tabs.post({ kind: "encryption", notice });
+}
+
+function unavailable(message: MessagePayload): MessagePayload {
+  const { message_id, sender, device_id, seq, ver, epoch, ts_ms, thread, deleted } = message;
+  const envelope = { message_id, sender, device_id, seq, ver, epoch, ts_ms, thread, deleted };
+  return { ...envelope, body: "", body_kind: "keys_unavailable" };
 }

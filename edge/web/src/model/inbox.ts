@@ -12,7 +12,7 @@ import { computed, effect, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
 import { summaryOf } from "../text/files.ts";
 import { foldName } from "../text/names.ts";
-import { isEncrypted, noteConversation } from "./encryption.ts";
+import { isEncrypted, isEncryptedDirect, sendRead } from "./encryption.ts";
 import { mentionsMe } from "./mentions.ts";
 import { blocked, matches, nameOf, ownProfile, profile } from "./people.ts";
 import { coalesce, inBackground } from "./schedule.ts";
@@ -74,6 +74,13 @@ export const badge = computed(() =>
     return sum + (count || Number(row.settings.marked_unread));
   }, 0),
 );
+
+const hasEncrypted = computed(() => sorted.value.some((row) => isEncrypted(row.conversation_id)));
+
+/** Returns whether the user has an encrypted conversation. */
+export function usesEncryption(): boolean {
+  return hasEncrypted.value;
+}
 
 /** Divides rows into the sections of the sidebar, in their order. */
 export function sections(rows: Row[]) {
@@ -138,10 +145,9 @@ export async function refresh(): Promise<void> {
   do {
     const page = await http.get("/v1/inbox", { query: { cursor, limit: cursor ? 200 : 50 } });
     const next = new Map(rows.value);
-    for (const entry of page.conversations) {
+    for (const entry of page.conversations.map(withoutPreview).map(withKindOfId)) {
       const id = entry.conversation_id;
       missing.delete(id);
-      noteConversation(id);
       const old = next.get(id);
       const { settings } = old && (configuredAt.get(id) ?? 0) > since ? old : entry;
       const justLeft = isFresh(id) && !old;
@@ -200,8 +206,8 @@ export function markRead(conversation: string, seq: number): void {
 
 export async function markUnread(id: string): Promise<void> {
   // The SDK drops its batched receipt once the mark is set, so the cursor is saved first.
-  const body = { kind: "read", seq: row(id)?.read_seq ?? 0 } as const;
-  if (body.seq) await http.post("/v1/conversations/{id}/receipts", { path: { id }, body });
+  const seq = row(id)?.read_seq;
+  if (seq) await sendRead(id, seq);
   await configure(id, { marked_unread: true });
 }
 
@@ -241,6 +247,7 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
       if (event.payload.seq > row.read_seq || row.mentions > 0) recountSoon();
       const preview = event.type === "edited" ? event.payload.body.slice(0, PREVIEW_CHARS) : "";
       if (row.last?.seq !== event.payload.seq) return undefined;
+      if (event.type === "edited" && event.payload.sender !== row.last.sender) return undefined;
       return { last: { ...row.last, preview, deleted: event.type === "deleted" } };
     }
     case "receipt": {
@@ -305,9 +312,22 @@ function merge(entry: InboxEntry, old: Row | undefined, oldIsFresh: boolean): Ro
   return readUpTo({ ...row, last }, Math.max(entry.read_seq, localReadSeq));
 }
 
+/** The edge cannot know the text of an encrypted message, so any preview from it is forged. */
+function withoutPreview(entry: InboxEntry): InboxEntry {
+  if (!entry.last || !isEncrypted(entry.conversation_id)) return entry;
+  return { ...entry, last: { ...entry.last, preview: "" } };
+}
+
+/** The server must not present an encrypted group as a direct conversation, or the reverse. */
+function withKindOfId(row: Row): Row {
+  if (isEncryptedDirect(row.conversation_id))
+    return { ...row, kind: "direct", name: null, avatar_media_id: undefined };
+  return isEncrypted(row.conversation_id) ? { ...row, kind: "group", counterpart: undefined } : row;
+}
+
 function put(row: Row): void {
   changedAt.set(row.conversation_id, Date.now());
-  rows.value = new Map(rows.value).set(row.conversation_id, row);
+  rows.value = new Map(rows.value).set(row.conversation_id, withKindOfId(row));
 }
 
 function remove(id: string): void {

@@ -7,6 +7,7 @@ import { isOpen, paths } from "../route.ts";
 import { summaryOf } from "../text/files.ts";
 import { isolate, t } from "../text/language.ts";
 import { chime, claimAlert, isQuietTime } from "./alerts.ts";
+import { isEncrypted } from "./encryption.ts";
 import { focused } from "./focus.ts";
 import * as inbox from "./inbox.ts";
 import { excerpt, loadNames, mentionsMe } from "./mentions.ts";
@@ -51,8 +52,6 @@ export function apply(event: ClientEvent): void {
   if (event.type === "message") inBackground(notify(event));
   if (event.type === "edited") replace(event);
   if (event.type === "deleted") awaitingNames.delete(`${event.conversation}/${event.payload.seq}`);
-  if (event.type === "error" && event.error.code === "mls_lost")
-    toast({ text: errorText(event.error) });
   if (event.type === "rewound") lastNotifiedSeq.set(event.conversation, event.seq);
 }
 
@@ -113,10 +112,12 @@ function replace({ conversation, payload }: EventOf<"edited">): void {
   const { seq, sender, body, mentions = [] } = payload;
   const key = `${conversation}/${seq}`;
   const waiting = awaitingNames.get(key);
-  if (waiting) awaitingNames.set(key, { ...waiting, body, mentions });
+  if (waiting?.sender === sender) awaitingNames.set(key, { ...waiting, body, mentions });
   const text = () => {
     const preview = excerpt(body, mentions);
-    return inbox.row(conversation)?.name ? `${isolate(nameOf(sender))}: ${preview}` : preview;
+    // The title is from the original, whose sender may not have been authenticated.
+    const needsName = inbox.row(conversation)?.name || isEncrypted(conversation);
+    return needsName ? `${isolate(nameOf(sender))}: ${preview}` : preview;
   };
   const shown = toasts.value.find(({ from }) => from?.conversation === conversation);
   if (shown?.from?.seq === seq) toast({ ...shown, text: text() });
@@ -147,7 +148,7 @@ export function toastOnError(work: Promise<unknown>): void {
   work.catch((error) => toast({ text: errorText(error) }));
 }
 
-function toast(next: Toast): void {
+export function toast(next: Toast): void {
   const others = toasts.value.filter(({ from }) => from?.conversation !== next.from?.conversation);
   toasts.value = [...others, next].slice(-TOASTS_MAX);
   setTimeout(() => dismiss(next), TOAST_MS);

@@ -3,6 +3,10 @@
 import type { ClientEvent, Operation, OutboxEntry } from "@hearth/client";
 import { computed, signal } from "@preact/signals";
 import { tabs } from "../connection/session.ts";
+import { t } from "../text/language.ts";
+import { bindDirect, isEncryptedDirect, wasBound } from "./encryption.ts";
+import * as inbox from "./inbox.ts";
+import { inBackground } from "./schedule.ts";
 
 /**
  * An ack may arrive before its change, so this many acknowledged entries are kept to avoid flicker.
@@ -17,6 +21,15 @@ export const pendingCount = computed(
 let persistRequested = false;
 
 export async function enqueue(operation: Operation, id?: string): Promise<void> {
+  const { conversation } = operation;
+  if (isEncryptedDirect(conversation) && operation.type !== "message.delete") {
+    const shownPeer = inbox.row(conversation)?.counterpart;
+    if (!shownPeer) throw new Error(t.e2ee.wrongPeer);
+    const bound = bindDirect(conversation, shownPeer);
+    // Binding takes the conversation's lock, which a request can hold during an outage.
+    if (wasBound(conversation, shownPeer)) inBackground(bound);
+    else await bound;
+  }
   await tabs.enqueue(operation, id);
   if (!persistRequested) navigator.storage?.persist();
   persistRequested = true;

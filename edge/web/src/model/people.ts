@@ -12,7 +12,7 @@ import type {
 import { computed, effect, type Signal, signal } from "@preact/signals";
 import { account, cache, http, me, online, scoped, tabs } from "../connection/session.ts";
 import { readStored, storedSignal, writeStored } from "../storage/local.ts";
-import { t } from "../text/language.ts";
+import { isolate, language, t } from "../text/language.ts";
 import { cleanName, distinguish, foldName, handleOf, isOpaque } from "../text/names.ts";
 import { formatShort } from "../text/time.ts";
 import { idle } from "./idle.ts";
@@ -31,6 +31,7 @@ const BATCH = 50;
 const DISPLAY_NAME_BYTES = 128;
 /** A shorter query would match generated ids by accident. */
 const ID_QUERY_MIN = 6;
+const LISTED_NAMES_MAX = 3;
 const WATCHED_MAX = 200;
 
 export const ownProfile = signal<MePayload | undefined>(undefined);
@@ -92,6 +93,14 @@ export function profile(user: string): UserPayload | undefined {
 export function nameOf(user: string): string {
   const handle = distinguishingHandle(user);
   return handle ? `${plainName(user)} (${handle})` : plainName(user);
+}
+
+/** Returns the first few names and the number of the others, for use inside a sentence. */
+export function listNames(users: string[]): string {
+  const listed = users.slice(0, LISTED_NAMES_MAX).map((user) => isolate(nameOf(user)));
+  const others = users.length - listed.length;
+  if (others > 0) listed.push(t.morePeople(String(others)));
+  return new Intl.ListFormat(language.value).format(listed);
 }
 
 /** Returns the username of a built-in account whose profile is cached. */

@@ -1,14 +1,17 @@
 // Connects the model to the session, and dispatches every event to each part of the model.
 
 import type { ClientEvent } from "@hearth/client";
+import type { Notice } from "@hearth/client/mls";
 import { batch } from "@preact/signals";
 import { http, openSession, state } from "../connection/session.ts";
 import type { Account } from "../identity/account.ts";
 import { writeStored } from "../storage/local.ts";
+import { t } from "../text/language.ts";
 import { opened } from "./conversation.ts";
 import * as deletion from "./deletion.ts";
-import * as encryption from "./encryption.ts";
+import { devicesVersion, loadEncryption } from "./encryption.ts";
 import * as inbox from "./inbox.ts";
+import * as keys from "./keys.ts";
 import * as login from "./login.ts";
 import * as notices from "./notices.ts";
 import * as outbox from "./outbox.ts";
@@ -33,7 +36,7 @@ export function onEvent(listener: (event: ClientEvent) => void): () => void {
 /** Starts the model. Resolves once the cache has been read, without waiting for the network. */
 export async function start(account: Account): Promise<void> {
   const event = (event: ClientEvent) => batch(() => dispatch(event));
-  openSession(account, { event, elected, signedOut, cipher: encryption.cipher });
+  openSession(account, { event, elected, encryptionChanged, signedOut, cipher: loadEncryption });
   await Promise.all([people.restore(), inbox.restore()]);
   push.start();
   refresh();
@@ -48,7 +51,7 @@ function dispatch(event: ClientEvent): void {
   }
   if (event.type === "connected") refresh();
   threads.apply(event);
-  for (const part of [notices, inbox, outbox, people, push, typing, upgrade, deletion, encryption])
+  for (const part of [notices, inbox, outbox, people, push, typing, upgrade, deletion, keys])
     part.apply(event);
   login.apply(event);
   roles.apply(event);
@@ -71,6 +74,13 @@ function elected(): void {
   people.sendPresence();
   people.watch([]);
   for (const conversation of opened.values()) conversation.follow();
+}
+
+function encryptionChanged(notice?: Notice): void {
+  devicesVersion.value++;
+  if (notice?.type === "lost") notices.toast({ text: t.errors.mls_lost });
+  if (notice?.type === "status_changed" && keys.keys.value) inBackground(keys.readKeys());
+  for (const conversation of opened.values()) conversation.recipients?.onChanged(notice);
 }
 
 function signedOut(): void {

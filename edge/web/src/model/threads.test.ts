@@ -2,6 +2,7 @@ import { expect, test, vi } from "vitest";
 import { followed, refresh, unread } from "./threads.ts";
 
 const get = vi.hoisted(() => vi.fn());
+vi.mock("./encryption.ts", () => ({}));
 vi.mock("../connection/session.ts", () => ({ http: { get } }));
 vi.mock("../route.ts", () => ({ route: { value: { view: "home" } } }));
 

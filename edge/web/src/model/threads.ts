@@ -5,6 +5,7 @@ import type { ClientEvent, ThreadPayload, ThreadsResponse } from "@hearth/client
 import { computed, signal } from "@preact/signals";
 import { http } from "../connection/session.ts";
 import { route } from "../route.ts";
+import { sendRead } from "./encryption.ts";
 import { Pages } from "./pages.ts";
 import { coalesce } from "./schedule.ts";
 
@@ -96,8 +97,7 @@ export async function markRead(id: string, thread: number, upTo: number): Promis
   if (inFlight) return;
   try {
     for (let seq = upTo; seq > readSeq(id, thread); seq = reading.get(key) ?? 0) {
-      const body = { kind: "read", seq, thread } as const;
-      await http.post("/v1/conversations/{id}/receipts", { path: { id }, body });
+      await sendRead(id, seq, thread);
       update(id, thread, { read_seq: seq });
     }
   } finally {

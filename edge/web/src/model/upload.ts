@@ -1,6 +1,7 @@
 // A file that the user attaches. The upload starts immediately, while the user is still typing.
 
 import { type AttachmentPayload, FileUpload } from "@hearth/client";
+import { encryptFile } from "@hearth/client/mls";
 import { signal } from "@preact/signals";
 import { http } from "../connection/session.ts";
 import { isEncrypted } from "./encryption.ts";
@@ -51,7 +52,7 @@ export class Upload {
 async function prepare(plain: File, conversation: string) {
   const transferOf = (file: File) => new FileUpload(http, file, { proxy: true });
   if (!isEncrypted(conversation)) return { transfer: transferOf(plain) };
-  const { file, attachment } = await (await import("./mls.ts")).encryptFile(plain);
+  const { file, attachment } = await encryptFile(plain);
   // The server cannot measure an encrypted picture.
   const picture = PICTURE_TYPE.test(plain.type)
     ? await createImageBitmap(plain).catch(() => undefined)

@@ -494,72 +494,39 @@ export const de = {
   typeToConfirm: (word) => `Gib zur Bestätigung „${word}“ ein`,
 
   e2ee: {
-    signOutWarning:
-      "Entwürfe, ungesendete Nachrichten und Schlüssel werden aus diesem Browser entfernt. Ohne Sicherung oder anderes Gerät verlierst du den Zugang zu deinen verschlüsselten Nachrichten.",
     title: "Ende-zu-Ende-Verschlüsselung",
     encrypted: "Ende-zu-Ende-verschlüsselt",
     message: "Verschlüsselte Nachricht",
     createHint:
       "Nur die Geräte der Mitglieder können Nachrichten und Dateien lesen. Das lässt sich später nicht ändern.",
-    explanation:
-      "Nur diese Geräte können neue Nachrichten lesen. Der Server sieht weiterhin die Mitglieder, den Namen, Reaktionen und wann Nachrichten gesendet werden.",
-    unavailable:
-      "Die Verschlüsselung funktioniert in diesem Browser gerade nicht. Lade die Seite neu oder aktualisiere den Browser.",
-    joining:
-      "Dieses Gerät ist der verschlüsselten Unterhaltung noch nicht beigetreten. Deine Nachrichten warten so lange.",
-    absent: (name) =>
-      `${name} hat noch kein Gerät mit Verschlüsselung und kann nicht lesen, was du vor dem nächsten Öffnen von Hearth sendest.`,
-    someAbsent:
-      "Einige Mitglieder haben noch kein Gerät mit Verschlüsselung und können nicht lesen, was du sendest, bevor sie Hearth wieder öffnen.",
-    changed: (name) => `${name} hat ein neues Gerät, das diese Unterhaltung lesen kann.`,
-    ownChanged: "Dein Konto hat ein neues Gerät, das diese Unterhaltung lesen kann.",
-    review: "Prüfen",
-    dismiss: "Ausblenden",
-    devices: "Geräte",
     ownDevices: "Deine Geräte",
-    newDevice: "Neu",
-    verify: (name) => `${name} verifizieren`,
-    compare:
-      "Vergleicht diese Sicherheitsnummer persönlich oder am Telefon. Wenn ihr dieselbe Nummer seht, gibt sich kein anderes Gerät als einer von euch aus.",
-    compareOwn:
-      "Prüfe, ob jedes dieser Geräte dir gehört und diese Sicherheitsnummer zeigt. Trenne alle anderen in den Einstellungen.",
-    markVerified: "Als verifiziert markieren",
-    numberChanged:
-      "Die Geräte haben sich gerade geändert. Öffne diesen Dialog erneut und vergleiche die neue Nummer.",
     searchLocal: "Verschlüsselte Unterhaltungen durchsuchen",
     searchHint:
       "Durchsucht die Nachrichten, die dieses Gerät entschlüsselt hat. Deine Suche bleibt auf diesem Gerät.",
     forwardHint: "Diese Nachricht lässt sich nur an verschlüsselte Unterhaltungen weiterleiten.",
     reportHint:
       "Die Moderation sieht deinen Namen und diese eine Nachricht. Die Meldung legt sie und ihre Dateien auch dem Server offen.",
-    ready:
-      "Dieses Gerät ist bereit für verschlüsselte Unterhaltungen. Beim Abmelden werden seine Schlüssel und seine Kopie der Nachrichten gelöscht.",
-    transfer: "Verlauf an meine Geräte senden",
-    transferHint:
-      "Ein neues Gerät kann frühere Nachrichten erst lesen, wenn du sie von hier sendest. Sie gehen an alle deine Geräte, prüfe also diese zuerst in den Details einer verschlüsselten Unterhaltung.",
-    transferred: "Der Verlauf wurde gesendet.",
-    backup: "Sicherung",
-    backUp: "Sicherung erstellen",
-    backupHint:
-      "Sichert die Nachrichten auf diesem Gerät mit einem Wiederherstellungscode und sendet sie an deine anderen Geräte. Spätere Nachrichten brauchen eine neue Sicherung.",
-    keepCode:
-      "Bewahre diesen Code sicher auf. Er wird nur einmal angezeigt, und niemand kann ihn für dich wiederherstellen.",
-    code: "Wiederherstellungscode einer Sicherung",
-    restore: "Sicherung wiederherstellen",
-    restored: "Die Sicherung wurde wiederhergestellt.",
-    wrongCode: "Zu diesem Code gibt es keine Sicherung.",
-    deviceCount: plural("de", { one: "# Gerät", other: "# Geräte" }),
-    trust: {
-      unverified: "Nicht verifiziert",
-      verified: "Verifiziert",
-      changed: "Neues Gerät",
+    notEncrypted:
+      "Der Server hat keine verschlüsselte Unterhaltung erstellt. Eine Unterhaltung ohne Schloss ist nicht verschlüsselt.",
+    wrongPeer:
+      "Diese Unterhaltung könnte mit jemand anderem als der angezeigten Person sein. Deshalb wird nichts gesendet.",
+    cannotRead: (names) => `Nicht lesbar für ${names}`,
+    waiting: {
+      approval: "Wartet auf die Freigabe dieses Geräts",
+      no_device: (names) => `Wartet auf ein eingerichtetes Gerät von ${names}`,
+      confirmation: (names) => `Wartet, bis du die neue Sicherheitsnummer von ${names} prüfst`,
     },
     unreadable: {
-      mls_not_a_recipient:
+      not_for_device:
         "Diese Nachricht wurde gesendet, bevor dieses Gerät beigetreten ist, und lässt sich hier nicht entschlüsseln.",
-      mls_invalid:
+      not_approved: "Diese Nachricht ist nicht lesbar, solange dieses Gerät nicht freigegeben ist.",
+      unconfirmed:
+        "Diese Nachricht bleibt verborgen, bis du die neue Sicherheitsnummer der Person verifizierst oder akzeptierst.",
+      damaged:
         "Diese Nachricht ließ sich nicht entschlüsseln oder prüfen. Bitte darum, sie noch einmal zu senden.",
-      mls_unavailable:
+      not_authentic:
+        "Diese Nachricht hat eine Sicherheitsprüfung nicht bestanden und könnte gefälscht sein. Sie wird nicht angezeigt.",
+      keys_unavailable:
         "Dieser Browser kann gerade keine Nachrichten entschlüsseln. Lade die Seite neu oder aktualisiere den Browser.",
     },
   },

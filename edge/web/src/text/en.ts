@@ -479,72 +479,38 @@ export const en = {
   typeToConfirm: (word: string) => `Type “${word}” to confirm`,
 
   e2ee: {
-    signOutWarning:
-      "Drafts, unsent messages and encryption keys will be removed from this browser. Without a backup or another device, you lose access to your encrypted messages.",
     title: "End-to-end encryption",
     encrypted: "End-to-end encrypted",
     message: "Encrypted message",
     createHint:
       "Only the members' devices can read the messages and files. This cannot be changed later.",
-    explanation:
-      "Only these devices can read new messages. The server still sees the members, the name, reactions, and when messages are sent.",
-    unavailable:
-      "Encryption does not work in this browser right now. Reload the page, or update the browser.",
-    joining:
-      "This device has not joined the encrypted conversation yet. Your messages wait until it has.",
-    absent: (name: string) =>
-      `${name} has no device with encryption yet, and cannot read what you send before they next open Hearth.`,
-    someAbsent:
-      "Some members have no device with encryption yet, and cannot read what you send before they next open Hearth.",
-    changed: (name: string) => `${name} has a new device that can read this conversation.`,
-    ownChanged: "Your account has a new device that can read this conversation.",
-    review: "Review",
-    dismiss: "Dismiss",
-    devices: "Devices",
     ownDevices: "Your devices",
-    newDevice: "New",
-    verify: (name: string) => `Verify ${name}`,
-    compare:
-      "Compare this safety number in person or on a call. If you both see the same number, no other device is posing as either of you.",
-    compareOwn:
-      "Check that each of these devices is yours and shows this safety number. Disconnect any other in the settings.",
-    markVerified: "Mark as verified",
-    numberChanged:
-      "The devices have just changed. Open this dialog again and compare the new number.",
     searchLocal: "Search encrypted conversations",
     searchHint:
       "Searches the messages that this device has decrypted. Your search stays on this device.",
     forwardHint: "This message can be forwarded only to encrypted conversations.",
     reportHint:
       "Moderators will see your name and this one message. The report also reveals it and its files to the server.",
-    ready:
-      "This device is ready for encrypted conversations. Signing out deletes its keys and its copy of their messages.",
-    transfer: "Send history to my devices",
-    transferHint:
-      "A new device cannot read earlier messages until you send them from here. They go to all your devices, so check them first in the details of an encrypted conversation.",
-    transferred: "The history was sent.",
-    backup: "Backup",
-    backUp: "Create a backup",
-    backupHint:
-      "Stores the messages on this device under a recovery code, and sends them to your other devices. Later messages need a new backup.",
-    keepCode:
-      "Keep this code in a safe place. It is shown only once, and nobody can recover it for you.",
-    code: "Recovery code of a backup",
-    restore: "Restore the backup",
-    restored: "The backup was restored.",
-    wrongCode: "No backup has this recovery code.",
-    deviceCount: plural("en", { one: "# device", other: "# devices" }),
-    trust: {
-      unverified: "Not verified",
-      verified: "Verified",
-      changed: "New device",
+    notEncrypted:
+      "The server did not create an encrypted conversation. A conversation without a lock is not encrypted.",
+    wrongPeer:
+      "This conversation may be with somebody other than the person shown, so nothing is sent.",
+    cannotRead: (names: string) => `${names} cannot read this message`,
+    waiting: {
+      approval: "Waiting until this device is approved",
+      no_device: (names: string) => `Waiting for ${names} to set up a device`,
+      confirmation: (names: string) =>
+        `Waiting for you to review the new safety number of ${names}`,
     },
     unreadable: {
-      mls_not_a_recipient:
+      not_for_device:
         "This message was sent before this device joined, so it cannot be decrypted here.",
-      mls_invalid:
-        "This message could not be decrypted or verified. Ask the sender to send it again.",
-      mls_unavailable:
+      not_approved: "This message cannot be read until this device is approved.",
+      unconfirmed:
+        "This message is hidden until you verify or accept the sender's new safety number.",
+      damaged: "This message could not be decrypted or verified. Ask the sender to send it again.",
+      not_authentic: "This message failed a security check and may be forged, so it is not shown.",
+      keys_unavailable:
         "This browser cannot decrypt messages right now. Reload the page, or update the browser.",
     },
   },

@@ -17,10 +17,14 @@ export function duration(ms: number): string {
   return padded.join(":").replace(/^(00:)?0?/, "");
 }
 
+export function isUndecrypted({ body_kind = "" }: { body_kind?: string }): boolean {
+  return Object.hasOwn(t.e2ee.unreadable, body_kind);
+}
+
 /** Returns a message's text, or its file names if it has only attachments. */
 export function summaryOf(message: MessageContent & { body_kind?: string }): string {
-  const { body, body_kind, attachments = [] } = message;
-  if (body_kind?.startsWith("mls_")) return t.e2ee.message;
+  const { body, attachments = [] } = message;
+  if (isUndecrypted(message)) return t.e2ee.message;
   // The extension of a recording depends on the sender's browser, and means nothing to a reader.
   const names = attachments.map(({ name, content_type }) =>
     content_type?.startsWith("audio/") ? name?.replace(/\.\w+$/, "") : name,

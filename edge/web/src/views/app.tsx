@@ -4,6 +4,7 @@
 import { useSignalEffect } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { me } from "../connection/session.ts";
+import { firstPaint } from "../model/encryption.ts";
 import { badge } from "../model/inbox.ts";
 import { announcement } from "../model/notices.ts";
 import { nameOf } from "../model/people.ts";
@@ -30,6 +31,7 @@ const LIST_VIEWS = {
 
 export function App() {
   useEffect(() => addEventListener("keydown", onShortcut), []);
+  useEffect(() => firstPaint.resolve(), []);
   useSignalEffect(() => {
     document.title = `${badge.value ? `(${badge.value}) ` : ""}Hearth · ${nameOf(me)}`;
     if (navigator.setAppBadge) inBackground(navigator.setAppBadge(badge.value));

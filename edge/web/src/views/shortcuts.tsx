@@ -1,7 +1,6 @@
 // The global keyboard shortcuts, and the dialog that lists all shortcuts.
 
 import { hasFeature } from "../identity/config.ts";
-import { usesEncryption } from "../model/encryption.ts";
 import * as inbox from "../model/inbox.ts";
 import { navigate, openId, paths } from "../route.ts";
 import { t } from "../text/language.ts";
@@ -29,7 +28,9 @@ export function onShortcut(event: KeyboardEvent): void {
   const { key, altKey, shiftKey } = event;
   // If search is not offered, leave the key to the browser.
   const handler =
-    key === "f" && (hasFeature("search") || usesEncryption()) ? showSearch : WITH_COMMAND[key];
+    key === "f" && (hasFeature("search") || inbox.usesEncryption())
+      ? showSearch
+      : WITH_COMMAND[key];
   const command = (event.ctrlKey || event.metaKey) && !altKey && handler;
   const id = openId();
   if (command) command();

@@ -42,9 +42,13 @@ class ChatFixture {
     return new Tab(await context.newPage());
   }
 
-  /** Signs the user in on a new device, and opens the conversation if one is given. */
-  async signIn(user: User, conversation?: string, { admin = false } = {}): Promise<Tab> {
-    const tab = await this.newDevice();
+  /** Signs the user in, by default on a new device, and opens the conversation if one is given. */
+  async signIn(
+    user: User,
+    conversation?: string,
+    { admin = false, device }: { admin?: boolean; device?: Tab } = {},
+  ): Promise<Tab> {
+    const tab = device ?? (await this.newDevice());
     await tab.page.goto(`${user.edge}/${conversation ? `#/c/${conversation}` : ""}`);
     if (admin) await tab.toggle("As an administrator", true);
     await tab.page.getByLabel("Your name").fill(user.id);

@@ -60,7 +60,7 @@ export function Devices() {
   );
 }
 
-function deviceName(id: string): string {
+export function deviceName(id: string): string {
   const parts = parseDeviceId(id);
   return parts ? t.account.deviceName(parts.browser, parts.system) : id;
 }

@@ -115,7 +115,9 @@ function Footer({ pane }: { pane: PaneState }) {
   const composer = restriction ? <p class="note">{restriction}</p> : <Composer pane={pane} />;
   return (
     <footer>
-      {!thread && isEncrypted(id) && <DeviceWarnings conversation={pane.conversation} />}
+      {isEncrypted(id) && (
+        <DeviceWarnings conversation={pane.conversation} inThread={Boolean(thread)} />
+      )}
       <div class="failures">
         {failed.map((entry) => (
           <Failure key={entry.id} pane={pane} entry={entry} />

@@ -46,8 +46,8 @@ export function Details({ conversation }: { conversation: Conversation }) {
           <ActionChips actions={historyActions(conversation)} />
         </div>
       </div>
-      {isEncrypted(conversation.id) && <DeviceList id={conversation.id} />}
-      {!other && <Members conversation={conversation} group={group} />}
+      {isEncrypted(conversation.id) && <DeviceList conversation={conversation} />}
+      {group.kind !== "direct" && <Members conversation={conversation} group={group} />}
       <OwnSettings row={row} />
       {conversation.canModerate.value && <Rules group={group} />}
       <Placement group={group} />

@@ -3,6 +3,8 @@
 import { useRef, useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
 import { addRecent, allEmoji, emojiPreferences } from "../../model/emoji.ts";
+import { isEncrypted } from "../../model/encryption.ts";
+import { openId } from "../../route.ts";
 import { type Emoji, searchEmoji, TONES, withTone } from "../../text/emoji.ts";
 import { t } from "../../text/language.ts";
 import { useFetch } from "../controls/answer.tsx";
@@ -54,7 +56,9 @@ function Picker({ onPick, isReaction }: Props) {
   const ref = useRef<HTMLElement>(null);
   const [query, setQuery] = useState("");
   const [category, setCategory] = useState<Category>("recent");
-  const limits = useFetch(async () => (isReaction ? http.get("/v1/limits") : undefined)).data;
+  // An encrypted conversation shows no reactions that consist of words.
+  const hasCustom = isReaction && !isEncrypted(openId() ?? "");
+  const limits = useFetch(async () => (hasCustom ? http.get("/v1/limits") : undefined)).data;
   const custom = (limits?.custom_reactions ?? []).filter((name) =>
     query ? name.toLowerCase().includes(query.toLowerCase()) : category === "recent",
   );

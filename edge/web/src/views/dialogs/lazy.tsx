@@ -38,15 +38,14 @@ export const ChangePassword = onDemand(
   async () => (await import("../account/forms.tsx")).ChangePassword,
 );
 export const Devices = onDemand(async () => (await import("../account/devices.tsx")).Devices);
-export const DeviceList = onDemand(
-  async () => (await import("../encryption/devices.tsx")).DeviceList,
-);
-export const DeviceWarnings = onDemand(
-  async () => (await import("../encryption/devices.tsx")).DeviceWarnings,
-);
+const encryptionViews = () => import("../encryption/views.ts");
+export const DeviceList = onDemand(async () => (await encryptionViews()).DeviceList);
+export const DeviceWarnings = onDemand(async () => (await encryptionViews()).DeviceWarnings);
 export const EncryptionSettings = onDemand(
-  async () => (await import("../encryption/history.tsx")).EncryptionSettings,
+  async () => (await encryptionViews()).EncryptionSettings,
 );
+export const SetUpNotice = onDemand(async () => (await encryptionViews()).SetUpNotice);
+export const SignOut = onDemand(async () => (await encryptionViews()).SignOut);
 export const Forward = onDemand(async () => (await import("./forward.tsx")).Forward);
 const JumpToDate = onDemand(async () => (await import("./history.tsx")).JumpToDate);
 export const Restrict = onDemand(async () => (await import("./bans.tsx")).Restrict);

@@ -1,9 +1,10 @@
 // Starts a direct conversation, a group or a channel.
 
-import type { Durability, GroupPayload } from "@hearth/client";
+import type { Durability, Failure, GroupPayload } from "@hearth/client";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
 import { config, hasFeature } from "../../identity/config.ts";
+import { bindDirect, isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { hasDirectory } from "../../model/people.ts";
@@ -21,7 +22,8 @@ export function NewConversation({ open = false }) {
   const [kind, setKind] = useState<(typeof KINDS)[number]>(open ? "group" : "direct");
   const [wanted, setWanted] = useState(false);
   const policy = useFetch(() => http.get("/v1/limits")).data?.e2ee;
-  const mayEncrypt = kind !== "channel" && policy !== "off";
+  // A late answer must not turn off what the user has turned on.
+  const mayEncrypt = kind !== "channel" && (policy !== "off" || wanted);
   const encrypted = mayEncrypt && (wanted || policy === "required");
   const encryption = encrypted ? "mls" : undefined;
   return (
@@ -69,16 +71,18 @@ function NewGroup({ kind, encryption, open }: GroupProps) {
       durability: (durability as Durability) || undefined,
     };
     openGroup(
-      await http.post("/v1/groups", {
-        body: {
-          kind,
-          encryption,
-          join_policy: mayOpen && isOpen ? "open" : undefined,
-          name: name.trim(),
-          members: await people.all(person),
-          ...placement,
-        },
-      }),
+      await http
+        .post("/v1/groups", {
+          body: {
+            kind,
+            encryption,
+            join_policy: mayOpen && isOpen ? "open" : undefined,
+            name: name.trim(),
+            members: await people.all(person),
+            ...placement,
+          },
+        })
+        .catch(explainRefusal(encryption)),
     );
   };
   return (
@@ -98,13 +102,23 @@ function NewGroup({ kind, encryption, open }: GroupProps) {
 /** Opens the plain conversation with a user, unless encryption is requested or required. */
 export async function openDirect(user_id: string, encryption?: "mls"): Promise<void> {
   const open = (encryption?: "mls") =>
-    http.post("/v1/conversations", { body: { kind: "direct", user_id, encryption } });
+    http
+      .post("/v1/conversations", { body: { kind: "direct", user_id, encryption } })
+      .catch(explainRefusal(encryption));
   const group = await open(encryption).catch(async (error) => {
     const isRefused = !encryption && error.code !== "unreachable";
     if (isRefused && (await http.get("/v1/limits")).e2ee === "required") return open("mls");
     throw error;
   });
+  if (isEncrypted(group.conversation_id)) await bindDirect(group.conversation_id, user_id);
   openGroup(group);
+}
+
+/** The SDK fails with `unsupported` if the server returns a plain conversation instead. */
+function explainRefusal(encryption?: "mls") {
+  return (error: Failure): never => {
+    throw encryption && error.code === "unsupported" ? new Error(t.e2ee.notEncrypted) : error;
+  };
 }
 
 export function openGroup(group: GroupPayload, { replace = false } = {}): void {

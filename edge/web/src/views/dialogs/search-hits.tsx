@@ -4,6 +4,7 @@ import type { SearchHit, SearchResponse } from "@hearth/client";
 import { useEffect, useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
 import { open } from "../../model/conversation.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
 import { close } from "../controls/dialog.tsx";
@@ -69,10 +70,12 @@ export function mergeHits(main: Hits, ...others: Hits[]): Hits {
 }
 
 function append(previous: SearchResponse | undefined, page: SearchResponse): SearchResponse {
-  if (!previous) return page;
+  // The server cannot search encrypted messages, so such a hit is forged.
+  const hits = page.hits.filter((hit) => !isEncrypted(hit.conversation_id));
+  if (!previous) return { ...page, hits };
   return {
     ...page,
-    hits: [...previous.hits, ...page.hits],
+    hits: [...previous.hits, ...hits],
     complete: previous.complete && page.complete,
   };
 }

@@ -5,7 +5,7 @@ import { type Signal, signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { hasFeature } from "../../identity/config.ts";
-import { isEncrypted, usesEncryption } from "../../model/encryption.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { privateMentions, snippetParts } from "../../model/mentions.ts";
 import { nameOf } from "../../model/people.ts";
@@ -30,7 +30,7 @@ const localQuery = signal("");
 
 export function Search() {
   const [isLocal, setLocal] = useState(() => isEncrypted(openId() ?? "") || !hasFeature("search"));
-  const source = usesEncryption() && hasFeature("search") && (
+  const source = inbox.usesEncryption() && hasFeature("search") && (
     <Switch label={t.e2ee.searchLocal} on={isLocal} onChange={setLocal} />
   );
   return (
@@ -119,7 +119,7 @@ function ServerSearch({ source }: { source: ComponentChildren }) {
       <QueryField query={query} onKeyDown={suggestions.onKey} {...suggestions.aria} />
       {suggestions.list}
       {source}
-      {openId() && !conversation && (
+      {openId() && !isEncrypted(openId() ?? "") && !conversation && (
         <Switch label={t.onlyHere} on={onlyHere} onChange={setOnlyHere} />
       )}
       <p class={error ? "error" : "hint"} aria-live="polite">

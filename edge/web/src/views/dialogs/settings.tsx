@@ -5,7 +5,7 @@ import type { Signal } from "@preact/signals";
 import { account, signOut } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { layout } from "../../model/appearance.ts";
-import { usesEncryption } from "../../model/encryption.ts";
+import { usesEncryption } from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import {
   availability,
@@ -25,7 +25,14 @@ import { Avatar } from "../controls/avatar.tsx";
 import { close, confirm, Dialog, show } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
-import { AvatarEditor, ChangePassword, Devices, EncryptionSettings, showOwnData } from "./lazy.tsx";
+import {
+  AvatarEditor,
+  ChangePassword,
+  Devices,
+  EncryptionSettings,
+  SignOut,
+  showOwnData,
+} from "./lazy.tsx";
 import { NotificationSettings } from "./notifications.tsx";
 
 const theme = storedSignal<keyof typeof t.themes>("theme", "system");
@@ -86,9 +93,9 @@ export function Settings() {
         type="button"
         class="button error"
         onClick={() =>
-          confirm(t.signOut, usesEncryption() ? t.e2ee.signOutWarning : t.signOutWarning, () =>
-            disablePush().then(signOut),
-          )
+          usesEncryption()
+            ? show(<SignOut />)
+            : confirm(t.signOut, t.signOutWarning, () => disablePush().then(signOut))
         }
       >
         {t.signOut}

@@ -1,107 +1,45 @@
-// The devices that can read an encrypted conversation: the warnings above the composer, the list in
-// the details, and the verification of one person's devices by safety number.
+// The list of those who can read an encrypted conversation, and their verification by safety number.
 
 import type { Member } from "@hearth/client/mls";
-import { useEffect, useState } from "preact/hooks";
-import { deviceId, me, online } from "../../connection/session.ts";
+import { useState } from "preact/hooks";
+import { me, tabs } from "../../connection/session.ts";
 import type { Conversation } from "../../model/conversation.ts";
-import { devicesVersion, loadEncryption } from "../../model/encryption.ts";
-import { toastOnError } from "../../model/notices.ts";
-import { ERASED, nameOf } from "../../model/people.ts";
-import { inBackground } from "../../model/schedule.ts";
+import { isEncryptedDirect, loadEncryption } from "../../model/encryption.ts";
+import { needsSetUp } from "../../model/keys.ts";
+import { explain } from "../../model/notices.ts";
+import { nameOf } from "../../model/people.ts";
+import { te } from "../../text/encryption.ts";
 import { isolate, t } from "../../text/language.ts";
+import { deviceName } from "../account/devices.tsx";
 import { Avatar } from "../controls/avatar.tsx";
-import { close, Dialog, show } from "../controls/dialog.tsx";
+import { close, confirm, Dialog, show } from "../controls/dialog.tsx";
 import { Form } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
 import { Name } from "../controls/name.tsx";
-import "./encryption.css";
+import { Code } from "./code.tsx";
+import { EncryptionSettings, SetUpNotice } from "./settings.tsx";
 
-const WARNINGS_MAX = 2;
 const SHOWN_MAX = 12;
 
-/** Returns no members until this device has joined the group. */
-function useMembers(id: string): Member[] {
-  const [members, setMembers] = useState<Member[]>([]);
-  useEffect(() => {
-    inBackground(loadEncryption().then(async (it) => setMembers(await it.members(id))));
-  }, [id, devicesVersion.value]);
-  return members;
+export function hasChanged({ trust }: Member): boolean {
+  return trust === "changed" || trust === "needs_confirmation";
 }
 
-export function DeviceWarnings({ conversation }: { conversation: Conversation }) {
-  const { id } = conversation;
-  const members = useMembers(id);
-  const [problem, setProblem] = useState<"waiting" | "unavailable">();
-  const [isSynced, setSynced] = useState(false);
-  useEffect(() => {
-    loadEncryption()
-      .then((it) => it.sync(id))
-      .then(
-        () => setProblem(undefined),
-        (error) => setProblem(error.name === "HearthError" ? "waiting" : "unavailable"),
-      )
-      .finally(() => {
-        setSynced(true);
-        devicesVersion.value++;
-      });
-  }, [id, online.value]);
-  const absent = (conversation.group.value?.members ?? []).filter(
-    ({ user_id }) => user_id !== ERASED && !members.some(({ user }) => user === user_id),
-  );
-  const [first] = isSynced && members.length > 0 ? absent : [];
-  const changed = members.filter(({ trust }) => trust === "changed").slice(0, WARNINGS_MAX);
-  const dismiss = async (user: string) => {
-    await (await loadEncryption()).acknowledge(user);
-    devicesVersion.value++;
-  };
-  return (
-    <div class="device-warnings" aria-live="polite">
-      {problem === "unavailable" && <p class="note">{t.e2ee.unavailable}</p>}
-      {problem === "waiting" && members.length === 0 && <p class="note">{t.e2ee.joining}</p>}
-      {first && (
-        <p class="note">
-          {absent.length > 1 ? t.e2ee.someAbsent : t.e2ee.absent(isolate(nameOf(first.user_id)))}
-        </p>
-      )}
-      {changed.map(({ user }) => (
-        <p key={user} class="note changed">
-          {user === me ? t.e2ee.ownChanged : t.e2ee.changed(isolate(nameOf(user)))}
-          <button type="button" class="chip accent" onClick={() => showVerify(id, user)}>
-            {t.e2ee.review}
-          </button>
-          <button type="button" class="chip" onClick={() => toastOnError(dismiss(user))}>
-            {t.e2ee.dismiss}
-          </button>
-        </p>
-      ))}
-    </div>
-  );
-}
-
-export function DeviceList({ id }: { id: string }) {
+export function DeviceList({ conversation }: { conversation: Conversation }) {
+  const { id, recipients, canModerate } = conversation;
   const [limit, setLimit] = useState(SHOWN_MAX);
-  const isChanged = ({ trust }: Member) => Number(trust === "changed");
-  const members = useMembers(id).toSorted((a, b) => isChanged(b) - isChanged(a));
+  if (needsSetUp()) return <SetUpNotice />;
+  const urgency = (member: Member) => Number(hasChanged(member) || member.rejected.length > 0);
+  const members = (recipients?.members.value ?? []).toSorted((a, b) => urgency(b) - urgency(a));
+  const reset = async () =>
+    (await loadEncryption()).reset(id).catch(explain({ rate_limited: te.tooOften }));
   return (
     <section>
       <h3>{t.e2ee.title}</h3>
-      <p class="hint">{t.e2ee.explanation}</p>
-      <ul aria-label={t.e2ee.devices}>
-        {members.slice(0, limit).map(({ user, devices, trust }) => (
-          <li key={user}>
-            <button type="button" class="item" onClick={() => showVerify(id, user)}>
-              <Avatar user={user} />
-              <span class="lines">
-                <Name user={user} />
-                <span class="hint">
-                  {t.e2ee.deviceCount(devices.length)}
-                  {(user !== me || trust !== "unverified") && ` · ${t.e2ee.trust[trust]}`}
-                </span>
-              </span>
-              {trust !== "unverified" && <Icon name={trust === "verified" ? "check" : "info"} />}
-            </button>
-          </li>
+      <p class="hint">{te.explanation}</p>
+      <ul aria-label={te.devices}>
+        {members.slice(0, limit).map((member) => (
+          <Recipient key={member.user} member={member} />
         ))}
       </ul>
       {members.length > limit && (
@@ -109,51 +47,73 @@ export function DeviceList({ id }: { id: string }) {
           {t.showMore}
         </button>
       )}
+      {(canModerate.value || isEncryptedDirect(id)) && (
+        <button
+          type="button"
+          class="setting"
+          onClick={() => confirm(te.reset, te.resetWarning, reset)}
+        >
+          {te.reset}
+          <Icon name="retry" />
+        </button>
+      )}
     </section>
   );
 }
 
-function showVerify(id: string, user: string): void {
-  show(<Verify id={id} user={user} />);
+function Recipient({ member }: { member: Member }) {
+  const { user, isMember, devices, rejected, trust } = member;
+  const facts = [
+    !isMember ? te.notAMember : devices.length > 0 ? te.deviceCount(devices.length) : te.noDevice,
+    isMember && user !== me && te.trust[trust],
+    rejected.length > 0 && te.rejected,
+  ];
+  const open = () => show(user === me ? <EncryptionSettings /> : <Verify member={member} />);
+  return (
+    <li>
+      <button type="button" class="item" onClick={open}>
+        <Avatar user={user} />
+        <span class="lines">
+          <Name user={user} />
+          <span class="hint">{facts.filter(Boolean).join(" · ")}</span>
+        </span>
+        {user !== me && trust !== "unverified" && (
+          <Icon name={trust === "verified" ? "check" : "info"} />
+        )}
+      </button>
+    </li>
+  );
 }
 
-function Verify({ id, user }: { id: string; user: string }) {
-  const current = useMembers(id).find((it) => it.user === user);
-  // The number on display never changes, so that the user confirms the one that they compared.
-  const [member, setMember] = useState(current);
-  if (current && !member) setMember(current);
-  const confirm = async () => {
-    const isVerified = await (await loadEncryption()).verify(id, user, member?.safetyNumber ?? "");
-    devicesVersion.value++;
-    if (!isVerified) throw new Error(t.e2ee.numberChanged);
-    close();
-  };
+/** Applies a decision to the number that was on display, and fails if that is no longer current. */
+export async function decide(decision: "verify" | "confirm", member: Member): Promise<void> {
+  const isCurrent = await (await loadEncryption())[decision](member.user, member.safetyNumber);
+  tabs.post({ kind: "encryption" });
+  if (!isCurrent) throw new Error(te.numberChanged);
+}
+
+export function Verify({ member }: { member: Member }) {
+  const title = te.verify(isolate(nameOf(member.user)));
+  if (!member.safetyNumber) return <Dialog title={title}>{te.noNumber}</Dialog>;
   return (
-    <Dialog title={user === me ? t.e2ee.ownDevices : t.e2ee.verify(isolate(nameOf(user)))}>
-      {member ? (
-        <Form action={t.e2ee.markVerified} onSubmit={confirm}>
-          <p>{user === me ? t.e2ee.compareOwn : t.e2ee.compare}</p>
-          <p class="safety-number" dir="ltr">
-            {member.safetyNumber.split(" ").map((group, index) => (
-              <span key={index}>{group} </span>
+    <Dialog title={title}>
+      <Form action={te.markVerified} onSubmit={() => decide("verify", member).then(close)}>
+        {hasChanged(member) && <p class="note alarm">{te.changedHint}</p>}
+        <p>{te.compare}</p>
+        <Code code={member.safetyNumber} />
+        <section>
+          <h3>{te.devices}</h3>
+          <ul>
+            {member.devices.map((device) => (
+              <li key={device} class="setting">
+                <bdi class="clip" title={device}>
+                  {deviceName(device)}
+                </bdi>
+              </li>
             ))}
-          </p>
-          <section>
-            <h3>{t.e2ee.devices}</h3>
-            <ul>
-              {member.devices.map(({ device, isNew }) => (
-                <li key={device} class="setting">
-                  <bdi class="clip">{device}</bdi>
-                  {user === me && device === deviceId() && <span class="hint">{t.thisDevice}</span>}
-                  {isNew && <span class="tag">{t.e2ee.newDevice}</span>}
-                </li>
-              ))}
-            </ul>
-          </section>
-        </Form>
-      ) : (
-        <p class="hint">{t.loading}</p>
-      )}
+          </ul>
+        </section>
+      </Form>
     </Dialog>
   );
 }

@@ -3,15 +3,16 @@
 import { useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { nameOf, ownPresence, ownProfile } from "../../model/people.ts";
 import { isAdmin } from "../../model/roles.ts";
-import { navigate, paths } from "../../route.ts";
+import { navigate, openId, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { Avatar } from "../controls/avatar.tsx";
 import { show } from "../controls/dialog.tsx";
 import { IconButton } from "../controls/icon.tsx";
-import { showSearch } from "../dialogs/lazy.tsx";
+import { SetUpNotice, showSearch } from "../dialogs/lazy.tsx";
 import { NewConversation } from "../dialogs/new-conversation.tsx";
 import { Settings } from "../dialogs/settings.tsx";
 import { Shortcuts } from "../shortcuts.tsx";
@@ -43,6 +44,7 @@ export function Sidebar() {
           onClick={() => show(<NewConversation />)}
         />
       </header>
+      {inbox.usesEncryption() && !isEncrypted(openId() ?? "") && <SetUpNotice />}
       <Inbox />
       <footer>
         <Avatar user={me} withPresence />

@@ -3,7 +3,6 @@
 import type { ClientEvent, MentionsResponse } from "@hearth/client";
 import { useEffect } from "preact/hooks";
 import { http } from "../../connection/session.ts";
-import { usesEncryption } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { mentionsMe } from "../../model/mentions.ts";
 import { coalesce } from "../../model/schedule.ts";
@@ -38,7 +37,7 @@ export function Mentions() {
   }, []);
   return (
     <Frame name="mentions">
-      {usesEncryption() && <p class="hint">{t.encryptedMentions}</p>}
+      {inbox.usesEncryption() && <p class="hint">{t.encryptedMentions}</p>}
       <Items pages={pages} empty={t.noMentions}>
         {(entry) => <Mention key={keyOf(entry)} {...entry} />}
       </Items>

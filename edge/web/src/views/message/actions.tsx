@@ -8,6 +8,7 @@ import { withNames } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { enqueue } from "../../model/outbox.ts";
 import { navigate, paths } from "../../route.ts";
+import { isUndecrypted } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
 import { type Action, confirm, show, showMenu } from "../controls/dialog.tsx";
 import { IconButton } from "../controls/icon.tsx";
@@ -49,7 +50,7 @@ export function actionsOf(
   const report = () => show(<Report id={id} message={message} />);
   const mayThread = hasFeature("threads") && mayPost && !timeline.thread;
   const mayEdit = hasFeature("edits") && mayPost && own && !message.body_kind;
-  const mayReport = hasFeature("moderation") && !own && !message.body_kind?.startsWith("mls_");
+  const mayReport = hasFeature("moderation") && !own && !isUndecrypted(message);
   const mayDelete = hasFeature("edits") && (own || conversation.canModerate.value);
   const all: (Action | false)[] = [
     hasFeature("reactions") &&

@@ -3,11 +3,10 @@
 import { useState } from "preact/hooks";
 import type { Entry } from "../../model/activity.ts";
 import type { Conversation } from "../../model/conversation.ts";
-import { nameOf } from "../../model/people.ts";
-import { isolate, language, t } from "../../text/language.ts";
+import { listNames, nameOf } from "../../model/people.ts";
+import { isolate, t } from "../../text/language.ts";
 
 const SHOWN_MAX = 5;
-const NAMES_MAX = 3;
 
 interface Props {
   conversation: Conversation;
@@ -43,8 +42,10 @@ function describe({ ver, by, added, removed, changed }: Entry, conversation: Con
     avatar_media_id: t.changedPicture(name),
   };
   return [
-    added.includes(by) ? t.userJoined(name) : added.length > 0 && t.userAdded(name, list(added)),
-    others.length > 0 && t.userRemoved(name, list(others)),
+    added.includes(by)
+      ? t.userJoined(name)
+      : added.length > 0 && t.userAdded(name, listNames(added)),
+    others.length > 0 && t.userRemoved(name, listNames(others)),
     removed.includes(by) && t.userLeft(name),
     ...changed.map((setting) => settings[setting]),
   ]
@@ -58,10 +59,4 @@ function titleAfter(ver: number, { activity, timeline, group }: Conversation) {
     .between(ver, Infinity)
     .some(({ changed }) => changed.includes("name"));
   return !isReplaced && !timeline.window.value?.hasNewer && group.value?.name;
-}
-
-function list(users: string[]): string {
-  const names = users.slice(0, NAMES_MAX).map((user) => isolate(nameOf(user)));
-  if (users.length > NAMES_MAX) names.push(t.morePeople(String(users.length - NAMES_MAX)));
-  return new Intl.ListFormat(language.value).format(names);
 }

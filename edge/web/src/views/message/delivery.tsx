@@ -1,8 +1,10 @@
 // The delivery status of the user's own message: queued, sending, saved, delivered or read.
 
 import type { MessagePayload as Message, OutboxEntry } from "@hearth/client";
+import { tabs } from "../../connection/session.ts";
 import type { Conversation } from "../../model/conversation.ts";
-import { nameOf } from "../../model/people.ts";
+import { entries } from "../../model/outbox.ts";
+import { listNames, nameOf } from "../../model/people.ts";
 import { isolate, language, t } from "../../text/language.ts";
 import { Icon, type IconName } from "../controls/icon.tsx";
 
@@ -32,7 +34,31 @@ export function DeliveryLine(props: Props) {
   );
 }
 
-function deliveryStatus({ conversation, message: { seq, thread }, entry }: Props): {
+/** Explains why an encrypted message waits, or names the members who cannot read it. */
+export function DeliveryWarning({ conversation: { id, recipients }, message, entry }: Props) {
+  // Only the first entry has the reason, which holds up those after it too.
+  const wait =
+    entry?.status === "queued" &&
+    entries.value.find((it) => it.conversation === id && it.waiting)?.waiting;
+  if (wait)
+    return (
+      <p class="delivery-warning">
+        {wait.reason === "approval"
+          ? t.e2ee.waiting.approval
+          : t.e2ee.waiting[wait.reason](listNames(wait.users))}
+        <button type="button" class="chip" onClick={() => tabs.call("discard", entry.id)}>
+          {t.discard}
+        </button>
+      </p>
+    );
+  const users = (recipients?.excludedFrom(message.seq) ?? [])
+    .filter(({ joinedSeq }) => joinedSeq < message.seq)
+    .map(({ user }) => user);
+  if (users.length === 0 || message.deleted) return null;
+  return <p class="delivery-warning">{t.e2ee.cannotRead(listNames(users))}</p>;
+}
+
+function deliveryStatus({ conversation, message: { seq, thread, body_kind }, entry }: Props): {
   icon: IconName;
   text: string;
   read?: true;
@@ -41,6 +67,8 @@ function deliveryStatus({ conversation, message: { seq, thread }, entry }: Props
   if (entry) return { icon: "clock", text: entry.status === "sending" ? t.sending : t.queued };
   const group = conversation.group.value;
   const saved = group ? t.saved[group.durability] : t.sent;
+  // A device that cannot decrypt a message does not know who else cannot.
+  if (conversation.recipients && body_kind) return { icon: "check", text: saved };
   const readers = conversation.receipts.reached("read", seq);
   // A read cursor also passes the replies in threads that were never opened.
   if (readers.length > 0 && !thread)

@@ -24,7 +24,7 @@ import { showProfile } from "../dialogs/lazy.tsx";
 import { actionsOf, runByKey, Toolbar } from "./actions.tsx";
 import { ActivityLines } from "./activity.tsx";
 import { Attachments } from "./attachments.tsx";
-import { DeliveryLine, DeliveryMark } from "./delivery.tsx";
+import { DeliveryLine, DeliveryMark, DeliveryWarning } from "./delivery.tsx";
 import { Quote } from "./quote.tsx";
 import { Reaction } from "./reaction.tsx";
 import { Text } from "./text.tsx";
@@ -164,6 +164,7 @@ function Message(props: Props & { id: string; continues: boolean; active: boolea
         {props.active && <Toolbar actions={actionsOf(pane, message)} />}
       </div>
       <ReactionsAndReplies {...props} />
+      {own && <DeliveryWarning conversation={pane.conversation} message={message} entry={entry} />}
       {own && props.last && (
         <DeliveryLine conversation={pane.conversation} message={message} entry={entry} />
       )}
@@ -245,9 +246,14 @@ function Bubble({ pane: { conversation, timeline }, message, entry }: Props) {
 
 function ReactionsAndReplies({ pane: { conversation, timeline }, message }: Props) {
   const replies = timeline.thread ? 0 : (message.thread_replies ?? 0);
+  // Reactions are not authenticated, so the server could use them to add words to a message.
+  const reactions = message.reactions?.filter(
+    ({ emoji }) =>
+      !isEncrypted(conversation.id) || [...new Intl.Segmenter().segment(emoji)].length === 1,
+  );
   return (
     <div class="chips">
-      {message.reactions?.map((entry) => (
+      {reactions?.map((entry) => (
         <Reaction key={entry.emoji} conversation={conversation} message={message} {...entry} />
       ))}
       {replies > 0 && (

@@ -1,0 +1,52 @@
+// This device's encryption keys. They are published at every sign-in, so that the first encrypted
+// message to a user is readable. Nothing about them is shown until the user has such a conversation.
+
+import type { ClientEvent } from "@hearth/client";
+import type { Account } from "@hearth/client/mls";
+import { signal } from "@preact/signals";
+import { http, tabs } from "../connection/session.ts";
+import { loadEncryption } from "./encryption.ts";
+import * as inbox from "./inbox.ts";
+import { inBackground } from "./schedule.ts";
+
+/** A device that has just created the identity publishes its keys within this time. */
+const PUBLISH_MS = 5_000;
+
+/** Undefined until it has been read from the server. */
+export const keys = signal<Account | undefined>(undefined);
+
+export function needsSetUp(): boolean {
+  return keys.value !== undefined && keys.value.status !== "approved";
+}
+
+export async function readKeys(): Promise<Account> {
+  const account = await (await loadEncryption()).account();
+  keys.value = account;
+  return account;
+}
+
+export function apply(event: ClientEvent): void {
+  if (event.type === "connected" && tabs.isLeader) inBackground(publish());
+}
+
+async function publish(): Promise<void> {
+  const isInUse = keys.value !== undefined || inbox.usesEncryption();
+  if (!isInUse && (await http.get("/v1/limits")).e2ee === "off") return;
+  (await loadEncryption()).refresh();
+  if (isAbandoned(keys.value ?? (await readKeys())))
+    setTimeout(() => inBackground(replaceAbandoned()), PUBLISH_MS);
+}
+
+/**
+ * Signing out of the only browser leaves an identity that nobody holds. A user without encrypted
+ * conversations loses nothing with it, and is not asked.
+ */
+async function replaceAbandoned(): Promise<void> {
+  await inbox.refresh();
+  if (isAbandoned(await readKeys())) await (await loadEncryption()).resetIdentity();
+}
+
+function isAbandoned({ status, hasBackup, devices }: Account): boolean {
+  const isHeld = hasBackup || devices.some(({ isWaiting }) => !isWaiting);
+  return status === "unapproved" && !isHeld && !inbox.usesEncryption();
+}
