@@ -125,7 +125,7 @@ async fn each_store_config_error_identifies_the_field_to_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "ci: cassandra"]
+#[ignore = "soak: cassandra"]
 async fn cores_reload_a_changed_store_password_without_a_restart() {
     let Some(deployment) = Deployment::healthy().await else { return };
     let (Some(access), true) =
@@ -168,7 +168,7 @@ async fn cores_reload_a_changed_store_password_without_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "ci: cassandra"]
+#[ignore = "soak: cassandra"]
 async fn schema_test_runs_the_conformance_suite_and_drops_its_keyspaces() {
     let Some((cluster, _guard)) = Servers::healthy().await else { return };
     let Some(access) = &cluster.access else {

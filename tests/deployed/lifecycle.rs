@@ -4,7 +4,7 @@ use hearth_stories::deployment::{Deployment, NodeRole};
 use hearth_stories::eventually;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "ci: cassandra"]
+#[ignore = "soak: cassandra"]
 async fn a_renewed_certificate_is_used_without_a_signal() {
     let Some(deployment) = Deployment::healthy().await else { return };
     let node = &deployment.nodes[0];

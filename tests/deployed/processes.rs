@@ -6,13 +6,14 @@
 use std::time::{Duration, Instant};
 
 use hearth_stories::deployment::{Deployment, DeploymentGuard, Node, NodeRole, REGIONS, world};
+use hearth_stories::e2ee::{Offline, approve_commit_and_send};
 use hearth_stories::load::{Load, Pace};
 use hearth_stories::soak::{self, Until};
 use hearth_stories::{HANG_TIMEOUT, eventually, eventually_within};
 use serde_json::Value;
 use test_cluster::Network;
-use wire::Durability;
 use wire::version::Feature;
+use wire::{Durability, TenantId, UserId};
 
 use crate::losses::Survivors;
 
@@ -92,6 +93,18 @@ async fn killing_the_owner_of_a_shard_loses_no_messages() {
     owner.start();
     deployment.until_healthy().await;
     load.finish().await.assert_clean();
+    Box::pin(devices_in_two_regions_exchange_encrypted_messages(&deployment)).await;
+}
+
+async fn devices_in_two_regions_exchange_encrypted_messages(deployment: &Deployment) {
+    let issuer = auth::DevIssuer::load(&deployment.dir().join("keys")).unwrap();
+    let (tenant, now_ms) = (TenantId::new("demo").unwrap(), tasks::clock::unix_ms());
+    let device = |n: usize| {
+        let user = format!("e2ee-{now_ms}-{n}");
+        let token = issuer.issue(&tenant, &UserId::new(&user).unwrap(), None, 3_600, now_ms);
+        Offline::with_token(deployment.edges_from(n + 1), &user, token)
+    };
+    Box::pin(approve_commit_and_send(device)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,7 +137,7 @@ async fn killing_all_cores_of_a_region_loses_no_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "ci: cassandra"]
+#[ignore = "soak: cassandra"]
 async fn every_surviving_node_reports_the_loss_of_a_region_and_its_datacenter() {
     let Some(deployment) = with_managed_servers().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
@@ -496,7 +509,7 @@ async fn killing_and_restarting_all_processes_at_once_loses_no_messages() {
 /// The nodes start with all features withheld, to simulate an old version. Each restart upgrades
 /// one node.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "ci: cassandra"]
+#[ignore = "soak: cassandra"]
 async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
     let Some(deployment) = Deployment::healthy().await else { return };
     for node in &deployment.nodes {
