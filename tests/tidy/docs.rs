@@ -8,6 +8,8 @@ use super::tree::{exists, files, members, read};
 const ARCHITECTURE: &str = "docs/internals/architecture.md";
 /// The table of contents of the mdBook site.
 const SUMMARY: &str = "docs/SUMMARY.md";
+
+const THREAT_MODEL: &str = "docs/internals/threat-model.md";
 /// The page that quotes log messages.
 const TROUBLESHOOTING: &str = "docs/guides/troubleshooting.md";
 
@@ -109,6 +111,20 @@ fn quoted_log_messages_exist_in_the_source() {
         "quote the start of the current message",
         findings,
     );
+}
+
+#[test]
+fn the_tests_that_the_threat_model_names_exist() {
+    let sources =
+        files().into_iter().filter(|file| file.contains("tests/") && file.ends_with(".rs"));
+    let source: String = sources.filter_map(|file| read(&file)).collect();
+    let is_test = |word: &str| word.matches('_').count() >= 4 && !word.contains(['/', '.']);
+    let missing = words_in_code(&read(THREAT_MODEL).unwrap_or_default())
+        .into_iter()
+        .filter(|(_, word)| is_test(word) && !source.contains(&format!("fn {word}(")))
+        .map(|(line, word)| Finding::on_line(THREAT_MODEL, line, format!("{word}: no such test")))
+        .collect();
+    assert_no_findings("the threat model names its tests", "correct the name", missing);
 }
 
 /// Returns the files that a page links to, relative to the repository root.
