@@ -136,7 +136,10 @@ async function writeEncrypted(bob: Device, cat: Device): Promise<void> {
   await bob.page.keyboard.press("Enter");
   await bob.shows("Without a recovery code");
   await bob.submit({ "Write a message": SECRET });
-  await cat.press("Hearth", "Bob Baker");
+  // The list of mentions also has a link with Bob's name.
+  const row = ".inbox-row:has([aria-label*=encrypted i])";
+  await cat.shows("Bob Baker", row);
+  await cat.page.click(row);
   await cat.shows(SECRET, "main");
   await cat.press("Mentions");
 }
