@@ -22,7 +22,7 @@ const BUCKETS: u8 = 16;
 /// The number of signature keys that are pinned for a user without an identity key.
 const KEYS_MAX: usize = 64;
 
-/// How far a user's identity can be trusted.
+/// The verification state of a user's identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Trust {

@@ -1,4 +1,4 @@
-// Who can read an encrypted conversation, according to this device's keys instead of the server.
+// The readers of an encrypted conversation, according to this device's keys instead of the server.
 // It also reloads the messages that this device could not show at first.
 
 import type { GroupPayload, MessagePayload } from "@hearth/client";

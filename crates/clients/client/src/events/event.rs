@@ -173,7 +173,7 @@ pub enum Event {
     Waiting {
         /// The encrypted conversation.
         conversation: ConversationId,
-        /// What the messages wait for.
+        /// The reason that the messages are waiting.
         reason: e2ee::Wait,
     },
     /// Encrypted messages are being sent that some members cannot read.

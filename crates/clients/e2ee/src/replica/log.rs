@@ -12,7 +12,7 @@ use crate::host::{Error, Notice, Pending};
 
 /// Maximum number of lost messages kept in case they are recovered. The newest are kept.
 const LOST_MAX: usize = 256;
-/// How many changes before its latest Welcome a device searches for an earlier one.
+/// The number of changes before its latest Welcome that a device searches for an earlier one.
 const LOOK_BACK: u64 = 100;
 const LOOK_BACK_AFTER_RESET: u64 = 2_000;
 

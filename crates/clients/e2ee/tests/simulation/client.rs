@@ -45,7 +45,7 @@ pub(crate) struct Encrypted {
     pub(crate) message: Outgoing,
     pub(crate) frame: Value,
     pub(crate) restarts: usize,
-    /// What the application showed to the sender at the time.
+    /// The recipients that the application showed to the sender at the time.
     pub(crate) participants: Arc<Vec<Participant>>,
     pub(crate) unreachable: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Who can decrypt a message: checks of leaves, pinned identities, removals and key updates.
+//! The recipients of a message: checks of leaves, pinned identities, removals and key updates.
 
 use hearth_e2ee::{Trust, Wait};
 

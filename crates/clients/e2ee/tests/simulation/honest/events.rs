@@ -1,4 +1,4 @@
-//! What happens to devices, users and the server. An event returns `None` if it does not apply.
+//! Events of devices, users and the server. An event returns `None` if it does not apply.
 
 use hearth_e2ee::Status;
 

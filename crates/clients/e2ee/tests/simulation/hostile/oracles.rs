@@ -19,7 +19,7 @@ pub(super) struct Oracles {
     pub(super) forgers: BTreeMap<String, Name>,
     /// A conversation that is not attacked, in which every client shows all honest users.
     reference: String,
-    /// What each client showed there before any attack.
+    /// The view of each client there before any attack.
     genuine: Vec<Vec<Participant>>,
     confirmations: Vec<Confirmation>,
     /// The last edit that was shown, by client, conversation and `seq`.
