@@ -780,18 +780,20 @@ components:
     MlsUnreadablePayload:
       type: "object"
       description: "Payload of `mls.unreadable`. A device cannot decrypt a range of messages."
-      required: ["ver", "epoch", "generation", "mls_epoch", "user_id", "device_id", "from_seq", "to_seq"]
+      required: ["ver", "epoch", "generation", "mls_epoch", "user_id", "device_id", "from_seq", "to_seq", "read_seq", "withdrawn"]
       properties:
         device_id: {"type": "string", "description": "The device id."}
         epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "minimum": 0}
         from_seq: {"type": "integer", "description": "The first message that the device cannot decrypt.", "minimum": 0}
         generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
         mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "minimum": 0}
+        read_seq: {"type": "integer", "description": "The user has read up to this message on another device, or 0. Up to here, the report applies only to edits that were made after that message.", "minimum": 0}
         to_seq: {"type": "integer", "description": "The last such message.", "minimum": 0}
         user_id: {"type": "string", "description": "The user id."}
         ver: {"type": "integer", "description": "Position of the change in its conversation.", "minimum": 0}
+        withdrawn: {"type": "boolean", "description": "Whether the device has shown the messages, so that earlier reports no longer apply."}
       examples:
-        - {"device_id": "phone", "epoch": 3, "from_seq": 3, "generation": 0, "mls_epoch": 4, "to_seq": 7, "user_id": "bob", "ver": 14}
+        - {"device_id": "phone", "epoch": 3, "from_seq": 3, "generation": 0, "mls_epoch": 4, "read_seq": 0, "to_seq": 7, "user_id": "bob", "ver": 14, "withdrawn": false}
     MlsWelcomePayload:
       type: "object"
       description: "Payload of `mls.welcome`, which directly follows its commit."

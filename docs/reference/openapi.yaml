@@ -1362,7 +1362,7 @@ paths:
       operationId: reportUnreadableMessages
       tags: [encryption]
       summary: Report messages that a device cannot decrypt
-      description: Produces an `mls.unreadable` event, unless the user has read the messages on another device.
+      description: Produces an `mls.unreadable` event.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       requestBody:
@@ -4633,8 +4633,9 @@ components:
         device_id: {"type": "string", "description": "The device id.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
         from_seq: {"type": "integer", "description": "The first message that the device cannot decrypt.", "maximum": 18446744073709551615, "minimum": 0}
         to_seq: {"type": "integer", "description": "The last such message.", "maximum": 18446744073709551615, "minimum": 0}
+        withdrawn: {"type": "boolean", "description": "Whether the device has shown the messages, so that earlier reports no longer apply."}
       examples:
-        - {"device_id": "phone", "from_seq": 3, "to_seq": 7}
+        - {"device_id": "phone", "from_seq": 3, "to_seq": 7, "withdrawn": false}
     PresencePayload:
       type: "object"
       description: "Payload of `presence`."

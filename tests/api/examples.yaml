@@ -236,7 +236,7 @@ MlsProposalPayload:
 MlsResetPayload:
   - {ver: 20, epoch: 3, generation: 1, mls_epoch: 0}
 MlsUnreadablePayload:
-  - {ver: 14, epoch: 3, generation: 0, mls_epoch: 4, user_id: bob, device_id: phone, from_seq: 3, to_seq: 7}
+  - {ver: 14, epoch: 3, generation: 0, mls_epoch: 4, user_id: bob, device_id: phone, from_seq: 3, to_seq: 7, read_seq: 0, withdrawn: false}
 MlsWelcomePayload:
   - {ver: 12, epoch: 3, generation: 0, mls_epoch: 4, devices: [{user_id: bob, device_id: phone}], welcome: AAEAAw==}
 Named:
@@ -274,7 +274,7 @@ PostTyping:
 PostUnprocessable:
   - {generation: 0, mls_epoch: 4, device_id: phone}
 PostUnreadable:
-  - {device_id: phone, from_seq: 3, to_seq: 7}
+  - {device_id: phone, from_seq: 3, to_seq: 7, withdrawn: false}
 PresencePayload:
   - {user_id: bob, state: away}
   - {user_id: bob, state: offline, last_seen_ms: 1767225640000}

@@ -211,15 +211,19 @@ pub(super) async fn revoke_leaves(
         }
     };
     let (own, mut after) = (own_stream(shared, actor)?, None);
+    // An unavailable conversation must not keep the leaves in the others.
+    let mut outcome: Result<(), Refusal> = Ok(());
     loop {
         let page = shared.route.query(own, Some(actor.clone()), Query::Inbox { after, limit: 0 });
         let Answer::Inbox { lines, next, .. } = page.await? else { return Err(internal().into()) };
         let encrypted = lines.iter().map(|line| line.conversation).filter(|id| id.is_encrypted());
         let deletions: Vec<_> = encrypted.map(delete).collect();
-        stream::iter(deletions).buffer_unordered(CONCURRENT_REQUESTS).try_collect::<()>().await?;
+        let results: Vec<_> =
+            stream::iter(deletions).buffer_unordered(CONCURRENT_REQUESTS).collect().await;
+        outcome = results.into_iter().fold(outcome, Result::and);
         after = next;
         if after.is_none() {
-            return Ok(());
+            return Ok(outcome?);
         }
     }
 }

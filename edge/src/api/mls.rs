@@ -10,7 +10,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
 use tasks::clock::unix_ms;
-use wire::change::{Event, HandshakePart, MlsAction, MlsDevice, MlsGroup};
+use wire::change::{Event, HandshakePart, MlsAction, MlsDevice, MlsGroup, MlsUnreadable};
 use wire::client::event::AckPayload;
 use wire::client::mls::{
     Base64, HandshakeResponse, MlsGroupResponse, MlsProposalPayload, PostJoin, PostReset,
@@ -247,15 +247,30 @@ pub(crate) async fn unreadable(
     State(shared): State<Arc<Shared>>,
     UserQuery(user, _): UserQuery<DeviceParam>,
     path: PathParam,
-    Json(PostUnreadable { device_id, from_seq, to_seq }): Json<PostUnreadable>,
+    Json(PostUnreadable { device_id, from_seq, to_seq, withdrawn }): Json<PostUnreadable>,
 ) -> Result<StatusCode, Refused> {
     let (id, device) = (path.conversation(&shared, &user)?, user.own_device(&device_id)?);
+    let person = Box::pin(people::person(&shared, &user.actor, user.actor.user.clone())).await?;
+    let shares_reads = person.private.is_some_and(|it| it.settings.read_receipts);
+    // This also checks the membership.
     let read_seq = Box::pin(read_elsewhere(&shared, &user.actor, id, &device)).await?;
-    let from_seq = from_seq.max(read_seq + 1);
-    submit(&shared, id, &user.actor, MlsCommand::Unreadable { device, from_seq, to_seq }).await
+    // A withdrawal reveals that the user has looked at the messages.
+    if withdrawn && !shares_reads {
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    let read_seq = if shares_reads { read_seq } else { 0 };
+    let report = MlsUnreadable {
+        user: user.actor.user.clone(),
+        device,
+        from_seq,
+        to_seq,
+        read_seq,
+        withdrawn,
+    };
+    submit(&shared, id, &user.actor, MlsCommand::Unreadable(report)).await
 }
 
-/// Returns the `seq` up to which the user has read on another device, if the members may know that.
+/// Returns the `seq` up to which the user has read on another device, unless that was private.
 async fn read_elsewhere(
     shared: &Arc<Shared>,
     actor: &Actor,
@@ -270,14 +285,11 @@ async fn read_elsewhere(
     };
     // A conversation that is too large to share receipts lists only the caller.
     let own = members.iter().find(|it| it.user_id == actor.user).filter(|_| members.len() > 1);
-    let read_seq = own.and_then(|own| {
+    let read_seq = own.filter(|own| !own.is_private).and_then(|own| {
         let others = own.devices.iter().filter(|(other, _)| other != device);
         others.map(|(_, delivered_seq)| *delivered_seq).max().min(own.read_seq)
     });
-    let Some(read_seq) = read_seq else { return Ok(0) };
-    let person = people::person(shared, actor, actor.user.clone()).await?;
-    let is_shared = person.private.is_some_and(|it| it.settings.read_receipts);
-    Ok(if is_shared { read_seq } else { 0 })
+    Ok(read_seq.unwrap_or_default())
 }
 
 fn group_changed() -> Refusal {

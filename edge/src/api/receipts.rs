@@ -61,7 +61,7 @@ pub(crate) async fn receipts(
 }
 
 fn entry(member: MemberReceipts) -> ReceiptsEntry {
-    let MemberReceipts { user_id, read_seq, delivered_seq, devices } = member;
+    let MemberReceipts { user_id, read_seq, delivered_seq, devices, .. } = member;
     let device = |(device, delivered_seq): (wire::DeviceId, u64)| DeviceReceipt {
         device_id: device.to_string(),
         delivered_seq,

@@ -1191,7 +1191,7 @@ export interface paths {
         put?: never;
         /**
          * Report messages that a device cannot decrypt
-         * @description Produces an `mls.unreadable` event, unless the user has read the messages on another device.
+         * @description Produces an `mls.unreadable` event.
          */
         post: operations["reportUnreadableMessages"];
         delete?: never;
@@ -4411,6 +4411,8 @@ export interface components {
             from_seq: number;
             /** @description The last such message. */
             to_seq: number;
+            /** @description Whether the device has shown the messages, so that earlier reports no longer apply. */
+            withdrawn?: boolean;
         };
         /**
          * @description Request body of `POST /v1/conversations/{id}/mls/unprocessable`.
@@ -6186,12 +6188,16 @@ export interface components {
             generation: number;
             /** @description The MLS epoch after the change. */
             mls_epoch: number;
+            /** @description The user has read up to this message on another device, or 0. Up to here, the report applies only to edits that were made after that message. */
+            read_seq: number;
             /** @description The last such message. */
             to_seq: number;
             /** @description The user id. */
             user_id: string;
             /** @description Position of the change in its conversation. */
             ver: number;
+            /** @description Whether the device has shown the messages, so that earlier reports no longer apply. */
+            withdrawn: boolean;
         };
         /**
          * @description Payload of `user.blocked`, sent to the blocking user's own sessions.

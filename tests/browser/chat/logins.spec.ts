@@ -97,3 +97,22 @@ test("removing a device and signing out delete its data, but a new password does
   await phone.inboxRow("general").click();
   await expect(phone.composer).toHaveValue("Another draft");
 });
+
+test("a browser that was wiped without a token removes its old device at the next sign-in", async ({
+  chat,
+  team,
+}) => {
+  const admin = await team.register("ann", "Ann Archer");
+  const api = await team.register("bob", "Bob Baker");
+  const { user_id } = await api.get("/v1/users/me");
+  const laptop = await team.signIn(await chat.newDevice(), "bob");
+  await expect.poll(async () => (await api.get("/v1/identity")).devices).toHaveLength(1);
+  const [wiped] = (await api.get("/v1/identity")).devices;
+  await admin.post("/v1/users/{user}/sign-out", { path: { user: user_id } });
+  await expect(laptop.button("Sign in")).toBeVisible();
+  await team.signIn(laptop, "bob");
+  const query = () => admin.post("/v1/identities/query", { body: { user_ids: [user_id] } });
+  await expect
+    .poll(async () => (await query()).identities[0]?.deleted_devices)
+    .toEqual([wiped?.device_id]);
+});

@@ -101,13 +101,21 @@ pub(super) async fn unreadable_messages_are_reported_despite_mutes_and_hidden_hi
                 .then_some(())
         })
         .await;
+        let body = json!({"device_id": "phone", "from_seq": 3, "to_seq": 3, "withdrawn": true});
+        assert_eq!(reader.post(&id, "/unreadable", &body).await.status, 204);
+        // This must not reveal what was read while the receipts were off.
+        let settings = json!({"settings": {"read_receipts": true}});
+        reader.user.request_ok("PATCH", "/v1/users/me", settings).await;
         assert_eq!([report(reader, 0).await, report(reader, 4).await], ["", ""]);
     }
     for member in [&writer, &late] {
         let events = member.events(&id, "mls.unreadable").await;
-        let ranges: Value =
-            events.iter().map(|it| json!([it["user_id"], it["from_seq"], it["to_seq"]])).collect();
-        assert_eq!(ranges, json!([["late", 3, 3], ["shy", 1, 3]]));
+        let ranges: Value = events
+            .iter()
+            .map(|it| json!([it["user_id"], it["from_seq"], it["to_seq"], it["read_seq"]]))
+            .collect();
+        assert_eq!(events[0]["withdrawn"], true);
+        assert_eq!(ranges, json!([["late", 3, 3, 2], ["late", 1, 3, 2], ["shy", 1, 3, 0]]));
     }
     late.commit(&id, late.external_commit(&id).await).await;
     assert_eq!(late.post(&id, "/reset", &json!({"generation": 0})).await.status, 204);

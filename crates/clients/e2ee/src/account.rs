@@ -22,6 +22,8 @@ pub(crate) const IMPORTS: &str = "imports";
 const IMPORTS_MAX: usize = 16;
 /// Bounds the steps of one check, which can race with other devices.
 const STEPS_MAX: u32 = 8;
+/// After this many checks without any use of encryption, an unapproved device checks less often.
+pub(crate) const PROMPT_APPROVAL_CHECKS: u64 = 40;
 
 /// The state of a user's encryption, as one device sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

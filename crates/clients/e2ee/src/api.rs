@@ -14,7 +14,7 @@ use crate::host::Error;
 /// The server's limit on the length of a page, and on the users in one request.
 pub(crate) const PAGE_MAX: usize = 200;
 /// Bounds the pages of one list, which a server could otherwise continue for ever.
-const PAGES_MAX: usize = 5_000;
+pub(crate) const PAGES_MAX: usize = 5_000;
 /// The id that replaces an erased user's.
 pub(crate) const ERASED: &str = "erased:";
 
@@ -146,11 +146,14 @@ pub(crate) struct Handshake {
     pub(crate) welcome: Option<Bytes>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 pub(crate) struct Report {
     pub(crate) user_id: String,
     pub(crate) from_seq: u64,
     pub(crate) to_seq: u64,
+    pub(crate) read_seq: u64,
+    pub(crate) withdrawn: bool,
 }
 
 /// An element of a list of members, devices, proposals or claimed key packages.
@@ -235,6 +238,6 @@ pub(crate) async fn members(context: &Context, id: &str) -> Result<Vec<String>, 
     Err(endless_list())
 }
 
-fn endless_list() -> Error {
+pub(crate) fn endless_list() -> Error {
     Error::new("internal", "malformed response: the list does not end")
 }

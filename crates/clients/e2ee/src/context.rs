@@ -43,6 +43,10 @@ pub(crate) struct Session {
     pub(crate) caught_up: BTreeSet<String>,
     /// The `client_msg_id` of the last message that was returned for sending, by conversation.
     pub(crate) last_sealed: BTreeMap<String, String>,
+    /// The highest `seq`s that this instance has shown in their current version, by conversation.
+    pub(crate) shown: BTreeMap<String, BTreeSet<u64>>,
+    /// The checks for an approval since a conversation last needed one.
+    pub(crate) approval_checks: u64,
     /// The number of messages that this instance has encrypted, by conversation.
     encrypted: BTreeMap<String, u64>,
 }

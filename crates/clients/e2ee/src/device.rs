@@ -145,7 +145,7 @@ impl Device {
         Box::pin(async move {
             let mut replica = self.lock(id).await?;
             replica.advance(changes).await?;
-            let mut results = Vec::new();
+            let (mut results, mut shown) = (Vec::new(), Vec::new());
             for change in changes {
                 if change.kind == "conversation.left" && self.context.options.forget_left {
                     self.context.host.schedule(Job::Settle(id.to_owned()), 0);
@@ -154,16 +154,18 @@ impl Device {
                 // The edit of a message that has since been deleted has no content.
                 let is_void = matches!(&event, Event::Edit(edit) if edit.ciphertext.is_none());
                 results.push(if let Event::Message(message) | Event::Edit(message) = event {
-                    Some(
-                        replica
-                            .show(&Message { deleted: message.deleted || is_void, ..message })
-                            .await?,
-                    )
+                    let message = Message { deleted: message.deleted || is_void, ..message };
+                    let opened = replica.show(&message).await?;
+                    shown.extend(
+                        (opened.problem.is_none() && !message.deleted).then_some(message.seq),
+                    );
+                    Some(opened)
                 } else {
                     let is_malformed = matches!(&*change.kind, "message.new" | "message.edited");
                     is_malformed.then(|| Undecryptable::NotAuthentic.into())
                 });
             }
+            replica.on_shown(shown).await?;
             Ok(results)
         })
     }
@@ -180,9 +182,17 @@ impl Device {
             let Some(epoch) = messages.iter().map(|it| it.epoch).max() else { return Ok(results) };
             let mut replica = self.lock(id).await?;
             replica.reach(Position { ver, epoch }, false).await?;
+            let mut shown = Vec::new();
             for message in messages {
-                results.push(replica.show(message).await?);
+                let opened = replica.show(message).await?;
+                // A deleted message continues a range, but needs no withdrawal of its own.
+                let is_adjacent = shown.last().is_some_and(|last| message.seq.abs_diff(*last) == 1);
+                if opened.problem.is_none() && (!message.deleted || is_adjacent) {
+                    shown.push(message.seq);
+                }
+                results.push(opened);
             }
+            replica.on_shown(shown).await?;
             Ok(results)
         })
     }
@@ -199,9 +209,16 @@ impl Device {
     }
 
     /// Lists the messages that other members cannot read, from the stored state. A receipt must not
-    /// mark these as delivered or read.
+    /// mark these as delivered or read. A device that has never been approved does not know them,
+    /// so it fails with `forbidden` and must show no receipts.
     pub fn unreadable<'a>(&'a self, id: &'a str) -> Pending<'a, Vec<Unreadable>> {
-        Box::pin(async move { Ok(self.lock(id).await?.unreadable()) })
+        Box::pin(async move {
+            let replica = self.lock(id).await?;
+            if replica.state.ver.is_none() {
+                replica.keys.approved()?;
+            }
+            Ok(replica.unreadable())
+        })
     }
 
     /// Returns whether this device may send a receipt for `seq`. It first reports the messages that

@@ -125,6 +125,11 @@ pub enum Notice {
         /// The last message.
         to_seq: u64,
     },
+    /// A member has been shown messages that were reported as unreadable.
+    Readable {
+        /// The conversation.
+        conversation: String,
+    },
     /// An acknowledged message of this device was lost with a region. It may be reported twice.
     Lost {
         /// The conversation.

@@ -10,6 +10,15 @@ const RANGES_MAX: usize = 32;
 pub(crate) struct Ranges(pub(crate) Vec<(u64, u64)>);
 
 impl Ranges {
+    pub(crate) fn covers(&self, from: u64, to: u64) -> bool {
+        self.0.iter().any(|&(start, end)| start <= from && to <= end)
+    }
+
+    /// Returns whether the next change could add members by merging ranges.
+    pub(crate) fn is_full(&self) -> bool {
+        self.0.len() >= RANGES_MAX
+    }
+
     pub(crate) fn insert(&mut self, mut from: u64, mut to: u64) {
         if from > to {
             return;

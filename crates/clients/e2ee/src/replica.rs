@@ -24,6 +24,7 @@ pub use self::outbound::{Batch, Payload, Sealed, WINDOW, Wait};
 pub(crate) use self::plan::Scope;
 pub use self::readers::Unreadable;
 pub use self::recipients::Participant;
+pub(crate) use self::state::Edited;
 use self::state::State;
 use crate::account::Checked;
 use crate::account::key_packages::{SECRETS, Secret};
@@ -129,7 +130,7 @@ impl<'a> Replica<'a> {
 
     /// Schedules the work that the stored state calls for, also after a restart.
     pub(crate) fn schedule_chores(&self) {
-        if !self.state.unreported.0.is_empty() && self.is_approved() {
+        if self.has_reports() && self.is_approved() {
             self.context.host.schedule(Job::Report(self.id.to_owned()), REPORT_DELAY_MS);
         }
         if self.state.unpruned_seq.is_some() {

@@ -162,9 +162,12 @@ impl Notices {
             ),
             Event::Waiting { conversation, reason } => {
                 let remedy = match reason {
-                    Wait::Approval => "/identity shows the approval code",
-                    Wait::NoDevice { .. } => "they need to sign in",
-                    Wait::Confirmation { .. } => "use /verify USER or /confirm USER",
+                    Wait::Approval => "/identity shows the approval code".to_owned(),
+                    Wait::NoDevice { .. } => "they need to sign in".to_owned(),
+                    Wait::Confirmation { users } => {
+                        let user = sanitize(users.first()?);
+                        format!("use /verify {user} or /confirm {user}")
+                    }
                 };
                 (conversation, format!("⚠ your message is waiting: {reason}; {remedy}"))
             }
@@ -173,6 +176,9 @@ impl Notices {
             {
                 self.last_unreachable = Some(event.clone());
                 (conversation, format!("⚠ {} cannot read what you send now", names(users)))
+            }
+            Event::Unreadable { conversation, user, from_seq, to_seq } if from_seq == to_seq => {
+                (conversation, format!("⚠ a device of {user} cannot read message {to_seq}"))
             }
             Event::Unreadable { conversation, user, from_seq, to_seq } => (
                 conversation,

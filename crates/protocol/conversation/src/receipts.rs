@@ -132,11 +132,13 @@ pub fn member_receipts<'a>(
         read_seq: Some(0),
         delivered_seq: 0,
         devices: Vec::new(),
+        is_private: false,
     };
     let mut found: BTreeMap<UserId, MemberReceipts> =
         members.into_iter().map(|user| (user.clone(), empty(user))).collect();
     for Receipt { user, read, device, seq, private, .. } in receipts {
         let Some(member) = found.get_mut(&user) else { continue };
+        member.is_private |= private;
         if private && user != *reader {
             // A hidden read must not move `delivered_seq` either. If the delivery is visible, it
             // has a receipt of its own.

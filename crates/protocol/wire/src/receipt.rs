@@ -43,6 +43,8 @@ pub struct MemberReceipts {
     pub delivered_seq: u64,
     /// The delivery position of each device that has an id.
     pub devices: Vec<(DeviceId, u64)>,
+    /// Whether `read_seq` is hidden from everyone but the member.
+    pub is_private: bool,
 }
 
 crate::record!(Receipt, MemberReceipts);

@@ -5,6 +5,7 @@ import type { ClientEvent } from "@hearth/client";
 import type { Account } from "@hearth/client/mls";
 import { signal } from "@preact/signals";
 import { http, tabs } from "../connection/session.ts";
+import { storedSignal } from "../storage/local.ts";
 import { loadEncryption } from "./encryption.ts";
 import * as inbox from "./inbox.ts";
 import { inBackground } from "./schedule.ts";
@@ -14,6 +15,9 @@ const PUBLISH_MS = 5_000;
 
 /** Undefined until it has been read from the server. */
 export const keys = signal<Account | undefined>(undefined);
+
+/** A device whose keys this browser deleted when it had no token with which to remove the device. */
+export const wipedDevice = storedSignal<string | undefined>("wiped-device", undefined);
 
 export function needsSetUp(): boolean {
   return keys.value !== undefined && keys.value.status !== "approved";
@@ -33,8 +37,18 @@ async function publish(): Promise<void> {
   const isInUse = keys.value !== undefined || inbox.usesEncryption();
   if (!isInUse && (await http.get("/v1/limits")).e2ee === "off") return;
   (await loadEncryption()).refresh();
+  if (wipedDevice.value) await removeWiped(wipedDevice.value);
   if (isAbandoned(keys.value ?? (await readKeys())))
     setTimeout(() => inBackground(replaceAbandoned()), PUBLISH_MS);
+}
+
+/** Otherwise senders would keep encrypting for it. It may have belonged to another account. */
+async function removeWiped(device_id: string): Promise<void> {
+  const [, ...others] = (await readKeys()).devices;
+  if (!others.some(({ device }) => device === device_id)) return;
+  await http.delete("/v1/devices/{device_id}", { path: { device_id } });
+  wipedDevice.value = undefined;
+  await readKeys();
 }
 
 /**

@@ -1,8 +1,9 @@
 // Leaves the chat when the login of a built-in account has ended.
 
 import type { ClientEvent } from "@hearth/client";
-import { account, cache, signOut, tabs } from "../connection/session.ts";
+import { account, cache, deviceId, signOut, tabs } from "../connection/session.ts";
 import { forgetAccount, freshToken, loginEnded, signInNotice } from "../identity/account.ts";
+import { wipedDevice } from "./keys.ts";
 import { disablePush } from "./push.ts";
 import { inBackground } from "./schedule.ts";
 
@@ -23,6 +24,7 @@ export function apply(event: ClientEvent): void {
 
 async function leave(cause: NonNullable<typeof loginEnded.value>): Promise<void> {
   if (cause !== "removed") signInNotice.value ??= cause;
+  if (cause === "revoked") wipedDevice.value = deviceId();
   if (cause !== "expired") return disablePush().then(signOut);
   // Drafts, unsent messages and encryption keys wait for the next sign-in.
   await cache.discard();

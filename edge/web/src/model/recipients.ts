@@ -80,7 +80,8 @@ export class Recipients {
   async readUnreadable({ catchUp = false } = {}): Promise<void> {
     const encryption = await loadEncryption();
     if (catchUp) await encryption.catchUp(this.id);
-    this.unreadable.value = await encryption.unreadable(this.id);
+    // An unapproved device can read no message, and those have no ticks.
+    this.unreadable.value = (await encryption.unreadable(this.id)) ?? [];
   }
 
   async read(): Promise<void> {

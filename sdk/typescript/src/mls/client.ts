@@ -80,7 +80,10 @@ export class EncryptedClient extends Client {
     await this.encryption.catchUp(id);
     const unreadable = await this.encryption.unreadable(id);
     for (const member of members) {
-      const ranges = rangesOf(unreadable, member.user_id);
+      if (member.user_id === this.encryption.user) continue;
+      const ranges: [number, number][] = unreadable
+        ? rangesOf(unreadable, member.user_id)
+        : [[1, Infinity]];
       if (member.read_seq) member.read_seq = lastReadable(member.read_seq, ranges);
       for (const each of [member, ...member.devices])
         each.delivered_seq = lastReadable(each.delivered_seq, ranges);

@@ -24,6 +24,8 @@ type Effect =
 type Step = Call | { kind: "result"; value: unknown } | { kind: "error"; value: CoreError };
 
 export class Core {
+  /** The id of the user, once an operation has run. */
+  user: string | undefined;
   readonly #environment: Environment;
   readonly #listener: Listener;
   #instance: Promise<Instance> | undefined;
@@ -60,6 +62,7 @@ export class Core {
       identify(this.#environment),
     ]);
     await this.#run(instance, ["new", { user, device, forget_left }], new Locks(keys));
+    this.user = user;
     return instance;
   }
 

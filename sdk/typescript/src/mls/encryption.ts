@@ -165,9 +165,17 @@ export class Encryption implements Cipher {
     return this.#call<boolean>("confirm", user, safetyNumber).finally(() => this.#wake());
   }
 
-  /** Lists the messages that other members cannot read. Never show those as delivered or read. */
-  unreadable(conversation: string): Promise<UnreadableRanges[]> {
-    return this.#call("unreadable", conversation);
+  /**
+   * Lists the messages that other members cannot read. Never show those as delivered or read.
+   * Resolves to undefined on a device that has never been approved, which must show no receipts.
+   */
+  unreadable(conversation: string): Promise<UnreadableRanges[] | undefined> {
+    return this.#call<UnreadableRanges[]>("unreadable", conversation).catch(
+      (error: HearthError) => {
+        if (error.code !== "forbidden") throw error;
+        return undefined;
+      },
+    );
   }
 
   /** Reports the messages that this device cannot read, and returns whether a receipt may follow. */
@@ -254,6 +262,11 @@ export class Encryption implements Cipher {
     this.#waiters.delete(resolve);
   }
 
+  /** The id of this device's user, once an operation has run. */
+  get user(): string | undefined {
+    return this.#core.user;
+  }
+
   async receive(id: string, frames: ServerFrame[]): Promise<ServerFrame[]> {
     const has = (type: ServerFrame["type"]) => frames.some((it) => it.type === type);
     // Ending the session would not help, and would also interrupt all other conversations.
@@ -267,7 +280,7 @@ export class Encryption implements Cipher {
       ? await this.#core.call<(Opened | null)[]>(["receive", id, frames]).catch(tolerate)
       : undefined;
     const unreadable = has("receipt") ? await this.unreadable(id).catch(tolerate) : undefined;
-    return present(frames, opened, unreadable);
+    return present(frames, opened, unreadable, this.user);
   }
 
   async #call<Value>(...operation: unknown[]): Promise<Value> {

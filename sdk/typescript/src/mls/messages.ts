@@ -54,17 +54,18 @@ export function withPlaintext<Payload extends MessagePayload | EditedPayload>(
   ]) as Payload;
 }
 
-/** Without the core's results, messages have no text and receipts are dropped. */
+/** Without the core's results, messages have no text and the receipts of others are dropped. */
 export function present(
   frames: ServerFrame[],
   opened?: (Opened | null)[],
   unreadable?: UnreadableRanges[],
+  user?: string,
 ): ServerFrame[] {
   return frames.flatMap((frame, at) => {
     if (frame.type === "message.new" || frame.type === "message.edited")
       return { ...frame, payload: withPlaintext(frame.payload, opened?.[at]) } as ServerFrame;
     if (frame.type !== "receipt") return frame;
-    if (!unreadable) return [];
+    if (!unreadable) return frame.payload.user_id === user ? frame : [];
     const ranges = rangesOf(unreadable, frame.payload.user_id);
     const seq = lastReadable(frame.payload.seq, ranges);
     return seq > 0 ? { ...frame, payload: { ...frame.payload, seq, unreadable: ranges } } : [];

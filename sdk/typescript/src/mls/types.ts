@@ -53,6 +53,8 @@ export type Notice =
   | { type: "intruder"; conversation: string; user: string }
   /** A member could not decrypt a range that may include messages of this user. */
   | { type: "unreadable"; conversation: string; user: string; fromSeq: number; toSeq: number }
+  /** A member has been shown messages that were reported as unreadable. */
+  | { type: "readable"; conversation: string }
   /** An acknowledged message of this device was lost with a region. */
   | { type: "lost"; conversation: string; clientMsgId: string }
   /** An archive has made earlier messages readable. */

@@ -55,7 +55,9 @@ impl Device {
     /// # Errors
     /// Fails with [`DeviceError::Invalid`] if that is not the current number.
     pub async fn confirm(&self, user: &str, number: Option<&str>) -> Result<(), DeviceError> {
-        self.call(self.0.core.confirm(user, number)).await?.then_some(()).ok_or(MISMATCH)
+        let unknown = DeviceError::Invalid("this device knows no safety number of that user");
+        let error = if number.is_some() { MISMATCH } else { unknown };
+        self.call(self.0.core.confirm(user, number)).await?.then_some(()).ok_or(error)
     }
 
     /// Replaces a conversation's MLS group with a new one. Earlier messages stay readable.

@@ -99,6 +99,9 @@ fn event_of(notice: Notice) -> Option<Event> {
         Notice::Unreadable { conversation, user, from_seq, to_seq } => {
             Event::Unreadable { conversation: conversation.parse().ok()?, user, from_seq, to_seq }
         }
+        Notice::Readable { conversation } => {
+            Event::Readable { conversation: conversation.parse().ok()? }
+        }
         Notice::Lost { conversation, client_msg_id } => {
             Event::Lost { conversation: conversation.parse().ok()?, client_msg_id }
         }

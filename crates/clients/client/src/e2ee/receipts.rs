@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use e2ee::Unreadable;
-use wire::ConversationId;
 use wire::client::event::{ReceiptKind, ReceiptPayload};
 use wire::client::http::ReceiptsResponse;
+use wire::{ConversationId, ErrorCode};
 
 use super::jobs::Task;
 use super::{Device, DeviceError};
@@ -31,6 +31,7 @@ impl Device {
 
     /// Fetches the members' full receipts, and the messages to which they do not apply. In contrast,
     /// [`Http::receipts`](crate::Http::receipts) ends each before the first of those messages.
+    /// A device that has never been approved gets only its own user's receipts.
     ///
     /// # Errors
     /// See [`DeviceError`].
@@ -39,8 +40,14 @@ impl Device {
         id: ConversationId,
     ) -> Result<(ReceiptsResponse, Vec<Unreadable>), DeviceError> {
         // A report precedes its receipt, so they are read in the opposite order.
-        let receipts = self.0.host.http.unchecked_receipts(id).await?;
-        Ok((receipts, self.unreadable(id).await?))
+        let mut receipts = self.0.host.http.unchecked_receipts(id).await?;
+        match self.unreadable(id).await {
+            Err(error) if error.code() == ErrorCode::Forbidden => {
+                receipts.members.retain(|member| member.user_id == self.keys().user().as_str());
+                Ok((receipts, Vec::new()))
+            }
+            unreadable => Ok((receipts, unreadable?)),
+        }
     }
 
     /// Within a session, reports arrive as events, so only the first call needs a request.

@@ -59,7 +59,10 @@ impl Device {
         if events.iter().any(|event| matches!(event, Event::Receipt { .. })) {
             match self.unreadable_in_session(id).await {
                 Ok(all) => *events = events.drain(..).flat_map(|it| qualify(it, &all)).collect(),
-                Err(_) => events.retain(|event| !matches!(event, Event::Receipt { .. })),
+                Err(_) => events.retain(|event| {
+                    let Event::Receipt { receipt, .. } = event else { return true };
+                    receipt.user_id == self.keys().user().as_str()
+                }),
             }
         }
         Ok(())

@@ -194,6 +194,11 @@ pub enum Event {
         /// The last message.
         to_seq: u64,
     },
+    /// A member has been shown messages that were reported as unreadable.
+    Readable {
+        /// The encrypted conversation.
+        conversation: ConversationId,
+    },
     /// This device was approved or deleted, or the user's identity was replaced. See
     /// [`Device::account`](crate::e2ee::Device::account).
     StatusChanged,
@@ -267,6 +272,7 @@ impl Event {
                 | Self::Waiting { .. }
                 | Self::Unreachable { .. }
                 | Self::Unreadable { .. }
+                | Self::Readable { .. }
                 | Self::IdentityChanged { .. }
                 | Self::DevicesChanged { .. }
                 | Self::Intruder { .. }

@@ -18,7 +18,7 @@ use crate::content::{Attachment, Outgoing};
 use crate::context::parse_response;
 use crate::host::{Error, Notice, Pending};
 use crate::messages::{Segment, conversations};
-use crate::replica::{Purpose, Unreadable};
+use crate::replica::{Edited, Purpose, Unreadable};
 
 /// The name of the group that carries a user's archives. Applications should hide it.
 pub const ARCHIVE_NAME: &str = "hearth:archive";
@@ -38,6 +38,8 @@ struct History {
     id: String,
     messages: Segment,
     unreadable: Vec<Unreadable>,
+    #[serde(default)]
+    edits: Vec<Edited>,
 }
 
 /// The result of [`Device::approve`].
@@ -149,7 +151,8 @@ impl Device {
                 }
             }
         }
-        Ok(History { id: id.to_owned(), messages, unreadable: replica.unreadable() })
+        let edits = replica.state.edits.clone();
+        Ok(History { id: id.to_owned(), messages, unreadable: replica.unreadable(), edits })
     }
 
     /// Finds or creates an encrypted group with the archive's name and no other member.
@@ -218,7 +221,7 @@ impl Device {
     /// Stores the messages that this device could not decrypt, and returns their number.
     async fn import_history(
         &self,
-        History { id, messages, unreadable }: History,
+        History { id, messages, unreadable, edits }: History,
     ) -> Result<usize, Error> {
         let mut replica = self.lock(&id).await?;
         replica.reach(api::Position { ver: 0, epoch: 0 }, true).await?;
@@ -226,6 +229,7 @@ impl Device {
             unreadable,
             messages.keys().next_back().copied().unwrap_or_default(),
         );
+        edits.into_iter().for_each(|edit| replica.add_edit(edit));
         let mut count = 0;
         for (seq, message) in messages {
             let known = replica.messages.get(seq).await?;

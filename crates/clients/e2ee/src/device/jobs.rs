@@ -3,6 +3,7 @@
 use serde::Deserialize;
 
 use super::Device;
+use crate::account::PROMPT_APPROVAL_CHECKS;
 use crate::api::{self, Message, PAGE_MAX};
 use crate::host::{Error, Job, Pending};
 use crate::keys::Status;
@@ -12,6 +13,8 @@ use crate::replica::Scope;
 const ACCOUNT_INTERVAL_MS: u64 = 3_600_000;
 /// The same interval while the device waits for approval.
 const APPROVAL_INTERVAL_MS: u64 = 15_000;
+/// The same after [`PROMPT_APPROVAL_CHECKS`].
+const IDLE_APPROVAL_INTERVAL_MS: u64 = 300_000;
 /// A device that stays connected still has to update its keys in quiet conversations.
 const INBOX_INTERVAL_MS: u64 = 24 * 3_600_000;
 
@@ -53,7 +56,10 @@ impl Device {
     async fn keep_account(&self) -> Result<(), Error> {
         self.context.host.schedule(Job::Account, ACCOUNT_INTERVAL_MS);
         if matches!(self.account().await?.status, Status::Unapproved | Status::Replaced) {
-            self.context.host.schedule(Job::Account, APPROVAL_INTERVAL_MS);
+            self.context.session().approval_checks += 1;
+            let is_idle = self.context.session().approval_checks > PROMPT_APPROVAL_CHECKS;
+            let delay_ms = if is_idle { IDLE_APPROVAL_INTERVAL_MS } else { APPROVAL_INTERVAL_MS };
+            self.context.host.schedule(Job::Account, delay_ms);
         }
         Ok(())
     }

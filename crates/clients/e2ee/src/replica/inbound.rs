@@ -110,6 +110,7 @@ impl Replica<'_> {
     }
 
     pub(super) async fn on_edit(&mut self, edit: &Message) -> Result<(), Error> {
+        self.track_edit(edit.seq);
         let is_own = edit.sender == self.context.user();
         let known = self.messages.get(edit.seq).await?.cloned();
         let mut stored = known.unwrap_or_else(|| Stored { ver: 0, ..Stored::new(edit) });

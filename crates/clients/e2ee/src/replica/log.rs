@@ -6,9 +6,12 @@
 use mls_member::{Group, epoch_of};
 
 use super::Replica;
-use crate::api::{Change, Changes, Event, Handshake, PAGE_MAX, Position, Update};
+use crate::account::PROMPT_APPROVAL_CHECKS;
+use crate::api::{
+    Change, Changes, Event, Handshake, PAGE_MAX, PAGES_MAX, Position, Update, endless_list,
+};
 use crate::content::short_id;
-use crate::host::{Error, Notice, Pending};
+use crate::host::{Error, Job, Notice, Pending};
 
 /// Maximum number of lost messages kept in case they are recovered. The newest are kept.
 const LOST_MAX: usize = 256;
@@ -73,6 +76,10 @@ impl Replica<'_> {
         Box::pin(async move {
             let mut at_least_ver = at_least_ver;
             let mut head_seq = 0;
+            let checks = std::mem::take(&mut self.context.session().approval_checks);
+            if checks > PROMPT_APPROVAL_CHECKS {
+                self.context.host.schedule(Job::Account, 0);
+            }
             if self.state.ver.is_none() {
                 self.check_account_once().await?;
                 if !self.is_approved() {
@@ -80,7 +87,14 @@ impl Replica<'_> {
                 }
                 (at_least_ver, head_seq) = self.start().await?;
             }
-            while self.apply_page(at_least_ver).await? {}
+            let mut pages = 0;
+            while self.apply_page(at_least_ver).await? {
+                // The applied pages are saved, so the next attempt continues after them.
+                pages += 1;
+                if pages == PAGES_MAX {
+                    return Err(endless_list());
+                }
+            }
             if self.state.last_seq < head_seq && self.state.ver >= Some(at_least_ver) {
                 self.state.last_seq = head_seq;
                 self.save().await?;
@@ -166,6 +180,8 @@ impl Replica<'_> {
         state.lost.truncate(LOST_MAX);
         state.ver = Some(kept);
         state.is_rewound = true;
+        state.shown.0.clear();
+        self.context.session().shown.remove(self.id);
         state.last_seq = state.last_seq.min(last_seq);
         state.recent.retain(|(seq, _)| *seq <= last_seq);
         state.reviewed_ver = None;
@@ -210,7 +226,7 @@ impl Replica<'_> {
                     self.settle_soon();
                 }
                 Event::Lost(lost) => self.on_lost(lost),
-                Event::Unreadable(report) => self.on_report(report),
+                Event::Unreadable(report) => self.on_report(report).await?,
                 Event::Other => {}
             }
             Ok(())

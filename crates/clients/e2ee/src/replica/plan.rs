@@ -81,6 +81,11 @@ impl Replica<'_> {
             view.needs_commit || progress.scope == Scope::OwnDevices || progress.mismatches > 0;
         let mut suspects =
             if is_thorough { self.state.leaves.clone() } else { self.rejected().await? };
+        // A deletion misses the conversations that its user's inbox does not list yet.
+        if self.state.reviewed_ver.is_none() {
+            let own = self.state.leaves.iter().filter(|leaf| leaf.user == self.context.user());
+            suspects.extend(own.filter(|leaf| leaf.device != self.context.options.device).cloned());
+        }
         suspects.retain(|leaf| is_unexplained(leaf) && self.state.members.contains(&leaf.user));
         if suspects.iter().any(|leaf| leaf.user == self.context.user()) {
             self.check_account().await?;

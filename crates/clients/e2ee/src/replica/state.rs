@@ -70,7 +70,13 @@ pub(crate) struct State {
     pub(super) missing: Vec<u64>,
     /// The messages that this device cannot read and has not reported.
     pub(crate) unreported: Ranges,
-    /// The messages that other members cannot read.
+    /// The reported messages that this device has shown since, and has yet to withdraw.
+    #[serde(default)]
+    pub(super) shown: Ranges,
+    /// The edits that this device has seen, oldest first.
+    #[serde(default)]
+    pub(crate) edits: Vec<Edited>,
+    /// The messages that members cannot read, including this user.
     pub(super) readers: BTreeMap<String, Reader>,
     /// The stored messages after this one have yet to be compared with the server's history.
     pub(crate) unpruned_seq: Option<u64>,
@@ -131,6 +137,15 @@ pub(super) struct Reader {
     /// The last message before the user lost their last leaf.
     pub(super) left_seq: u64,
     pub(super) unreadable: Ranges,
+}
+
+/// The edit of one message, or a range that covers several old ones.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Edited {
+    pub(super) from_seq: u64,
+    pub(super) to_seq: u64,
+    /// The last message that preceded the edit.
+    pub(super) after_seq: u64,
 }
 
 impl State {

@@ -332,6 +332,7 @@ impl Client {
             Notice::StatusChanged
             | Notice::RecipientsChanged { .. }
             | Notice::Unreadable { .. }
+            | Notice::Readable { .. }
             | Notice::Lost { .. }
             | Notice::Imported { .. } => None,
         };

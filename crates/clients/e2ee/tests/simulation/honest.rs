@@ -6,7 +6,7 @@ mod oracles;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hearth_e2ee::{Error, Outgoing, Status};
+use hearth_e2ee::{Error, Notice, Outgoing, Status};
 
 use crate::client::{Client, edit, text};
 use crate::encoding::{Field, Name};
@@ -231,14 +231,22 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Shows the messages after the device's read receipt, and moves that.
+    /// Shows the messages after the device's read receipt and the edited ones, and moves the receipt.
     fn read(&mut self, client: usize, id: &str) -> Result<(), Error> {
         let client = &mut self.clients[client];
         let after = self.world.server().at(id).receipts.get(&client.name).copied().unwrap_or(0);
-        let page = self.world.server().at(id).history(after, usize::MAX);
-        let seq = after + page["messages"].list().len() as u64;
+        let mut page = self.world.server().at(id).history(0, usize::MAX);
+        let seq = after.max(page["messages"].list().len() as u64);
+        let messages = page["messages"].as_array_mut().unwrap();
+        messages.retain(|it| it["seq"].number() > after || !it["edited_ts_ms"].is_null());
         client.open(id, &page)?;
+        let earlier = client.machine.state().notices.len();
         if client.core.may_acknowledge(id, seq).attempt()? {
+            // Like the real clients, this one shows the page again after an import.
+            let is_import = |notice: &Notice| matches!(notice, Notice::Imported { .. });
+            if client.machine.state().notices[earlier..].iter().any(is_import) {
+                client.open(id, &page)?;
+            }
             self.world.server().at(id).receipts.insert(client.name.clone(), seq);
         }
         Ok(())

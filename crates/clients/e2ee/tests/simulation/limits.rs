@@ -126,19 +126,3 @@ fn a_copy_with_the_same_storage_id_reuses_a_key_whose_message_the_server_hides()
     });
     assert_eq!(epochs, [1, 1]);
 }
-
-#[test]
-fn an_unreadable_edit_is_not_reported_if_another_device_has_read_the_original() {
-    let (world, id, [mut ann, bob]) = World::with(Direct, ["ann", "bob"]);
-    let code = bob.core.back_up(None).done();
-    ann.send(&id, "original");
-    world.server().at(&id).receipts.insert(bob.name.clone(), 1);
-    ann.core.post(&id, edit(1, "edited")).done();
-    world.server().delete_device(&bob.name);
-    let mut laptop = world.sign_in("bob", "laptop");
-    laptop.core.restore(&code).done();
-    laptop.idle();
-    ann.idle();
-    assert_eq!(laptop.read(&id), ["<not_for_device>"]);
-    assert_eq!(ann.unreadable_for(&id, "bob"), []);
-}

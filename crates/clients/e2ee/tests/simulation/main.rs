@@ -11,6 +11,7 @@ mod client;
 mod encoding;
 mod machine;
 mod random;
+mod reports;
 mod rogue;
 mod server;
 mod world;

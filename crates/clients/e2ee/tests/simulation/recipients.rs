@@ -231,3 +231,18 @@ fn a_server_that_refuses_a_due_key_update_gets_no_message() {
     assert!(ann.try_send(&id, text("secret")).is_err());
     assert!(ann.encrypted.is_empty());
 }
+
+#[test]
+fn a_deleted_device_leaves_a_new_conversation_that_its_deletion_missed() {
+    let world = World::new();
+    let [mut ann, mut bob] = ["ann", "bob"].map(|user| world.sign_in(user, "phone"));
+    let laptop = world.approved_by(&bob, "laptop");
+    let id = world.server().create(Direct, &["ann", "bob"]);
+    ann.send(&id, "hello");
+    let unaware = world.server().at(&id).clone();
+    world.server().delete_device(&laptop.name);
+    *world.server().at(&id) = unaware;
+    bob.idle();
+    ann.idle();
+    assert_eq!(ann.participant(&id, "bob").devices, ["phone"]);
+}

@@ -180,8 +180,10 @@ impl Controller {
                 self.reload_encrypted();
             }
             KeyOutcome::Receipts(id, Ok((receipts, unreadable))) => {
-                for member in unreadable {
-                    self.model.set_unreadable(id, &member.user, member.ranges);
+                for member in &receipts.members {
+                    let found = unreadable.iter().find(|it| it.user == member.user_id);
+                    let ranges = found.map(|it| it.ranges.clone()).unwrap_or_default();
+                    self.model.set_unreadable(id, &member.user_id, ranges);
                 }
                 self.model.apply_receipts(id, &receipts);
             }
@@ -280,7 +282,9 @@ impl Controller {
         }
         match event {
             Event::StatusChanged => self.check_account(),
-            Event::Unreadable { conversation, .. } => self.load_receipts(conversation),
+            Event::Unreadable { conversation, .. } | Event::Readable { conversation } => {
+                self.load_receipts(conversation)
+            }
             Event::PartialReceipt { conversation, receipt, except } => {
                 self.model.set_unreadable(conversation, &receipt.user_id, except);
                 self.model.on_receipt(conversation, &receipt);

@@ -72,7 +72,7 @@ impl Action {
             | MlsCommand::Unprocessable { .. }
             | MlsCommand::DeleteDevice(_)
             | MlsCommand::Reset { .. }
-            | MlsCommand::Unreadable { .. }
+            | MlsCommand::Unreadable(_)
             | MlsCommand::RemoveLeaves
             | MlsCommand::FinishReplacement(_)
             | MlsCommand::SetIdentity { .. }

@@ -191,9 +191,7 @@ impl Conversation {
                 self.decide_unprocessable(context, actor, &device, generation, epoch)
             }
             MlsCommand::Reset { generation } => self.decide_reset(context, actor, generation),
-            MlsCommand::Unreadable { device, from_seq, to_seq } => {
-                self.decide_unreadable(context, actor, device, from_seq, to_seq)
-            }
+            MlsCommand::Unreadable(report) => self.decide_unreadable(context, actor, report),
             MlsCommand::RemoveLeaves => self.decide_revocation(context, actor, None),
             MlsCommand::DeleteDevice(device) if self.id.is_encrypted() => {
                 self.decide_revocation(context, actor, Some(&device))

@@ -177,6 +177,10 @@ pub struct MlsUnreadable {
     pub from_seq: u64,
     /// The last message.
     pub to_seq: u64,
+    /// The position up to which the user has visibly read on another device.
+    pub read_seq: u64,
+    /// Whether the device has shown the messages, so that earlier reports no longer apply.
+    pub withdrawn: bool,
 }
 
 /// Selects one of the handshake messages of a change.

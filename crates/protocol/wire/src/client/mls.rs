@@ -279,4 +279,7 @@ pub struct PostUnreadable {
     pub from_seq: u64,
     /// The last such message.
     pub to_seq: u64,
+    /// Whether the device has shown the messages, so that earlier reports no longer apply.
+    #[serde(default)]
+    pub withdrawn: bool,
 }

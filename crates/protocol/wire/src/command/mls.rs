@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Publication;
-use crate::change::StreamPosition;
+use crate::change::{MlsUnreadable, StreamPosition};
 use crate::codec::{Unknown, kinds, numbered};
 use crate::ids::{ClientMsgId, DeviceId, UserId};
 
@@ -53,14 +53,7 @@ pub enum MlsCommand {
         generation: u64,
     },
     /// Reports messages that a device of the actor cannot decrypt.
-    Unreadable {
-        /// The device.
-        device: DeviceId,
-        /// The first message.
-        from_seq: u64,
-        /// The last message.
-        to_seq: u64,
-    },
+    Unreadable(MlsUnreadable),
     /// Proposes the removal of all devices of the actor, who has replaced their identity.
     RemoveLeaves,
     /// To the actor's user stream: compares and sets the identity key.
@@ -110,7 +103,7 @@ kinds! { MlsCommand:
     5 => Publish(publication),
     6 => Claim(user),
     7 => Reset { generation },
-    8 => Unreadable { device, from_seq, to_seq },
+    8 => Unreadable(report),
     9 => RemoveLeaves,
     10 => SetIdentity { key, replaces, recovery },
     11 => RequestApproval { device, request },
@@ -132,7 +125,7 @@ impl MlsCommand {
             Self::Unprocessable { .. }
             | Self::DeleteDevice(_)
             | Self::Reset { .. }
-            | Self::Unreadable { .. }
+            | Self::Unreadable(_)
             | Self::RemoveLeaves
             | Self::FinishReplacement(_)
             | Self::SetIdentity { .. }

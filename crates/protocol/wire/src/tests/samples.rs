@@ -583,7 +583,13 @@ pub(super) fn receipt() -> Receipt {
 
 pub(super) fn member_receipts() -> MemberReceipts {
     let devices = vec![(DeviceId::new("phone").unwrap(), 8)];
-    MemberReceipts { user_id: user("ann"), read_seq: Some(7), delivered_seq: 8, devices }
+    MemberReceipts {
+        user_id: user("ann"),
+        read_seq: Some(7),
+        delivered_seq: 8,
+        devices,
+        is_private: false,
+    }
 }
 
 pub(super) fn answers() -> Vec<(&'static str, Answer)> {

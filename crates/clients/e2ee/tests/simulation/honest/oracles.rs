@@ -100,10 +100,7 @@ impl Run<'_> {
                     (true, true) if !self.settings.has_losses => "marked without a loss",
                     (true, true) => "readable, but not on every device",
                     (false, true) if has_cause => "told",
-                    // See the test of this case in `limits`.
-                    (false, false) if has_cause && self.has_read_original(user, sent) => {
-                        "unreadable edit of a message that was read"
-                    }
+
                     (false, _) => panic!(
                         "{user} cannot read {body} of {:?} at {id}/{seq}; told: {is_told}",
                         sender.name
@@ -112,12 +109,6 @@ impl Run<'_> {
             }
         }
         outcomes
-    }
-
-    fn has_read_original(&self, user: &str, edit: &Encrypted) -> bool {
-        let devices = self.clients.iter().chain(&self.deleted).filter(|it| it.name.user == user);
-        let mut read = devices.flat_map(|it| &it.shown).filter(|it| it.opened.problem.is_none());
-        read.any(|it| it.conversation == edit.conversation && Some(it.seq) == edit.message.edit_of)
     }
 
     fn is_present(&self, sender: &Client, conversation: &Conversation) -> bool {
@@ -137,13 +128,25 @@ impl Run<'_> {
         if self.is_present(sender, conversation) {
             return sender.unreadable_for(id, user);
         }
-        let range = |it: &Value| (it["from_seq"].number(), it["to_seq"].number());
-        conversation
-            .events("mls.unreadable")
-            .iter()
-            .filter(|it| it["user_id"] == user)
-            .map(range)
-            .collect()
+        let mut marked = BTreeSet::new();
+        let edits = conversation.events("message.edited");
+        for report in
+            conversation.events("mls.unreadable").iter().filter(|it| it["user_id"] == user)
+        {
+            let seqs = report["from_seq"].number()..=report["to_seq"].number();
+            let read_seq = report["read_seq"].number();
+            let read = conversation.messages.iter().find(|it| it["seq"] == read_seq);
+            let is_later =
+                |edit: &&Value| read.is_none_or(|it| it["ver"].number() < edit["ver"].number());
+            let edited: BTreeSet<_> =
+                edits.iter().filter(is_later).map(|it| it["seq"].number()).collect();
+            if report["withdrawn"] == true {
+                marked.retain(|seq| !seqs.contains(seq));
+            } else {
+                marked.extend(seqs.filter(|seq| *seq > read_seq || edited.contains(seq)));
+            }
+        }
+        marked.into_iter().map(|seq| (seq, seq)).collect()
     }
 
     fn check_loss(

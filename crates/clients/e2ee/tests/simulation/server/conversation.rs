@@ -159,10 +159,16 @@ impl Conversation {
     pub(super) fn report_unreadable(&mut self, by: &Name, body: &Value) -> Value {
         let elsewhere = self.receipts.iter().filter(|(it, _)| it.user == by.user && *it != by);
         let read_seq = elsewhere.map(|(_, seq)| *seq).max().unwrap_or_default();
-        let from_seq = body["from_seq"].number().max(read_seq + 1);
+        let from_seq = body["from_seq"].number().max(1);
         let to_seq = body["to_seq"].number().min(self.messages.len() as u64);
         if from_seq <= to_seq {
-            let report = json!({"user_id": by.user, "from_seq": from_seq, "to_seq": to_seq});
+            let report = json!({
+                "user_id": by.user,
+                "from_seq": from_seq,
+                "to_seq": to_seq,
+                "read_seq": read_seq,
+                "withdrawn": body["withdrawn"] == true,
+            });
             self.append("mls.unreadable", report);
         }
         Value::Null
@@ -193,9 +199,11 @@ impl Conversation {
     /// Continues from an earlier copy.
     pub(crate) fn fail_over(&mut self, copy: Self) -> Stranded {
         let mut reports = self.events("mls.unreadable");
-        reports.retain(|it| it["ver"].number() > copy.head().ver);
+        reports.retain(|it| it["ver"].number() > copy.head().ver && it["withdrawn"] != true);
         for report in &mut reports {
-            report["to_seq"] = json!(report["to_seq"].number().min(copy.messages.len() as u64));
+            for field in ["to_seq", "read_seq"] {
+                report[field] = json!(report[field].number().min(copy.messages.len() as u64));
+            }
         }
         let stranded = Stranded { messages: self.messages.split_off(copy.messages.len()), reports };
         *self = Self { epoch: self.epoch + 1, ..copy };

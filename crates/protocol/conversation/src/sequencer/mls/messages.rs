@@ -121,7 +121,10 @@ impl Conversation {
         if let MlsAction::Unreadable(report) = &changed.action {
             // Recovered messages are delivered again, and are then reported with their new seqs.
             let to_seq = report.to_seq.min(first_seq.saturating_sub(1));
-            return self.unreadable_event(MlsUnreadable { to_seq, ..report.clone() });
+            let read_seq = report.read_seq.min(first_seq.saturating_sub(1));
+            let event = self.unreadable_event(MlsUnreadable { to_seq, read_seq, ..report.clone() });
+            // The messages may have been edited since a withdrawal.
+            return event.filter(|_| !report.withdrawn);
         }
         if changed.action != (MlsAction::ProposeRemove { is_deleted: true }) {
             return self.report_lost(stranded, stored);

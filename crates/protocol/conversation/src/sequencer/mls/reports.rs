@@ -70,14 +70,12 @@ impl Conversation {
         &self,
         context: DecisionContext<'_>,
         actor: &Actor,
-        device: DeviceId,
-        from_seq: u64,
-        to_seq: u64,
+        report: MlsUnreadable,
     ) -> Result<MlsDecision, Refusal> {
         self.check_mls_member(actor)?;
         let user = actor.user.clone();
-        let from_seq = from_seq.max(1);
-        let event = self.unreadable_event(MlsUnreadable { user, device, from_seq, to_seq });
+        let from_seq = report.from_seq.max(1);
+        let event = self.unreadable_event(MlsUnreadable { user, from_seq, ..report });
         Ok(self.decision(context, Vec::from_iter(event), Answer::Noted))
     }
 

@@ -135,6 +135,11 @@ pub struct MlsUnreadablePayload {
     pub from_seq: u64,
     /// The last such message.
     pub to_seq: u64,
+    /// The user has read up to this message on another device, or 0. Up to here, the report applies
+    /// only to edits that were made after that message.
+    pub read_seq: u64,
+    /// Whether the device has shown the messages, so that earlier reports no longer apply.
+    pub withdrawn: bool,
 }
 
 /// An `mls.*` event. It serializes as its payload.
@@ -223,6 +228,8 @@ impl MlsEvent {
             device_id: report.device.to_string(),
             from_seq: report.from_seq,
             to_seq: report.to_seq,
+            read_seq: report.read_seq,
+            withdrawn: report.withdrawn,
         };
         (!report.user.is_erased()).then_some(Self::Unreadable(payload))
     }
