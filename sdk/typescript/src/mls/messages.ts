@@ -65,7 +65,7 @@ export function present(
     if (frame.type === "message.new" || frame.type === "message.edited")
       return { ...frame, payload: withPlaintext(frame.payload, opened?.[at]) } as ServerFrame;
     if (frame.type !== "receipt") return frame;
-    if (!unreadable) return frame.payload.user_id === user ? frame : [];
+    if (!unreadable) return user && frame.payload.user_id === user ? frame : [];
     const ranges = rangesOf(unreadable, frame.payload.user_id);
     const seq = lastReadable(frame.payload.seq, ranges);
     return seq > 0 ? { ...frame, payload: { ...frame.payload, seq, unreadable: ranges } } : [];

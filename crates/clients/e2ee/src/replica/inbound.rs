@@ -179,7 +179,7 @@ impl Replica<'_> {
         // The home accepts only the current epoch, so any other was withheld or is a later edit.
         let is_current = self.epoch().is_none_or(|(_, epoch)| epoch_of(ciphertext) == Some(epoch));
         if !is_current && !message.recovered {
-            return Ok(Err(NotAuthentic));
+            return Ok(Err(if self.state.epoch.has_gap { NotForDevice } else { NotAuthentic }));
         }
         let opened = match self.known_plaintext(message, ciphertext) {
             Some(known) => Ok(known),

@@ -37,6 +37,7 @@ impl Replica<'_> {
                 if self.reach(at, is_early).await? || self.group.is_none() {
                     continue;
                 }
+                self.state.epoch.has_gap |= !is_next;
             }
             self.apply(at, event).await?;
             is_saved = false;

@@ -89,6 +89,9 @@ pub(super) struct EpochState {
     pub(super) counter: u64,
     /// Whether a copy of this device may have used its next keys.
     pub(super) is_spent: bool,
+    /// Whether changes were skipped, because the user was removed and can no longer fetch them.
+    #[serde(default)]
+    pub(super) has_gap: bool,
     /// The order of the message with the highest counter, by user and device.
     pub(super) orders: BTreeMap<String, Order>,
 }

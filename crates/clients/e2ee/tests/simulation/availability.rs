@@ -1,6 +1,6 @@
 //! An honest server, and the accidents of ordinary use.
 
-use hearth_e2ee::{Notice, WINDOW, Wait};
+use hearth_e2ee::{Notice, Undecryptable, WINDOW, Wait};
 use serde_json::json;
 
 use crate::client::{Client, edit, text};
@@ -245,4 +245,16 @@ fn a_lost_message_is_reported_after_many_later_ones() {
     world.server().at(&id).salvage(stranded);
     ann.listen(&id).unwrap();
     assert!(ann.has_noticed(&Notice::Lost { conversation: id, client_msg_id: "lost".into() }));
+}
+
+#[test]
+fn a_removed_member_who_has_missed_a_commit_sees_no_forgery() {
+    let (world, id, [mut ann, mut bob]) = World::with(Group, ["ann", "bob"]);
+    world.pass(8 * DAY_MS);
+    ann.send(&id, "after a key update");
+    let frames = bob.poll(&id);
+    world.server().at(&id).remove("bob");
+    let last = frames.as_array().unwrap().last().unwrap();
+    bob.receive(&id, std::slice::from_ref(last)).unwrap();
+    assert_eq!(bob.shown[0].opened.problem, Some(Undecryptable::NotForDevice));
 }
