@@ -59,6 +59,7 @@ mod requests;
 mod rights;
 mod scrub;
 mod shedding;
+mod streaming;
 mod task;
 mod trimmer;
 mod warmup;

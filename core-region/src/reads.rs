@@ -230,7 +230,10 @@ impl Pages {
             }
             Read::Heads { user, blocked, inbox, lines, next, head_ver } => {
                 let lines = self.with_heads(&user, &blocked, &inbox, lines).await;
-                lines.map(|lines| Answer::Inbox { lines, next, head_ver })
+                lines.map(|mut lines| {
+                    let next = inbox::truncate(&mut lines).or(next);
+                    Answer::Inbox { lines, next, head_ver }
+                })
             }
             Read::Recent(recent) => self.recent(*recent, false).await,
             Read::Badges(recent) => self.recent(*recent, true).await,

@@ -7,13 +7,10 @@ info:
   license:
     name: Apache-2.0
     identifier: Apache-2.0
-  description: The HTTP API of a Hearth edge, and the admin API of every node. `asyncapi.yaml` describes the WebSocket stream, `protocol.md` explains both, and `errors.md` lists the error codes.
+  description: The HTTP API of a Hearth edge. `asyncapi.yaml` describes the WebSocket stream, `protocol.md` explains both, and `errors.md` lists the error codes. `admin.openapi.yaml` has the operator's routes.
 servers:
-  - url: "{edge}"
+  - url: http://127.0.0.1:8080
     description: Any edge that is allowed to serve the tenant's zone.
-    variables:
-      edge:
-        default: http://127.0.0.1:8080
 security:
   - identityToken: []
 tags:
@@ -41,8 +38,10 @@ tags:
     description: Webhooks and bots
   - name: moderation
     description: Reports, suspensions and automatic rules
-  - name: admin
-    description: Health, status and admin commands, served on each node's admin port
+  - name: compliance
+    description: Erasure, retention, legal holds, takeouts and the audit log
+  - name: callbacks
+    description: Requests that Hearth sends to an application
 paths:
   /v1/ws/token:
     post:
@@ -76,7 +75,7 @@ paths:
         - name: resume
           in: query
           description: 1 announces that the first frame will be `resume` or `sync`. The edge holds back live events until it has responded to that frame.
-          schema: { type: integer, minimum: 0, maximum: 1, default: 0 }
+          schema: { type: integer, format: int64, minimum: 0, maximum: 1, default: 0 }
         - name: Sec-WebSocket-Protocol
           in: header
           schema: { type: string }
@@ -109,11 +108,39 @@ paths:
         "426": { $ref: "#/components/responses/Problem" }
         default: { $ref: "#/components/responses/Problem" }
   /v1/conversations:
+    get:
+      operationId: listConversations
+      tags: [conversations]
+      summary: Find a group by its external id, or list the tenant's conversations
+      description: Only for `app:`. The list scans the tenant's zone, so it suits reconciliation and not a screen.
+      parameters:
+        - name: external_id
+          in: query
+          description: Returns only the group with this external id, or none. Cannot be combined with `cursor`.
+          schema: { type: string, minLength: 1, maxLength: 256 }
+        - name: limit
+          in: query
+          description: The maximum number of conversations.
+          schema: { type: integer, format: int64, minimum: 1, maximum: 1000, default: 100 }
+        - name: cursor
+          in: query
+          description: The `next` value from the previous page.
+          schema: { type: string }
+        - $ref: "#/components/parameters/HearthUser"
+      responses:
+        "200":
+          description: A page of groups, channels and direct conversations.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ConversationsResponse" }
+        default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: openConversation
       tags: [conversations]
       summary: Open the direct conversation with another user
       description: Both users get the same conversation, regardless of who opens it first or from which region.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -151,6 +178,7 @@ paths:
           in: query
           description: The `next` value from the previous page.
           schema: { type: string }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page, ordered by name or by the matching word. Without `all`, groups whose home is currently unreachable are omitted.
@@ -162,7 +190,9 @@ paths:
       operationId: createGroup
       tags: [conversations]
       summary: Create a group
-      description: The caller becomes the group's owner.
+      description: The caller becomes the group's owner, unless it is `app:`.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -170,7 +200,7 @@ paths:
             schema: { $ref: "#/components/schemas/CreateGroup" }
       responses:
         "200":
-          description: The group that an earlier request with this `client_group_id` has created.
+          description: The group that an earlier request with this `client_group_id` or `external_id` has created.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
@@ -191,7 +221,8 @@ paths:
         - name: members_after
           in: query
           description: Returns the members after this user id. Use `members_next` from the previous page.
-          schema: { type: string, minLength: 1, maxLength: 128, pattern: "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$" }
+          schema: { type: string, minLength: 1, maxLength: 128, pattern: "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$", example: alice }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The conversation, with at most 1,000 members per page.
@@ -203,9 +234,10 @@ paths:
       operationId: changeSettings
       tags: [conversations]
       summary: Change a group's name, topic, avatar or policies
-      description: Requires the admin or owner role. A tenant admin needs neither for `join_policy` and `auto_join`, or in the default group. Omitted fields are left unchanged.
+      description: Requires the admin or owner role. A tenant admin needs neither for `join_policy` and `auto_join`, or in the default group. Only `app:` sets `meta` and `frozen`. Omitted fields are left unchanged.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -226,6 +258,7 @@ paths:
       description: Fails with `forbidden` if the group is not open, the caller is banned, or the tenant's directory is disabled.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The group, also if the caller was already a member.
@@ -241,6 +274,7 @@ paths:
       description: If the last owner leaves, ownership passes to the longest-standing admin or, if there are no admins, to the longest-standing member. Bots, muted and suspended users, and a channel's readers never inherit it.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The caller is no longer a member. }
         default: { $ref: "#/components/responses/Problem" }
@@ -251,6 +285,7 @@ paths:
       summary: Check whether the caller may post in a group
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The caller's current permissions.
@@ -268,6 +303,7 @@ paths:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/UserCursor"
         - $ref: "#/components/parameters/UserLimit"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page of bans and mutes.
@@ -284,6 +320,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/UserId"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -300,6 +337,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/UserId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The user is not restricted. }
         default: { $ref: "#/components/responses/Problem" }
@@ -311,6 +349,7 @@ paths:
       description: Requires the admin or owner role.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The links, without their codes.
@@ -325,6 +364,7 @@ paths:
       description: Requires the admin or owner role, unless `join_policy` is `link` or `open`. The code is returned only once.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         content:
           application/json:
@@ -342,6 +382,7 @@ paths:
       summary: Revoke all invite links of a group
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The invite links were revoked. }
         default: { $ref: "#/components/responses/Problem" }
@@ -354,6 +395,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/InviteId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The invite link was revoked. }
         default: { $ref: "#/components/responses/Problem" }
@@ -365,6 +407,7 @@ paths:
       description: Fails with the same errors as joining.
       parameters:
         - $ref: "#/components/parameters/InviteCode"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The preview.
@@ -379,6 +422,7 @@ paths:
       description: Fails with `not_found` if the code is invalid, revoked, or belongs to another tenant.
       parameters:
         - $ref: "#/components/parameters/InviteCode"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The group that the caller joined.
@@ -393,6 +437,7 @@ paths:
       description: Allowed for admins, owners and the link's creator.
       parameters:
         - $ref: "#/components/parameters/InviteCode"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The invite link was revoked. }
         default: { $ref: "#/components/responses/Problem" }
@@ -405,6 +450,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The updated conversation.
@@ -419,6 +465,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The updated conversation.
@@ -436,7 +483,8 @@ paths:
         - name: cursor
           in: query
           description: The `next` value from the previous page.
-          schema: { type: string, pattern: "^[0-9]{1,19}[.][0-9]{1,19}[.][0-9]{1,4}$" }
+          schema: { type: string, pattern: "^([0-9]{1,19}[.][0-9]{1,19}[.][0-9]{1,4})?$" }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page of threads.
@@ -454,7 +502,8 @@ paths:
         - name: cursor
           in: query
           description: The `next` value from the previous page.
-          schema: { type: string, pattern: "^[0-9]{1,19}[.][0-9]{1,19}[.][0-9]{1,4}$" }
+          schema: { type: string, pattern: "^([0-9]{1,19}[.][0-9]{1,19}[.][0-9]{1,4})?$" }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page of mentions.
@@ -474,6 +523,7 @@ paths:
           in: query
           description: The `next` value from the previous page.
           schema: { type: string, pattern: "^[0-9]{1,19}$" }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page of threads.
@@ -489,6 +539,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The caller's state.
@@ -504,6 +555,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204":
           description: The caller follows the thread.
@@ -515,6 +567,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204":
           description: The caller does not follow the thread.
@@ -531,13 +584,14 @@ paths:
         - name: before
           in: query
           description: Returns the page that ends before this `seq`.
-          schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+          schema: { type: integer, format: int64, minimum: 0, maximum: 9223372036854775807 }
         - name: after
           in: query
           description: Returns the page that starts after this `seq`.
-          schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+          schema: { type: integer, format: int64, minimum: 0, maximum: 9223372036854775807 }
         - $ref: "#/components/parameters/Limit"
         - $ref: "#/components/parameters/AtLeastVer"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The requested page.
@@ -556,9 +610,10 @@ paths:
         - name: after_ver
           in: query
           description: Returns the changes after this `ver`. By default, starts at the first change.
-          schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+          schema: { type: integer, format: int64, minimum: 0, maximum: 9223372036854775807 }
         - $ref: "#/components/parameters/Limit"
         - $ref: "#/components/parameters/AtLeastVer"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The requested page.
@@ -574,6 +629,7 @@ paths:
       description: The change is atomic. Admins can add and remove members, and owners can also assign roles. Any member except the last owner can remove themselves. A tenant admin can change the members and roles of any group or channel.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -597,21 +653,22 @@ paths:
         - name: around
           in: query
           description: Returns the page that is centred on this `seq`.
-          schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+          schema: { type: integer, format: int64, minimum: 0, maximum: 9223372036854775807 }
         - name: at_ms
           in: query
           description: Returns the page that is centred on the first message at or after this time, in Unix milliseconds.
-          schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+          schema: { type: integer, format: int64, minimum: 0, maximum: 9223372036854775807 }
         - name: before
           in: query
           description: Returns the page that ends before this `seq`.
-          schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+          schema: { type: integer, format: int64, minimum: 0, maximum: 9223372036854775807 }
         - name: after
           in: query
           description: Returns the page that starts after this `seq`.
-          schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+          schema: { type: integer, format: int64, minimum: 0, maximum: 9223372036854775807 }
         - $ref: "#/components/parameters/Limit"
         - $ref: "#/components/parameters/AtLeastVer"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The requested page.
@@ -630,7 +687,8 @@ paths:
         - name: seq
           in: query
           description: Also counts the members who have read this message.
-          schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+          schema: { type: integer, format: int64, minimum: 0, maximum: 9223372036854775807 }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The members, ordered by user id.
@@ -645,6 +703,7 @@ paths:
       description: The HTTP form of `receipt.send`. A read receipt also clears `marked_unread`.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -659,9 +718,10 @@ paths:
       operationId: sendTyping
       tags: [messages]
       summary: Send a typing signal
-      description: The HTTP form of `typing.send`.
+      description: The HTTP form of `typing.send`. Bots and `app:` stream a reply by adding a `draft`, up to 20 times a second. Wait for each response to keep their order.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -676,11 +736,12 @@ paths:
       operationId: editMessage
       tags: [messages]
       summary: Edit a message
-      description: Only the author can edit a message. Retries with the same `client_msg_id` are deduplicated.
+      description: Only the author can edit a message. Retries with the same `client_msg_id` are deduplicated. The tenant's send check can cause `message_refused` or `check_unavailable`.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
         - $ref: "#/components/parameters/Device"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -698,6 +759,7 @@ paths:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
         - $ref: "#/components/parameters/ClientMsgId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200": { $ref: "#/components/responses/Ack" }
         default: { $ref: "#/components/responses/Problem" }
@@ -713,6 +775,7 @@ paths:
         - $ref: "#/components/parameters/Emoji"
         - $ref: "#/components/parameters/UserCursor"
         - $ref: "#/components/parameters/UserLimit"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page of users.
@@ -730,6 +793,7 @@ paths:
         - $ref: "#/components/parameters/Seq"
         - $ref: "#/components/parameters/Emoji"
         - $ref: "#/components/parameters/ClientMsgId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200": { $ref: "#/components/responses/Ack" }
         default: { $ref: "#/components/responses/Problem" }
@@ -751,6 +815,7 @@ paths:
         - $ref: "#/components/parameters/Seq"
         - $ref: "#/components/parameters/Emoji"
         - $ref: "#/components/parameters/ClientMsgId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200": { $ref: "#/components/responses/Ack" }
         default: { $ref: "#/components/responses/Problem" }
@@ -759,7 +824,7 @@ paths:
       operationId: postMessage
       tags: [messages]
       summary: Send a message over HTTP
-      description: For 30 days, a retry with the same `client_msg_id` returns the original result with `duplicate` set. If no response arrives, the outcome is unknown, so send the same request again.
+      description: For 30 days, a retry with the same `client_msg_id` returns the original result with `duplicate` set. If no response arrives, the outcome is unknown, so send the same request again. The tenant's send check can cause `message_refused` or `check_unavailable`.
       requestBody:
         required: true
         content:
@@ -767,6 +832,7 @@ paths:
             schema: { $ref: "#/components/schemas/PostMessage" }
       parameters:
         - $ref: "#/components/parameters/Device"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A message with this `client_msg_id` was already committed.
@@ -790,6 +856,7 @@ paths:
           in: query
           description: The `next` value from the previous page.
           schema: { type: string, pattern: "^(p?[0-9]{1,19}[.][0-9]{1,19}[.])?cnv_[a-z2-7]{37}$" }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page of conversations.
@@ -802,6 +869,8 @@ paths:
       operationId: readUnread
       tags: [messages]
       summary: Get the unread totals of the caller's unmuted conversations
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The totals.
@@ -817,6 +886,7 @@ paths:
       description: Omitted fields are left unchanged. The settings are private to the caller, whose other devices receive `conversation.settings`.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -834,6 +904,8 @@ paths:
       operationId: eraseMe
       tags: [compliance]
       summary: Erase the caller's account permanently, if the tenant allows it
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "202":
           description: The erasure.
@@ -845,6 +917,8 @@ paths:
       operationId: readMe
       tags: [people]
       summary: Get the caller's profile and settings
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The current profile and settings.
@@ -857,6 +931,8 @@ paths:
       tags: [people]
       summary: Update the caller's profile and settings
       description: Null or an empty string clears a text field. The caller's other devices receive `user.updated`.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -877,6 +953,7 @@ paths:
       description: With the tenant's directory off, this needs a shared conversation or the role `tenant_admin` or `moderator`. A hidden or unknown user has an empty profile.
       parameters:
         - $ref: "#/components/parameters/UserId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The profile.
@@ -890,6 +967,8 @@ paths:
       tags: [people]
       summary: Sign out everywhere
       description: Revokes all of the caller's tokens so far, and ends their sessions and push registrations.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: Earlier tokens are revoked. }
         default: { $ref: "#/components/responses/Problem" }
@@ -901,6 +980,7 @@ paths:
       description: Requires the `tenant_admin` role. Revokes all of the user's tokens so far, and ends their sessions and push registrations.
       parameters:
         - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: Earlier tokens are revoked. }
         default: { $ref: "#/components/responses/Problem" }
@@ -918,7 +998,7 @@ paths:
         - name: limit
           in: query
           description: The page size. Defaults to 20 with a query, and to 50 without one.
-          schema: { type: integer, minimum: 1, maximum: 200 }
+          schema: { type: integer, format: int64, minimum: 1, maximum: 200 }
         - name: cursor
           in: query
           description: The `next` value from the previous page.
@@ -926,7 +1006,8 @@ paths:
         - name: ids
           in: query
           description: Up to 200 comma-separated user ids. Use `/v1/users/{user}` for an id that contains a comma.
-          schema: { type: string, minLength: 1, pattern: "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}(,[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}){0,199}$" }
+          schema: { type: string, minLength: 1, pattern: "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}(,[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}){0,199}$", example: alice }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The profiles, ordered by `ids` or by the matching name. Users whose home is currently unreachable are omitted.
@@ -945,7 +1026,8 @@ paths:
           in: query
           required: true
           description: Up to 200 comma-separated user ids.
-          schema: { type: string, minLength: 1, pattern: "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}(,[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}){0,199}$" }
+          schema: { type: string, minLength: 1, pattern: "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}(,[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}){0,199}$", example: alice }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The presence of each user.
@@ -958,6 +1040,8 @@ paths:
       operationId: readBlocks
       tags: [people]
       summary: List the users that the caller has blocked
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The complete list.
@@ -973,6 +1057,7 @@ paths:
       description: The blocked user can neither open a direct conversation with the caller nor send to an existing one. None of their direct messages are accepted after this request returns.
       parameters:
         - $ref: "#/components/parameters/UserId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The user is blocked. }
         default: { $ref: "#/components/responses/Problem" }
@@ -982,6 +1067,7 @@ paths:
       summary: Unblock a user
       parameters:
         - $ref: "#/components/parameters/UserId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The user is not blocked. }
         default: { $ref: "#/components/responses/Problem" }
@@ -1024,7 +1110,7 @@ paths:
         - name: wait_ms
           in: query
           description: Maximum time to wait for the first event, in milliseconds.
-          schema: { type: integer, minimum: 0, maximum: 30000, default: 25000 }
+          schema: { type: integer, format: int64, minimum: 0, maximum: 30000, default: 25000 }
       responses:
         "200":
           description: The events since the cursor. The list is empty if the wait timed out.
@@ -1037,6 +1123,8 @@ paths:
       operationId: readLimits
       tags: [messages]
       summary: Get the caller's rate and size limits
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The limits.
@@ -1049,6 +1137,8 @@ paths:
       operationId: readBackups
       tags: [compliance]
       summary: Get the state of the scheduled backups (tenant admins)
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The state of the backups of the tenant's zone.
@@ -1094,23 +1184,14 @@ paths:
       operationId: listDevices
       tags: [devices]
       summary: List the caller's devices
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The devices seen in this edge's region and all devices with a push registration or a login, most recently seen first. Devices without an id are omitted.
           content:
             application/json:
-              schema:
-                allOf:
-                  - $ref: "#/components/schemas/DevicesResponse"
-                  - type: object
-                    properties:
-                      devices:
-                        type: array
-                        items:
-                          type: object
-                          required: [push]
-                          properties:
-                            push: { type: [string, "null"], description: "The device's push provider: `fcm`, `apns` or `webpush`." }
+              schema: { $ref: "#/components/schemas/DeviceList" }
         default: { $ref: "#/components/responses/Problem" }
   /v1/devices/{device_id}:
     delete:
@@ -1123,6 +1204,7 @@ paths:
           in: path
           required: true
           schema: { type: string, minLength: 1, maxLength: 128 }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The device has no sessions. }
         default: { $ref: "#/components/responses/Problem" }
@@ -1398,56 +1480,14 @@ paths:
       tags: [push]
       summary: Register a device for push notifications
       description: Replaces the device's existing registration. A user can have 16 registrations; a further one replaces the oldest.
-      parameters: &pushDevice
-        - name: device_id
-          in: path
-          required: true
-          schema: { type: string, minLength: 1, maxLength: 128 }
+      parameters:
+        - $ref: "#/components/parameters/DeviceId"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
           application/json:
-            schema:
-              type: object
-              properties:
-                preview: { $ref: "#/components/schemas/PushPreview" }
-                quiet_hours:
-                  type: [object, "null"]
-                  description: The device receives no notifications between these local times.
-                  required: [from, to, time_zone]
-                  properties:
-                    from: { type: string, pattern: "^[0-2][0-9]:[0-5][0-9]$" }
-                    to: { type: string, pattern: "^[0-2][0-9]:[0-5][0-9]$" }
-                    time_zone: { type: string, description: "An IANA time zone name, such as `Europe/Berlin`." }
-              oneOf:
-                - type: object
-                  required: [provider, token]
-                  properties:
-                    provider: { const: fcm }
-                    token: { type: string, minLength: 1, maxLength: 2048 }
-                - type: object
-                  required: [provider, token, topic, environment]
-                  properties:
-                    provider: { const: apns }
-                    token: { type: string, minLength: 1, maxLength: 2048 }
-                    topic: { type: string, minLength: 1, description: The app's bundle id. }
-                    environment: { type: string, enum: [production, sandbox, development] }
-                - type: object
-                  required: [provider, subscription]
-                  properties:
-                    provider: { const: webpush }
-                    subscription:
-                      type: object
-                      description: A browser's `PushSubscription` as JSON.
-                      required: [endpoint, keys]
-                      properties:
-                        endpoint: { type: string, maxLength: 2048, description: A public HTTPS URL. }
-                        keys:
-                          type: object
-                          required: [p256dh, auth]
-                          properties:
-                            p256dh: { type: string, description: The 65-byte public key in base64url. }
-                            auth: { type: string, description: The 16-byte authentication secret in base64url. }
+            schema: { $ref: "#/components/schemas/PushRegistration" }
       responses:
         "204": { description: The device is registered. }
         default: { $ref: "#/components/responses/Problem" }
@@ -1455,7 +1495,9 @@ paths:
       operationId: unregisterPush
       tags: [push]
       summary: Unregister a device from push notifications
-      parameters: *pushDevice
+      parameters:
+        - $ref: "#/components/parameters/DeviceId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The device is not registered. }
         default: { $ref: "#/components/responses/Problem" }
@@ -1464,6 +1506,8 @@ paths:
       operationId: readVapidKey
       tags: [push]
       summary: Get the VAPID public key for Web Push subscriptions
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The key, which is the same at every edge.
@@ -1472,6 +1516,7 @@ paths:
               schema:
                 type: object
                 required: [public_key]
+                additionalProperties: true
                 properties:
                   public_key: { type: string, description: "The `applicationServerKey`, a P-256 point in base64url." }
         default: { $ref: "#/components/responses/Problem" }
@@ -1511,11 +1556,12 @@ paths:
         - { name: has, in: query, description: Only messages with such an attachment., schema: { type: string, enum: [file, image, video, audio] } }
         - { name: conversation_id, in: query, schema: { $ref: "#/components/schemas/ConversationId" } }
         - { name: sender, in: query, schema: { type: string, minLength: 1, maxLength: 128 } }
-        - { name: before_ms, in: query, description: "An exclusive bound, in Unix milliseconds.", schema: { type: integer, minimum: 0 } }
-        - { name: after_ms, in: query, description: "An exclusive bound, in Unix milliseconds.", schema: { type: integer, minimum: 0 } }
+        - { name: before_ms, in: query, description: "An exclusive bound, in Unix milliseconds.", schema: { type: integer, format: int64, minimum: 0 } }
+        - { name: after_ms, in: query, description: "An exclusive bound, in Unix milliseconds.", schema: { type: integer, format: int64, minimum: 0 } }
         - { name: order, in: query, schema: { type: string, enum: [newest, best], default: newest } }
-        - { name: limit, in: query, description: The page size. Values above 100 are treated as 100., schema: { type: integer, minimum: 1, default: 20 } }
+        - { name: limit, in: query, description: The page size. Values above 100 are treated as 100., schema: { type: integer, format: int64, minimum: 1, default: 20 } }
         - { name: cursor, in: query, description: The `next` value from the previous page., schema: { type: string } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page of hits.
@@ -1528,6 +1574,8 @@ paths:
       operationId: readSearchStatus
       tags: [search]
       summary: Get the status of the nearest search index (tenant admins)
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The status of the index on the responding node.
@@ -1536,10 +1584,11 @@ paths:
               schema:
                 type: object
                 required: [engine, region, generation, current, rebuilding]
+                additionalProperties: true
                 properties:
-                  engine: { type: string, enum: [embedded, opensearch] }
+                  engine: { type: string, x-extensible-enum: [embedded, opensearch] }
                   region: { type: string }
-                  generation: { type: integer, description: Increases with each rebuild. }
+                  generation: { type: integer, format: int64, description: Increases with each rebuild. }
                   current: { type: boolean, description: Whether the index has caught up with the logs. }
                   rebuilding: { type: boolean }
         default: { $ref: "#/components/responses/Problem" }
@@ -1549,6 +1598,8 @@ paths:
       tags: [search]
       summary: Rebuild the zone's search indexes (tenant admins)
       description: Queries continue during the rebuild. Allowed at most once per hour.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "202":
           description: The rebuild request was committed.
@@ -1557,8 +1608,9 @@ paths:
               schema:
                 type: object
                 required: [ordered_ms]
+                additionalProperties: true
                 properties:
-                  ordered_ms: { type: integer }
+                  ordered_ms: { type: integer, format: int64 }
         default: { $ref: "#/components/responses/Problem" }
   # media
   /v1/media:
@@ -1568,11 +1620,8 @@ paths:
       summary: Start a file upload
       description: Send the whole file to `upload.url`, or each of `upload.parts` to its own URL, and then complete the upload.
       parameters:
-        - &media_proxy
-          name: proxy
-          in: query
-          description: Returns URLs that go through the edge even if the file is stored in a bucket. The web client needs this because its Content Security Policy allows only edges.
-          schema: { type: boolean }
+        - $ref: "#/components/parameters/MediaProxy"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -1592,8 +1641,9 @@ paths:
       summary: Get a file's metadata and download URLs
       description: Allowed for the uploader and for users who can see a message or avatar that uses the file. Other users get `not_found`.
       parameters:
-        - &media_id { name: id, in: path, required: true, schema: { type: string, pattern: "^med_[0-9a-f]{32}$" } }
-        - *media_proxy
+        - $ref: "#/components/parameters/MediaId"
+        - $ref: "#/components/parameters/MediaProxy"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The file.
@@ -1607,7 +1657,10 @@ paths:
       tags: [media]
       summary: Resume an upload
       description: Returns fresh URLs and marks the parts that were received. Fails with `conflict` if the upload is already complete.
-      parameters: [*media_id, *media_proxy]
+      parameters:
+        - $ref: "#/components/parameters/MediaId"
+        - $ref: "#/components/parameters/MediaProxy"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The upload instructions.
@@ -1621,7 +1674,10 @@ paths:
       tags: [media]
       summary: Complete an upload
       description: The request is idempotent. It fails with `conflict` if data is missing. Repeat it while the state is `scanning`.
-      parameters: [*media_id, *media_proxy]
+      parameters:
+        - $ref: "#/components/parameters/MediaId"
+        - $ref: "#/components/parameters/MediaProxy"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The file.
@@ -1637,7 +1693,7 @@ paths:
       description: Supports a `Range` header with a single range.
       security: []
       parameters:
-        - &blob_ticket { name: ticket, in: path, required: true, schema: { type: string } }
+        - $ref: "#/components/parameters/BlobTicket"
       responses:
         "200": { description: The file., content: { "*/*": {} } }
         "206": { description: The requested range., content: { "*/*": {} } }
@@ -1648,7 +1704,8 @@ paths:
       tags: [media]
       summary: Upload data with a signed URL
       security: []
-      parameters: [*blob_ticket]
+      parameters:
+        - $ref: "#/components/parameters/BlobTicket"
       requestBody:
         content:
           application/octet-stream:
@@ -1665,6 +1722,7 @@ paths:
       description: Requires the admin or owner role in a group or channel. The URL is returned only once.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         content:
           application/json:
@@ -1682,6 +1740,7 @@ paths:
       summary: List incoming webhooks
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The webhooks, without their URLs.
@@ -1697,6 +1756,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - { name: hook_id, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204":
           description: The webhook was deleted and its URL no longer works.
@@ -1760,6 +1820,8 @@ paths:
       tags: [hooks]
       summary: Create an outgoing webhook
       description: Members can subscribe to a conversation, and tenant admins to the whole tenant. The secret is returned only once.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -1776,6 +1838,8 @@ paths:
       operationId: listSubscriptions
       tags: [hooks]
       summary: List outgoing webhooks
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The caller's subscriptions, or all subscriptions for a tenant admin.
@@ -1790,6 +1854,7 @@ paths:
       summary: Delete an outgoing webhook
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204":
           description: The subscription was deleted, and no further deliveries start.
@@ -1801,6 +1866,7 @@ paths:
       summary: Send a test event
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The result of the delivery attempt.
@@ -1815,6 +1881,7 @@ paths:
       summary: Make dead letters of the events that are failing
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "202":
           description: The request is stored, but some events are not dead letters yet.
@@ -1831,6 +1898,7 @@ paths:
       summary: Queue the dead letters again
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204":
           description: The events are queued, and are retried for another 24 hours.
@@ -1842,6 +1910,7 @@ paths:
       summary: Resume an outgoing webhook after the token that created it was revoked
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204":
           description: The events that were held back are delivered.
@@ -1853,6 +1922,7 @@ paths:
       summary: List events that could not be delivered
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The 200 most recent ranges of events, oldest first.
@@ -1869,6 +1939,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The preview, if there is one.
@@ -1882,6 +1953,8 @@ paths:
       tags: [hooks]
       summary: Create a bot
       description: Requires the `tenant_admin` role. The token is returned only once.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         content:
           application/json:
@@ -1898,6 +1971,8 @@ paths:
       tags: [hooks]
       summary: List bots
       description: Requires the `tenant_admin` role.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The bots, without their tokens.
@@ -1913,6 +1988,7 @@ paths:
       description: Requires the `tenant_admin` role.
       parameters:
         - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204":
           description: The bot was deleted, along with its token, sessions and subscriptions.
@@ -1925,6 +2001,7 @@ paths:
       description: Requires the `tenant_admin` role.
       parameters:
         - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: Earlier tokens are revoked.
@@ -1933,6 +2010,7 @@ paths:
               schema:
                 type: object
                 required: [token]
+                additionalProperties: true
                 properties:
                   token: { type: string, description: The new token. }
         default: { $ref: "#/components/responses/Problem" }
@@ -1964,6 +2042,7 @@ paths:
       parameters:
         - { $ref: "#/components/parameters/UserLimit" }
         - { name: cursor, in: query, schema: { type: string, pattern: "^([0-9a-f]{32})?$" } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page of accounts.
@@ -1979,6 +2058,7 @@ paths:
       description: Requires the `tenant_admin` role. Demoting the last admin is a `conflict`.
       parameters:
         - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -1999,6 +2079,7 @@ paths:
       description: Requires the `tenant_admin` role.
       parameters:
         - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "201":
           description: The code, which replaces any earlier one.
@@ -2012,6 +2093,8 @@ paths:
       tags: [accounts]
       summary: Change the caller's password
       description: A wrong current password is `forbidden`.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -2097,6 +2180,8 @@ paths:
       tags: [accounts]
       summary: Invite people to register
       description: Requires the `tenant_admin` role.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         content:
           application/json:
@@ -2116,6 +2201,7 @@ paths:
       parameters:
         - { $ref: "#/components/parameters/UserLimit" }
         - { name: cursor, in: query, schema: { type: string, pattern: "^([0-9a-f]{32})?$" } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page of invitations, without their codes.
@@ -2131,6 +2217,7 @@ paths:
       description: Requires the `tenant_admin` role.
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204":
           description: Its code no longer works.
@@ -2141,6 +2228,8 @@ paths:
       operationId: createReport
       tags: [moderation]
       summary: Report a message to the moderators
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -2160,8 +2249,9 @@ paths:
       summary: List reports, newest first (moderators)
       parameters:
         - { name: state, in: query, schema: { type: string, enum: [open, resolved] } }
-        - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 50, default: 50 } }
+        - { name: limit, in: query, schema: { type: integer, format: int64, minimum: 1, maximum: 50, default: 50 } }
         - { name: cursor, in: query, schema: { type: string } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A page of reports. When filtering by `state`, a page can be empty even though more pages follow.
@@ -2176,6 +2266,7 @@ paths:
       summary: Resolve a report (moderators)
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, pattern: "^[0-9]{1,10}-[0-9a-f]{32}$" } }
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -2195,6 +2286,7 @@ paths:
       summary: Erase the evidence of a report (tenant admins)
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, pattern: "^[0-9]{1,10}-[0-9a-f]{32}$" } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204":
           description: The evidence was erased. The report itself is kept.
@@ -2204,6 +2296,8 @@ paths:
       operationId: readSuspensions
       tags: [moderation]
       summary: List active suspensions (moderators)
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The complete list.
@@ -2218,6 +2312,7 @@ paths:
       summary: Suspend a user (moderators)
       parameters:
         - $ref: "#/components/parameters/UserId"
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -2236,6 +2331,7 @@ paths:
       summary: Lift a suspension (moderators)
       parameters:
         - $ref: "#/components/parameters/UserId"
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204":
           description: The suspension was lifted. All edges admit the user again within about 3 seconds.
@@ -2245,6 +2341,8 @@ paths:
       operationId: readRules
       tags: [moderation]
       summary: Get the automatic rules (tenant admins)
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The complete list.
@@ -2256,6 +2354,8 @@ paths:
       operationId: setRules
       tags: [moderation]
       summary: Replace the automatic rules (tenant admins)
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -2274,8 +2374,9 @@ paths:
       tags: [moderation]
       summary: List audit entries, newest first (moderators)
       parameters:
-        - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 50, default: 50 } }
+        - { name: limit, in: query, schema: { type: integer, format: int64, minimum: 1, maximum: 50, default: 50 } }
         - { name: cursor, in: query, schema: { type: string } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The requested page.
@@ -2288,6 +2389,8 @@ paths:
       operationId: createErasure
       tags: [compliance]
       summary: Erase a user, a group or a channel permanently (tenant admins)
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -2305,8 +2408,9 @@ paths:
       tags: [compliance]
       summary: List erasures, newest first (tenant admins, role compliance)
       parameters:
-        - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 200, default: 50 } }
+        - { name: limit, in: query, schema: { type: integer, format: int64, minimum: 1, maximum: 200, default: 50 } }
         - { name: cursor, in: query, schema: { type: string } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The requested page.
@@ -2321,6 +2425,7 @@ paths:
       summary: Get an erasure (tenant admins, role compliance, the erased user)
       parameters:
         - { name: id, in: path, required: true, schema: { type: string } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The erasure.
@@ -2334,6 +2439,7 @@ paths:
       summary: Cancel an erasure before its `effective_ms` (tenant admins)
       parameters:
         - { name: id, in: path, required: true, schema: { type: string } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The erasure is cancelled. }
         default: { $ref: "#/components/responses/Problem" }
@@ -2342,6 +2448,8 @@ paths:
       operationId: readRetention
       tags: [compliance]
       summary: Get the retention policy (tenant admins)
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The policy that was set last.
@@ -2353,6 +2461,8 @@ paths:
       operationId: setRetention
       tags: [compliance]
       summary: Replace the retention policy (tenant admins)
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -2370,6 +2480,8 @@ paths:
       operationId: placeLegalHold
       tags: [compliance]
       summary: Place a legal hold (role compliance)
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true
         content:
@@ -2386,6 +2498,8 @@ paths:
       operationId: listLegalHolds
       tags: [compliance]
       summary: List legal holds (role compliance)
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The holds that have not been released.
@@ -2400,6 +2514,7 @@ paths:
       summary: Read a legal hold (role compliance)
       parameters:
         - { name: id, in: path, required: true, schema: { type: string } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The hold.
@@ -2413,6 +2528,7 @@ paths:
       summary: Release a legal hold (role compliance)
       parameters:
         - { name: id, in: path, required: true, schema: { type: string } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The hold was released. Its copy and its takeouts are being deleted. }
         default: { $ref: "#/components/responses/Problem" }
@@ -2422,6 +2538,8 @@ paths:
       tags: [compliance]
       summary: Request a ZIP archive of a user's data or of a legal hold
       description: A user can request their own data once per day.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       requestBody:
         content:
           application/json:
@@ -2440,6 +2558,7 @@ paths:
       summary: Read a takeout that the caller requested
       parameters:
         - { name: id, in: path, required: true, schema: { type: string } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The takeout, with a URL if it is ready.
@@ -2466,8 +2585,9 @@ paths:
       tags: [compliance]
       summary: Read the hash-chained audit log, oldest first (role compliance)
       parameters:
-        - { name: after, in: query, schema: { type: integer, minimum: 0, maximum: 9007199254740991, default: 0 } }
-        - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 1000, default: 1000 } }
+        - { name: after, in: query, schema: { type: integer, format: int64, minimum: 0, maximum: 9007199254740991, default: 0 } }
+        - { name: limit, in: query, schema: { type: integer, format: int64, minimum: 1, maximum: 1000, default: 1000 } }
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: The entries after `after`, with a signed head.
@@ -2480,6 +2600,8 @@ paths:
       operationId: readAttestationKeys
       tags: [compliance]
       summary: List the public keys that sign attestations and audit heads
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
           description: A JWK Set with every key that the tenant's regions have used.
@@ -2487,650 +2609,69 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/AttestationKeys" }
         default: { $ref: "#/components/responses/Problem" }
-  # admin
-  /healthz:
-    servers: &admin
-      - url: "{admin}"
-        description: The admin listener of one process. Do not expose it publicly.
-        variables:
-          admin:
-            default: http://127.0.0.1:9400
-    get:
-      operationId: readHealth
-      tags: [admin]
-      summary: Check liveness
-      security: []
-      responses:
-        "200": { description: The request succeeded. }
-  /readyz:
-    servers: *admin
-    get:
-      operationId: readReadiness
-      tags: [admin]
-      summary: Check readiness
-      security: []
-      responses:
-        "200":
-          description: The node is ready for traffic.
-          content: &readiness
-            application/json:
-              schema:
-                type: object
-                required: [ready, reasons]
-                properties:
-                  ready: { type: boolean }
-                  reasons: { type: array, items: { type: string }, description: "The reasons why the node is not ready, or warnings if it is." }
-        "503":
-          description: The node is starting, draining, shutting down or isolated. See `reasons`.
-          content: *readiness
-  /status:
-    servers: *admin
-    get:
-      operationId: readStatus
-      tags: [admin]
-      summary: Get the node's status
-      description: Describes one node. `hearth up` describes one of the region's cores and adds the region's `name`, `zones`, `nodes`, `store` and `cut_from`.
-      security: []
-      responses:
-        "200":
-          description: The current status. Later versions may add fields.
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [node, id, region, role, version, state, draining, ready, reasons, peers_up, peers_missing]
-                properties:
-                  node: { type: string, description: "The node's name, such as `eu-west/core/1`." }
-                  id: { type: string, description: "The node's id as it appears in its certificate, such as `r1/core/1`." }
-                  region: { type: string }
-                  role: { type: string, enum: [core, edge, worker] }
-                  version: { type: string }
-                  state: { type: string, enum: [starting, serving, draining, drained, ending, killed] }
-                  draining: { type: boolean, description: Whether the node is draining or drained. }
-                  ready: { type: boolean }
-                  reasons: { type: array, items: { type: string } }
-                  peers_up:
-                    type: array
-                    description: The peers that are alive.
-                    items:
-                      type: object
-                      required: [node, draining]
-                      properties:
-                        node: { type: string }
-                        draining: { type: boolean }
-                        features: { type: string, description: "The peer's features, such as `moves`. Present if there is a direct link." }
-                        rtt_ms: { type: number, description: The round-trip time. Present if there is a direct link. }
-                  peers_missing: { type: array, items: { type: string }, description: The nodes in `nodes.toml` that are not alive. }
-                  shards:
-                    type: array
-                    description: Cores only. The shards that the node serves or could take over.
-                    items:
-                      type: object
-                      required: [shard, stage, owner, epoch, committed, projected]
-                      properties:
-                        shard: { type: string }
-                        stage: { type: string, enum: [starting, elsewhere, claiming, serving, handing-over] }
-                        owner: { type: [string, "null"], description: The shard's owner according to this node. }
-                        epoch: { type: integer, description: "The last epoch in which this node served the shard, or 0 if it never has." }
-                        committed: { type: [integer, "null"], description: The highest acknowledged slot. }
-                        projected: { type: [integer, "null"] }
-                        forks: { type: integer, description: Number of lost regions that still hold changes to salvage. Omitted if there are none. }
-                  replication:
-                    type: array
-                    description: Cores only. The single-region shards that the node replicates from other regions.
-                    items:
-                      type: object
-                      required: [shard, lag_frames, last_ts_ms]
-                      properties:
-                        shard: { type: string }
-                        lag_frames: { type: integer, description: Number of acknowledged frames that have not been replicated yet. }
-                        last_ts_ms: { type: [integer, "null"], description: "When the latest replicated frame was ordered, in Unix milliseconds." }
-                  sessions: { type: integer, description: Edges only. Number of open sessions. }
-                  links:
-                    type: array
-                    description: Edges only. The shards to which the edge has sent requests.
-                    items:
-                      type: object
-                      required: [shard, owner, pending, watched]
-                      properties:
-                        shard: { type: string }
-                        owner: { type: [string, "null"] }
-                        pending: { type: integer, description: Number of requests that await a response. }
-                        watched: { type: integer, description: Number of watched conversations. }
-  /drain:
-    servers: *admin
+webhooks:
+  message.check:
     post:
-      operationId: drainNode
-      tags: [admin]
-      summary: Drain the node
-      description: The node hands over its shards or sessions and accepts no new work. `/status` reports progress. Not available under `hearth up`.
-      security: [{ operatorToken: [] }]
-      responses:
-        "202":
-          description: Draining has started or was already in progress.
-          content: &draining
-            application/json:
-              schema:
-                type: object
-                required: [draining]
-                properties:
-                  draining: { type: boolean }
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /undrain:
-    servers: *admin
-    post:
-      operationId: undrainNode
-      tags: [admin]
-      summary: Stop draining and accept work again
-      security: [{ operatorToken: [] }]
-      responses:
-        "200":
-          description: The request succeeded.
-          content: *draining
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /conversations/{id}/move/{region}:
-    servers: *admin
-    post:
-      operationId: moveConversation
-      tags: [admin]
-      summary: Move a conversation to another home region without downtime
-      description: Send this to any core in the conversation's zone. Returns once the new home serves the conversation. A move that takes longer than 60 seconds continues in the background.
-      security: [{ operatorToken: [] }]
-      parameters:
-        - name: id
-          in: path
-          required: true
-          schema: { type: string }
-        - name: region
-          in: path
-          required: true
-          description: The region's name in the world file.
-          schema: { type: string }
-      responses:
-        "200":
-          description: The conversation was moved.
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [conversation_id, region, shard, moves]
-                properties:
-                  conversation_id: { type: string }
-                  region: { type: string }
-                  shard: { type: string }
-                  moves: { type: integer, description: Number of times the conversation has moved. }
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /regions/{region}/failover:
-    servers: *admin
-    post:
-      operationId: failRegionOver
-      tags: [admin]
-      summary: Fail over a region's single-region conversations
-      description: Send this to a core in another region. Returns once other regions serve the conversations. If the region is down and `accept_loss` is not set, returns the possible data loss instead.
-      security: [{ operatorToken: [] }]
-      parameters:
-        - name: region
-          in: path
-          required: true
-          description: The region's name in the world file.
-          schema: { type: string }
-        - name: accept_loss
-          in: query
-          description: Confirms that the region is down, and accepts that unreplicated changes may be missing until it returns.
-          schema: { type: boolean, default: false }
-      responses:
-        "200": &failed
-          description: The state of each shard.
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [region, zones, decided, planned, shards]
-                properties:
-                  region: { type: string }
-                  zones: { type: array, items: { type: string }, description: The zones in which the decision was committed. }
-                  decided: { type: boolean, description: False if the region is down and nothing was changed. }
-                  planned: { type: boolean, description: Whether every shard was handed over gracefully. }
-                  shards:
-                    type: array
-                    items:
-                      type: object
-                      required: [shard, missing_frames_min]
-                      properties:
-                        shard: { type: string }
-                        owner: { type: [string, "null"] }
-                        missing_frames_min: { type: integer, description: A lower bound on the number of acknowledged frames that are missing. }
-                        window_ms: { type: [integer, "null"], description: "Time since the last replication, in milliseconds." }
-                        since_ms: { type: [integer, "null"], description: "The start of that window, in Unix milliseconds." }
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /regions/{region}/failback:
-    servers: *admin
-    post:
-      operationId: failRegionBack
-      tags: [admin]
-      summary: Return a failed-over region's conversations to it
-      description: Send this to a core in another region. Waits until the region has caught up, so no data is lost.
-      security: [{ operatorToken: [] }]
-      parameters:
-        - name: region
-          in: path
-          required: true
-          description: The region's name in the world file.
-          schema: { type: string }
-      responses:
-        "200": *failed
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /reload:
-    servers: *admin
-    post:
-      operationId: reloadNode
-      tags: [admin]
-      summary: Reload the node's configuration files
-      security: [{ operatorToken: [] }]
-      responses:
-        "200":
-          description: All changes were applied.
-          content: &reloaded
-            application/json:
-              schema:
-                type: object
-                required: [taken, refused]
-                properties:
-                  taken: { type: array, items: { type: string }, description: The changes that were applied. }
-                  refused: { type: array, items: { type: string }, description: "The changes that were rejected, each with a reason and a remedy." }
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409":
-          description: At least one change was rejected.
-          content: *reloaded
-  /accounts/code:
-    servers: *admin
-    post:
-      operationId: issueAccountCode
-      tags: [admin]
-      summary: Issue a reset code or, without a username, the setup code
-      security: [{ operatorToken: [] }]
-      parameters:
-        - { name: tenant, in: query, schema: { type: string } }
-        - { name: username, in: query, schema: { type: string } }
-      responses:
-        "200":
-          description: The code, which replaces any earlier one.
-          content:
-            application/json:
-              schema: { $ref: "#/components/schemas/AccountCode" }
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /sessions/end:
-    servers: *admin
-    post:
-      operationId: endSessions
-      tags: [admin]
-      summary: End the sessions of a tenant or user at this edge
-      security: [{ operatorToken: [] }]
-      parameters:
-        - { name: tenant, in: query, required: true, schema: { type: string } }
-        - { name: user, in: query, schema: { type: string } }
-      responses:
-        "200":
-          description: The sessions were closed with code 4001.
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [sessions]
-                properties:
-                  sessions: { type: integer, description: Number of closed sessions. }
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /rollout:
-    servers: *admin
-    post:
-      operationId: inspectRollout
-      tags: [admin]
-      summary: Report which nodes run with this node's world
-      security: [{ operatorToken: [] }]
-      responses:
-        "200":
-          description: Input for `hearth region add` and `hearth region remove`.
-          content:
-            application/json:
-              schema: { type: object }
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /zones/{zone}/copy-files:
-    servers: *admin
-    post:
-      operationId: copyZoneFiles
-      tags: [admin]
-      summary: Copy a zone's files and legal holds for a region change
-      security: [{ operatorToken: [] }]
-      parameters:
-        - { name: zone, in: path, required: true, schema: { type: string } }
-      responses:
-        "200":
-          description: The result is `null` while the copy is running, and then `true`.
-          content:
-            application/json:
-              schema: { type: [boolean, "null"] }
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /residency:
-    servers: *admin
-    post:
-      operationId: inspectResidency
-      tags: [admin]
-      summary: Search the storage that this node can reach for data outside its tenant's zone
-      security: [{ operatorToken: [] }]
-      responses:
-        "200":
-          description: One object for each tenant, as printed by `hearth admin residency --json`.
-          content:
-            application/json:
-              schema: { type: array, items: { type: object } }
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /compliance/{operation}:
-    servers: *admin
-    post:
-      operationId: runComplianceOperation
-      tags: [admin]
-      summary: Run an operator's operation of the compliance service, such as `purge`
-      security: [{ operatorToken: [] }]
-      parameters:
-        - { name: operation, in: path, required: true, schema: { type: string } }
-        - { name: zone, in: query, schema: { type: string } }
-        - { name: id, in: query, description: Identifies a purge. Repeat the request with the same value until it has a result., schema: { type: string } }
-        - { name: compacted, in: query, description: Confirms that the commands of a purge were run., schema: { type: boolean } }
-        - { name: run, in: query, description: The purge that `compacted` confirms., schema: { type: integer } }
-      responses:
-        "200":
-          description: The result of the operation, or `null` while a purge is running.
-          content:
-            application/json:
-              schema: {}
-        "401": { $ref: "#/components/responses/OperatorError" }
-        "403": { $ref: "#/components/responses/OperatorError" }
-        "409": { $ref: "#/components/responses/OperatorError" }
-  /metrics:
-    servers: *admin
-    get:
-      operationId: readMetrics
-      tags: [admin]
-      summary: Get Prometheus metrics
-      security: []
-      responses:
-        "200":
-          description: All metrics of the process.
-          content:
-            text/plain:
-              schema: { type: string }
-  /console:
-    servers: *admin
-    get:
-      operationId: findConsole
-      tags: [admin]
-      summary: Redirect to the console
-      security: []
-      responses:
-        "307":
-          description: Redirects to `/console/`.
-        default: { $ref: "#/components/responses/OperatorError" }
-  /console/:
-    servers: *admin
-    get:
-      operationId: readConsole
-      tags: [admin]
-      summary: Get the console's HTML page
-      security: []
-      responses:
-        "200":
-          description: "The page."
-          content:
-            text/html:
-              schema: { type: string }
-        default: { $ref: "#/components/responses/OperatorError" }
-  /console/{file}:
-    servers: *admin
-    get:
-      operationId: readConsoleFile
-      tags: [admin]
-      summary: Get a static asset of the console
+      operationId: checkMessage
+      tags: [callbacks]
+      summary: Decide whether a message may be sent
+      description: Hearth posts every plaintext send and edit, except those of `app:` itself, to the tenant's `check_url` before it is committed.
       security: []
       parameters:
-        - { name: file, in: path, required: true, schema: { type: string } }
-      responses:
-        "200":
-          description: "The file."
-        default: { $ref: "#/components/responses/OperatorError" }
-  /v1/mesh:
-    servers: *admin
-    get:
-      operationId: readMesh
-      tags: [admin]
-      summary: Get a snapshot of the mesh
-      security: []
-      responses:
-        "200":
-          description: The console guide describes the fields.
-          content:
-            application/json:
-              schema: { type: object }
-        default: { $ref: "#/components/responses/OperatorError" }
-  /v1/mesh/stream:
-    servers: *admin
-    get:
-      operationId: watchMesh
-      tags: [admin]
-      summary: Stream live updates of the mesh
-      security: []
-      responses:
-        "200":
-          description: Server-sent events of the types `snapshot`, `patch`, `event` and `order`.
-          content:
-            text/event-stream:
-              schema: { type: string }
-        default: { $ref: "#/components/responses/OperatorError" }
-  /v1/mesh/events:
-    servers: *admin
-    get:
-      operationId: listMeshEvents
-      tags: [admin]
-      summary: List recent mesh events
-      security: []
-      parameters:
-        - { name: after, in: query, schema: { type: integer } }
-        - { name: limit, in: query, schema: { type: integer } }
-      responses:
-        "200":
-          description: The console guide describes the fields.
-          content:
-            application/json:
-              schema: { type: array, items: { type: object } }
-        default: { $ref: "#/components/responses/OperatorError" }
-  /v1/mesh/history:
-    servers: *admin
-    get:
-      operationId: readMeshHistory
-      tags: [admin]
-      summary: Get per-second metrics history
-      security: []
-      parameters:
-        - { name: window_s, in: query, schema: { type: integer } }
-      responses:
-        "200":
-          description: The console guide describes the fields.
-          content:
-            application/json:
-              schema: { type: array, items: { type: object } }
-        default: { $ref: "#/components/responses/OperatorError" }
-  /v1/mesh/latency:
-    servers: *admin
-    get:
-      operationId: readMeshLatency
-      tags: [admin]
-      summary: Get the latency from edge regions to home regions
-      security: []
-      responses:
-        "200":
-          description: The console guide describes the fields.
-          content:
-            application/json:
-              schema: { type: array, items: { type: object } }
-        default: { $ref: "#/components/responses/OperatorError" }
-  /v1/mesh/conversations/{id}:
-    servers: *admin
-    get:
-      operationId: lookUpConversation
-      tags: [admin]
-      summary: Find where a conversation is served
-      security: [{ operatorToken: [] }]
-      parameters:
-        - { name: id, in: path, required: true, schema: { type: string } }
-      responses:
-        "200":
-          description: The console API reference describes the fields.
-          content:
-            application/json:
-              schema: { type: object }
-        default: { $ref: "#/components/responses/OperatorError" }
-  /v1/drill:
-    servers: *admin
-    get:
-      operationId: readDrill
-      tags: [admin]
-      summary: Get the latest drill report
-      security: []
-      responses:
-        "200":
-          description: The console API reference describes the fields.
-          content:
-            application/json:
-              schema: { type: object }
-        default: { $ref: "#/components/responses/OperatorError" }
-    post:
-      operationId: startDrill
-      tags: [admin]
-      summary: Start demo traffic in a local mesh
-      security: [{ operatorToken: [] }]
+        - { name: webhook-id, in: header, required: true, description: The same for every retry., schema: { type: string } }
+        - { name: webhook-timestamp, in: header, required: true, description: Unix seconds., schema: { type: string } }
+        - { name: webhook-signature, in: header, required: true, description: Standard Webhooks signatures made with the secrets in `check_secret_file`., schema: { type: string } }
       requestBody:
         required: true
         content:
           application/json:
-            schema:
-              type: object
-              additionalProperties: false
-              properties:
-                seconds: { type: integer, minimum: 1, maximum: 600, default: 120 }
-      responses:
-        "202":
-          description: The console API reference describes the fields.
-          content:
-            application/json:
-              schema: { type: object }
-        default: { $ref: "#/components/responses/OperatorError" }
-  /v1/drill/stop:
-    servers: *admin
-    post:
-      operationId: stopDrill
-      tags: [admin]
-      summary: Stop the demo traffic and check its messages
-      security: [{ operatorToken: [] }]
+            schema: { $ref: "#/components/schemas/CheckRequest" }
       responses:
         "200":
-          description: The console API reference describes the fields.
+          description: The decision. After any other response the sender gets `check_unavailable`, unless the tenant's `check_failure` is `allow`.
           content:
             application/json:
-              schema: { type: object }
-        default: { $ref: "#/components/responses/OperatorError" }
-  /v1/orders/{id}:
-    servers: *admin
-    get:
-      operationId: readOrder
-      tags: [admin]
-      summary: Get an admin command
-      security: []
-      parameters:
-        - { name: id, in: path, required: true, schema: { type: integer } }
-      responses:
-        "200":
-          description: The console guide describes the fields.
-          content:
-            application/json:
-              schema: { type: object }
-        default: { $ref: "#/components/responses/OperatorError" }
-  /v1/orders:
-    servers: *admin
-    get:
-      operationId: listOrders
-      tags: [admin]
-      summary: List the admin commands submitted to this console
-      security: []
-      responses:
-        "200":
-          description: The console guide describes the fields.
-          content:
-            application/json:
-              schema: { type: array, items: { type: object } }
-        default: { $ref: "#/components/responses/OperatorError" }
-    post:
-      operationId: giveOrder
-      tags: [admin]
-      summary: Submit an admin command, or preview it with a dry run
-      security: [{ operatorToken: [] }]
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required: [kind]
-              additionalProperties: false
-              properties:
-                kind: { type: string, enum: [drain, undrain, failover, failback, move, kill, restore, cut, heal] }
-                region: { type: string }
-                node: { type: string }
-                conversation: { type: string }
-                to: { type: string, description: The target region. }
-                accept_loss: { type: boolean }
-                dry_run: { type: boolean }
-                reason: { type: string, maxLength: 200, description: The reason for the command. Required except in a dry run. }
-      responses:
-        "200": { description: "The result of a dry run, `{plan}`. Nothing was changed." }
-        "202": { description: "The command was accepted and is running. The body is `{order}`." }
-        default: { $ref: "#/components/responses/OperatorError" }
+              schema:
+                title: CheckResponse
+                type: object
+                required: [allow]
+                properties:
+                  allow: { type: boolean }
+                  reason: { type: string, description: Returned to the sender as the `detail` of `message_refused`. }
 components:
   securitySchemes:
     identityToken:
       type: http
       scheme: bearer
       bearerFormat: JWT
-      description: A token from the tenant's identity provider or from `hearth token`. Its claims are `iss`, `aud` (`hearth`), `sub` (the user id), `tenant`, `exp`, `iat` and optionally `device`. The key determines the algorithm, which is EdDSA, ES256 or RS256.
+      description: A token from the tenant's identity provider or from `hearth token`. Its claims are `iss`, `aud` (`hearth`), `sub` (the user id), `tenant`, `exp`, `iat` and optionally `device`. An application's backend uses the `sub` `app:`, which needs an issuer with `app = true` (see `app.md`). The key determines the algorithm, which is EdDSA, ES256 or RS256.
     streamToken:
       type: http
       scheme: bearer
       bearerFormat: JWT
       description: A token from `POST /v1/ws/token`.
-    operatorToken:
-      type: http
-      scheme: bearer
-      description: The content of the file named by the node's `[admin] token_file`.
   parameters:
+    HearthUser:
+      name: Hearth-User
+      in: header
+      description: The percent-encoded id of the user as whom `app:` makes this request. Other callers and reserved ids get `forbidden`, and an erased user `erased`.
+      schema: { type: string, minLength: 1 }
+      example: alice
+    MediaId:
+      name: id
+      in: path
+      required: true
+      schema: { type: string, pattern: "^med_[0-9a-f]{32}$" }
+    MediaProxy:
+      name: proxy
+      in: query
+      description: Returns URLs that go through the edge even if the file is stored in a bucket. The web client needs this because its Content Security Policy allows only edges.
+      schema: { type: boolean }
+    BlobTicket:
+      name: ticket
+      in: path
+      required: true
+      schema: { type: string }
     InviteCode:
       name: code
       in: path
@@ -3150,12 +2691,12 @@ components:
     UserLimit:
       name: limit
       in: query
-      schema: { type: integer, minimum: 1, maximum: 1000, default: 100 }
+      schema: { type: integer, format: int64, minimum: 1, maximum: 1000, default: 100 }
     AtLeastVer:
       name: at_least_ver
       in: query
       description: The latest `ver` that the client has seen. The response is at least this recent.
-      schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+      schema: { type: integer, format: int64, minimum: 0, maximum: 9223372036854775807 }
     List:
       name: list
       in: query
@@ -3165,7 +2706,7 @@ components:
       name: watch
       in: query
       description: Up to 200 comma-separated ids of users to watch, as with `presence.watch`.
-      schema: { type: string, pattern: "^$|^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}(,[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}){0,199}$" }
+      schema: { type: string, pattern: "^$|^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}(,[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}){0,199}$", example: alice }
     Presence:
       name: presence
       in: query
@@ -3186,7 +2727,7 @@ components:
       in: path
       required: true
       description: The `ver` of an `mls.commit` or `mls.welcome` event.
-      schema: { type: integer, minimum: 1, maximum: 18446744073709551615 }
+      schema: { type: integer, format: int64, minimum: 1, maximum: 9223372036854775807 }
     ConversationId:
       name: id
       in: path
@@ -3203,7 +2744,7 @@ components:
       in: path
       required: true
       description: The `seq` of the message.
-      schema: { type: integer, minimum: 1, maximum: 18446744073709551615 }
+      schema: { type: integer, format: int64, minimum: 1, maximum: 9223372036854775807 }
     Emoji:
       name: emoji
       in: path
@@ -3219,17 +2760,8 @@ components:
     Limit:
       name: limit
       in: query
-      schema: { type: integer, minimum: 1, maximum: 200, default: 50 }
+      schema: { type: integer, format: int64, minimum: 1, maximum: 200, default: 50 }
   responses:
-    OperatorError:
-      description: The request failed. The message gives the reason and a remedy.
-      content:
-        application/json:
-          schema:
-            type: object
-            required: [message]
-            properties:
-              message: { type: string }
     Ack:
       description: The change was committed with the durability stated in the response.
       content:
@@ -3240,7 +2772,7 @@ components:
       headers:
         Retry-After:
           description: The delay before retrying, in seconds. Sent with 429 and 503.
-          schema: { type: integer }
+          schema: { type: integer, format: int64 }
       content:
         application/problem+json:
           schema: { $ref: "#/components/schemas/Problem" }
@@ -3255,14 +2787,78 @@ components:
         username: { type: string }
       examples:
         - { body: Build 7 passed., client_msg_id: build-7 }
+    DeviceList:
+      type: object
+      required: [devices]
+      properties:
+        devices: { type: array, items: { $ref: "#/components/schemas/DeviceEntry" } }
+      additionalProperties: true
+    DeviceEntry:
+      allOf:
+        - $ref: "#/components/schemas/DeviceView"
+        - type: object
+          required: [push]
+          additionalProperties: true
+          properties:
+            push: { type: [string, "null"], description: "The device's push provider: `fcm`, `apns` or `webpush`." }
+      additionalProperties: true
+    PushRegistration:
+      type: object
+      required: [provider]
+      properties:
+        preview: { $ref: "#/components/schemas/PushPreview" }
+        quiet_hours:
+          type: [object, "null"]
+          description: The device receives no notifications between these local times.
+          required: [from, to, time_zone]
+          properties:
+            from: { type: string, pattern: "^[0-2][0-9]:[0-5][0-9]$" }
+            to: { type: string, pattern: "^[0-2][0-9]:[0-5][0-9]$" }
+            time_zone: { type: string, description: "An IANA time zone name, such as `Europe/Berlin`." }
+        provider: { type: string, enum: [fcm, apns, webpush] }
+        token: { type: string, description: Required for `fcm` and `apns`. }
+        topic: { type: string, description: The app's bundle id. Required for `apns`. }
+        environment: { type: string, description: "`production`, `sandbox` or `development`. Required for `apns`." }
+        subscription: { $ref: "#/components/schemas/WebPushSubscription" }
+      x-one-of:
+        - type: object
+          required: [provider, token]
+          properties:
+            provider: { const: fcm }
+            token: { type: string, minLength: 1, maxLength: 2048 }
+        - type: object
+          required: [provider, token, topic, environment]
+          properties:
+            provider: { const: apns }
+            token: { type: string, minLength: 1, maxLength: 2048 }
+            topic: { type: string, minLength: 1, description: The app's bundle id. }
+            environment: { type: string, enum: [production, sandbox, development] }
+        - type: object
+          required: [provider, subscription]
+          properties:
+            provider: { const: webpush }
+            subscription: { $ref: "#/components/schemas/WebPushSubscription" }
+    WebPushSubscription:
+      type: object
+      description: A browser's `PushSubscription` as JSON.
+      required: [endpoint, keys]
+      properties:
+        endpoint: { type: string, maxLength: 2048, description: A public HTTPS URL. }
+        keys:
+          type: object
+          required: [p256dh, auth]
+          properties:
+            p256dh: { type: string, description: The 65-byte public key in base64url. }
+            auth: { type: string, description: The 16-byte authentication secret in base64url. }
     # Generated by tests/api from the Rust types. Do not edit below this line.
     AccountCode:
       type: "object"
       description: "A reset code or a setup code, for one use."
       required: ["code", "url", "expires_at_ms"]
+      additionalProperties: true
       properties:
         code: {"type": "string", "description": "The secret code. It is not stored, so it cannot be shown again."}
-        expires_at_ms: {"type": "integer", "description": "When the code expires, in Unix milliseconds.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "When the code expires, in Unix milliseconds.", "format": "int64", "minimum": 0}
         url: {"type": "string", "description": "A link to the web client that contains the code."}
       examples:
         - {"code": "c41f9b7a02d35e68a1b4c7d0f3a69258", "expires_at_ms": 1767830400000, "url": "https://chat.example/#setup=c41f9b7a02d35e68a1b4c7d0f3a69258"}
@@ -3270,6 +2866,7 @@ components:
       type: "object"
       description: "Response to `POST /v1/accounts`."
       required: ["user_id"]
+      additionalProperties: true
       properties:
         user_id: {"type": "string", "description": "The opaque user id."}
       examples:
@@ -3278,6 +2875,7 @@ components:
       type: "object"
       description: "A built-in account."
       required: ["user_id", "username", "roles"]
+      additionalProperties: true
       properties:
         roles: {"type": "array", "description": "The tenant roles.", "items": {"type": "string"}}
         user_id: {"type": "string", "description": "The opaque user id."}
@@ -3288,6 +2886,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/accounts`."
       required: ["accounts", "next"]
+      additionalProperties: true
       properties:
         accounts: {"type": "array", "description": "In an arbitrary but stable order.", "items": {"$ref": "#/components/schemas/AccountEntry"}}
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
@@ -3297,34 +2896,47 @@ components:
       type: "object"
       description: "Payload of `message.ack`, and the HTTP response to a send, edit, deletion or reaction."
       required: ["seq", "epoch", "ts_ms", "durability", "duplicate"]
+      additionalProperties: true
       properties:
         duplicate: {"type": "boolean", "description": "True if an earlier request with this `client_msg_id` was already committed."}
         durability: {"$ref": "#/components/schemas/Durability", "description": "The durability that the change has reached."}
-        epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "minimum": 0}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "format": "int64", "minimum": 0}
         message_id: {"type": "string", "description": "The id of a newly sent message. It is the same for every retry."}
-        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
-        ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "minimum": 0}
-        ver: {"type": "integer", "description": "The `ver` of the change.", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        ver: {"type": "integer", "description": "The `ver` of the change.", "format": "int64", "minimum": 0}
       examples:
         - {"duplicate": false, "durability": "multi-region", "epoch": 3, "message_id": "msg_4nqhvh6bgzr6kzv2e5nqc6x3aa", "seq": 42, "ts_ms": 1767225600123, "ver": 45}
+    AddedPayload:
+      type: "object"
+      description: "A member who was added to a conversation."
+      required: ["user_id", "role"]
+      additionalProperties: true
+      properties:
+        role: {"$ref": "#/components/schemas/Role", "description": "The member's role."}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"role": "member", "user_id": "dave"}
     AttachmentPayload:
       type: "object"
       description: "A file attached to a message. A send needs only `media_id`. A delivered message also has the name, type and size, but never a URL."
       required: ["media_id"]
+      additionalProperties: true
       properties:
-        bytes: {"type": "integer", "description": "The download size in bytes.", "maximum": 18446744073709551615, "minimum": 0}
+        bytes: {"type": "integer", "description": "The download size in bytes.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
         content_type: {"type": "string", "description": "The media type, detected from the content."}
-        duration_ms: {"type": "integer", "description": "The duration of audio or video in milliseconds.", "maximum": 18446744073709551615, "minimum": 0}
-        height: {"type": "integer", "description": "The displayed height of an image or video in pixels.", "maximum": 4294967295, "minimum": 0}
+        duration_ms: {"type": "integer", "description": "The duration of audio or video in milliseconds.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
+        height: {"type": "integer", "description": "The displayed height of an image or video in pixels.", "format": "int64", "maximum": 4294967295, "minimum": 0}
         media_id: {"type": "string", "description": "The file's id. `GET /v1/media/{id}` returns its URL.", "maxLength": 64, "minLength": 1}
         name: {"type": "string", "description": "The file name given by the uploader."}
-        width: {"type": "integer", "description": "The displayed width of an image or video in pixels.", "maximum": 4294967295, "minimum": 0}
+        width: {"type": "integer", "description": "The displayed width of an image or video in pixels.", "format": "int64", "maximum": 4294967295, "minimum": 0}
       examples:
         - {"bytes": 48213, "content_type": "image/jpeg", "height": 600, "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907", "name": "lamp.jpg", "width": 800}
     Attestation:
       type: "object"
       description: "A region's signed statement that it has purged the data."
       required: ["region", "jws"]
+      additionalProperties: true
       properties:
         jws: {"type": "string", "description": "A compact JWS, signed with a key from `GET /v1/attestation-keys`."}
         region: {"type": "string"}
@@ -3334,6 +2946,7 @@ components:
       type: "object"
       description: "A region's public key as a JWK."
       required: ["kty", "crv", "x", "kid", "region"]
+      additionalProperties: true
       properties:
         crv: {"type": "string", "description": "Always `Ed25519`."}
         kid: {"type": "string", "description": "The key's thumbprint (RFC 7638)."}
@@ -3346,6 +2959,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/attestation-keys`."
       required: ["keys"]
+      additionalProperties: true
       properties:
         keys: {"type": "array", "items": {"$ref": "#/components/schemas/AttestationKey"}}
       examples:
@@ -3354,27 +2968,30 @@ components:
       type: "object"
       description: "An entry in a tenant's audit stream."
       required: ["ts_ms", "action", "detail"]
+      additionalProperties: true
       properties:
         action: {"type": "string", "description": "The action as a noun and a verb, such as `user.suspend`."}
         by: {"type": "string", "description": "The acting user. Absent if an automatic rule acted."}
-        detail: {"type": "object", "description": "The ids of the affected resources.", "additionalProperties": {}}
-        ts_ms: {"type": "integer", "description": "When the action was taken, in Unix milliseconds.", "minimum": 0}
+        detail: {"type": "object", "description": "The ids of the affected resources.", "additionalProperties": true}
+        ts_ms: {"type": "integer", "description": "When the action was taken, in Unix milliseconds.", "format": "int64", "minimum": 0}
       examples:
         - {"action": "user.reinstate", "by": "ada", "detail": {"user_id": "mal"}, "ts_ms": 1767225600000}
     AuditLine:
       type: "object"
       description: "An entry of the hash-chained audit log."
       required: ["n", "line", "hash"]
+      additionalProperties: true
       properties:
         hash: {"type": "string", "description": "SHA-256, in hex, of the previous entry's `hash` followed by `line`."}
         line: {"type": "string", "description": "JSON text with `ts_ms`, `action`, `detail` and optionally `by`. Users appear as subjects."}
-        n: {"type": "integer", "description": "The number of the entry. Starts at 1 and has no gaps.", "minimum": 0}
+        n: {"type": "integer", "description": "The number of the entry. Starts at 1 and has no gaps.", "format": "int64", "minimum": 0}
       examples:
         - {"hash": "5d0c7e3a91b24f68a7c1e09b3d4f6a825d0c7e3a91b24f68a7c1e09b3d4f6a82", "line": "{\"ts_ms\":1767225600000,\"action\":\"rules.set\",\"detail\":{\"rules\":[]}}", "n": 1}
     AuditLog:
       type: "object"
       description: "Response to `GET /v1/audit`."
       required: ["entries", "head"]
+      additionalProperties: true
       properties:
         entries: {"type": "array", "description": "Oldest first.", "items": {"$ref": "#/components/schemas/AuditLine"}}
         head: {"type": "string", "description": "A JWS of `tenant` and of `n` and `hash` of the page's last entry. The claims `after` and `after_hash` identify the entry before the page."}
@@ -3384,6 +3001,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/moderation/audit`."
       required: ["entries", "next"]
+      additionalProperties: true
       properties:
         entries: {"type": "array", "items": {"$ref": "#/components/schemas/AuditEntry"}}
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
@@ -3393,15 +3011,16 @@ components:
       type: "object"
       description: "Response to `GET /v1/backups`: the state of the scheduled backups of the tenant's zone, and of the renewal of the server's certificate."
       required: ["configured"]
+      additionalProperties: true
       properties:
         certificate_error: {"type": "string", "description": "Why the last renewal or reload of the certificate failed. Absent if it succeeded."}
         configured: {"type": "boolean", "description": "Whether the server schedules backups itself."}
         error: {"type": "string", "description": "Why the last finished attempt failed. Absent if it succeeded."}
         external: {"type": "boolean", "description": "True in a deployment, where backups are left to a separate job whose state is not reported."}
-        interval_s: {"type": "integer", "description": "The seconds between backups.", "minimum": 0}
-        last_attempt_ms: {"type": "integer", "description": "When the last attempt started, in Unix milliseconds.", "minimum": 0}
-        last_success_ms: {"type": "integer", "description": "The time of the last complete backup, in Unix milliseconds.", "minimum": 0}
-        next_attempt_ms: {"type": "integer", "description": "When the next attempt starts, in Unix milliseconds. Absent during an attempt.", "minimum": 0}
+        interval_s: {"type": "integer", "description": "The seconds between backups.", "format": "int64", "minimum": 0}
+        last_attempt_ms: {"type": "integer", "description": "When the last attempt started, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        last_success_ms: {"type": "integer", "description": "The time of the last complete backup, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        next_attempt_ms: {"type": "integer", "description": "When the next attempt starts, in Unix milliseconds. Absent during an attempt.", "format": "int64", "minimum": 0}
         on_data_disk: {"type": "boolean", "description": "True if the destination is on the same file system as the data."}
         prune_error: {"type": "string", "description": "Why the last backup could not delete the expired ones."}
       examples:
@@ -3410,10 +3029,11 @@ components:
       type: "object"
       description: "A ban or mute that is in force."
       required: ["user_id", "kind", "by"]
+      additionalProperties: true
       properties:
         by: {"type": "string", "description": "The admin or owner who imposed it."}
         kind: {"$ref": "#/components/schemas/RestrictionKind", "description": "Whether the user is banned or muted."}
-        until_ms: {"type": "integer", "description": "When the restriction ends, in Unix milliseconds. Absent if it lasts until it is lifted.", "minimum": 0}
+        until_ms: {"type": "integer", "description": "When the restriction ends, in Unix milliseconds. Absent if it lasts until it is lifted.", "format": "int64", "minimum": 0}
         user_id: {"type": "string", "description": "The restricted user."}
       examples:
         - {"by": "alice", "kind": "mute", "until_ms": 1767312000000, "user_id": "mallory"}
@@ -3421,15 +3041,37 @@ components:
       type: "object"
       description: "Response to `GET /v1/groups/{id}/bans`."
       required: ["bans", "next"]
+      additionalProperties: true
       properties:
         bans: {"type": "array", "description": "One page of the bans and mutes in force, ordered by user id.", "items": {"$ref": "#/components/schemas/BanEntry"}}
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
       examples:
         - {"bans": [{"by": "alice", "kind": "mute", "until_ms": 1767312000000, "user_id": "mallory"}], "next": null}
+    BehindPayload:
+      type: "object"
+      description: "Payload of `behind`."
+      required: ["from_seq", "to_seq"]
+      additionalProperties: true
+      properties:
+        from_seq: {"type": "integer", "description": "The first message that was not delivered live.", "format": "int64", "minimum": 0}
+        to_seq: {"type": "integer", "description": "The last message that was not delivered live.", "format": "int64", "minimum": 0}
+      examples:
+        - {"from_seq": 43, "to_seq": 61}
+    BlockedPayload:
+      type: "object"
+      description: "Payload of `user.blocked`, sent to the blocking user's own sessions."
+      required: ["user_id", "blocked"]
+      additionalProperties: true
+      properties:
+        blocked: {"type": "boolean", "description": "`true` if the user was blocked, `false` if unblocked."}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"blocked": true, "user_id": "mallory"}
     BlocksResponse:
       type: "object"
       description: "Response to `GET /v1/blocks`."
       required: ["user_ids"]
+      additionalProperties: true
       properties:
         user_ids: {"type": "array", "description": "The blocked users, ordered by id.", "items": {"type": "string"}}
       examples:
@@ -3438,9 +3080,10 @@ components:
       type: "object"
       description: "A bot user."
       required: ["user_id", "name", "created_by", "created_ms"]
+      additionalProperties: true
       properties:
         created_by: {"type": "string", "description": "The admin who created the bot or last replaced its token."}
-        created_ms: {"type": "integer", "description": "When the bot was created, in Unix milliseconds.", "minimum": 0}
+        created_ms: {"type": "integer", "description": "When the bot was created, in Unix milliseconds.", "format": "int64", "minimum": 0}
         name: {"type": ["string", "null"], "description": "The display name."}
         token: {"type": "string", "description": "The bot's token. Returned only on creation."}
         user_id: {"type": "string"}
@@ -3450,6 +3093,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/bots`."
       required: ["bots"]
+      additionalProperties: true
       properties:
         bots: {"type": "array", "items": {"$ref": "#/components/schemas/Bot"}}
       examples:
@@ -3459,9 +3103,9 @@ components:
       description: "Request body of `POST /v1/groups/{id}/members`."
       additionalProperties: false
       properties:
-        add: {"type": "array", "description": "Users to add as members.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}}
-        remove: {"type": "array", "description": "Users to remove.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}}
-        roles: {"type": "object", "description": "Roles to assign, by user id.", "additionalProperties": {"$ref": "#/components/schemas/Role"}, "propertyNames": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}}
+        add: {"type": "array", "description": "Users to add as members.", "items": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}}
+        remove: {"type": "array", "description": "Users to remove.", "items": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}}
+        roles: {"type": "object", "description": "Roles to assign, by user id.", "additionalProperties": {"$ref": "#/components/schemas/Role"}, "propertyNames": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}}
       examples:
         - {"add": ["dave"], "remove": ["bob"], "roles": {"carol": "admin"}}
     ChangePassword:
@@ -3481,8 +3125,10 @@ components:
       properties:
         auto_join: {"type": ["boolean", "null"], "description": "Whether users join this open group at their first sign-in. Requires the role `tenant_admin`."}
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the avatar. An empty string clears it.", "pattern": "^[A-Za-z0-9_-]{0,64}$"}
+        frozen: {"type": ["boolean", "null"], "description": "While true, nobody but `app:` can change the conversation. Only for `app:`."}
         history_visibility: {"description": "Whether members can see the messages from before they joined. It applies to current members too.", "anyOf": [{"$ref": "#/components/schemas/HistoryVisibility"}, {"type": "null"}]}
         join_policy: {"description": "The join policy.", "anyOf": [{"$ref": "#/components/schemas/JoinPolicy"}, {"type": "null"}]}
+        meta: {"type": ["object", "null"], "description": "A JSON object of up to 4096 bytes, which replaces the previous one. Only for `app:`.", "additionalProperties": true}
         name: {"type": ["string", "null"], "description": "The group name, 1 to 256 bytes.", "maxLength": 256, "minLength": 1}
         post_policy: {"description": "The members who may post in a group.", "anyOf": [{"$ref": "#/components/schemas/PostPolicy"}, {"type": "null"}]}
         topic: {"type": ["string", "null"], "description": "The topic, up to 1024 bytes. An empty string clears it.", "maxLength": 1024}
@@ -3492,25 +3138,59 @@ components:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/changes`."
       required: ["changes", "ver", "has_more"]
+      additionalProperties: true
       properties:
-        changes: {"type": "array", "description": "The changes as stream frames (see `asyncapi.yaml`), in `ver` order.", "items": {}}
+        changes: {"type": "array", "description": "The changes as stream frames (see `asyncapi.yaml`), in `ver` order.", "items": {"$ref": "#/components/schemas/ServerEvent"}}
         has_more: {"type": "boolean", "description": "Whether more changes follow."}
-        ver: {"type": "integer", "description": "The last `ver` covered by this page. Pass it as `after_ver` to continue.", "minimum": 0}
+        ver: {"type": "integer", "description": "The last `ver` covered by this page. Pass it as `after_ver` to continue.", "format": "int64", "minimum": 0}
       examples:
         - {"changes": [], "has_more": false, "ver": 5}
+    CheckPayload:
+      type: "object"
+      description: "A message or an edit that has not been committed. An edit has only the fields that it replaces."
+      required: ["sender", "client_msg_id", "body"]
+      additionalProperties: true
+      properties:
+        attachments: {"type": "array", "description": "The attached files, with their names, types and sizes.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}}
+        body: {"type": "string", "description": "The text. It may be empty if there are attachments."}
+        bot: {"type": "boolean", "description": "True if the sender is a bot or an incoming webhook."}
+        client_msg_id: {"type": "string", "description": "The sender's idempotency key."}
+        device_id: {"type": "string", "description": "The sending device. It is `app:` if the application acts as the sender."}
+        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string"}}
+        meta: {"description": "Arbitrary JSON from the sender."}
+        reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "format": "int64", "minimum": 0}
+        sender: {"type": "string", "description": "The author."}
+        seq: {"type": "integer", "description": "Only in an edit: the message that is edited.", "format": "int64", "minimum": 0}
+        thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "format": "int64", "minimum": 0}
+        username: {"type": "string", "description": "The name under which an incoming webhook posts."}
+      examples:
+        - {"body": "Is it new?", "client_msg_id": "m1", "sender": "alice"}
+    CheckRequest:
+      type: "object"
+      description: "The request that is posted to `check_url` before a message or an edit is committed."
+      required: ["type", "conversation_id", "payload"]
+      additionalProperties: true
+      properties:
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
+        external_id: {"type": "string", "description": "The application's id of the group, if it has one."}
+        payload: {"$ref": "#/components/schemas/CheckPayload", "description": "The message or edit."}
+        type: {"type": "string", "description": "Always `message.check`."}
+      examples:
+        - {"type": "message.check", "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "external_id": "order-1042", "payload": {"body": "Is it new?", "client_msg_id": "m1", "sender": "alice"}}
     ClaimKeyPackages:
       type: "object"
       description: "Request body of `POST /v1/key-packages/claim`."
       required: ["user_ids"]
       additionalProperties: false
       properties:
-        user_ids: {"type": "array", "description": "The users whose devices will be added to a group.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 200}
+        user_ids: {"type": "array", "description": "The users whose devices will be added to a group.", "items": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 200}
       examples:
         - {"user_ids": ["bob"]}
     ClaimedKeyPackage:
       type: "object"
       description: "A key package of one device."
       required: ["user_id", "device_id", "key_package"]
+      additionalProperties: true
       properties:
         device_id: {"type": "string", "description": "The device id."}
         key_package: {"type": "string", "description": "The key package.", "contentEncoding": "base64"}
@@ -3521,6 +3201,7 @@ components:
       type: "object"
       description: "Response to `POST /v1/key-packages/claim`."
       required: ["key_packages"]
+      additionalProperties: true
       properties:
         key_packages: {"type": "array", "description": "One entry for each device that has a key package.", "items": {"$ref": "#/components/schemas/ClaimedKeyPackage"}}
       examples:
@@ -3529,10 +3210,10 @@ components:
       type: "object"
       description: "The tenant's classifier scores the text at or above the threshold."
       required: ["kind", "url", "threshold"]
-      additionalProperties: false
+      additionalProperties: true
       properties:
         kind: {"type": "string", "const": "classifier"}
-        threshold: {"type": "number", "maximum": 1, "minimum": 0}
+        threshold: {"type": "number", "format": "double", "maximum": 1, "minimum": 0}
         token: {"type": "string"}
         url: {"type": "string"}
       examples:
@@ -3541,21 +3222,23 @@ components:
       type: "object"
       description: "Response to `POST /v1/conversations/{id}/mls`."
       required: ["seq", "epoch", "ts_ms", "durability", "duplicate", "mls_epoch"]
+      additionalProperties: true
       properties:
         duplicate: {"type": "boolean", "description": "True if an earlier request with this `client_msg_id` was already committed."}
         durability: {"$ref": "#/components/schemas/Durability", "description": "The durability that the change has reached."}
-        epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "minimum": 0}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "format": "int64", "minimum": 0}
         message_id: {"type": "string", "description": "The id of a newly sent message. It is the same for every retry."}
-        mls_epoch: {"type": "integer", "description": "The MLS epoch that the commit started.", "minimum": 0}
-        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
-        ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "minimum": 0}
-        ver: {"type": "integer", "description": "The `ver` of the change.", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch that the commit started.", "format": "int64", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        ver: {"type": "integer", "description": "The `ver` of the change.", "format": "int64", "minimum": 0}
       examples:
         - {"duplicate": false, "durability": "multi-region", "epoch": 3, "mls_epoch": 4, "seq": 7, "ts_ms": 1767225600000, "ver": 12}
     ConfigResponse:
       type: "object"
       description: "Response to `GET /v1/config`: the information that a client needs before it has a token."
       required: ["region", "edges", "dev_login", "issuers", "features"]
+      additionalProperties: true
       properties:
         accounts: {"type": "array", "description": "The tenants whose users can sign in with a password. Absent if there are none.", "items": {"type": "string"}}
         dev_login: {"type": "boolean", "description": "Whether `POST /v1/dev/token` is available. True only in a local mesh, for a local client."}
@@ -3566,6 +3249,18 @@ components:
         region: {"type": "string", "description": "The region of the responding edge."}
       examples:
         - {"dev_login": false, "edges": [{"region": "eu-west", "url": "https://eu.chat.example"}], "features": ["edits", "reactions", "typing", "receipts", "threads", "pins", "invites", "profiles", "blocks", "presence", "resume", "channels"], "issuers": [], "region": "eu-west"}
+    ConversationEntry:
+      type: "object"
+      description: "A group, channel or direct conversation of the tenant."
+      required: ["conversation_id", "kind", "name"]
+      additionalProperties: true
+      properties:
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
+        external_id: {"type": "string", "description": "The application's own id for the group. Absent if it has none."}
+        kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
+        name: {"type": ["string", "null"], "description": "The group name, or null for a direct conversation."}
+      examples:
+        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "external_id": "order-1042", "kind": "group", "name": "Order 1042"}
     ConversationId:
       type: "string"
       description: "A conversation id. Clients must treat it as opaque."
@@ -3575,15 +3270,16 @@ components:
     ConversationKind:
       type: "string"
       description: "The kind of a conversation.\n\n- `group`: A named conversation whose members have roles.\n- `direct`: The conversation between two users. Each pair has at most one.\n- `user`: A user's own stream of joins, leaves and settings. Never appears in an inbox.\n- `people`: One part of a tenant's user directory. Has no members and is hidden from clients.\n- `channel`: A group for many readers who cannot see each other.\n- `registry`: A service's table. Has no members and is hidden from clients."
-      enum: ["group", "direct", "user", "people", "channel", "registry"]
+      x-extensible-enum: ["group", "direct", "user", "people", "channel", "registry"]
     ConversationSettingsPayload:
       type: "object"
       description: "A user's private settings for one conversation. Also the payload of `conversation.settings`."
       required: ["muted_until_ms", "notify", "archived", "pinned", "marked_unread"]
+      additionalProperties: true
       properties:
         archived: {"type": "boolean", "description": "Whether the conversation is archived."}
         marked_unread: {"type": "boolean", "description": "True if the user has marked the conversation as unread. Their next read receipt clears it."}
-        muted_until_ms: {"type": ["integer", "null"], "description": "Notifications are muted until this time, in Unix milliseconds. Null if not muted.", "minimum": 0}
+        muted_until_ms: {"type": ["integer", "null"], "description": "Notifications are muted until this time, in Unix milliseconds. Null if not muted.", "format": "int64", "minimum": 0}
         notify: {"$ref": "#/components/schemas/Notify", "description": "The messages that trigger a notification."}
         own_notify: {"type": "boolean", "description": "True if `notify` was set for this conversation. Otherwise it is the user's default."}
         pinned: {"type": "boolean", "description": "Whether the conversation is listed before unpinned ones."}
@@ -3593,20 +3289,32 @@ components:
       type: "object"
       description: "A thread of a conversation."
       required: ["seq", "last_seq"]
+      additionalProperties: true
       properties:
-        last_seq: {"type": "integer", "description": "The `seq` of the last reply.", "minimum": 0}
-        seq: {"type": "integer", "description": "The `seq` of the root message.", "minimum": 0}
+        last_seq: {"type": "integer", "description": "The `seq` of the last reply.", "format": "int64", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the root message.", "format": "int64", "minimum": 0}
       examples:
         - {"last_seq": 12, "seq": 7}
     ConversationThreadsResponse:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/threads`."
       required: ["threads", "next"]
+      additionalProperties: true
       properties:
         next: {"type": ["string", "null"], "description": "The cursor for the next page, or null on the last one. Other pages can be short or empty."}
         threads: {"type": "array", "description": "The threads, newest root first.", "items": {"$ref": "#/components/schemas/ConversationThreadEntry"}}
       examples:
         - {"next": null, "threads": [{"last_seq": 12, "seq": 7}]}
+    ConversationsResponse:
+      type: "object"
+      description: "Response to `GET /v1/conversations`."
+      required: ["conversations", "next"]
+      additionalProperties: true
+      properties:
+        conversations: {"type": "array", "description": "One page, in no particular order. It can be short or empty even if more follow.", "items": {"$ref": "#/components/schemas/ConversationEntry"}}
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+      examples:
+        - {"conversations": [], "next": null}
     CreateAccount:
       type: "object"
       description: "Body of `POST /v1/accounts`."
@@ -3638,12 +3346,14 @@ components:
         client_group_id: {"type": ["string", "null"], "description": "The caller's idempotency key, which should be random. Repeating the request with the same key returns the existing group. The SDKs generate one if it is absent.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
         durability: {"description": "Defaults to the tenant's durability class.", "anyOf": [{"$ref": "#/components/schemas/Durability"}, {"type": "null"}]}
         encryption: {"description": "Makes the group end-to-end encrypted. Channels cannot be encrypted.", "anyOf": [{"$ref": "#/components/schemas/Encryption"}, {"type": "null"}]}
+        external_id: {"type": ["string", "null"], "description": "The application's own id for the group: 1 to 256 bytes, unique in the tenant. Every later request with it returns the existing group. Only for `app:`.", "maxLength": 256, "minLength": 1}
         history_visibility: {"description": "Whether members can see the messages from before they joined. Defaults to `all`.", "anyOf": [{"$ref": "#/components/schemas/HistoryVisibility"}, {"type": "null"}]}
         home_region: {"type": ["string", "null"], "description": "Name of the home region. Defaults to the nearest region in the tenant's zone."}
         join_policy: {"description": "The join policy. Defaults to `invite`. An encrypted group cannot be `open`.", "anyOf": [{"$ref": "#/components/schemas/JoinPolicy"}, {"type": "null"}]}
         kind: {"description": "Defaults to `group`, which has up to 10,000 members. A `channel` has up to 1,000,000 members, who cannot see each other.", "anyOf": [{"$ref": "#/components/schemas/ConversationKind"}, {"type": "null"}], "enum": ["group", "channel", null]}
-        members: {"type": "array", "description": "Initial members in addition to the caller.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 1000}
-        name: {"type": "string", "description": "The group name, 1 to 256 bytes.", "maxLength": 256, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+        members: {"type": "array", "description": "Initial members in addition to the caller.", "items": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 1000}
+        meta: {"type": ["object", "null"], "description": "A JSON object of up to 4096 bytes, which all members can read. Only for `app:`.", "additionalProperties": true}
+        name: {"type": "string", "description": "The group name, 1 to 256 bytes.", "example": "alice", "maxLength": 256, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
       examples:
         - {"durability": "multi-region", "home_region": "us-east", "kind": "group", "members": ["bob", "carol"], "name": "lighthouse keepers"}
     CreateInvitation:
@@ -3651,8 +3361,8 @@ components:
       description: "Body of `POST /v1/invitations`."
       additionalProperties: false
       properties:
-        max_uses: {"type": ["integer", "null"], "description": "The number of accounts that it can create. Defaults to 1.", "maximum": 1000000, "minimum": 1}
-        ttl_s: {"type": ["integer", "null"], "description": "Its lifetime in seconds. Defaults to 7 days.", "maximum": 31536000, "minimum": 1}
+        max_uses: {"type": ["integer", "null"], "description": "The number of accounts that it can create. Defaults to 1.", "format": "int64", "maximum": 1000000, "minimum": 1}
+        ttl_s: {"type": ["integer", "null"], "description": "Its lifetime in seconds. Defaults to 7 days.", "format": "int64", "maximum": 31536000, "minimum": 1}
       examples:
         - {"max_uses": 10, "ttl_s": 86400}
     CreateInvite:
@@ -3660,8 +3370,8 @@ components:
       description: "Request body of `POST /v1/groups/{id}/invites`."
       additionalProperties: false
       properties:
-        max_uses: {"type": ["integer", "null"], "description": "Maximum number of users who may join with the invite. Unlimited by default.", "maximum": 4294967295, "minimum": 1}
-        ttl_s: {"type": ["integer", "null"], "description": "Lifetime in seconds, at most one year. Defaults to one week.", "maximum": 31536000, "minimum": 1}
+        max_uses: {"type": ["integer", "null"], "description": "Maximum number of users who may join with the invite. Unlimited by default.", "format": "int64", "maximum": 4294967295, "minimum": 1}
+        ttl_s: {"type": ["integer", "null"], "description": "Lifetime in seconds, at most one year. Defaults to one week.", "format": "int64", "maximum": 31536000, "minimum": 1}
       examples:
         - {"max_uses": 5, "ttl_s": 86400}
     CreateMedia:
@@ -3670,10 +3380,10 @@ components:
       required: ["name", "content_type", "bytes"]
       additionalProperties: false
       properties:
-        bytes: {"type": "integer", "description": "The exact size in bytes. The default limit is 1 GiB.", "maximum": 18446744073709551615, "minimum": 1}
+        bytes: {"type": "integer", "description": "The exact size in bytes. The default limit is 1 GiB.", "format": "int64", "maximum": 9223372036854775807, "minimum": 1}
         content_type: {"type": "string", "description": "A hint only. The server detects the type from the content.", "maxLength": 255}
         name: {"type": "string", "description": "The file name: 1 to 255 characters, without control characters or directional overrides.", "maxLength": 255, "minLength": 1}
-        part_bytes: {"type": ["integer", "null"], "description": "Requests a multipart upload with parts of at least this size. Files over 64 MiB are always multipart.", "maximum": 18446744073709551615, "minimum": 65536}
+        part_bytes: {"type": ["integer", "null"], "description": "Requests a multipart upload with parts of at least this size. Files over 64 MiB are always multipart.", "format": "int64", "maximum": 9223372036854775807, "minimum": 65536}
         sha256: {"type": ["string", "null"], "description": "The expected SHA-256 in hex. Content that does not match is rejected.", "pattern": "^[0-9a-fA-F]{64}$"}
       examples:
         - {"bytes": 48213, "content_type": "image/jpeg", "name": "lamp.jpg"}
@@ -3687,7 +3397,7 @@ components:
         franking: {"description": "Reveals the content of an end-to-end encrypted message. Without it, the report has no text.", "anyOf": [{"$ref": "#/components/schemas/Franking"}, {"type": "null"}]}
         note: {"type": ["string", "null"], "description": "Further details for the moderators.", "maxLength": 2048}
         reason: {"type": "string", "description": "The reason: one line of at most 256 bytes.", "maxLength": 256, "minLength": 1}
-        seq: {"type": "integer", "description": "The `seq` of the reported message.", "maximum": 18446744073709551615, "minimum": 1}
+        seq: {"type": "integer", "description": "The `seq` of the reported message.", "format": "int64", "maximum": 9223372036854775807, "minimum": 1}
       examples:
         - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "reason": "harassment", "seq": 7}
     CreateSubscription:
@@ -3714,34 +3424,52 @@ components:
       type: "object"
       description: "A range of undeliverable events in one conversation, with the result of the last attempt."
       required: ["from_ver", "to_ver", "failed_ms", "status", "error"]
+      additionalProperties: true
       properties:
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "Absent for `user.erased` and `user.offline_digest`. Both versions are then 0."}
         erasure_id: {"type": "string", "description": "The erasure, if the event was `user.erased`."}
         error: {"type": "string", "description": "The cause of the failure: `status`, `unreachable`, `address_forbidden`, `backlog_full`, `expired`, `left` or `paused`."}
         event_id: {"type": "string", "description": "The `webhook-id`, if the event belongs to no conversation."}
-        failed_ms: {"type": "integer", "description": "When delivery was abandoned, in Unix milliseconds.", "minimum": 0}
-        from_ver: {"type": "integer", "description": "The `ver` of the first event.", "minimum": 0}
-        status: {"type": ["integer", "null"], "description": "The receiver's HTTP status, or null if there was no response.", "maximum": 65535, "minimum": 0}
-        to_ver: {"type": "integer", "description": "The `ver` of the last event.", "minimum": 0}
+        failed_ms: {"type": "integer", "description": "When delivery was abandoned, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        from_ver: {"type": "integer", "description": "The `ver` of the first event.", "format": "int64", "minimum": 0}
+        status: {"type": ["integer", "null"], "description": "The receiver's HTTP status, or null if there was no response.", "format": "int64", "maximum": 65535, "minimum": 0}
+        to_ver: {"type": "integer", "description": "The `ver` of the last event.", "format": "int64", "minimum": 0}
       examples:
         - {"conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw", "error": "status", "failed_ms": 1767312000123, "from_ver": 7, "status": 500, "to_ver": 9}
     DeadLetterList:
       type: "object"
       description: "Response to `GET /v1/subscriptions/{id}/dead-letters`."
       required: ["dead_letters", "total"]
+      additionalProperties: true
       properties:
         dead_letters: {"type": "array", "items": {"$ref": "#/components/schemas/DeadLetter"}}
-        total: {"type": "integer", "description": "The number of entries, including those that are not listed.", "minimum": 0}
+        total: {"type": "integer", "description": "The number of entries, including those that are not listed.", "format": "int64", "minimum": 0}
       examples:
         - {"dead_letters": [{"conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw", "error": "status", "failed_ms": 1767312000123, "from_ver": 7, "status": 500, "to_ver": 9}], "total": 1}
+    DeletedPayload:
+      type: "object"
+      description: "Payload of `message.deleted`."
+      required: ["seq", "ver", "epoch", "sender", "ts_ms"]
+      additionalProperties: true
+      properties:
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "format": "int64", "minimum": 0}
+        pins: {"type": "array", "description": "The remaining pins, if the deleted message was pinned.", "items": {"type": "integer", "format": "int64", "minimum": 0}}
+        sender: {"type": "string", "description": "The user who deleted the message: its author or an admin."}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
+        thread: {"type": "integer", "description": "The root of the thread, if the deleted message was a reply.", "format": "int64", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the change was made, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "format": "int64", "minimum": 0}
+      examples:
+        - {"epoch": 3, "sender": "alice", "seq": 42, "ts_ms": 1767225620000, "ver": 47}
     DeliveryError:
       type: "object"
       description: "A failed attempt to deliver an event."
       required: ["failed_ms", "status", "error"]
+      additionalProperties: true
       properties:
         error: {"type": "string", "description": "The cause of the failure: `status`, `unreachable` or `address_forbidden`."}
-        failed_ms: {"type": "integer", "description": "When the attempt failed, in Unix milliseconds.", "minimum": 0}
-        status: {"type": ["integer", "null"], "description": "The receiver's HTTP status, or null if there was no response.", "maximum": 65535, "minimum": 0}
+        failed_ms: {"type": "integer", "description": "When the attempt failed, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        status: {"type": ["integer", "null"], "description": "The receiver's HTTP status, or null if there was no response.", "format": "int64", "maximum": 65535, "minimum": 0}
       examples:
         - {"error": "status", "failed_ms": 1767312000123, "status": 503}
     DevTokenRequest:
@@ -3753,15 +3481,16 @@ components:
         email: {"type": ["string", "null"], "description": "The `email` claim of the token."}
         roles: {"type": "array", "description": "The user's roles in the tenant: `tenant_admin`, `moderator` or `compliance`.", "items": {"type": "string", "pattern": "^(tenant_admin|moderator|compliance)$"}}
         tenant: {"type": ["string", "null"], "description": "The user's tenant. Defaults to the first tenant in the world file."}
-        user: {"type": "string", "description": "The user to issue the token for.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+        user: {"type": "string", "description": "The user to issue the token for.", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
       examples:
         - {"tenant": "demo", "user": "alice"}
     DevTokenResponse:
       type: "object"
       description: "Response to `POST /v1/dev/token`."
       required: ["token", "expires_at_ms"]
+      additionalProperties: true
       properties:
-        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "format": "int64", "minimum": 0}
         token: {"type": "string", "description": "An identity token that is valid for one hour."}
       examples:
         - {"expires_at_ms": 1767229200000, "token": "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJhbGljZSJ9.c2ln"}
@@ -3769,8 +3498,9 @@ components:
       type: "object"
       description: "The delivery position of one device."
       required: ["device_id", "delivered_seq"]
+      additionalProperties: true
       properties:
-        delivered_seq: {"type": "integer", "description": "The highest `seq` delivered to the device.", "minimum": 0}
+        delivered_seq: {"type": "integer", "description": "The highest `seq` delivered to the device.", "format": "int64", "minimum": 0}
         device_id: {"type": "string", "description": "The device id."}
       examples:
         - {"delivered_seq": 41, "device_id": "phone-1"}
@@ -3778,32 +3508,26 @@ components:
       type: "object"
       description: "One of the caller's devices."
       required: ["device_id", "last_seen_ms", "region"]
+      additionalProperties: true
       properties:
         device_id: {"type": "string", "description": "The device id."}
-        last_seen_ms: {"type": "integer", "description": "When the device last had an open session, in Unix milliseconds. Lags by up to 30 seconds while a session is open.", "minimum": 0}
+        last_seen_ms: {"type": "integer", "description": "When the device last had an open session, in Unix milliseconds. Lags by up to 30 seconds while a session is open.", "format": "int64", "minimum": 0}
         region: {"type": "string", "description": "The region in which the device was seen."}
       examples:
         - {"device_id": "phone-1", "last_seen_ms": 1760000000000, "region": "eu-west"}
-    DevicesResponse:
-      type: "object"
-      description: "Response to `GET /v1/devices`."
-      required: ["devices"]
-      properties:
-        devices: {"type": "array", "description": "The caller's devices that have an id, most recently seen first.", "items": {"$ref": "#/components/schemas/DeviceView"}}
-      examples:
-        - {"devices": [{"device_id": "phone-1", "last_seen_ms": 1760000000000, "region": "eu-west"}]}
     Durability:
       type: "string"
       description: "The replication that a change reaches before it is acknowledged.\n\n- `region`: A quorum within the home datacenter.\n- `multi-region`: A quorum across the zone's datacenters."
-      enum: ["region", "multi-region"]
+      x-extensible-enum: ["region", "multi-region"]
     E2ee:
       type: "string"
       description: "Whether a tenant's new conversations are end-to-end encrypted.\n\n- `allowed`: The creator chooses.\n- `required`: Only encrypted conversations can be created.\n- `off`: Only plain conversations can be created."
-      enum: ["allowed", "required", "off"]
+      x-extensible-enum: ["allowed", "required", "off"]
     EdgeEntry:
       type: "object"
       description: "An edge that accepts clients."
       required: ["region", "url"]
+      additionalProperties: true
       properties:
         region: {"type": "string", "description": "The name of the edge's region."}
         url: {"type": "string", "description": "The base URL without a trailing slash, such as `https://edge.example.org`."}
@@ -3818,29 +3542,52 @@ components:
         body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`.", "maxLength": 16384, "minLength": 1}
         ciphertext: {"type": ["string", "null"], "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
         client_msg_id: {"type": "string", "description": "The caller's idempotency key for the edit.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
-        mentions: {"type": ["array", "null"], "description": "The new list of mentioned users. If omitted, the list is unchanged.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
+        mentions: {"type": ["array", "null"], "description": "The new list of mentioned users. If omitted, the list is unchanged.", "items": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged."}
         require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
       examples:
         - {"body": "Ship passed the cape at dawn.", "client_msg_id": "b-4"}
+    EditedPayload:
+      type: "object"
+      description: "Payload of `message.edited`."
+      required: ["seq", "ver", "epoch", "sender", "ts_ms", "body"]
+      additionalProperties: true
+      properties:
+        attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}, "maxItems": 10}
+        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`.", "maxLength": 16384}
+        body_kind: {"type": "string", "description": "Present if the text is unavailable: `sealed`, `opaque` or `unknown`."}
+        ciphertext: {"type": "string", "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "format": "int64", "minimum": 0}
+        mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string"}, "maxItems": 64}
+        meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
+        reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "format": "int64", "minimum": 1}
+        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
+        sender: {"type": "string", "description": "The user who edited the message."}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
+        thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "format": "int64", "minimum": 1}
+        ts_ms: {"type": "integer", "description": "When the change was made, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "format": "int64", "minimum": 0}
+      examples:
+        - {"body": "The lamp is lit again.", "epoch": 3, "sender": "alice", "seq": 42, "ts_ms": 1767225610000, "ver": 46}
     Encryption:
       type: "string"
       description: "The end-to-end encryption of a conversation. It is chosen at creation and never changes.\n\n- `mls`: Messaging Layer Security (RFC 9420)."
-      enum: ["mls"]
+      x-extensible-enum: ["mls"]
     Erasure:
       type: "object"
       description: "The erasure of a user, a conversation or the whole tenant."
       required: ["erasure_id", "state", "requested_ms", "effective_ms", "waiting_for", "counts", "kept", "attestations"]
+      additionalProperties: true
       properties:
         attestations: {"type": "array", "items": {"$ref": "#/components/schemas/Attestation"}}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The erased conversation."}
         counts: {"$ref": "#/components/schemas/ErasureCounts"}
-        effective_ms: {"type": "integer", "description": "When its grace period ends, in Unix milliseconds. Until then it can be cancelled.", "minimum": 0}
+        effective_ms: {"type": "integer", "description": "When its grace period ends, in Unix milliseconds. Until then it can be cancelled.", "format": "int64", "minimum": 0}
         erasure_id: {"type": "string"}
-        hidden_ms: {"type": "integer", "description": "When it became `hidden`, in Unix milliseconds.", "minimum": 0}
+        hidden_ms: {"type": "integer", "description": "When it became `hidden`, in Unix milliseconds.", "format": "int64", "minimum": 0}
         kept: {"type": "array", "description": "Data retained by design: `audit`, `reports` or `legal_hold`.", "items": {"type": "string"}}
-        purged_ms: {"type": "integer", "description": "When the last region purged it, in Unix milliseconds.", "minimum": 0}
-        requested_ms: {"type": "integer", "description": "When the erasure was first requested, in Unix milliseconds.", "minimum": 0}
+        purged_ms: {"type": "integer", "description": "When the last region purged it, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        requested_ms: {"type": "integer", "description": "When the erasure was first requested, in Unix milliseconds.", "format": "int64", "minimum": 0}
         state: {"$ref": "#/components/schemas/ErasureState"}
         subject: {"type": "string", "description": "The pseudonym of the erased user."}
         tenant: {"type": "string", "description": "The erased tenant, if the erasure covers all of it."}
@@ -3852,15 +3599,17 @@ components:
       type: "object"
       description: "The extent of an erasure. The numbers are final once it is `hidden`."
       required: ["conversations", "messages"]
+      additionalProperties: true
       properties:
-        conversations: {"type": "integer", "description": "The conversations that the user is or was in, or 1 for the erasure of a conversation.", "minimum": 0}
-        messages: {"type": "integer", "description": "The erased messages, excluding those that were already deleted.", "minimum": 0}
+        conversations: {"type": "integer", "description": "The conversations that the user is or was in, or 1 for the erasure of a conversation.", "format": "int64", "minimum": 0}
+        messages: {"type": "integer", "description": "The erased messages, excluding those that were already deleted.", "format": "int64", "minimum": 0}
       examples:
         - {"conversations": 3, "messages": 120}
     ErasurePage:
       type: "object"
       description: "Response to `GET /v1/erasures`."
       required: ["erasures", "next"]
+      additionalProperties: true
       properties:
         erasures: {"type": "array", "description": "Newest first.", "items": {"$ref": "#/components/schemas/Erasure"}}
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
@@ -3869,11 +3618,132 @@ components:
     ErasureState:
       type: "string"
       description: "`hidden` means that the API no longer returns the data, and `purged` that no region stores it."
-      enum: ["pending", "hidden", "purged", "cancelled"]
+      x-extensible-enum: ["pending", "hidden", "purged", "cancelled"]
     ErrorCode:
       type: "string"
-      description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation, or a user being added to a group, has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation.\n- `erased`: The user has been erased, and the user id can never be used again.\n- `mls_stale_epoch`: The commit or ciphertext was made for an MLS epoch that the group is not in.\n- `mls_client_mismatch`: The devices in the MLS group would not match the members of the conversation.\n- `mls_lost`: The commit or ciphertext was acknowledged, but its MLS epoch was lost with a region."
-      x-extensible-enum: ["bad_frame", "unknown_type", "too_large", "unauthenticated", "token_expired", "forbidden", "not_a_member", "blocked", "not_found", "bad_request", "rate_limited", "quota_exceeded", "client_msg_id_reused", "invite_expired", "invite_used_up", "conflict", "resume_invalid", "cursor_expired", "home_unavailable", "residency_denied", "wrong_zone", "draining", "overloaded", "internal", "unsupported", "erased", "mls_stale_epoch", "mls_client_mismatch", "mls_lost"]
+      description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation, or a user being added to a group, has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation.\n- `erased`: The user has been erased, and the user id can never be used again.\n- `mls_stale_epoch`: The commit or ciphertext was made for an MLS epoch that the group is not in.\n- `mls_client_mismatch`: The devices in the MLS group would not match the members of the conversation.\n- `mls_lost`: The commit or ciphertext was acknowledged, but its MLS epoch was lost with a region.\n- `message_refused`: The application's send check refused the message or edit. It was not stored.\n- `check_unavailable`: The application's send check gave no valid response in time. Nothing was stored."
+      x-extensible-enum: ["bad_frame", "unknown_type", "too_large", "unauthenticated", "token_expired", "forbidden", "not_a_member", "blocked", "not_found", "bad_request", "rate_limited", "quota_exceeded", "client_msg_id_reused", "invite_expired", "invite_used_up", "conflict", "resume_invalid", "cursor_expired", "home_unavailable", "residency_denied", "wrong_zone", "draining", "overloaded", "internal", "unsupported", "erased", "mls_stale_epoch", "mls_client_mismatch", "mls_lost", "message_refused", "check_unavailable"]
+    ErrorPayload:
+      type: "object"
+      description: "Payload of `error`."
+      required: ["code", "message"]
+      additionalProperties: true
+      properties:
+        code: {"$ref": "#/components/schemas/ErrorCode", "description": "The machine-readable error code."}
+        message: {"type": "string", "description": "A human-readable description."}
+        retry_after_ms: {"type": "integer", "description": "Suggested delay before retrying, in milliseconds.", "format": "int64", "minimum": 0}
+      examples:
+        - {"code": "not_a_member", "message": "you are not a member of this conversation"}
+    EventPayload:
+      type: "object"
+      description: "The fields of all event payloads. The event's `type` determines which are present."
+      additionalProperties: true
+      properties:
+        acting_region: {"type": "string", "description": "In `conversation.joined`, `conversation.updated`. The region that currently serves the conversation."}
+        active: {"type": "boolean", "description": "In `reaction`. `true` adds the reaction, `false` removes it."}
+        added: {"type": "array", "description": "In `conversation.updated`. Added members.", "items": {"$ref": "#/components/schemas/AddedPayload"}}
+        all: {"type": "boolean", "description": "In `reaction`. Whether this reaction was removed for all users. `count` is then 0."}
+        alternatives: {"type": "array", "description": "In `goaway`. URLs of other edges, best first.", "items": {"type": "string"}}
+        archived: {"type": "boolean", "description": "In `conversation.settings`. Whether the conversation is archived."}
+        attachments: {"type": "array", "description": "In `message.edited`, `message.new`. Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}}
+        auto_join: {"type": "boolean", "description": "In `conversation.joined`, `conversation.updated`."}
+        avatar_media_id: {"type": ["string", "null"], "description": "In `conversation.joined`, `conversation.updated`, `user.updated`."}
+        blocked: {"type": "boolean", "description": "In `user.blocked`. `true` if the user was blocked, `false` if unblocked."}
+        body: {"type": "string", "description": "In `message.edited`, `message.new`. The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`."}
+        body_kind: {"type": "string", "description": "In `message.edited`, `message.new`. Present if the text is unavailable: `sealed`, `opaque` or `unknown`."}
+        bot: {"type": "boolean", "description": "In `message.new`, `user.updated`."}
+        by: {"type": "string", "description": "In `conversation.left`, `conversation.updated`."}
+        ciphertext: {"type": "string", "description": "In `message.edited`, `message.new`. In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes."}
+        client_msg_id: {"type": "string", "description": "In `message.new`, `mls.commit`, `mls.lost`."}
+        code: {"type": "string", "description": "In `error`. The machine-readable error code."}
+        commit: {"type": "string", "description": "In `mls.commit`. The commit. If it is absent, get it from `/v1/conversations/{id}/mls/commits/{ver}`."}
+        conversation_id: {"type": "string", "description": "In `conversation.joined`. The conversation id."}
+        count: {"type": "integer", "description": "In `reaction`. Number of users with this reaction on the message after the change.", "format": "int64"}
+        deleted: {"type": "boolean", "description": "In `message.new`. True if the message was deleted. It then has no content."}
+        deleted_by: {"type": "string", "description": "In `message.new`. The user who deleted the message."}
+        device_id: {"type": "string", "description": "In `hello`, `message.new`, `mls.commit`, `mls.proposal`, `mls.unreadable`."}
+        devices: {"type": "array", "description": "In `mls.welcome`. The devices that the Welcome is for.", "items": {"$ref": "#/components/schemas/MlsDeviceEntry"}}
+        display_name: {"type": ["string", "null"], "description": "In `user.updated`. The display name, or null if none is set."}
+        draft: {"$ref": "#/components/schemas/TypingDraft", "description": "In `typing`. Part of a streamed reply. Only bots and `app:` send it."}
+        duplicate: {"type": "boolean", "description": "In `message.ack`. True if an earlier request with this `client_msg_id` was already committed."}
+        durability: {"type": "string", "description": "In `conversation.joined`, `message.ack`."}
+        edge: {"type": "string", "description": "In `hello`. Name of the edge."}
+        edited_ts_ms: {"type": "integer", "description": "In `message.new`. When the message was last edited, in Unix milliseconds.", "format": "int64"}
+        emoji: {"type": "string", "description": "In `reaction`. The reaction."}
+        encryption: {"type": "string", "description": "In `conversation.joined`. Present if the conversation is end-to-end encrypted."}
+        epoch: {"type": "integer", "description": "In `conversation.joined`, `conversation.left`, `conversation.updated`, `message.ack`, `message.deleted`, `message.edited`, `message.new`, `mls.commit`, `mls.lost`, `mls.proposal`, `mls.reset`, `mls.unreadable`, `mls.welcome`, `reaction`.", "format": "int64"}
+        expires_at_ms: {"type": "integer", "description": "In `token.renewed`. When the session ends unless the token is renewed again, in Unix milliseconds.", "format": "int64"}
+        expires_ms: {"type": "integer", "description": "In `typing`. Treat the user as having stopped if no further `typing` frame arrives within this many milliseconds.", "format": "int64"}
+        external_id: {"type": "string", "description": "In `conversation.joined`, `conversation.updated`."}
+        first_seq: {"type": "integer", "description": "In `conversation.updated`, `sync.reset`. The messages before this `seq` have expired. Discard them with their reactions and pins.", "format": "int64"}
+        following: {"type": "boolean", "description": "In `thread.updated`. Whether replies notify the user."}
+        from_seq: {"type": "integer", "description": "In `behind`, `mls.unreadable`.", "format": "int64"}
+        frozen: {"type": "boolean", "description": "In `conversation.joined`, `conversation.updated`."}
+        generation: {"type": "integer", "description": "In `mls.commit`, `mls.lost`, `mls.proposal`, `mls.reset`, `mls.unreadable`, `mls.welcome`. Number of resets of the group so far.", "format": "int64"}
+        head_seq: {"type": "integer", "description": "In `conversation.joined`, `sync.reset`. The `seq` of the latest message, or 0 if there is none.", "format": "int64"}
+        heads: {"type": "object", "description": "In `sync.done`. The latest `seq` of each requested conversation.", "additionalProperties": {"type": "integer", "format": "int64"}}
+        heartbeat_ms: {"type": "integer", "description": "In `hello`. The heartbeat interval. A client or server that is silent for twice as long is considered disconnected.", "format": "int64"}
+        history_visibility: {"type": "string", "description": "In `conversation.joined`, `conversation.updated`."}
+        home_region: {"type": "string", "description": "In `conversation.joined`, `conversation.updated`."}
+        join_policy: {"type": "string", "description": "In `conversation.joined`, `conversation.updated`."}
+        joined_seq: {"type": "integer", "description": "In `conversation.joined`. The first `seq` that can count as unread for the member.", "format": "int64"}
+        key_package: {"type": "string", "description": "In `mls.proposal`. The key package of a device that is to be added."}
+        kind: {"type": "string", "description": "In `conversation.joined`, `mls.proposal`, `receipt`."}
+        last_seen_ms: {"type": "integer", "description": "In `presence`. When the user was last online, in Unix milliseconds. Present only for offline users who share it.", "format": "int64"}
+        limits: {"$ref": "#/components/schemas/HelloLimits", "description": "In `hello`. Size limits of the session."}
+        listing: {"$ref": "#/components/schemas/Listing", "description": "In `sync.done`. Present for the first `sync` or `resume` of a session, and for the next `sync` after a listing that was partial or had pending conversations."}
+        marked_unread: {"type": "boolean", "description": "In `conversation.settings`. True if the user has marked the conversation as unread. Their next read receipt clears it."}
+        member_count: {"type": "integer", "description": "In `conversation.joined`, `conversation.updated`.", "format": "int64"}
+        mentions: {"type": "array", "description": "In `message.edited`, `message.new`. Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string"}}
+        message: {"type": "string", "description": "In `error`. A human-readable description."}
+        message_id: {"type": "string", "description": "In `message.ack`, `message.new`."}
+        meta: {"description": "In `conversation.joined`, `conversation.updated`, `message.edited`, `message.new`, `user.updated`."}
+        mls_epoch: {"type": "integer", "description": "In `mls.commit`, `mls.lost`, `mls.proposal`, `mls.reset`, `mls.unreadable`, `mls.welcome`. The MLS epoch after the change.", "format": "int64"}
+        muted_until_ms: {"type": ["integer", "null"], "description": "In `conversation.settings`. Notifications are muted until this time, in Unix milliseconds. Null if not muted.", "format": "int64"}
+        name: {"type": ["string", "null"], "description": "In `conversation.joined`, `conversation.updated`."}
+        notify: {"type": "string", "description": "In `conversation.settings`. The messages that trigger a notification."}
+        own_notify: {"type": "boolean", "description": "In `conversation.settings`. True if `notify` was set for this conversation. Otherwise it is the user's default."}
+        pinned: {"type": "boolean", "description": "In `conversation.settings`. Whether the conversation is listed before unpinned ones."}
+        pins: {"type": "array", "description": "In `conversation.joined`, `conversation.updated`, `message.deleted`.", "items": {"type": "integer", "format": "int64"}}
+        post_policy: {"type": "string", "description": "In `conversation.joined`, `conversation.updated`."}
+        reactions: {"type": "array", "description": "In `message.new`. The reactions to the message. Only in history pages.", "items": {"$ref": "#/components/schemas/ReactionEntry"}}
+        read_seq: {"type": "integer", "description": "In `mls.unreadable`, `thread.updated`.", "format": "int64"}
+        reason: {"type": "string", "description": "In `goaway`, `sync.reset`."}
+        reconnect_after_ms: {"type": "integer", "description": "In `goaway`. Minimum delay before reconnecting, in milliseconds.", "format": "int64"}
+        recovered: {"type": "boolean", "description": "In `message.new`. True if the message was appended again, with a new `seq`, after a lost region returned."}
+        region: {"type": "string", "description": "In `hello`. Name of the edge's region."}
+        removed: {"type": "array", "description": "In `conversation.updated`. Removed members.", "items": {"type": "string"}}
+        removed_by: {"type": "string", "description": "In `reaction`. The admin or owner who removed the reaction. Absent if users change their own."}
+        reply_to: {"type": "integer", "description": "In `message.edited`, `message.new`. The `seq` of the message that this one replies to.", "format": "int64"}
+        require_current_epoch: {"type": "boolean", "description": "In `message.edited`, `message.new`. In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
+        restore: {"$ref": "#/components/schemas/Restore", "description": "In `hello`. The last restore of the tenant's zone. Absent if the edge has not reached the zone yet."}
+        resume: {"type": "string", "description": "In `hello`. A single-use ticket for `resume`, valid for 24 hours at any edge."}
+        retry_after_ms: {"type": "integer", "description": "In `error`. Suggested delay before retrying, in milliseconds.", "format": "int64"}
+        rewritten: {"type": "boolean", "description": "In `conversation.updated`. Whether an erased user's id was replaced in earlier messages and changes. Clients should reload what they have cached of the conversation."}
+        role: {"type": "string", "description": "In `conversation.joined`. The user's role."}
+        roles: {"type": "object", "description": "In `conversation.updated`. Existing members whose role changed, with the new role.", "additionalProperties": {"type": "string"}}
+        sender: {"type": "string", "description": "In `message.deleted`, `message.edited`, `message.new`, `mls.commit`, `mls.lost`, `reaction`."}
+        seq: {"type": "integer", "description": "In `message.ack`, `message.deleted`, `message.edited`, `message.new`, `reaction`, `receipt`, `thread.updated`.", "format": "int64"}
+        server_time_ms: {"type": "integer", "description": "In `hello`, `pong`. The server's clock, in Unix milliseconds.", "format": "int64"}
+        session_id: {"type": "string", "description": "In `hello`. The id of this session."}
+        settings: {"$ref": "#/components/schemas/UserSettingsPayload", "description": "In `user.updated`. The user's privacy and notification settings."}
+        state: {"type": "string", "description": "In `presence`, `typing`."}
+        status_text: {"type": ["string", "null"], "description": "In `user.updated`. The user's status text."}
+        tenant: {"type": "string", "description": "In `hello`. The tenant from the token."}
+        thread: {"type": "integer", "description": "In `message.deleted`, `message.edited`, `message.new`, `receipt`.", "format": "int64"}
+        thread_last_seq: {"type": "integer", "description": "In `message.new`. The `seq` of the latest reply in the thread. Only in history pages.", "format": "int64"}
+        thread_replies: {"type": "integer", "description": "In `message.new`. Number of replies in the message's thread. Only in history pages.", "format": "int64"}
+        to_seq: {"type": "integer", "description": "In `behind`, `mls.unreadable`.", "format": "int64"}
+        topic: {"type": ["string", "null"], "description": "In `conversation.joined`, `conversation.updated`."}
+        ts_ms: {"type": "integer", "description": "In `message.ack`, `message.deleted`, `message.edited`, `message.new`, `reaction`.", "format": "int64"}
+        unknown: {"type": "object", "description": "In `sync.done`. The latest `seq` of each conversation of the user that the request did not name, or 0 while its home has not responded. Filled only if `listing` is present.", "additionalProperties": {"type": "integer", "format": "int64"}}
+        user_id: {"type": "string", "description": "In `hello`, `mls.proposal`, `mls.unreadable`, `presence`, `receipt`, `typing`, `user.blocked`, `user.updated`."}
+        username: {"type": "string", "description": "In `message.new`, `user.updated`."}
+        ver: {"type": "integer", "description": "In `conversation.joined`, `conversation.left`, `conversation.updated`, `message.ack`, `message.deleted`, `message.edited`, `message.new`, `mls.commit`, `mls.lost`, `mls.proposal`, `mls.reset`, `mls.unreadable`, `mls.welcome`, `reaction`, `sync.reset`.", "format": "int64"}
+        vers: {"type": "object", "description": "In `sync.done`. The latest `ver` of each requested conversation.", "additionalProperties": {"type": "integer", "format": "int64"}}
+        welcome: {"type": "string", "description": "In `mls.welcome`. The Welcome. If it is absent, get it from `/v1/conversations/{id}/mls/commits/{ver}`."}
+        withdrawn: {"type": "boolean", "description": "In `mls.unreadable`. Whether the device has shown the messages, so that earlier reports no longer apply."}
+        zone: {"type": "string", "description": "In `conversation.joined`. The residency zone in which the conversation is stored."}
     Franking:
       type: "object"
       description: "The content of an end-to-end encrypted message, as its recipient decrypted it."
@@ -3884,17 +3754,29 @@ components:
         plaintext: {"type": "string", "description": "The application data after the franking key.", "contentEncoding": "base64"}
       examples:
         - {"key": "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=", "plaintext": "eyJib2R5IjoiaGkifQ=="}
+    GoawayPayload:
+      type: "object"
+      description: "Payload of `goaway`."
+      required: ["reconnect_after_ms", "alternatives", "reason"]
+      additionalProperties: true
+      properties:
+        alternatives: {"type": "array", "description": "URLs of other edges, best first.", "items": {"type": "string"}}
+        reason: {"type": "string", "description": "A human-readable reason."}
+        reconnect_after_ms: {"type": "integer", "description": "Minimum delay before reconnecting, in milliseconds.", "format": "int64", "minimum": 0}
+      examples:
+        - {"alternatives": ["http://127.0.0.1:8081"], "reason": "draining", "reconnect_after_ms": 1500}
     GroupEntry:
       type: "object"
       description: "A group or channel in the directory."
       required: ["conversation_id", "kind", "name", "topic", "member_count", "joined", "join_policy", "auto_join"]
+      additionalProperties: true
       properties:
         auto_join: {"type": "boolean", "description": "Whether users join the group at their first sign-in."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
         join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The join policy."}
         joined: {"type": "boolean", "description": "Whether the caller is a member."}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
-        member_count: {"type": "integer", "description": "The total number of members.", "minimum": 0}
+        member_count: {"type": "integer", "description": "The total number of members.", "format": "int64", "minimum": 0}
         name: {"type": "string", "description": "The group name."}
         topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
       examples:
@@ -3902,7 +3784,8 @@ components:
     GroupPayload:
       type: "object"
       description: "A conversation of any kind, as seen by its members."
-      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "head_seq", "first_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "auto_join", "history_visibility", "pins"]
+      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "head_seq", "first_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "auto_join", "history_visibility", "frozen", "pins"]
+      additionalProperties: true
       properties:
         acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
         auto_join: {"type": "boolean", "description": "Whether users join the group at their first sign-in."}
@@ -3910,27 +3793,31 @@ components:
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
         durability: {"$ref": "#/components/schemas/Durability", "description": "The durability class of its messages."}
         encryption: {"$ref": "#/components/schemas/Encryption", "description": "Present if the conversation is end-to-end encrypted."}
-        epoch: {"type": "integer", "description": "The epoch of the latest change. Never decreases.", "minimum": 0}
-        first_seq: {"type": "integer", "description": "The messages before this `seq` have expired under the retention policy. Initially 1.", "minimum": 0}
-        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        epoch: {"type": "integer", "description": "The epoch of the latest change. Never decreases.", "format": "int64", "minimum": 0}
+        external_id: {"type": "string", "description": "The application's own id for the group. Absent if it has none."}
+        first_seq: {"type": "integer", "description": "The messages before this `seq` have expired under the retention policy. Initially 1.", "format": "int64", "minimum": 0}
+        frozen: {"type": "boolean", "description": "Whether only `app:` can change the conversation."}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "format": "int64", "minimum": 0}
         history_visibility: {"$ref": "#/components/schemas/HistoryVisibility", "description": "Whether members can see the messages from before they joined."}
         home_region: {"type": "string", "description": "The conversation's home region."}
         join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The join policy."}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
-        member_count: {"type": "integer", "description": "The total number of members.", "minimum": 0}
+        member_count: {"type": "integer", "description": "The total number of members.", "format": "int64", "minimum": 0}
         members: {"type": "array", "description": "One page of members.", "items": {"$ref": "#/components/schemas/MemberPayload"}}
         members_next: {"type": "string", "description": "Pass this as `members_after` to get the next page. Absent on the last page."}
+        meta: {"type": "object", "description": "The application's data, exactly as it was written. Absent if there is none.", "additionalProperties": true}
         name: {"type": ["string", "null"], "description": "The group name, or null for a direct conversation."}
-        pins: {"type": "array", "description": "The `seq` of each pinned message, in the order in which they were pinned.", "items": {"type": "integer", "minimum": 0}}
+        pins: {"type": "array", "description": "The `seq` of each pinned message, in the order in which they were pinned.", "items": {"type": "integer", "format": "int64", "minimum": 0}}
         post_policy: {"$ref": "#/components/schemas/PostPolicy", "description": "The members who may post in a group."}
         topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
         zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
       examples:
-        - {"acting_region": "us-east", "auto_join": false, "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "first_seq": 1, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
+        - {"acting_region": "us-east", "auto_join": false, "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "first_seq": 1, "frozen": false, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
     GroupsResponse:
       type: "object"
       description: "Response to `GET /v1/groups`."
       required: ["groups", "next"]
+      additionalProperties: true
       properties:
         groups: {"type": "array", "description": "One page of groups and channels. It can be short even if more follow.", "items": {"$ref": "#/components/schemas/GroupEntry"}}
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
@@ -3940,34 +3827,66 @@ components:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/mls/commits/{ver}`."
       required: ["commit"]
+      additionalProperties: true
       properties:
         commit: {"type": "string", "description": "The commit.", "contentEncoding": "base64"}
         welcome: {"type": "string", "description": "The Welcome, if the commit added devices.", "contentEncoding": "base64"}
       examples:
         - {"commit": "AAEAAQ==", "welcome": "AAEAAw=="}
+    Hello:
+      type: "object"
+      description: "Payload of `hello`."
+      required: ["session_id", "user_id", "tenant", "device_id", "region", "edge", "server_time_ms", "heartbeat_ms", "resume", "limits"]
+      additionalProperties: true
+      properties:
+        device_id: {"type": "string", "description": "The device id from the token, or one generated by the edge."}
+        edge: {"type": "string", "description": "Name of the edge."}
+        heartbeat_ms: {"type": "integer", "description": "The heartbeat interval. A client or server that is silent for twice as long is considered disconnected.", "format": "int64", "minimum": 0}
+        limits: {"$ref": "#/components/schemas/HelloLimits", "description": "Size limits of the session."}
+        region: {"type": "string", "description": "Name of the edge's region."}
+        restore: {"$ref": "#/components/schemas/Restore", "description": "The last restore of the tenant's zone. Absent if the edge has not reached the zone yet."}
+        resume: {"type": "string", "description": "A single-use ticket for `resume`, valid for 24 hours at any edge."}
+        server_time_ms: {"type": "integer", "description": "The server's clock, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        session_id: {"type": "string", "description": "The id of this session."}
+        tenant: {"type": "string", "description": "The tenant from the token."}
+        user_id: {"type": "string", "description": "The user id from the token."}
+      examples:
+        - {"device_id": "phone-1", "edge": "r1/edge/1", "heartbeat_ms": 20000, "limits": {"body_bytes": 16384, "frame_bytes": 65536}, "region": "eu-west", "resume": "rsm_7kq2", "server_time_ms": 1767225600000, "session_id": "ses_1", "tenant": "demo", "user_id": "alice"}
+    HelloLimits:
+      type: "object"
+      description: "Size limits of the session."
+      required: ["frame_bytes", "body_bytes"]
+      additionalProperties: true
+      properties:
+        body_bytes: {"type": "integer", "description": "Maximum size of a message body, in bytes.", "format": "int64", "minimum": 0}
+        frame_bytes: {"type": "integer", "description": "Maximum size of a client text frame, in bytes.", "format": "int64", "minimum": 0}
+      examples:
+        - {"body_bytes": 16384, "frame_bytes": 65536}
     HistoryResponse:
       type: "object"
       description: "A page of messages."
       required: ["messages", "head_seq", "first_seq", "ver", "has_more"]
+      additionalProperties: true
       properties:
-        first_seq: {"type": "integer", "description": "The messages before this `seq` have expired under the retention policy. Initially 1.", "minimum": 0}
+        first_seq: {"type": "integer", "description": "The messages before this `seq` have expired under the retention policy. Initially 1.", "format": "int64", "minimum": 0}
         has_more: {"type": "boolean", "description": "Whether more messages exist in the paging direction."}
-        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "format": "int64", "minimum": 0}
         messages: {"type": "array", "description": "The messages, oldest first.", "items": {"$ref": "#/components/schemas/MessagePayload"}}
-        ver: {"type": "integer", "description": "The `ver` of the latest change. The page shows the messages as of this version.", "minimum": 0}
+        ver: {"type": "integer", "description": "The `ver` of the latest change. The page shows the messages as of this version.", "format": "int64", "minimum": 0}
       examples:
         - {"first_seq": 1, "has_more": false, "head_seq": 0, "messages": [], "ver": 1}
     HistoryVisibility:
       type: "string"
       description: "The messages that a member can see.\n\n- `all`: All messages.\n- `joined`: Only the messages sent since the member last joined."
-      enum: ["all", "joined"]
+      x-extensible-enum: ["all", "joined"]
     Hook:
       type: "object"
       description: "An incoming webhook."
       required: ["hook_id", "user_id", "name", "created_by", "created_ms"]
+      additionalProperties: true
       properties:
         created_by: {"type": "string"}
-        created_ms: {"type": "integer", "description": "When the webhook was created, in Unix milliseconds.", "minimum": 0}
+        created_ms: {"type": "integer", "description": "When the webhook was created, in Unix milliseconds.", "format": "int64", "minimum": 0}
         hook_id: {"type": "string"}
         name: {"type": ["string", "null"], "description": "The default `username` of its messages."}
         url: {"type": "string", "description": "The secret URL. Returned only on creation."}
@@ -3978,6 +3897,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/hooks`."
       required: ["hooks"]
+      additionalProperties: true
       properties:
         hooks: {"type": "array", "items": {"$ref": "#/components/schemas/Hook"}}
       examples:
@@ -3986,6 +3906,7 @@ components:
       type: "object"
       description: "Response to `POST /v1/identities/query`."
       required: ["identities"]
+      additionalProperties: true
       properties:
         identities: {"type": "array", "description": "One entry for each distinct user, in the order of the request.", "items": {"$ref": "#/components/schemas/IdentityEntry"}}
       examples:
@@ -3994,6 +3915,7 @@ components:
       type: "object"
       description: "The encryption state of one of the caller's devices."
       required: ["device_id", "deleted"]
+      additionalProperties: true
       properties:
         deleted: {"type": "boolean", "description": "Whether the device was deleted. Its id cannot be used for encryption again."}
         device_id: {"type": "string", "description": "The device id."}
@@ -4006,6 +3928,7 @@ components:
       type: "object"
       description: "The public identity of a user."
       required: ["user_id", "former_keys", "deleted_devices"]
+      additionalProperties: true
       properties:
         deleted_devices: {"type": "array", "description": "The deleted devices that had published key packages or requested approval.", "items": {"type": "string"}}
         former_keys: {"type": "array", "description": "The last eight keys that were replaced, oldest first.", "items": {"type": "string", "contentEncoding": "base64"}}
@@ -4017,37 +3940,43 @@ components:
       type: "object"
       description: "Response to `GET /v1/identity`."
       required: ["now_ms", "devices"]
+      additionalProperties: true
       properties:
         devices: {"type": "array", "description": "The devices that have published key packages, have requested approval or were deleted.", "items": {"$ref": "#/components/schemas/IdentityDevice"}}
         identity_key: {"type": "string", "description": "The public identity key, if the user has one.", "contentEncoding": "base64"}
-        now_ms: {"type": "integer", "description": "The server's clock, in Unix milliseconds.", "minimum": 0}
+        now_ms: {"type": "integer", "description": "The server's clock, in Unix milliseconds.", "format": "int64", "minimum": 0}
         recovery: {"type": "string", "description": "The recovery data that was last stored.", "contentEncoding": "base64"}
       examples:
         - {"devices": [{"deleted": false, "device_id": "phone", "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="}], "identity_key": "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=", "now_ms": 1767225600000}
     InboxEntry:
       type: "object"
       description: "A conversation in a user's inbox."
-      required: ["conversation_id", "kind", "name", "head_seq", "read_seq", "unread", "last_ts_ms", "mentions", "settings"]
+      required: ["conversation_id", "kind", "name", "head_seq", "read_seq", "unread", "last_ts_ms", "mentions", "settings", "frozen"]
+      additionalProperties: true
       properties:
         avatar_media_id: {"type": "string", "description": "The media id of the group's avatar. Absent if none is set."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
         counterpart: {"type": "string", "description": "The other user in a direct conversation."}
         encryption: {"$ref": "#/components/schemas/Encryption", "description": "Present if the conversation is end-to-end encrypted."}
-        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        external_id: {"type": "string", "description": "The application's own id for the group. Absent if it has none."}
+        frozen: {"type": "boolean", "description": "Whether only `app:` can change the conversation."}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "format": "int64", "minimum": 0}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
         last: {"$ref": "#/components/schemas/LastEntry", "description": "The latest message. Absent if the conversation has no messages."}
-        last_ts_ms: {"type": "integer", "description": "Time of the last activity in Unix milliseconds: the latest message, or when the user joined if that is later.", "minimum": 0}
-        mentions: {"type": "integer", "description": "Number of unread messages that mention the user, capped at 50.", "minimum": 0}
+        last_ts_ms: {"type": "integer", "description": "Time of the last activity in Unix milliseconds: the latest message, or when the user joined if that is later.", "format": "int64", "minimum": 0}
+        mentions: {"type": "integer", "description": "Number of unread messages that mention the user, capped at 50.", "format": "int64", "minimum": 0}
+        meta: {"type": "object", "description": "The application's data, exactly as it was written. Absent if there is none.", "additionalProperties": true}
         name: {"type": ["string", "null"], "description": "The name of the group, if the conversation is one."}
-        read_seq: {"type": "integer", "description": "The highest `seq` that the user has read.", "minimum": 0}
+        read_seq: {"type": "integer", "description": "The highest `seq` that the user has read.", "format": "int64", "minimum": 0}
         settings: {"$ref": "#/components/schemas/ConversationSettingsPayload", "description": "The user's settings for the conversation."}
-        unread: {"type": "integer", "description": "Number of messages after `read_seq`, except deleted ones, the user's own and blocked users'.", "minimum": 0}
+        unread: {"type": "integer", "description": "Number of messages after `read_seq`, except deleted ones, the user's own and blocked users'.", "format": "int64", "minimum": 0}
       examples:
-        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "head_seq": 42, "kind": "group", "last": {"preview": "Fog from the west, @alice", "sender": "bob", "seq": 42, "ts_ms": 1767225600123}, "last_ts_ms": 1767225600123, "mentions": 1, "name": "lighthouse keepers", "read_seq": 40, "settings": {"archived": false, "marked_unread": false, "muted_until_ms": null, "notify": "all", "pinned": true}, "unread": 2}
+        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "frozen": false, "head_seq": 42, "kind": "group", "last": {"preview": "Fog from the west, @alice", "sender": "bob", "seq": 42, "ts_ms": 1767225600123}, "last_ts_ms": 1767225600123, "mentions": 1, "name": "lighthouse keepers", "read_seq": 40, "settings": {"archived": false, "marked_unread": false, "muted_until_ms": null, "notify": "all", "pinned": true}, "unread": 2}
     InboxResponse:
       type: "object"
       description: "Response to `GET /v1/inbox`."
       required: ["conversations", "next"]
+      additionalProperties: true
       properties:
         conversations: {"type": "array", "description": "One page of the user's conversations.", "items": {"$ref": "#/components/schemas/InboxEntry"}}
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
@@ -4057,21 +3986,23 @@ components:
       type: "object"
       description: "An invitation that can still be used."
       required: ["invitation_id", "uses", "max_uses", "created_ms", "expires_at_ms"]
+      additionalProperties: true
       properties:
-        created_ms: {"type": "integer", "description": "When it was created, in Unix milliseconds.", "minimum": 0}
-        expires_at_ms: {"type": "integer", "description": "When the code expires, in Unix milliseconds.", "minimum": 0}
+        created_ms: {"type": "integer", "description": "When it was created, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "When the code expires, in Unix milliseconds.", "format": "int64", "minimum": 0}
         invitation_id: {"type": "string", "description": "Identifies the invitation. It is not a secret."}
-        max_uses: {"type": "integer", "description": "The number of accounts that it can create in total.", "minimum": 0}
-        uses: {"type": "integer", "description": "The number of accounts that it has created.", "minimum": 0}
+        max_uses: {"type": "integer", "description": "The number of accounts that it can create in total.", "format": "int64", "minimum": 0}
+        uses: {"type": "integer", "description": "The number of accounts that it has created.", "format": "int64", "minimum": 0}
       examples:
         - {"created_ms": 1767225600000, "expires_at_ms": 1767830400000, "invitation_id": "a83b1c5d7f9024e6b8d0a2c4f6183957", "max_uses": 10, "uses": 2}
     InvitationResponse:
       type: "object"
       description: "Response to `POST /v1/invitations`."
       required: ["invitation_id", "code", "url", "expires_at_ms"]
+      additionalProperties: true
       properties:
         code: {"type": "string", "description": "The secret code. It is not stored, so it cannot be shown again."}
-        expires_at_ms: {"type": "integer", "description": "When the code expires, in Unix milliseconds.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "When the code expires, in Unix milliseconds.", "format": "int64", "minimum": 0}
         invitation_id: {"type": "string", "description": "Identifies the invitation. It is not a secret."}
         url: {"type": "string", "description": "A link to the web client that contains the code."}
       examples:
@@ -4080,6 +4011,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/invitations`."
       required: ["invitations", "next"]
+      additionalProperties: true
       properties:
         invitations: {"type": "array", "description": "Ordered by id.", "items": {"$ref": "#/components/schemas/InvitationEntry"}}
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
@@ -4089,21 +4021,23 @@ components:
       type: "object"
       description: "An invite link. Its code is not stored, so it cannot be listed."
       required: ["invite_id", "invited_by", "expires_at_ms", "uses"]
+      additionalProperties: true
       properties:
-        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "format": "int64", "minimum": 0}
         invite_id: {"type": "string", "description": "The id with which the link can be revoked. It cannot be used to join."}
         invited_by: {"type": "string", "description": "The creator of the link."}
-        max_uses: {"type": "integer", "description": "Maximum number of users who may join with the link. Absent if unlimited.", "minimum": 0}
-        uses: {"type": "integer", "description": "Number of users who have joined with the link.", "minimum": 0}
+        max_uses: {"type": "integer", "description": "Maximum number of users who may join with the link. Absent if unlimited.", "format": "int64", "minimum": 0}
+        uses: {"type": "integer", "description": "Number of users who have joined with the link.", "format": "int64", "minimum": 0}
       examples:
         - {"expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "uses": 3}
     InvitePreview:
       type: "object"
       description: "Response to `GET /v1/invites/{code}`."
       required: ["name", "member_count", "invited_by"]
+      additionalProperties: true
       properties:
         invited_by: {"type": "string", "description": "The creator of the link."}
-        member_count: {"type": "integer", "description": "The number of members.", "minimum": 0}
+        member_count: {"type": "integer", "description": "The number of members.", "format": "int64", "minimum": 0}
         name: {"type": "string", "description": "The name of the group."}
       examples:
         - {"invited_by": "alice", "member_count": 3, "name": "lighthouse keepers"}
@@ -4111,9 +4045,10 @@ components:
       type: "object"
       description: "A newly created invite link."
       required: ["code", "url", "expires_at_ms"]
+      additionalProperties: true
       properties:
         code: {"type": "string", "description": "The secret code for `POST /v1/invites/{code}`. It is returned only once and is not stored."}
-        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "format": "int64", "minimum": 0}
         url: {"type": "string", "description": "The URL to POST to in order to join."}
       examples:
         - {"code": "inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "expires_at_ms": 1767312000000, "url": "http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6"}
@@ -4121,6 +4056,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/groups/{id}/invites`."
       required: ["invites"]
+      additionalProperties: true
       properties:
         invites: {"type": "array", "description": "The links that can currently be used, oldest first.", "items": {"$ref": "#/components/schemas/InviteEntry"}}
       examples:
@@ -4129,6 +4065,7 @@ components:
       type: "object"
       description: "An identity provider that supports the authorization code flow with PKCE."
       required: ["name", "issuer", "client_id", "scopes", "resource"]
+      additionalProperties: true
       properties:
         client_id: {"type": "string", "description": "The id of a public OAuth client."}
         issuer: {"type": "string", "description": "The `iss` claim of its tokens."}
@@ -4141,13 +4078,46 @@ components:
     JoinPolicy:
       type: "string"
       description: "The policy for joining a group or channel.\n\n- `invite`: Admins and owners add members and create invite links.\n- `link`: All members may also create invite links.\n- `open`: Every user of the tenant may also find the group and join it."
-      enum: ["invite", "link", "open"]
+      x-extensible-enum: ["invite", "link", "open"]
+    JoinedPayload:
+      type: "object"
+      description: "Payload of `conversation.joined`: the conversation and the user's membership in it."
+      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "ver", "head_seq", "member_count", "role", "joined_seq", "topic", "avatar_media_id", "post_policy", "join_policy", "auto_join", "history_visibility", "frozen", "pins"]
+      additionalProperties: true
+      properties:
+        acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
+        auto_join: {"type": "boolean", "description": "Whether users join the group at their first sign-in."}
+        avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
+        durability: {"$ref": "#/components/schemas/Durability", "description": "The durability class of its messages."}
+        encryption: {"$ref": "#/components/schemas/Encryption", "description": "Present if the conversation is end-to-end encrypted."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "format": "int64", "minimum": 0}
+        external_id: {"type": "string", "description": "The application's own id for the group. Absent if it has none."}
+        frozen: {"type": "boolean", "description": "Whether only `app:` can change the conversation."}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "format": "int64", "minimum": 0}
+        history_visibility: {"$ref": "#/components/schemas/HistoryVisibility", "description": "Whether members can see the messages from before they joined."}
+        home_region: {"type": "string", "description": "The conversation's home region."}
+        join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The join policy."}
+        joined_seq: {"type": "integer", "description": "The first `seq` that can count as unread for the member.", "format": "int64", "minimum": 0}
+        kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
+        member_count: {"type": "integer", "description": "The total number of members.", "format": "int64", "minimum": 0}
+        meta: {"type": "object", "description": "The application's data, exactly as it was written. Absent if there is none.", "additionalProperties": true}
+        name: {"type": ["string", "null"], "description": "The group name, or null for a direct conversation."}
+        pins: {"type": "array", "description": "The `seq` of each pinned message, in the order in which they were pinned.", "items": {"type": "integer", "format": "int64", "minimum": 0}}
+        post_policy: {"$ref": "#/components/schemas/PostPolicy", "description": "The members who may post in a group."}
+        role: {"$ref": "#/components/schemas/Role", "description": "The user's role."}
+        topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "format": "int64", "minimum": 0}
+        zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
+      examples:
+        - {"acting_region": "us-east", "auto_join": false, "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "frozen": false, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "joined_seq": 43, "kind": "group", "member_count": 3, "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "role": "member", "topic": "who lights the lamp", "ver": 44, "zone": "global"}
     KeyPackageCount:
       type: "object"
       description: "The key packages that a device has left."
       required: ["available", "last_resort"]
+      additionalProperties: true
       properties:
-        available: {"type": "integer", "description": "Number of single-use key packages that can be claimed.", "minimum": 0}
+        available: {"type": "integer", "description": "Number of single-use key packages that can be claimed.", "format": "int64", "minimum": 0}
         last_resort: {"type": "boolean", "description": "Whether the device has a last-resort key package."}
       examples:
         - {"available": 50, "last_resort": true}
@@ -4155,39 +4125,54 @@ components:
       type: "object"
       description: "A preview of a conversation's latest message."
       required: ["seq", "sender", "preview", "ts_ms"]
+      additionalProperties: true
       properties:
-        attachment_count: {"type": "integer", "description": "Number of attached files. Absent if there are none.", "minimum": 0}
+        attachment_count: {"type": "integer", "description": "Number of attached files. Absent if there are none.", "format": "int64", "minimum": 0}
         deleted: {"type": "boolean", "description": "True if the message was deleted."}
         preview: {"type": "string", "description": "The first 120 characters. Empty if the message was deleted or the server cannot read it."}
         sender: {"type": "string", "description": "The user who sent the message."}
-        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
-        ts_ms: {"type": "integer", "description": "When the message was ordered, in Unix milliseconds.", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the message was ordered, in Unix milliseconds.", "format": "int64", "minimum": 0}
       examples:
         - {"preview": "Fog from the west, @alice", "sender": "bob", "seq": 42, "ts_ms": 1767225600123}
+    LeftPayload:
+      type: "object"
+      description: "Payload of `conversation.left`."
+      required: ["ver", "epoch", "by"]
+      additionalProperties: true
+      properties:
+        by: {"type": "string", "description": "The user who removed the member, which may be the member themselves."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "format": "int64", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "format": "int64", "minimum": 0}
+      examples:
+        - {"by": "alice", "epoch": 3, "ver": 44}
     LegalHold:
       type: "object"
       description: "A legal hold."
-      required: ["legal_hold_id", "name", "state", "confidential", "placed_ms", "subjects", "conversation_ids"]
+      required: ["legal_hold_id", "name", "state", "confidential", "placed_ms", "tenant", "subjects", "conversation_ids"]
+      additionalProperties: true
       properties:
         confidential: {"type": "boolean"}
         conversation_ids: {"type": "array", "description": "The named conversations.", "items": {"type": "string"}}
         legal_hold_id: {"type": "string"}
         lost_objects: {"type": "array", "description": "Up to 20 files and record segments that are missing or damaged in every region. Absent unless the copy is known to be incomplete. The manifest of a takeout describes all of them.", "items": {"type": "string"}}
         name: {"type": "string"}
-        placed_ms: {"type": "integer", "description": "When the hold was requested, in Unix milliseconds.", "minimum": 0}
+        placed_ms: {"type": "integer", "description": "When the hold was requested, in Unix milliseconds.", "format": "int64", "minimum": 0}
         state: {"$ref": "#/components/schemas/LegalHoldState"}
         subjects: {"type": "array", "description": "The subjects of the named users. Their ids are not stored.", "items": {"type": "string"}}
+        tenant: {"type": "boolean", "description": "Whether the hold covers the whole tenant."}
         unknown_user_ids: {"type": "array", "description": "The named ids of which the tenant has no trace. Only in the response to `POST`, and absent if an outage prevented the check.", "items": {"type": "string"}}
       examples:
-        - {"confidential": false, "conversation_ids": [], "legal_hold_id": "lgh_5d0c7e3a91b24f68a7c1e09b3d4f6a82", "name": "Case 7", "placed_ms": 1767225600000, "state": "active", "subjects": ["5d0c7e3a91b24f68a7c1e09b3d4f6a82"]}
+        - {"confidential": false, "conversation_ids": [], "legal_hold_id": "lgh_5d0c7e3a91b24f68a7c1e09b3d4f6a82", "name": "Case 7", "placed_ms": 1767225600000, "state": "active", "subjects": ["5d0c7e3a91b24f68a7c1e09b3d4f6a82"], "tenant": false}
     LegalHoldState:
       type: "string"
       description: "A hold is `placing` until it has copied the existing content."
-      enum: ["placing", "active"]
+      x-extensible-enum: ["placing", "active"]
     LegalHolds:
       type: "object"
       description: "Response to `GET /v1/legal-holds`."
       required: ["legal_holds"]
+      additionalProperties: true
       properties:
         legal_holds: {"type": "array", "description": "The holds that have not been released, oldest first.", "items": {"$ref": "#/components/schemas/LegalHold"}}
       examples:
@@ -4195,33 +4180,36 @@ components:
     LimitsResponse:
       type: "object"
       description: "The rate and size limits that apply to the caller. A burst is the number of requests allowed at once after an idle period."
-      required: ["sends_per_second", "sends_burst", "conversations_per_minute", "conversations_burst", "members_added_per_hour", "requests_per_minute", "frames_per_second", "sessions_per_device_type", "sessions_per_user", "open_requests_per_user", "presence_watches_per_user", "conversations_per_user", "group_members", "members_per_change", "frame_bytes", "body_bytes", "http_body_bytes", "e2ee"]
+      required: ["sends_per_second", "sends_burst", "conversations_per_minute", "conversations_burst", "members_added_per_hour", "requests_per_minute", "frames_per_second", "sessions_per_device_type", "sessions_per_user", "open_requests_per_user", "presence_watches_per_user", "conversations_per_user", "group_members", "members_per_change", "frame_bytes", "body_bytes", "http_body_bytes", "e2ee", "users_may"]
+      additionalProperties: true
       properties:
-        body_bytes: {"type": "integer", "description": "Maximum size of a message body, in bytes.", "minimum": 0}
-        conversations_burst: {"type": "integer", "description": "Burst size for new conversations.", "minimum": 0}
-        conversations_per_minute: {"type": "integer", "description": "New conversations per minute.", "minimum": 0}
-        conversations_per_user: {"type": "integer", "description": "Number of conversations at which a user can no longer open another.", "minimum": 0}
+        body_bytes: {"type": "integer", "description": "Maximum size of a message body, in bytes.", "format": "int64", "minimum": 0}
+        conversations_burst: {"type": "integer", "description": "Burst size for new conversations.", "format": "int64", "minimum": 0}
+        conversations_per_minute: {"type": "integer", "description": "New conversations per minute.", "format": "int64", "minimum": 0}
+        conversations_per_user: {"type": "integer", "description": "Number of conversations at which a user can no longer open another.", "format": "int64", "minimum": 0}
         custom_reactions: {"type": "array", "description": "The reactions that the tenant allows in addition to emoji, each as `:name:`.", "items": {"type": "string"}}
         e2ee: {"$ref": "#/components/schemas/E2ee", "description": "Whether new conversations can or must be end-to-end encrypted."}
-        frame_bytes: {"type": "integer", "description": "Maximum size of a client text frame, in bytes.", "minimum": 0}
-        frames_per_second: {"type": "integer", "description": "Frames other than messages per second.", "minimum": 0}
-        group_members: {"type": "integer", "description": "Maximum number of members in a group.", "minimum": 0}
-        http_body_bytes: {"type": "integer", "description": "Maximum size of an HTTP request body, in bytes.", "minimum": 0}
-        members_added_per_hour: {"type": "integer", "description": "Users added to conversations per hour.", "minimum": 0}
-        members_per_change: {"type": "integer", "description": "Maximum number of users in one membership change.", "minimum": 0}
-        open_requests_per_user: {"type": "integer", "description": "Maximum concurrent HTTP requests, not counting event streams and long polls.", "minimum": 0}
-        presence_watches_per_user: {"type": "integer", "description": "Maximum presence watches over all sessions.", "minimum": 0}
-        requests_per_minute: {"type": "integer", "description": "HTTP requests per minute.", "minimum": 0}
-        sends_burst: {"type": "integer", "description": "Burst size for messages.", "minimum": 0}
-        sends_per_second: {"type": "integer", "description": "Messages per second.", "minimum": 0}
-        sessions_per_device_type: {"type": "integer", "description": "Maximum concurrent sessions per device type.", "minimum": 0}
-        sessions_per_user: {"type": "integer", "description": "Maximum concurrent sessions over all transports and device types.", "minimum": 0}
+        frame_bytes: {"type": "integer", "description": "Maximum size of a client text frame, in bytes.", "format": "int64", "minimum": 0}
+        frames_per_second: {"type": "integer", "description": "Frames other than messages per second.", "format": "int64", "minimum": 0}
+        group_members: {"type": "integer", "description": "Maximum number of members in a group.", "format": "int64", "minimum": 0}
+        http_body_bytes: {"type": "integer", "description": "Maximum size of an HTTP request body, in bytes.", "format": "int64", "minimum": 0}
+        members_added_per_hour: {"type": "integer", "description": "Users added to conversations per hour.", "format": "int64", "minimum": 0}
+        members_per_change: {"type": "integer", "description": "Maximum number of users in one membership change.", "format": "int64", "minimum": 0}
+        open_requests_per_user: {"type": "integer", "description": "Maximum concurrent HTTP requests, not counting event streams and long polls.", "format": "int64", "minimum": 0}
+        presence_watches_per_user: {"type": "integer", "description": "Maximum presence watches over all sessions.", "format": "int64", "minimum": 0}
+        requests_per_minute: {"type": "integer", "description": "HTTP requests per minute.", "format": "int64", "minimum": 0}
+        sends_burst: {"type": "integer", "description": "Burst size for messages.", "format": "int64", "minimum": 0}
+        sends_per_second: {"type": "integer", "description": "Messages per second.", "format": "int64", "minimum": 0}
+        sessions_per_device_type: {"type": "integer", "description": "Maximum concurrent sessions per device type.", "format": "int64", "minimum": 0}
+        sessions_per_user: {"type": "integer", "description": "Maximum concurrent sessions over all transports and device types.", "format": "int64", "minimum": 0}
+        users_may: {"type": "array", "description": "The actions allowed to the caller: any of `create_direct`, `create_group`, `invite`, `leave`, `edit`, `delete`, `edit_profile`, `integrate` and `lookup`.", "items": {"type": "string"}}
       examples:
-        - {"body_bytes": 16384, "conversations_burst": 50, "conversations_per_minute": 5, "conversations_per_user": 10000, "e2ee": "allowed", "frame_bytes": 65536, "frames_per_second": 50, "group_members": 10000, "http_body_bytes": 262144, "members_added_per_hour": 10000, "members_per_change": 1000, "open_requests_per_user": 32, "presence_watches_per_user": 2000, "requests_per_minute": 600, "sends_burst": 60, "sends_per_second": 20, "sessions_per_device_type": 10, "sessions_per_user": 50}
+        - {"body_bytes": 16384, "conversations_burst": 50, "conversations_per_minute": 5, "conversations_per_user": 10000, "e2ee": "allowed", "frame_bytes": 65536, "frames_per_second": 50, "group_members": 10000, "http_body_bytes": 262144, "members_added_per_hour": 10000, "members_per_change": 1000, "open_requests_per_user": 32, "presence_watches_per_user": 2000, "requests_per_minute": 600, "sends_burst": 60, "sends_per_second": 20, "sessions_per_device_type": 10, "sessions_per_user": 50, "users_may": ["leave", "edit"]}
     LinkPreview:
       type: "object"
       description: "A summary of a linked page. The linked site controls its texts, so display them as plain text."
       required: ["url", "title", "description", "image"]
+      additionalProperties: true
       properties:
         description: {"type": ["string", "null"]}
         image: {"anyOf": [{"$ref": "#/components/schemas/LinkPreviewImage"}, {"type": "null"}]}
@@ -4233,6 +4221,7 @@ components:
       type: "object"
       description: "The image of a link preview."
       required: ["content_type", "data"]
+      additionalProperties: true
       properties:
         content_type: {"type": "string", "description": "`image/png`, `image/jpeg`, `image/gif` or `image/webp`."}
         data: {"type": "string", "description": "The file, in base64."}
@@ -4242,6 +4231,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/messages/{seq}/preview`."
       required: ["preview"]
+      additionalProperties: true
       properties:
         preview: {"description": "Null if the message has no link, or its target is forbidden, unreachable or has no title.", "anyOf": [{"$ref": "#/components/schemas/LinkPreview"}, {"type": "null"}]}
       examples:
@@ -4250,13 +4240,26 @@ components:
       type: "object"
       description: "The text links to a host in `deny`, or to a host that is not in `allow`."
       required: ["kind"]
-      additionalProperties: false
+      additionalProperties: true
       properties:
         allow: {"type": "array", "items": {"type": "string"}}
         deny: {"type": "array", "items": {"type": "string"}}
         kind: {"type": "string", "const": "links"}
       examples:
         - {"allow": ["example.org"], "kind": "links"}
+    Listing:
+      type: "object"
+      description: "Describes the conversations in the `unknown` field of `sync.done`."
+      required: ["partial", "pending", "joined_seqs", "vers"]
+      additionalProperties: true
+      properties:
+        joined_seqs: {"type": "object", "description": "The user's `joined_seq` in each conversation in which it is greater than 1.", "additionalProperties": {"type": "integer", "format": "int64", "minimum": 0}}
+        left: {"type": "object", "description": "The `ver` of the removal in each unencrypted conversation that the user has left in the last 30 days, up to 1,000. Present if the client connected with `resume=1`, unless `partial` is set.", "additionalProperties": {"type": "integer", "format": "int64", "minimum": 0}}
+        partial: {"type": "boolean", "description": "Whether conversations may be missing, because the user's home has not responded yet."}
+        pending: {"type": "array", "description": "The conversations whose latest `seq` is not known, because their home has not responded yet.", "items": {"$ref": "#/components/schemas/ConversationId"}}
+        vers: {"type": "object", "description": "The latest `ver` of each conversation that is not pending. It reveals missed edits, deletions and reactions, which do not change the latest `seq`.", "additionalProperties": {"type": "integer", "format": "int64", "minimum": 0}}
+      examples:
+        - {"joined_seqs": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 17}, "partial": false, "pending": [], "vers": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 44}}
     LoginRequest:
       type: "object"
       description: "Body of `POST /v1/login`."
@@ -4273,8 +4276,9 @@ components:
       type: "object"
       description: "Response to `POST /v1/login` and `POST /v1/login/refresh`."
       required: ["user_id", "token", "expires_at_ms", "refresh_token"]
+      additionalProperties: true
       properties:
-        expires_at_ms: {"type": "integer", "description": "When that token expires, in Unix milliseconds.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "When that token expires, in Unix milliseconds.", "format": "int64", "minimum": 0}
         refresh_token: {"type": "string", "description": "Obtains the next token. Using it more than 30 s after it was replaced ends the login."}
         token: {"type": "string", "description": "An identity token."}
         user_id: {"type": "string", "description": "The opaque user id."}
@@ -4284,10 +4288,12 @@ components:
       type: "object"
       description: "The caller's own profile and private settings. Also the payload of `user.updated` for the user's own sessions."
       required: ["user_id", "display_name", "avatar_media_id", "status_text", "settings"]
+      additionalProperties: true
       properties:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the user's avatar."}
         bot: {"type": "boolean", "description": "True if the user is a bot or an incoming webhook."}
         display_name: {"type": ["string", "null"], "description": "The display name, or null if none is set."}
+        meta: {"type": "object", "description": "The application's data, exactly as it was written. Absent if there is none.", "additionalProperties": true}
         roles: {"type": "array", "description": "The tenant roles of the request's token. Absent if it has none, and in `user.updated`.", "items": {"type": "string"}}
         settings: {"$ref": "#/components/schemas/UserSettingsPayload", "description": "The user's privacy and notification settings."}
         status_text: {"type": ["string", "null"], "description": "The user's status text."}
@@ -4299,12 +4305,13 @@ components:
       type: "object"
       description: "Response to `GET /v1/media/{id}` and `POST /v1/media/{id}/complete`."
       required: ["media_id", "state", "name", "content_type", "bytes"]
+      additionalProperties: true
       properties:
-        bytes: {"type": "integer", "description": "The size in bytes. Once the file is ready, this is the download size.", "minimum": 0}
+        bytes: {"type": "integer", "description": "The size in bytes. Once the file is ready, this is the download size.", "format": "int64", "minimum": 0}
         content_type: {"type": "string", "description": "The media type. Once the file is ready, this is detected from the content."}
-        duration_ms: {"type": "integer", "description": "The duration of audio or video in milliseconds.", "minimum": 0}
-        expires_at_ms: {"type": "integer", "description": "When the URLs expire, in Unix milliseconds.", "minimum": 0}
-        height: {"type": "integer", "description": "The displayed height of an image or video in pixels.", "minimum": 0}
+        duration_ms: {"type": "integer", "description": "The duration of audio or video in milliseconds.", "format": "int64", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "When the URLs expire, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        height: {"type": "integer", "description": "The displayed height of an image or video in pixels.", "format": "int64", "minimum": 0}
         media_id: {"type": "string", "description": "The file's id."}
         name: {"type": "string", "description": "The file name given by the uploader."}
         reason: {"type": "string", "description": "The reason for a rejection: `size_mismatch`, `sha256_mismatch`, `type_denied`, `image_too_large`, `location_not_removable` or `scanner`."}
@@ -4312,19 +4319,20 @@ components:
         state: {"$ref": "#/components/schemas/MediaState", "description": "The processing state. Only a ready file has URLs."}
         thumbnail_url: {"type": "string", "description": "For a decoded image, the URL of a thumbnail of at most 480 pixels per side."}
         url: {"type": "string", "description": "A signed URL that needs no token."}
-        width: {"type": "integer", "description": "The displayed width of an image or video in pixels.", "minimum": 0}
+        width: {"type": "integer", "description": "The displayed width of an image or video in pixels.", "format": "int64", "minimum": 0}
       examples:
         - {"bytes": 48213, "content_type": "image/jpeg", "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907", "name": "lamp.jpg", "state": "scanning"}
     MediaState:
       type: "string"
       description: "The processing state of a file.\n\n- `uploading`: The upload has not been completed.\n- `scanning`: The content is being checked.\n- `ready`: The file can be attached and downloaded.\n- `rejected`: The file failed a check and is never served."
-      enum: ["uploading", "scanning", "ready", "rejected"]
+      x-extensible-enum: ["uploading", "scanning", "ready", "rejected"]
     MemberPayload:
       type: "object"
       description: "A member of a conversation."
       required: ["user_id", "role", "joined_seq"]
+      additionalProperties: true
       properties:
-        joined_seq: {"type": "integer", "description": "The first `seq` that can count as unread for the member.", "minimum": 0}
+        joined_seq: {"type": "integer", "description": "The first `seq` that can count as unread for the member.", "format": "int64", "minimum": 0}
         role: {"$ref": "#/components/schemas/Role", "description": "The member's role."}
         user_id: {"type": "string", "description": "The user id."}
       examples:
@@ -4333,16 +4341,18 @@ components:
       type: "object"
       description: "A message that mentions the user."
       required: ["conversation_id", "seq"]
+      additionalProperties: true
       properties:
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation."}
-        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
-        thread: {"type": "integer", "description": "The `seq` of the root, if the message is a reply in a thread.", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
+        thread: {"type": "integer", "description": "The `seq` of the root, if the message is a reply in a thread.", "format": "int64", "minimum": 0}
       examples:
         - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "seq": 12, "thread": 7}
     MentionsResponse:
       type: "object"
       description: "Response to `GET /v1/mentions`."
       required: ["mentions", "next"]
+      additionalProperties: true
       properties:
         mentions: {"type": "array", "description": "The mentions, newest first.", "items": {"$ref": "#/components/schemas/MentionEntry"}}
         next: {"type": ["string", "null"], "description": "The cursor for the next page, or null on the last one. Other pages can be short or empty."}
@@ -4352,17 +4362,18 @@ components:
       type: "object"
       description: "A copy of a message, kept as evidence."
       required: ["seq", "sender", "ts_ms", "body"]
+      additionalProperties: true
       properties:
         attachments: {"type": "array", "description": "The files of the reported message. Moderators can read them with `GET /v1/media/{id}` while the report is open.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}}
         body: {"type": "string", "description": "The text. For an end-to-end encrypted message, it is empty unless franking has verified it."}
         media_ids: {"type": "array", "description": "The ids of the attachments.", "items": {"type": "string"}}
         mentions: {"type": "array", "items": {"type": "string"}}
         meta_json: {"type": "string", "description": "The message's `meta` as JSON text, because it may be nested too deeply for a parser."}
-        reply_to: {"type": "integer", "minimum": 0}
+        reply_to: {"type": "integer", "format": "int64", "minimum": 0}
         sender: {"type": "string"}
-        seq: {"type": "integer", "minimum": 0}
-        thread: {"type": "integer", "minimum": 0}
-        ts_ms: {"type": "integer", "minimum": 0}
+        seq: {"type": "integer", "format": "int64", "minimum": 0}
+        thread: {"type": "integer", "format": "int64", "minimum": 0}
+        ts_ms: {"type": "integer", "format": "int64", "minimum": 0}
         username: {"type": "string", "description": "The name under which an incoming webhook posted the message."}
       examples:
         - {"body": "free money", "sender": "mal", "seq": 7, "ts_ms": 1767225600000}
@@ -4370,6 +4381,7 @@ components:
       type: "object"
       description: "A message: the payload of `message.new` and an element of history pages."
       required: ["message_id", "seq", "ver", "epoch", "sender", "ts_ms", "body"]
+      additionalProperties: true
       properties:
         attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}, "maxItems": 10}
         body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments, a `ciphertext` or a `body_kind`, or was deleted. A request may omit it if it has a `ciphertext`.", "maxLength": 16384}
@@ -4380,29 +4392,46 @@ components:
         deleted: {"type": "boolean", "description": "True if the message was deleted. It then has no content."}
         deleted_by: {"type": "string", "description": "The user who deleted the message."}
         device_id: {"type": "string", "description": "The sending device. Empty if the sender's token had no device, and absent if the sender has been erased."}
-        edited_ts_ms: {"type": "integer", "description": "When the message was last edited, in Unix milliseconds.", "minimum": 0}
-        epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "minimum": 0}
+        edited_ts_ms: {"type": "integer", "description": "When the message was last edited, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "format": "int64", "minimum": 0}
         mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string"}, "maxItems": 64}
         message_id: {"type": "string", "description": "The message id. It is the same for every retry."}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
         reactions: {"type": "array", "description": "The reactions to the message. Only in history pages.", "items": {"$ref": "#/components/schemas/ReactionEntry"}}
         recovered: {"type": "boolean", "description": "True if the message was appended again, with a new `seq`, after a lost region returned."}
-        reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "minimum": 1}
+        reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "format": "int64", "minimum": 1}
         require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
         sender: {"type": "string", "description": "The user who sent the message."}
-        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
-        thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "minimum": 1}
-        thread_last_seq: {"type": "integer", "description": "The `seq` of the latest reply in the thread. Only in history pages.", "minimum": 0}
-        thread_replies: {"type": "integer", "description": "Number of replies in the message's thread. Only in history pages.", "minimum": 0}
-        ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
+        thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "format": "int64", "minimum": 1}
+        thread_last_seq: {"type": "integer", "description": "The `seq` of the latest reply in the thread. Only in history pages.", "format": "int64", "minimum": 0}
+        thread_replies: {"type": "integer", "description": "Number of replies in the message's thread. Only in history pages.", "format": "int64", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "format": "int64", "minimum": 0}
         username: {"type": "string", "description": "The display name under which a webhook posted the message."}
-        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "format": "int64", "minimum": 0}
       examples:
         - {"body": "The lamp is lit.", "device_id": "phone-1", "epoch": 3, "mentions": ["bob"], "message_id": "msg_4nqhvh6bgzr6kzv2e5nqc6x3aa", "sender": "alice", "seq": 42, "ts_ms": 1767225600123, "ver": 45}
+    MlsCommitPayload:
+      type: "object"
+      description: "Payload of `mls.commit`."
+      required: ["ver", "epoch", "generation", "mls_epoch", "sender", "device_id", "client_msg_id"]
+      additionalProperties: true
+      properties:
+        client_msg_id: {"type": "string", "description": "The sender's idempotency key."}
+        commit: {"type": "string", "description": "The commit. If it is absent, get it from `/v1/conversations/{id}/mls/commits/{ver}`.", "contentEncoding": "base64"}
+        device_id: {"type": "string", "description": "The device that made the commit."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "format": "int64", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "format": "int64", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "format": "int64", "minimum": 0}
+        sender: {"type": "string", "description": "The user who made the commit."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "format": "int64", "minimum": 0}
+      examples:
+        - {"client_msg_id": "c-4", "commit": "AAEAAQ==", "device_id": "laptop", "epoch": 3, "generation": 0, "mls_epoch": 4, "sender": "alice", "ver": 12}
     MlsDeviceEntry:
       type: "object"
       description: "A device in an MLS group."
       required: ["user_id", "device_id"]
+      additionalProperties: true
       properties:
         device_id: {"type": "string", "description": "The device id."}
         user_id: {"type": "string", "description": "The user id."}
@@ -4412,35 +4441,95 @@ components:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/mls`."
       required: ["mls_epoch", "generation", "group_id", "ver", "head_seq", "devices", "proposals"]
+      additionalProperties: true
       properties:
         devices: {"type": "array", "description": "The devices that have a leaf in the group.", "items": {"$ref": "#/components/schemas/MlsDeviceEntry"}}
-        generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "format": "int64", "minimum": 0}
         group_id: {"type": "string", "description": "The MLS group id. In epoch 0 it is a suggestion.", "contentEncoding": "base64"}
         group_info: {"type": "string", "description": "The GroupInfo of the current epoch. Absent in epoch 0.", "contentEncoding": "base64"}
-        head_seq: {"type": "integer", "description": "The `seq` of the latest message as of `ver`.", "minimum": 0}
-        mls_epoch: {"type": "integer", "description": "The current MLS epoch. In epoch 0, any member may create the group.", "minimum": 0}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message as of `ver`.", "format": "int64", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The current MLS epoch. In epoch 0, any member may create the group.", "format": "int64", "minimum": 0}
         needs_commit: {"type": "boolean", "description": "Whether a failover or restore may have undone the removal of a device. A member must check the leaves and make a commit."}
         proposals: {"type": "array", "description": "The pending proposals.", "items": {"$ref": "#/components/schemas/MlsProposalPayload"}}
-        ver: {"type": "integer", "description": "The `ver` of the latest change that the response reflects.", "minimum": 0}
+        ver: {"type": "integer", "description": "The `ver` of the latest change that the response reflects.", "format": "int64", "minimum": 0}
         welcome: {"type": "string", "description": "The Welcome that added the caller's device, until that device makes a commit.", "contentEncoding": "base64"}
-        welcome_ver: {"type": "integer", "description": "The `ver` of the commit that `welcome` belongs to. Continue with the changes after it.", "minimum": 0}
+        welcome_ver: {"type": "integer", "description": "The `ver` of the commit that `welcome` belongs to. Continue with the changes after it.", "format": "int64", "minimum": 0}
       examples:
         - {"devices": [{"device_id": "phone", "user_id": "bob"}], "generation": 0, "group_id": "Z3JvdXA=", "group_info": "AAEABA==", "head_seq": 7, "mls_epoch": 4, "proposals": [], "ver": 13, "welcome": "AAEAAw==", "welcome_ver": 12}
+    MlsLostPayload:
+      type: "object"
+      description: "Payload of `mls.lost`. An acknowledged commit or ciphertext was lost with a region."
+      required: ["ver", "epoch", "generation", "mls_epoch", "sender", "client_msg_id"]
+      additionalProperties: true
+      properties:
+        client_msg_id: {"type": "string", "description": "The idempotency key of the request."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "format": "int64", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "format": "int64", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "format": "int64", "minimum": 0}
+        sender: {"type": "string", "description": "The user who made the request."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "format": "int64", "minimum": 0}
+      examples:
+        - {"client_msg_id": "c-5", "epoch": 3, "generation": 0, "mls_epoch": 4, "sender": "alice", "ver": 12}
     MlsProposalPayload:
       type: "object"
       description: "Payload of `mls.proposal`."
       required: ["ver", "epoch", "generation", "mls_epoch", "kind", "user_id", "device_id"]
+      additionalProperties: true
       properties:
         device_id: {"type": "string", "description": "The device id."}
-        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "minimum": 0}
-        generation: {"type": "integer", "description": "Number of resets of the group so far.", "minimum": 0}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "format": "int64", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "format": "int64", "minimum": 0}
         key_package: {"type": "string", "description": "The key package of a device that is to be added.", "contentEncoding": "base64"}
         kind: {"$ref": "#/components/schemas/ProposalKind", "description": "The proposed change."}
-        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "format": "int64", "minimum": 0}
         user_id: {"type": "string", "description": "The user id."}
-        ver: {"type": "integer", "description": "Position of the change in its conversation.", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "format": "int64", "minimum": 0}
       examples:
         - {"device_id": "phone", "epoch": 3, "generation": 0, "kind": "remove", "mls_epoch": 4, "user_id": "bob", "ver": 12}
+    MlsResetPayload:
+      type: "object"
+      description: "Payload of `mls.reset`. The group was discarded, and any member may create it again."
+      required: ["ver", "epoch", "generation", "mls_epoch"]
+      additionalProperties: true
+      properties:
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "format": "int64", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "format": "int64", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "format": "int64", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "format": "int64", "minimum": 0}
+      examples:
+        - {"epoch": 3, "generation": 1, "mls_epoch": 0, "ver": 20}
+    MlsUnreadablePayload:
+      type: "object"
+      description: "Payload of `mls.unreadable`. A device cannot decrypt a range of messages."
+      required: ["ver", "epoch", "generation", "mls_epoch", "user_id", "device_id", "from_seq", "to_seq", "read_seq", "withdrawn"]
+      additionalProperties: true
+      properties:
+        device_id: {"type": "string", "description": "The device id."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "format": "int64", "minimum": 0}
+        from_seq: {"type": "integer", "description": "The first message that the device cannot decrypt.", "format": "int64", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "format": "int64", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "format": "int64", "minimum": 0}
+        read_seq: {"type": "integer", "description": "The user has read up to this message on another device, or 0. Up to here, the report applies only to edits that were made after that message.", "format": "int64", "minimum": 0}
+        to_seq: {"type": "integer", "description": "The last such message.", "format": "int64", "minimum": 0}
+        user_id: {"type": "string", "description": "The user id."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "format": "int64", "minimum": 0}
+        withdrawn: {"type": "boolean", "description": "Whether the device has shown the messages, so that earlier reports no longer apply."}
+      examples:
+        - {"device_id": "phone", "epoch": 3, "from_seq": 3, "generation": 0, "mls_epoch": 4, "read_seq": 0, "to_seq": 7, "user_id": "bob", "ver": 14, "withdrawn": false}
+    MlsWelcomePayload:
+      type: "object"
+      description: "Payload of `mls.welcome`, which directly follows its commit."
+      required: ["ver", "epoch", "generation", "mls_epoch", "devices"]
+      additionalProperties: true
+      properties:
+        devices: {"type": "array", "description": "The devices that the Welcome is for.", "items": {"$ref": "#/components/schemas/MlsDeviceEntry"}}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. It is unrelated to `mls_epoch`.", "format": "int64", "minimum": 0}
+        generation: {"type": "integer", "description": "Number of resets of the group so far.", "format": "int64", "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch after the change.", "format": "int64", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation.", "format": "int64", "minimum": 0}
+        welcome: {"type": "string", "description": "The Welcome. If it is absent, get it from `/v1/conversations/{id}/mls/commits/{ver}`.", "contentEncoding": "base64"}
+      examples:
+        - {"devices": [{"device_id": "phone", "user_id": "bob"}], "epoch": 3, "generation": 0, "mls_epoch": 4, "ver": 12, "welcome": "AAEAAw=="}
     Named:
       type: "object"
       description: "Request body for creating an incoming webhook or a bot."
@@ -4452,7 +4541,7 @@ components:
     Notify:
       type: "string"
       description: "The messages that trigger a notification.\n\n- `all`: Every message.\n- `mentions`: Only messages that mention the user.\n- `none`: No messages."
-      enum: ["all", "mentions", "none"]
+      x-extensible-enum: ["all", "mentions", "none"]
     OpenConversation:
       type: "object"
       description: "Request body of `POST /v1/conversations`."
@@ -4461,7 +4550,7 @@ components:
       properties:
         encryption: {"description": "Opens the end-to-end encrypted conversation of the two users, which has its own id.", "anyOf": [{"$ref": "#/components/schemas/Encryption"}, {"type": "null"}]}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "Must be `direct`."}
-        user_id: {"type": "string", "description": "The other user. Must not be the caller.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+        user_id: {"type": "string", "description": "The other user. Must not be the caller.", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
       examples:
         - {"kind": "direct", "user_id": "bob"}
     PatchAccount:
@@ -4480,7 +4569,7 @@ components:
       properties:
         archived: {"type": ["boolean", "null"], "description": "Whether the conversation is archived."}
         marked_unread: {"type": ["boolean", "null"], "description": "Marks the conversation as unread until the user's next read receipt."}
-        muted_until_ms: {"type": ["integer", "null"], "description": "Mutes notifications until this time, in Unix milliseconds. Null or 0 unmutes.", "maximum": 18446744073709551615, "minimum": 0}
+        muted_until_ms: {"type": ["integer", "null"], "description": "Mutes notifications until this time, in Unix milliseconds. Null or 0 unmutes.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
         notify: {"description": "The messages that trigger a notification.", "anyOf": [{"$ref": "#/components/schemas/Notify"}, {"type": "null"}]}
         own_notify: {"type": ["boolean", "null"], "description": "`false` makes `notify` follow the user's default again."}
         pinned: {"type": ["boolean", "null"], "description": "Whether the conversation is listed before unpinned ones."}
@@ -4492,9 +4581,10 @@ components:
       additionalProperties: false
       properties:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the avatar.", "pattern": "^[A-Za-z0-9_-]{0,64}$"}
-        display_name: {"type": ["string", "null"], "description": "The display name: at most 128 bytes, without control or bidirectional formatting characters. It must have a visible character. Padding is removed.", "maxLength": 128, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
+        display_name: {"type": ["string", "null"], "description": "The display name: at most 128 bytes, without control or bidirectional formatting characters. It must have a visible character. Padding is removed.", "example": "alice", "maxLength": 128, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
+        meta: {"type": ["object", "null"], "description": "A JSON object of up to 4096 bytes, which replaces the previous one. Only for `app:` with the header `Hearth-User`.", "additionalProperties": true}
         settings: {"description": "The settings to change.", "anyOf": [{"$ref": "#/components/schemas/PatchUserSettings"}, {"type": "null"}]}
-        status_text: {"type": ["string", "null"], "description": "The status text, at most 512 bytes.", "maxLength": 512, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
+        status_text: {"type": ["string", "null"], "description": "The status text, at most 512 bytes.", "example": "alice", "maxLength": 512, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
       examples:
         - {"display_name": "Alice Moreau", "status_text": null}
     PatchUserSettings:
@@ -4514,31 +4604,44 @@ components:
       type: "object"
       description: "Response to `GET /v1/groups/{id}/permissions`."
       required: ["may_post"]
+      additionalProperties: true
       properties:
         may_post: {"type": "boolean", "description": "False if the caller is muted, or if `post_policy` excludes their role."}
       examples:
         - {"may_post": true}
     PlaceLegalHold:
       type: "object"
-      description: "Body of `POST /v1/legal-holds`. It must name at least one user or conversation."
+      description: "Body of `POST /v1/legal-holds`. It needs either `tenant`, or at least one user or conversation."
       required: ["name"]
       additionalProperties: false
       properties:
         confidential: {"type": "boolean", "description": "Whether the status of an erasure mentions this hold only to the role `compliance`."}
         conversation_ids: {"type": "array", "description": "Up to 1,000 conversations.", "items": {"type": "string"}}
         name: {"type": "string", "description": "The name of the matter, 1 to 255 bytes."}
+        tenant: {"type": "boolean", "description": "Whether to copy every present and future conversation of the tenant."}
         user_ids: {"type": "array", "description": "Up to 1,000 users, all of whose past, present and future conversations are copied.", "items": {"type": "string"}}
       examples:
         - {"name": "Case 7", "user_ids": ["bob"]}
+        - {"name": "Books and records", "tenant": true}
     PollResponse:
       type: "object"
       description: "Response to `GET /v1/poll`."
       required: ["events", "cursor"]
+      additionalProperties: true
       properties:
         cursor: {"type": "string", "description": "The `cursor` for the next request, valid at any edge."}
-        events: {"type": "array", "description": "The events as stream frames, in order.", "items": {}}
+        events: {"type": "array", "description": "The events as stream frames, in order.", "items": {"$ref": "#/components/schemas/ServerEvent"}}
       examples:
         - {"cursor": "gq3kZ7i4G6m2B5d7", "events": []}
+    PongPayload:
+      type: "object"
+      description: "Payload of `pong`."
+      required: ["server_time_ms"]
+      additionalProperties: true
+      properties:
+        server_time_ms: {"type": "integer", "description": "The server's clock, in Unix milliseconds.", "format": "int64", "minimum": 0}
+      examples:
+        - {"server_time_ms": 1767225600123}
     PostCommit:
       type: "object"
       description: "Request body of `POST /v1/conversations/{id}/mls`."
@@ -4572,17 +4675,17 @@ components:
         ciphertext: {"type": ["string", "null"], "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
         client_msg_id: {"type": "string", "description": "The sender's idempotency key for the message, remembered for 30 days.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
-        mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
+        mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
-        reply_to: {"type": ["integer", "null"], "description": "The `seq` of the message that this one replies to.", "maximum": 18446744073709551615, "minimum": 1}
+        reply_to: {"type": ["integer", "null"], "description": "The `seq` of the message that this one replies to.", "format": "int64", "maximum": 9223372036854775807, "minimum": 1}
         require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
-        thread: {"type": ["integer", "null"], "description": "The `seq` of the thread's root message.", "maximum": 18446744073709551615, "minimum": 1}
+        thread: {"type": ["integer", "null"], "description": "The `seq` of the thread's root message.", "format": "int64", "maximum": 9223372036854775807, "minimum": 1}
       examples:
         - {"body": "The lamp is lit.", "client_msg_id": "a-1", "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "mentions": ["bob"], "meta": {"mood": "calm"}}
     PostPolicy:
       type: "string"
       description: "The members who may post in a group.\n\n- `all`: All members.\n- `admins`: Admins and owners only."
-      enum: ["all", "admins"]
+      x-extensible-enum: ["all", "admins"]
     PostReceipt:
       type: "object"
       description: "Request body of `POST /v1/conversations/{id}/receipts`."
@@ -4590,8 +4693,8 @@ components:
       additionalProperties: false
       properties:
         kind: {"$ref": "#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
-        seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "maximum": 18446744073709551615, "minimum": 0}
-        thread: {"type": ["integer", "null"], "description": "The `seq` of a root message, if the receipt covers only the replies in its thread.", "maximum": 18446744073709551615, "minimum": 0}
+        seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
+        thread: {"type": ["integer", "null"], "description": "The `seq` of a root message, if the receipt covers only the replies in its thread.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
       examples:
         - {"kind": "read", "seq": 42}
     PostReset:
@@ -4600,7 +4703,7 @@ components:
       required: ["generation"]
       additionalProperties: false
       properties:
-        generation: {"type": "integer", "description": "The generation to end.", "maximum": 18446744073709551615, "minimum": 0}
+        generation: {"type": "integer", "description": "The generation to end.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
       examples:
         - {"generation": 0}
     PostTyping:
@@ -4609,9 +4712,11 @@ components:
       required: ["state"]
       additionalProperties: false
       properties:
+        draft: {"description": "Part of a streamed reply. Only bots and `app:` send it.", "anyOf": [{"$ref": "#/components/schemas/TypingDraft"}, {"type": "null"}]}
         state: {"$ref": "#/components/schemas/TypingState", "description": "Whether the user is typing."}
       examples:
         - {"state": "start"}
+        - {"draft": {"client_msg_id": "r1", "offset": 0, "text": "It ships"}, "state": "start"}
     PostUnprocessable:
       type: "object"
       description: "Request body of `POST /v1/conversations/{id}/mls/unprocessable`."
@@ -4619,9 +4724,9 @@ components:
       additionalProperties: false
       properties:
         client_msg_id: {"type": ["string", "null"], "description": "Ignored, because the request is idempotent."}
-        device_id: {"type": "string", "description": "The device that cannot process the commit.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
-        generation: {"type": "integer", "description": "The generation of the commit.", "maximum": 18446744073709551615, "minimum": 0}
-        mls_epoch: {"type": "integer", "description": "The MLS epoch that the commit started.", "maximum": 18446744073709551615, "minimum": 0}
+        device_id: {"type": "string", "description": "The device that cannot process the commit.", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+        generation: {"type": "integer", "description": "The generation of the commit.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The MLS epoch that the commit started.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
       examples:
         - {"device_id": "phone", "generation": 0, "mls_epoch": 4}
     PostUnreadable:
@@ -4630,9 +4735,9 @@ components:
       required: ["device_id", "from_seq", "to_seq"]
       additionalProperties: false
       properties:
-        device_id: {"type": "string", "description": "The device id.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
-        from_seq: {"type": "integer", "description": "The first message that the device cannot decrypt.", "maximum": 18446744073709551615, "minimum": 0}
-        to_seq: {"type": "integer", "description": "The last such message.", "maximum": 18446744073709551615, "minimum": 0}
+        device_id: {"type": "string", "description": "The device id.", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+        from_seq: {"type": "integer", "description": "The first message that the device cannot decrypt.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
+        to_seq: {"type": "integer", "description": "The last such message.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
         withdrawn: {"type": "boolean", "description": "Whether the device has shown the messages, so that earlier reports no longer apply."}
       examples:
         - {"device_id": "phone", "from_seq": 3, "to_seq": 7, "withdrawn": false}
@@ -4640,8 +4745,9 @@ components:
       type: "object"
       description: "Payload of `presence`."
       required: ["user_id", "state"]
+      additionalProperties: true
       properties:
-        last_seen_ms: {"type": "integer", "description": "When the user was last online, in Unix milliseconds. Present only for offline users who share it.", "minimum": 0}
+        last_seen_ms: {"type": "integer", "description": "When the user was last online, in Unix milliseconds. Present only for offline users who share it.", "format": "int64", "minimum": 0}
         state: {"$ref": "#/components/schemas/PresenceState", "description": "The user's presence, aggregated over all devices."}
         user_id: {"type": "string", "description": "The user id."}
       examples:
@@ -4651,6 +4757,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/presence`."
       required: ["presence"]
+      additionalProperties: true
       properties:
         presence: {"type": "array", "description": "The presence of each requested user, in the order of the request.", "items": {"$ref": "#/components/schemas/PresencePayload"}}
       examples:
@@ -4658,18 +4765,19 @@ components:
     PresenceState:
       type: "string"
       description: "A user's presence as seen by others.\n\n- `online`: Connected and active.\n- `away`: Connected but idle.\n- `dnd`: Connected, with do-not-disturb enabled.\n- `offline`: Disconnected or invisible."
-      enum: ["online", "away", "dnd", "offline"]
+      x-extensible-enum: ["online", "away", "dnd", "offline"]
     Problem:
       type: "object"
       description: "An error response in the `application/problem+json` format (RFC 9457)."
       required: ["type", "title", "status", "code", "detail"]
+      additionalProperties: true
       properties:
         alternatives: {"type": "array", "description": "URLs of other edges to try. Sent with `wrong_zone` and `draining`.", "items": {"type": "string"}}
         code: {"$ref": "#/components/schemas/ErrorCode", "description": "The machine-readable error code."}
         detail: {"type": "string", "description": "A human-readable description of this occurrence."}
-        mls_epoch: {"type": "integer", "description": "The current MLS epoch. Sent when a commit is rejected with `mls_stale_epoch`.", "minimum": 0}
-        retry_after_ms: {"type": "integer", "description": "Suggested delay before retrying, in milliseconds.", "minimum": 0}
-        status: {"type": "integer", "description": "The HTTP status code.", "maximum": 65535, "minimum": 0}
+        mls_epoch: {"type": "integer", "description": "The current MLS epoch. Sent when a commit is rejected with `mls_stale_epoch`.", "format": "int64", "minimum": 0}
+        retry_after_ms: {"type": "integer", "description": "Suggested delay before retrying, in milliseconds.", "format": "int64", "minimum": 0}
+        status: {"type": "integer", "description": "The HTTP status code.", "format": "int64", "maximum": 65535, "minimum": 0}
         title: {"type": "string", "description": "A human-readable summary of the error code."}
         type: {"type": "string", "description": "Always `about:blank`. Use `code` to identify the error."}
       examples:
@@ -4677,11 +4785,11 @@ components:
     ProposalKind:
       type: "string"
       description: "The kind of change that a proposal requests.\n\n- `add`: Add the device with its `key_package`, and remove its old leaf if it has one.\n- `remove`: Remove the device."
-      enum: ["add", "remove"]
+      x-extensible-enum: ["add", "remove"]
     PushPreview:
       type: "string"
       description: "The amount of detail shown in push notifications.\n\n- `none`: Only the fact that a message arrived.\n- `sender`: The sender.\n- `full`: The sender and the text."
-      enum: ["none", "sender", "full"]
+      x-extensible-enum: ["none", "sender", "full"]
     PutApproval:
       type: "object"
       description: "Request body of `PUT /v1/devices/{device_id}/approval`, with exactly one of its fields."
@@ -4698,7 +4806,7 @@ components:
       additionalProperties: false
       properties:
         kind: {"$ref": "#/components/schemas/RestrictionKind", "description": "Whether to ban or mute the user."}
-        until_ms: {"type": ["integer", "null"], "description": "When the restriction ends, in Unix milliseconds. By default it lasts until it is lifted.", "maximum": 18446744073709551615, "minimum": 0}
+        until_ms: {"type": ["integer", "null"], "description": "When the restriction ends, in Unix milliseconds. By default it lasts until it is lifted.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
       examples:
         - {"kind": "mute", "until_ms": 1767312000000}
     PutIdentity:
@@ -4734,27 +4842,47 @@ components:
       type: "object"
       description: "The sender has sent `messages` other messages or edits to the conversation in the window."
       required: ["kind", "messages", "window_s"]
-      additionalProperties: false
+      additionalProperties: true
       properties:
         kind: {"type": "string", "const": "rate"}
-        messages: {"type": "integer", "maximum": 100, "minimum": 1}
-        window_s: {"type": "integer", "maximum": 3600, "minimum": 1}
+        messages: {"type": "integer", "format": "int64", "maximum": 100, "minimum": 1}
+        window_s: {"type": "integer", "format": "int64", "maximum": 3600, "minimum": 1}
       examples:
         - {"kind": "rate", "messages": 20, "window_s": 10}
     ReactionEntry:
       type: "object"
       description: "The aggregate of one kind of reaction to a message."
       required: ["emoji", "count", "me"]
+      additionalProperties: true
       properties:
-        count: {"type": "integer", "description": "Number of users with this reaction.", "minimum": 0}
+        count: {"type": "integer", "description": "Number of users with this reaction.", "format": "int64", "minimum": 0}
         emoji: {"type": "string", "description": "The reaction."}
         me: {"type": "boolean", "description": "Whether the caller is one of them."}
       examples:
         - {"count": 2, "emoji": "👍", "me": true}
+    ReactionPayload:
+      type: "object"
+      description: "Payload of `reaction`."
+      required: ["seq", "ver", "epoch", "ts_ms", "emoji", "active", "count"]
+      additionalProperties: true
+      properties:
+        active: {"type": "boolean", "description": "`true` adds the reaction, `false` removes it."}
+        all: {"type": "boolean", "description": "Whether this reaction was removed for all users. `count` is then 0."}
+        count: {"type": "integer", "description": "Number of users with this reaction on the message after the change.", "format": "int64", "minimum": 0}
+        emoji: {"type": "string", "description": "The reaction."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "format": "int64", "minimum": 0}
+        removed_by: {"type": "string", "description": "The admin or owner who removed the reaction. Absent if users change their own."}
+        sender: {"type": "string", "description": "The user whose reaction changed. With `all`, the user who removed the reactions. In a channel it is absent, like `removed_by`, unless the recipient is one of those two users."}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the change was made, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "format": "int64", "minimum": 0}
+      examples:
+        - {"active": true, "count": 2, "emoji": "👍", "epoch": 3, "sender": "bob", "seq": 42, "ts_ms": 1767225630000, "ver": 48}
     ReactorsResponse:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`."
       required: ["users", "next"]
+      additionalProperties: true
       properties:
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
         users: {"type": "array", "description": "One page of the ids of the users who reacted, in order.", "items": {"type": "string"}}
@@ -4763,15 +4891,28 @@ components:
     ReceiptKind:
       type: "string"
       description: "The kind of receipt.\n\n- `delivered`: A device received the messages.\n- `read`: The user read the messages, which implies delivery."
-      enum: ["delivered", "read"]
+      x-extensible-enum: ["delivered", "read"]
+    ReceiptPayload:
+      type: "object"
+      description: "Payload of `receipt`. Receipts are cumulative: for each user and kind, the highest `seq` wins."
+      required: ["user_id", "kind", "seq"]
+      additionalProperties: true
+      properties:
+        kind: {"$ref": "#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
+        seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "format": "int64", "minimum": 0}
+        thread: {"type": "integer", "description": "The `seq` of a root message, if the receipt covers only the replies in its thread.", "format": "int64", "minimum": 0}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"kind": "read", "seq": 42, "user_id": "bob"}
     ReceiptsEntry:
       type: "object"
       description: "The read and delivery positions of one member."
       required: ["user_id", "delivered_seq", "devices"]
+      additionalProperties: true
       properties:
-        delivered_seq: {"type": "integer", "description": "The highest `seq` delivered to any of the member's devices.", "minimum": 0}
+        delivered_seq: {"type": "integer", "description": "The highest `seq` delivered to any of the member's devices.", "format": "int64", "minimum": 0}
         devices: {"type": "array", "description": "The delivery position of each device that has an id.", "items": {"$ref": "#/components/schemas/DeviceReceipt"}}
-        read_seq: {"type": "integer", "description": "The highest `seq` that the member has read, counting their own messages. Absent if hidden from the caller.", "minimum": 0}
+        read_seq: {"type": "integer", "description": "The highest `seq` that the member has read, counting their own messages. Absent if hidden from the caller.", "format": "int64", "minimum": 0}
         user_id: {"type": "string", "description": "The user id."}
       examples:
         - {"delivered_seq": 41, "devices": [{"delivered_seq": 41, "device_id": "phone-1"}], "read_seq": 40, "user_id": "bob"}
@@ -4779,9 +4920,10 @@ components:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/receipts`."
       required: ["members"]
+      additionalProperties: true
       properties:
         members: {"type": "array", "description": "The members, ordered by user id. Contains only the caller if the conversation has more than 200 members.", "items": {"$ref": "#/components/schemas/ReceiptsEntry"}}
-        read_count: {"type": "integer", "description": "Number of members who have read the requested `seq`.", "minimum": 0}
+        read_count: {"type": "integer", "description": "Number of members who have read the requested `seq`.", "format": "int64", "minimum": 0}
       examples:
         - {"members": [], "read_count": 0}
     RefreshRequest:
@@ -4798,6 +4940,7 @@ components:
       type: "object"
       description: "Response to `POST /v1/reports`."
       required: ["report_id"]
+      additionalProperties: true
       properties:
         report_id: {"type": "string"}
       examples:
@@ -4806,16 +4949,18 @@ components:
       type: "object"
       description: "An action that a moderator took on a report."
       required: ["action", "by", "ts_ms"]
+      additionalProperties: true
       properties:
-        action: {"type": "string", "enum": ["dismiss", "delete_message", "suspend_user", "release"]}
+        action: {"type": "string", "x-extensible-enum": ["dismiss", "delete_message", "suspend_user", "release"]}
         by: {"type": "string"}
-        ts_ms: {"type": "integer", "minimum": 0}
+        ts_ms: {"type": "integer", "format": "int64", "minimum": 0}
       examples:
         - {"action": "dismiss", "by": "ada", "ts_ms": 1767225600000}
     ReportPage:
       type: "object"
       description: "Response to `GET /v1/moderation/reports`."
       required: ["reports", "next"]
+      additionalProperties: true
       properties:
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
         reports: {"type": "array", "items": {"$ref": "#/components/schemas/ReportView"}}
@@ -4825,21 +4970,22 @@ components:
       type: "object"
       description: "A report as shown to moderators."
       required: ["report_id", "state", "conversation_id", "seq", "sender", "reason", "ts_ms", "actions"]
+      additionalProperties: true
       properties:
         actions: {"type": "array", "description": "The actions taken, oldest first. Each action appears at most once.", "items": {"$ref": "#/components/schemas/ReportDecision"}}
         context: {"type": "array", "description": "The preceding messages, oldest first.", "items": {"$ref": "#/components/schemas/MessageCopy"}}
         conversation_id: {"$ref": "#/components/schemas/ConversationId"}
-        field: {"type": "string", "description": "Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.", "enum": ["group_name", "topic", "display_name", "status_text", "reaction", "username", null]}
+        field: {"type": "string", "description": "Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.", "x-extensible-enum": ["group_name", "topic", "display_name", "status_text", "reaction", "username", null]}
         message: {"$ref": "#/components/schemas/MessageCopy", "description": "The reported message. Absent if the evidence was erased."}
         note: {"type": "string", "description": "The reporter's note."}
         reason: {"type": "string", "description": "The reporter's reason, or the name of the rule."}
         report_id: {"type": "string"}
         reporter: {"type": "string", "description": "The reporting user. Absent if a rule filed the report."}
         sender: {"type": "string"}
-        seq: {"type": "integer", "minimum": 0}
-        state: {"type": "string", "enum": ["open", "resolved"]}
-        ts_ms: {"type": "integer", "description": "When the report was filed, in Unix milliseconds.", "minimum": 0}
-        verdict: {"type": "string", "description": "The rule's verdict. Absent if a user filed the report.\n\n- `flag`: The message is kept and reported to the moderators.\n- `hold`: The message is removed until a moderator releases it.\n- `delete`: The message is removed permanently.", "enum": ["flag", "hold", "delete"]}
+        seq: {"type": "integer", "format": "int64", "minimum": 0}
+        state: {"type": "string", "x-extensible-enum": ["open", "resolved"]}
+        ts_ms: {"type": "integer", "description": "When the report was filed, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        verdict: {"type": "string", "description": "The rule's verdict. Absent if a user filed the report.\n\n- `flag`: The message is kept and reported to the moderators.\n- `hold`: The message is removed until a moderator releases it.\n- `delete`: The message is removed permanently.", "x-extensible-enum": ["flag", "hold", "delete"]}
       examples:
         - {"actions": [], "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "reason": "spam", "report_id": "0-fe5a1c2b3d4e9f86d081884c7d659a2f", "reporter": "ann", "sender": "mal", "seq": 7, "state": "open", "ts_ms": 1767225600000}
     ResetPassword:
@@ -4860,23 +5006,34 @@ components:
       additionalProperties: false
       properties:
         action: {"type": "string", "enum": ["dismiss", "delete_message", "suspend_user", "release"]}
-        duration_s: {"type": ["integer", "null"], "description": "Duration of the suspension in seconds. By default it lasts until it is lifted.", "maximum": 4294967295, "minimum": 1}
+        duration_s: {"type": ["integer", "null"], "description": "Duration of the suspension in seconds. By default it lasts until it is lifted.", "format": "int64", "maximum": 4294967295, "minimum": 1}
         reason: {"type": ["string", "null"], "description": "For `suspend_user`, the reason shown to the suspended user.", "maxLength": 256}
       examples:
         - {"action": "suspend_user", "duration_s": 86400, "reason": "threats"}
+    Restore:
+      type: "object"
+      description: "The last restore of a zone from a backup."
+      required: ["era", "shared_until_ms"]
+      additionalProperties: true
+      properties:
+        era: {"type": "integer", "description": "0 if the zone was never restored. If it is higher than in the client's previous session, the client may have changes and conversations that no longer exist.", "format": "int64", "maximum": 255, "minimum": 0}
+        shared_until_ms: {"type": ["integer", "null"], "description": "The time of the oldest other backup that was restored earlier, in Unix milliseconds. Clients of that restore lack the changes after this time.", "format": "int64", "minimum": 0}
+      examples:
+        - {"era": 1, "shared_until_ms": null}
     RestrictionKind:
       type: "string"
       description: "What a restricted user may not do.\n\n- `ban`: The user is removed, and can neither join nor be added.\n- `mute`: The user can only read, send receipts, report, delete their own messages and leave."
-      enum: ["ban", "mute"]
+      x-extensible-enum: ["ban", "mute"]
     Retention:
       type: "object"
       description: "The retention policy that was set last."
       required: ["keep_s", "effective_ms"]
+      additionalProperties: true
       properties:
-        conversations: {"type": "object", "description": "Periods by conversation id, at most 1,000.", "additionalProperties": {"type": ["integer", "null"], "minimum": 0}}
-        effective_ms: {"type": "integer", "description": "When the whole policy applies, in Unix milliseconds, or 0 if none was ever set. The parts that keep messages longer than before apply at once.", "minimum": 0}
-        keep_s: {"type": ["integer", "null"], "description": "The period for the whole tenant.", "minimum": 0}
-        kinds: {"type": "object", "description": "Periods by kind of conversation: `direct`, `group` or `channel`.", "additionalProperties": {"type": ["integer", "null"], "minimum": 0}}
+        conversations: {"type": "object", "description": "Periods by conversation id, at most 1,000.", "additionalProperties": {"type": ["integer", "null"], "format": "int64", "minimum": 0}}
+        effective_ms: {"type": "integer", "description": "When the whole policy applies, in Unix milliseconds, or 0 if none was ever set. The parts that keep messages longer than before apply at once.", "format": "int64", "minimum": 0}
+        keep_s: {"type": ["integer", "null"], "description": "The period for the whole tenant.", "format": "int64", "minimum": 0}
+        kinds: {"type": "object", "description": "Periods by kind of conversation: `direct`, `group` or `channel`.", "additionalProperties": {"type": ["integer", "null"], "format": "int64", "minimum": 0}}
       examples:
         - {"conversations": {}, "effective_ms": 1767484800000, "keep_s": 31536000, "kinds": {"direct": 7776000}}
     RetentionPolicy:
@@ -4884,29 +5041,41 @@ components:
       description: "Retention periods in seconds. Null means indefinitely. The most specific entry applies."
       additionalProperties: false
       properties:
-        conversations: {"type": "object", "description": "Periods by conversation id, at most 1,000.", "additionalProperties": {"type": ["integer", "null"], "maximum": 18446744073709551615, "minimum": 0}}
-        keep_s: {"type": ["integer", "null"], "description": "The period for the whole tenant.", "maximum": 18446744073709551615, "minimum": 0}
-        kinds: {"type": "object", "description": "Periods by kind of conversation: `direct`, `group` or `channel`.", "additionalProperties": {"type": ["integer", "null"], "maximum": 18446744073709551615, "minimum": 0}}
+        conversations: {"type": "object", "description": "Periods by conversation id, at most 1,000.", "additionalProperties": {"type": ["integer", "null"], "format": "int64", "maximum": 9223372036854775807, "minimum": 0}}
+        keep_s: {"type": ["integer", "null"], "description": "The period for the whole tenant.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
+        kinds: {"type": "object", "description": "Periods by kind of conversation: `direct`, `group` or `channel`.", "additionalProperties": {"type": ["integer", "null"], "format": "int64", "maximum": 9223372036854775807, "minimum": 0}}
       examples:
         - {"keep_s": 31536000, "kinds": {"direct": 7776000}}
     Role:
       type: "string"
       description: "A member's role in a conversation.\n\n- `member`: Can read and post.\n- `admin`: Can also add and remove members.\n- `owner`: Can also assign roles."
-      enum: ["member", "admin", "owner"]
+      x-extensible-enum: ["member", "admin", "owner"]
     Rule:
       type: "object"
       description: "An automatic moderation rule."
       required: ["name", "when", "action"]
-      additionalProperties: false
+      additionalProperties: true
       properties:
-        action: {"type": "string", "description": "The action taken on a message that matches a rule, from mildest to most severe.\n\n- `flag`: The message is kept and reported to the moderators.\n- `hold`: The message is removed until a moderator releases it.\n- `delete`: The message is removed permanently.", "enum": ["flag", "hold", "delete"]}
+        action: {"type": "string", "description": "The action taken on a message that matches a rule, from mildest to most severe.\n\n- `flag`: The message is kept and reported to the moderators.\n- `hold`: The message is removed until a moderator releases it.\n- `delete`: The message is removed permanently.", "x-extensible-enum": ["flag", "hold", "delete"]}
         name: {"type": "string", "description": "The name that appears in reports and in the audit stream.", "maxLength": 64, "minLength": 1}
         when: {"$ref": "#/components/schemas/RuleCondition"}
       examples:
         - {"action": "hold", "name": "scams", "when": {"kind": "words", "words": ["free money"]}}
     RuleCondition:
+      type: "object"
       description: "The condition under which a rule applies."
-      oneOf:
+      additionalProperties: true
+      properties:
+        allow: {"type": "array", "description": "In `LinksCondition`.", "items": {"type": "string"}}
+        deny: {"type": "array", "description": "In `LinksCondition`.", "items": {"type": "string"}}
+        kind: {"type": "string", "description": "In `ClassifierCondition`, `LinksCondition`, `RateCondition`, `WordsCondition`."}
+        messages: {"type": "integer", "description": "In `RateCondition`.", "format": "int64"}
+        threshold: {"type": "number", "description": "In `ClassifierCondition`.", "format": "double"}
+        token: {"type": "string", "description": "In `ClassifierCondition`."}
+        url: {"type": "string", "description": "In `ClassifierCondition`."}
+        window_s: {"type": "integer", "description": "In `RateCondition`.", "format": "int64"}
+        words: {"type": "array", "description": "In `WordsCondition`.", "items": {"type": "string"}}
+      x-one-of:
         - {"$ref": "#/components/schemas/WordsCondition"}
         - {"$ref": "#/components/schemas/LinksCondition"}
         - {"$ref": "#/components/schemas/RateCondition"}
@@ -4915,7 +5084,7 @@ components:
       type: "object"
       description: "A tenant's automatic rules."
       required: ["rules"]
-      additionalProperties: false
+      additionalProperties: true
       properties:
         rules: {"type": "array", "items": {"$ref": "#/components/schemas/Rule"}, "maxItems": 32}
       examples:
@@ -4924,6 +5093,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/mls/commits/{ver}/sealed`."
       required: ["sealed_commit"]
+      additionalProperties: true
       properties:
         sealed_commit: {"type": "string", "description": "The commit, encrypted to the members of the epoch that it ends.", "contentEncoding": "base64"}
       examples:
@@ -4932,44 +5102,91 @@ components:
       type: "object"
       description: "A message that matches a search."
       required: ["conversation_id", "seq", "sender", "ts_ms", "snippet", "highlights"]
+      additionalProperties: true
       properties:
         attachments: {"type": "array", "description": "The message's files. Absent if it has none.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}}
         conversation_id: {"$ref": "#/components/schemas/ConversationId"}
-        highlights: {"type": "array", "description": "The start and exclusive end of each match, in UTF-16 code units of the snippet. The ranges are sorted and do not overlap.", "items": {"type": "array", "items": {"type": "integer", "minimum": 0}, "maxItems": 2, "minItems": 2}}
+        highlights: {"type": "array", "description": "The start and exclusive end of each match, in UTF-16 code units of the snippet. The ranges are sorted and do not overlap.", "items": {"type": "array", "items": {"type": "integer", "format": "int64", "minimum": 0}, "maxItems": 2, "minItems": 2}}
         sender: {"type": "string"}
-        seq: {"type": "integer", "minimum": 1}
+        seq: {"type": "integer", "format": "int64", "minimum": 1}
         snippet: {"type": "string", "description": "Up to 200 characters of the message or its file names, as plain text."}
-        ts_ms: {"type": "integer", "description": "When the message was sent, in Unix milliseconds.", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the message was sent, in Unix milliseconds.", "format": "int64", "minimum": 0}
       examples:
         - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "highlights": [[0, 3]], "sender": "bob", "seq": 42, "snippet": "Fog from the west", "ts_ms": 1767225600123}
     SearchResponse:
       type: "object"
       description: "Response to `GET /v1/search`."
       required: ["hits", "next", "complete"]
+      additionalProperties: true
       properties:
         complete: {"type": "boolean", "description": "False if some hits may be missing."}
         hits: {"type": "array", "items": {"$ref": "#/components/schemas/SearchHit"}}
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
       examples:
         - {"complete": true, "hits": [], "next": null}
+    ServerEvent:
+      type: "object"
+      description: "An event, in the form of a stream frame."
+      required: ["type", "payload"]
+      additionalProperties: true
+      properties:
+        client_msg_id: {"type": "string", "description": "The `client_msg_id` of the request that this frame responds to."}
+        conversation_id: {"type": "string", "description": "The conversation id."}
+        id: {"type": "string", "description": "The event id. For a change to a conversation it is the same at every edge."}
+        payload: {"$ref": "#/components/schemas/EventPayload"}
+        re: {"type": "string", "description": "The `id` of the client frame that this frame responds to."}
+        type: {"type": "string", "description": "The frame type, which determines the payload. Ignore frames of unknown types.", "x-extensible-enum": ["hello", "message.ack", "message.new", "message.edited", "message.deleted", "reaction", "conversation.joined", "conversation.left", "conversation.updated", "conversation.settings", "mls.commit", "mls.welcome", "mls.proposal", "mls.reset", "mls.lost", "mls.unreadable", "user.updated", "user.blocked", "thread.updated", "typing", "receipt", "presence", "behind", "sync.done", "sync.reset", "goaway", "error", "pong", "token.renewed"]}
+      x-one-of:
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "hello"}, "payload": {"$ref": "#/components/schemas/Hello"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "message.ack"}, "payload": {"$ref": "#/components/schemas/AckPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "message.new"}, "payload": {"$ref": "#/components/schemas/MessagePayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "message.edited"}, "payload": {"$ref": "#/components/schemas/EditedPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "message.deleted"}, "payload": {"$ref": "#/components/schemas/DeletedPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "reaction"}, "payload": {"$ref": "#/components/schemas/ReactionPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "conversation.joined"}, "payload": {"$ref": "#/components/schemas/JoinedPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "conversation.left"}, "payload": {"$ref": "#/components/schemas/LeftPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "conversation.updated"}, "payload": {"$ref": "#/components/schemas/UpdatedPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "conversation.settings"}, "payload": {"$ref": "#/components/schemas/ConversationSettingsPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "mls.commit"}, "payload": {"$ref": "#/components/schemas/MlsCommitPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "mls.welcome"}, "payload": {"$ref": "#/components/schemas/MlsWelcomePayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "mls.proposal"}, "payload": {"$ref": "#/components/schemas/MlsProposalPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "mls.reset"}, "payload": {"$ref": "#/components/schemas/MlsResetPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "mls.lost"}, "payload": {"$ref": "#/components/schemas/MlsLostPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "mls.unreadable"}, "payload": {"$ref": "#/components/schemas/MlsUnreadablePayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "user.updated"}, "payload": {"anyOf": [{"$ref": "#/components/schemas/MePayload"}, {"$ref": "#/components/schemas/UserPayload"}]}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "user.blocked"}, "payload": {"$ref": "#/components/schemas/BlockedPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "thread.updated"}, "payload": {"$ref": "#/components/schemas/ThreadPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "typing"}, "payload": {"$ref": "#/components/schemas/TypingPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "receipt"}, "payload": {"$ref": "#/components/schemas/ReceiptPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "presence"}, "payload": {"$ref": "#/components/schemas/PresencePayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "behind"}, "payload": {"$ref": "#/components/schemas/BehindPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "sync.done"}, "payload": {"$ref": "#/components/schemas/SyncDonePayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "sync.reset"}, "payload": {"$ref": "#/components/schemas/SyncResetPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "goaway"}, "payload": {"$ref": "#/components/schemas/GoawayPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "error"}, "payload": {"$ref": "#/components/schemas/ErrorPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "pong"}, "payload": {"$ref": "#/components/schemas/PongPayload"}}}
+        - {"required": ["type", "payload"], "properties": {"type": {"const": "token.renewed"}, "payload": {"$ref": "#/components/schemas/TokenRenewedPayload"}}}
+      examples:
+        - {"type": "pong", "payload": {"server_time_ms": 1767225600123}, "re": "7"}
     ShowPresence:
       type: "string"
       description: "Who can see a user's presence and last-seen time. The user appears offline to everyone else.\n\n- `everyone`: All users of the tenant.\n- `shared`: The members of the groups and direct conversations that the user created, wrote in or joined by themselves. Channels do not count.\n- `nobody`: No other user."
-      enum: ["everyone", "shared", "nobody"]
+      x-extensible-enum: ["everyone", "shared", "nobody"]
     StreamTokenRequest:
       type: "object"
       description: "Request body of `POST /v1/ws/token`."
       additionalProperties: false
       properties:
-        device_id: {"type": ["string", "null"], "description": "The device that will open the stream, 1 to 128 bytes. Defaults to the device in the identity token, or to one generated by the edge.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+        device_id: {"type": ["string", "null"], "description": "The device that will open the stream, 1 to 128 bytes. Defaults to the device in the identity token, or to one generated by the edge.", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
       examples:
         - {"device_id": "phone-1"}
     StreamTokenResponse:
       type: "object"
       description: "Response to `POST /v1/ws/token`."
       required: ["token", "expires_at_ms", "url"]
+      additionalProperties: true
       properties:
-        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "format": "int64", "minimum": 0}
         token: {"type": "string", "description": "The stream token."}
         url: {"type": "string", "description": "The URL of the stream."}
       examples:
@@ -4978,17 +5195,18 @@ components:
       type: "object"
       description: "An outgoing webhook."
       required: ["subscription_id", "url", "events", "conversation_id", "state", "last_error", "lag_ms", "created_by", "created_ms"]
+      additionalProperties: true
       properties:
         conversation_id: {"description": "Null if the subscription covers the whole tenant.", "anyOf": [{"$ref": "#/components/schemas/ConversationId"}, {"type": "null"}]}
         created_by: {"type": "string"}
-        created_ms: {"type": "integer", "description": "When the subscription was created, in Unix milliseconds.", "minimum": 0}
+        created_ms: {"type": "integer", "description": "When the subscription was created, in Unix milliseconds.", "format": "int64", "minimum": 0}
         events: {"type": "array", "items": {"$ref": "#/components/schemas/WebhookEvent"}}
-        expires_at_ms: {"type": "integer", "description": "When a tenant-wide subscription stops, in Unix milliseconds: 30 days after its creator last presented the `tenant_admin` role.", "minimum": 0}
-        lag_ms: {"type": "integer", "description": "The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "When a tenant-wide subscription stops, in Unix milliseconds: 30 days after its creator last presented the `tenant_admin` role. Those of `app:` do not expire.", "format": "int64", "minimum": 0}
+        lag_ms: {"type": "integer", "description": "The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.", "format": "int64", "minimum": 0}
         last_error: {"description": "The latest failed attempt to deliver an event. It remains after later attempts succeed.", "anyOf": [{"$ref": "#/components/schemas/DeliveryError"}, {"type": "null"}]}
-        missed_since_ms: {"type": "integer", "description": "Present if events were neither delivered nor kept as dead letters, because the subscription had expired or had no room left, or its creator had left. It is the time when that first happened, in Unix milliseconds.", "minimum": 0}
+        missed_since_ms: {"type": "integer", "description": "Present if events were neither delivered nor kept as dead letters, because the subscription had expired or had no room left, or its creator had left. It is the time when that first happened, in Unix milliseconds.", "format": "int64", "minimum": 0}
         secret: {"type": "string", "description": "The signing secret. Returned only on creation."}
-        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `revoked`: The creator is a bot that another admin has taken over, which ends the subscription, or a person whose token was revoked, which holds events back until a `resume`.\n- `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role.\n- `failing`: An attempt has failed, and events are waiting for a retry.\n- `expired`: The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no events until its creator presents the `tenant_admin` role again.", "enum": ["active", "gone", "left", "revoked", "demoted", "failing", "expired"]}
+        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `revoked`: The creator is a bot that another admin has taken over, which ends the subscription, or a person whose token was revoked, which holds events back until a `resume`.\n- `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role.\n- `failing`: An attempt has failed, and events are waiting for a retry.\n- `expired`: The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no events until its creator presents the `tenant_admin` role again.", "x-extensible-enum": ["active", "gone", "left", "revoked", "demoted", "failing", "expired"]}
         subscription_id: {"type": "string"}
         url: {"type": "string"}
       examples:
@@ -4997,6 +5215,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/subscriptions`."
       required: ["subscriptions"]
+      additionalProperties: true
       properties:
         subscriptions: {"type": "array", "items": {"$ref": "#/components/schemas/Subscription"}}
       examples:
@@ -5005,10 +5224,11 @@ components:
       type: "object"
       description: "The result of delivering a test event."
       required: ["delivered", "status", "error"]
+      additionalProperties: true
       properties:
         delivered: {"type": "boolean"}
         error: {"type": ["string", "null"], "description": "The cause of the failure: `status`, `unreachable` or `address_forbidden`."}
-        status: {"type": ["integer", "null"], "description": "The receiver's HTTP status, or null if there was no response.", "maximum": 65535, "minimum": 0}
+        status: {"type": ["integer", "null"], "description": "The receiver's HTTP status, or null if there was no response.", "format": "int64", "maximum": 65535, "minimum": 0}
       examples:
         - {"delivered": true, "error": null, "status": 204}
     SuspendUser:
@@ -5017,7 +5237,7 @@ components:
       required: ["reason"]
       additionalProperties: false
       properties:
-        duration_s: {"type": ["integer", "null"], "description": "Duration of the suspension in seconds. By default it lasts until it is lifted.", "maximum": 4294967295, "minimum": 1}
+        duration_s: {"type": ["integer", "null"], "description": "Duration of the suspension in seconds. By default it lasts until it is lifted.", "format": "int64", "maximum": 4294967295, "minimum": 1}
         reason: {"type": "string", "description": "The reason: one line of at most 256 bytes.", "maxLength": 256, "minLength": 1}
       examples:
         - {"reason": "spam"}
@@ -5025,11 +5245,12 @@ components:
       type: "object"
       description: "A user's suspension."
       required: ["user_id", "reason", "by", "ts_ms"]
+      additionalProperties: true
       properties:
         by: {"type": "string", "description": "The moderator who suspended the user."}
         reason: {"type": "string", "description": "The reason, which is shown to the user."}
-        ts_ms: {"type": "integer", "description": "When the suspension started, in Unix milliseconds.", "minimum": 0}
-        until_ms: {"type": "integer", "description": "When the suspension ends, in Unix milliseconds. Absent if it lasts until it is lifted.", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the suspension started, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        until_ms: {"type": "integer", "description": "When the suspension ends, in Unix milliseconds. Absent if it lasts until it is lifted.", "format": "int64", "minimum": 0}
         user_id: {"type": "string"}
       examples:
         - {"by": "ada", "reason": "spam", "ts_ms": 1767225600000, "user_id": "mal"}
@@ -5037,17 +5258,44 @@ components:
       type: "object"
       description: "Response to `GET /v1/moderation/suspensions`."
       required: ["suspensions"]
+      additionalProperties: true
       properties:
         suspensions: {"type": "array", "items": {"$ref": "#/components/schemas/Suspension"}}
       examples:
         - {"suspensions": []}
+    SyncDonePayload:
+      type: "object"
+      description: "Payload of `sync.done`."
+      required: ["heads", "vers", "unknown"]
+      additionalProperties: true
+      properties:
+        heads: {"type": "object", "description": "The latest `seq` of each requested conversation.", "additionalProperties": {"type": "integer", "format": "int64", "minimum": 0}}
+        listing: {"$ref": "#/components/schemas/Listing", "description": "Present for the first `sync` or `resume` of a session, and for the next `sync` after a listing that was partial or had pending conversations."}
+        unknown: {"type": "object", "description": "The latest `seq` of each conversation of the user that the request did not name, or 0 while its home has not responded. Filled only if `listing` is present.", "additionalProperties": {"type": "integer", "format": "int64", "minimum": 0}}
+        vers: {"type": "object", "description": "The latest `ver` of each requested conversation.", "additionalProperties": {"type": "integer", "format": "int64", "minimum": 0}}
+      examples:
+        - {"heads": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 42}, "unknown": {}, "vers": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 47}}
+    SyncResetPayload:
+      type: "object"
+      description: "Payload of `sync.reset`. The edge cannot continue from the client's position: reload the visible pages and continue from this one."
+      required: ["head_seq", "ver"]
+      additionalProperties: true
+      properties:
+        first_seq: {"type": "integer", "description": "The messages before this `seq` have expired. Discard them with their reactions and pins.", "format": "int64", "minimum": 0}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "format": "int64", "minimum": 0}
+        reason: {"type": "string", "description": "`ahead` if the client's position is beyond the head or in a history that a restore has abandoned, so that it has changes which no longer exist. Absent if too many changes are missing, or if missing messages have expired."}
+        ver: {"type": "integer", "description": "The `ver` of the latest change.", "format": "int64", "minimum": 0}
+      examples:
+        - {"head_seq": 9042, "ver": 9977}
+        - {"head_seq": 40, "reason": "ahead", "ver": 44}
     Takeout:
       type: "object"
       description: "A takeout."
       required: ["takeout_id", "state"]
+      additionalProperties: true
       properties:
-        expires_at_ms: {"type": "integer", "description": "When the URL expires, in Unix milliseconds. Each request returns a new one.", "minimum": 0}
-        kept_until_ms: {"type": "integer", "description": "When the archive is deleted, in Unix milliseconds.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "When the URL expires, in Unix milliseconds. Each request returns a new one.", "format": "int64", "minimum": 0}
+        kept_until_ms: {"type": "integer", "description": "When the archive is deleted, in Unix milliseconds.", "format": "int64", "minimum": 0}
         state: {"$ref": "#/components/schemas/TakeoutState"}
         takeout_id: {"type": "string"}
         unknown_user_ids: {"type": "array", "description": "The named ids of which the tenant has no trace. Only in the response to `POST`, and absent if an outage prevented the check.", "items": {"type": "string"}}
@@ -5057,59 +5305,127 @@ components:
     TakeoutState:
       type: "string"
       description: "A takeout is `running` until its archive can be downloaded."
-      enum: ["running", "ready"]
+      x-extensible-enum: ["running", "ready"]
     ThreadEntry:
       type: "object"
       description: "A followed thread."
       required: ["conversation_id", "seq", "last_seq", "read_seq", "unread", "mentions"]
+      additionalProperties: true
       properties:
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation."}
-        last_seq: {"type": "integer", "description": "The `seq` of the last reply, or of the root if there is none.", "minimum": 0}
-        mentions: {"type": "integer", "description": "Number of unread replies that mention the user, up to 50.", "minimum": 0}
-        read_seq: {"type": "integer", "description": "The user has read the replies up to this `seq`.", "minimum": 0}
-        seq: {"type": "integer", "description": "The `seq` of the root message.", "minimum": 0}
-        unread: {"type": "integer", "description": "Number of unread replies, up to 1,000.", "minimum": 0}
+        last_seq: {"type": "integer", "description": "The `seq` of the last reply, or of the root if there is none.", "format": "int64", "minimum": 0}
+        mentions: {"type": "integer", "description": "Number of unread replies that mention the user, up to 50.", "format": "int64", "minimum": 0}
+        read_seq: {"type": "integer", "description": "The user has read the replies up to this `seq`.", "format": "int64", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the root message.", "format": "int64", "minimum": 0}
+        unread: {"type": "integer", "description": "Number of unread replies, up to 1,000.", "format": "int64", "minimum": 0}
       examples:
         - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "last_seq": 12, "mentions": 1, "read_seq": 9, "seq": 7, "unread": 2}
     ThreadPayload:
       type: "object"
       description: "The user's state of a thread. Also the payload of `thread.updated`."
       required: ["seq", "following", "read_seq"]
+      additionalProperties: true
       properties:
         following: {"type": "boolean", "description": "Whether replies notify the user."}
-        read_seq: {"type": "integer", "description": "The user has read the replies up to this `seq`.", "minimum": 0}
-        seq: {"type": "integer", "description": "The `seq` of the root message.", "minimum": 0}
+        read_seq: {"type": "integer", "description": "The user has read the replies up to this `seq`.", "format": "int64", "minimum": 0}
+        seq: {"type": "integer", "description": "The `seq` of the root message.", "format": "int64", "minimum": 0}
       examples:
         - {"following": true, "read_seq": 9, "seq": 7}
     ThreadsResponse:
       type: "object"
       description: "Response to `GET /v1/threads`."
       required: ["threads", "next"]
+      additionalProperties: true
       properties:
         next: {"type": ["string", "null"], "description": "The cursor for the next page, or null on the last one. Other pages can be short or empty."}
         threads: {"type": "array", "description": "The followed threads, newest activity first.", "items": {"$ref": "#/components/schemas/ThreadEntry"}}
       examples:
         - {"next": null, "threads": [{"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "last_seq": 12, "mentions": 1, "read_seq": 9, "seq": 7, "unread": 2}]}
+    TokenRenewedPayload:
+      type: "object"
+      description: "Payload of `token.renewed`."
+      required: ["expires_at_ms"]
+      additionalProperties: true
+      properties:
+        expires_at_ms: {"type": "integer", "description": "When the session ends unless the token is renewed again, in Unix milliseconds.", "format": "int64", "minimum": 0}
+      examples:
+        - {"expires_at_ms": 1767229200000}
+    TypingDraft:
+      type: "object"
+      description: "Part of a reply that a bot or `app:` is still writing. It is never stored."
+      required: ["client_msg_id", "offset", "text"]
+      additionalProperties: true
+      properties:
+        client_msg_id: {"type": "string", "description": "The id of the message that will replace the draft.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
+        offset: {"type": "integer", "description": "The length to which the draft is cut, in UTF-16 code units. A reader who has less text waits for a lower offset.", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}
+        text: {"type": "string", "description": "The text to append, up to 16384 bytes."}
+      examples:
+        - {"client_msg_id": "reply-1", "offset": 0, "text": "The lamp"}
+    TypingPayload:
+      type: "object"
+      description: "Payload of `typing`."
+      required: ["user_id", "state", "expires_ms"]
+      additionalProperties: true
+      properties:
+        draft: {"$ref": "#/components/schemas/TypingDraft", "description": "Part of a streamed reply. Only bots and `app:` send it."}
+        expires_ms: {"type": "integer", "description": "Treat the user as having stopped if no further `typing` frame arrives within this many milliseconds.", "format": "int64", "minimum": 0}
+        state: {"$ref": "#/components/schemas/TypingState", "description": "Whether the user is typing."}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"expires_ms": 6000, "state": "start", "user_id": "bob"}
     TypingState:
       type: "string"
       description: "Whether the user is typing.\n\n- `start`: The user started or is still typing.\n- `stop`: The user stopped typing."
-      enum: ["start", "stop"]
+      x-extensible-enum: ["start", "stop"]
     UnreadResponse:
       type: "object"
       description: "Response to `GET /v1/unread`: totals over the conversations that the user has not muted."
       required: ["unread", "mentions", "conversations"]
+      additionalProperties: true
       properties:
-        conversations: {"type": "integer", "description": "Number of conversations that have unread messages or are marked as unread.", "minimum": 0}
-        mentions: {"type": "integer", "description": "The sum of `mentions` in the inbox.", "minimum": 0}
-        unread: {"type": "integer", "description": "The sum of `unread` in the inbox.", "minimum": 0}
+        conversations: {"type": "integer", "description": "Number of conversations that have unread messages or are marked as unread.", "format": "int64", "minimum": 0}
+        mentions: {"type": "integer", "description": "The sum of `mentions` in the inbox.", "format": "int64", "minimum": 0}
+        unread: {"type": "integer", "description": "The sum of `unread` in the inbox.", "format": "int64", "minimum": 0}
       examples:
         - {"conversations": 3, "mentions": 1, "unread": 12}
+    UpdatedPayload:
+      type: "object"
+      description: "Payload of `conversation.updated`. Absent fields are unchanged."
+      required: ["ver", "epoch"]
+      additionalProperties: true
+      properties:
+        acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
+        added: {"type": "array", "description": "Added members.", "items": {"$ref": "#/components/schemas/AddedPayload"}}
+        auto_join: {"type": "boolean", "description": "Whether users now join the group at their first sign-in."}
+        avatar_media_id: {"type": "string", "description": "The media id of the new avatar. Empty if it was cleared."}
+        by: {"type": "string", "description": "The user who made the change. Absent if an operator moved the conversation."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "format": "int64", "minimum": 0}
+        external_id: {"type": "string", "description": "The application's own id for the group. Only the change after its creation has it."}
+        first_seq: {"type": "integer", "description": "The messages before this `seq` have expired. Discard them with their reactions and pins.", "format": "int64", "minimum": 0}
+        frozen: {"type": "boolean", "description": "Whether only `app:` can now change the conversation."}
+        history_visibility: {"$ref": "#/components/schemas/HistoryVisibility", "description": "The new history visibility."}
+        home_region: {"type": "string", "description": "The new home region."}
+        join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The new join policy."}
+        member_count: {"type": "integer", "description": "Number of members after the change.", "format": "int64", "minimum": 0}
+        meta: {"type": "object", "description": "The application's new data, which replaces all earlier data.", "additionalProperties": true}
+        name: {"type": "string", "description": "The new group name."}
+        pins: {"type": "array", "description": "The new list of pinned messages.", "items": {"type": "integer", "format": "int64", "minimum": 0}}
+        post_policy: {"$ref": "#/components/schemas/PostPolicy", "description": "The new post policy."}
+        removed: {"type": "array", "description": "Removed members.", "items": {"type": "string"}}
+        rewritten: {"type": "boolean", "description": "Whether an erased user's id was replaced in earlier messages and changes. Clients should reload what they have cached of the conversation."}
+        roles: {"type": "object", "description": "Existing members whose role changed, with the new role.", "additionalProperties": {"$ref": "#/components/schemas/Role"}}
+        topic: {"type": "string", "description": "The new topic. Empty if it was cleared."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "format": "int64", "minimum": 0}
+      examples:
+        - {"by": "alice", "epoch": 3, "name": "lamp keepers", "post_policy": "admins", "ver": 46}
+        - {"added": [{"role": "member", "user_id": "dave"}], "by": "alice", "epoch": 3, "member_count": 3, "removed": ["bob"], "roles": {"carol": "admin"}, "ver": 44}
     Upload:
       type: "object"
       description: "Upload instructions. Send either the whole file to `url` or each part to its own URL."
       required: ["method", "url", "headers", "expires_at_ms"]
+      additionalProperties: true
       properties:
-        expires_at_ms: {"type": "integer", "description": "When the URLs expire, in Unix milliseconds.", "minimum": 0}
+        expires_at_ms: {"type": "integer", "description": "When the URLs expire, in Unix milliseconds.", "format": "int64", "minimum": 0}
         headers: {"type": "object", "description": "Headers to send with every upload request.", "additionalProperties": {"type": "string"}}
         method: {"type": "string", "description": "The HTTP method, always `PUT`."}
         parts: {"type": "array", "description": "All parts in order. Absent for a small file.", "items": {"$ref": "#/components/schemas/UploadPart"}}
@@ -5120,9 +5436,10 @@ components:
       type: "object"
       description: "One part of a multipart upload."
       required: ["offset", "bytes", "url", "uploaded"]
+      additionalProperties: true
       properties:
-        bytes: {"type": "integer", "description": "The exact size of the part in bytes.", "minimum": 0}
-        offset: {"type": "integer", "description": "Byte offset of the part in the file.", "minimum": 0}
+        bytes: {"type": "integer", "description": "The exact size of the part in bytes.", "format": "int64", "minimum": 0}
+        offset: {"type": "integer", "description": "Byte offset of the part in the file.", "format": "int64", "minimum": 0}
         uploaded: {"type": "boolean", "description": "Whether the part was fully received. A resumed upload can skip it."}
         url: {"type": "string", "description": "A signed URL that needs no token."}
       examples:
@@ -5131,6 +5448,7 @@ components:
       type: "object"
       description: "Response to `POST /v1/media` and `GET /v1/media/{id}/upload`."
       required: ["media_id", "upload"]
+      additionalProperties: true
       properties:
         media_id: {"type": "string", "description": "The file's id."}
         upload: {"$ref": "#/components/schemas/Upload", "description": "Instructions for the upload."}
@@ -5140,10 +5458,12 @@ components:
       type: "object"
       description: "A user's profile, which is empty if the caller may not see it. Also the payload of `user.updated` for a watched user."
       required: ["user_id", "display_name", "avatar_media_id", "status_text"]
+      additionalProperties: true
       properties:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the user's avatar."}
         bot: {"type": "boolean", "description": "True if the user is a bot or an incoming webhook."}
         display_name: {"type": ["string", "null"], "description": "The display name, or null if none is set."}
+        meta: {"type": "object", "description": "The application's data, exactly as it was written. Absent if there is none.", "additionalProperties": true}
         status_text: {"type": ["string", "null"], "description": "The user's status text."}
         user_id: {"type": "string", "description": "The user id."}
         username: {"type": "string", "description": "The username of a built-in account, which is unique in the tenant. Absent for other users."}
@@ -5153,6 +5473,7 @@ components:
       type: "object"
       description: "The user's privacy and notification settings."
       required: ["read_receipts", "show_last_seen", "push_preview", "show_presence", "email_digest", "notify"]
+      additionalProperties: true
       properties:
         email_digest: {"type": "boolean", "description": "Whether unread direct messages and mentions are mailed while the user is offline."}
         notify: {"$ref": "#/components/schemas/Notify", "description": "The notification level of conversations that have none of their own."}
@@ -5166,6 +5487,7 @@ components:
       type: "object"
       description: "Response to `GET /v1/users`."
       required: ["users", "next"]
+      additionalProperties: true
       properties:
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
         users: {"type": "array", "description": "The users that were found.", "items": {"$ref": "#/components/schemas/UserPayload"}}
@@ -5174,12 +5496,12 @@ components:
     WebhookEvent:
       type: "string"
       description: "An event type that a subscription can receive."
-      enum: ["message.new", "message.edited", "message.deleted", "reaction", "conversation.updated", "user.erased", "user.offline_digest"]
+      x-extensible-enum: ["message.new", "message.edited", "message.deleted", "reaction", "conversation.updated", "user.erased", "user.offline_digest"]
     WordsCondition:
       type: "object"
       description: "The text contains one of these words or phrases."
       required: ["kind", "words"]
-      additionalProperties: false
+      additionalProperties: true
       properties:
         kind: {"type": "string", "const": "words"}
         words: {"type": "array", "items": {"type": "string"}}

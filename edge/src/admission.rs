@@ -113,9 +113,15 @@ impl Admission {
         Ok(permits.admit_user(actor, &self.limits_of(actor), session, check_rate)?)
     }
 
-    fn limits_of(&self, actor: &Actor) -> TenantLimits {
+    pub(crate) fn limits_of(&self, actor: &Actor) -> TenantLimits {
         let limits = self.rates.limits(&actor.tenant);
-        if actor.user.is_bot() { limits.for_bots() } else { limits }
+        if actor.is_backend() {
+            limits.for_app()
+        } else if actor.user.is_bot() {
+            limits.for_bots()
+        } else {
+            limits
+        }
     }
 
     /// Returns the maximum number of sessions of a user.
@@ -157,6 +163,10 @@ impl Admission {
 
     /// Charges work to its user. Returns how long it must wait, or `None` if it may start now.
     pub(crate) fn reserve(&self, actor: &Actor, work: Paced, units: usize) -> Option<Duration> {
+        // The backend's rate limit admits only the burst of one second.
+        if actor.is_backend() {
+            return None;
+        }
         self.pacing.reserve(actor, &self.limits_of(actor), work, units)
     }
 
@@ -169,7 +179,7 @@ impl Admission {
 
     /// Waits until the user may fetch a history page of up to `bytes`. Cancel safe.
     pub(crate) async fn reserve_page(&self, actor: &Actor, bytes: usize) -> Option<Reservation> {
-        let rate = self.rates.history_bytes_per_second(&actor.tenant);
+        let rate = self.rates.history_bytes_per_second(actor);
         self.page_memory.reserve(actor, bytes, rate).await
     }
 

@@ -14,6 +14,7 @@ mod config;
 mod conversations;
 mod devices;
 mod directory;
+mod external_ids;
 mod forward;
 mod group_ids;
 mod groups;
@@ -22,6 +23,7 @@ mod inbox;
 mod invites;
 mod key_packages;
 mod limits;
+mod listing;
 mod messages;
 mod mls;
 mod page;
@@ -39,13 +41,14 @@ mod web;
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::middleware;
 use axum::response::IntoResponse;
 use axum::routing::{delete, get, patch, post, put};
+use axum::{Extension, Router};
 use http::StatusCode;
 use wire::ErrorCode;
 
+use crate::extract::acting::NeedsDevice;
 use crate::problem::Refused;
 use crate::shared::Shared;
 
@@ -53,8 +56,8 @@ use crate::shared::Shared;
 pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Router {
     let has_hsts = browsers::needs_hsts(&shared.env.public_url);
     transports
-        .route("/v1/ws/token", post(token::stream_token))
-        .route("/v1/conversations", post(conversations::open))
+        .route("/v1/ws/token", post(token::stream_token).layer(Extension(NeedsDevice)))
+        .route("/v1/conversations", get(listing::list).post(conversations::open))
         .route("/v1/conversations/{id}/messages", get(messages::history))
         .route(
             "/v1/conversations/{id}/messages/{seq}",
@@ -144,4 +147,5 @@ fn encryption_routes() -> Router<Arc<Shared>> {
         .route("/v1/conversations/{id}/mls/unprocessable", post(mls::unprocessable))
         .route("/v1/conversations/{id}/mls/reset", post(mls::reset))
         .route("/v1/conversations/{id}/mls/unreadable", post(mls::unreadable))
+        .route_layer(Extension(NeedsDevice))
 }

@@ -85,7 +85,7 @@ pub(crate) struct Session {
     /// Whether the client continues from a cursor instead of sending `sync`.
     pub(crate) has_cursor: AtomicBool,
     pub(crate) eras: Mutex<eras::Eras>,
-    /// Sends that wait for the media service, or are queued behind one that does.
+    /// Sends that wait for the media service or the send check, or are queued behind one that does.
     pub(crate) send_queues: SendQueues,
     typing: Mutex<Typing>,
     sent_receipts: Mutex<SentReceipts>,

@@ -4,13 +4,14 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use conversation::rights::users_may;
 use mesh::Mesh;
 use parking_lot::RwLock;
 use tasks::Tasks;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use topology::World;
-use wire::command::Refusal;
+use wire::command::{Actor, Refusal, UserCommand};
 use wire::service::STORED_LISTS;
 use wire::{ConversationId, ErrorCode, NodeId, NodeRole, RegionId, Restore, TenantId, ZoneId};
 
@@ -65,6 +66,15 @@ impl Env {
     /// Returns whether a conversation's erasure is in its grace period.
     pub(crate) fn is_read_only(&self, tenant: &TenantId, id: &ConversationId) -> bool {
         self.read_only.read().get(tenant).is_some_and(|all| all.contains(id))
+    }
+
+    /// Checks a client's command against the tenant's `users_may`.
+    pub(crate) fn check_users_may(
+        &self,
+        actor: &Actor,
+        command: &UserCommand,
+    ) -> Result<(), Refusal> {
+        users_may::check_command(self.world.users_may(actor), &actor.user, command)
     }
 
     /// Records an owner's report, and returns whether it is new.

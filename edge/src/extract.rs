@@ -1,6 +1,7 @@
 //! Request extractors for the user, path parameters, query parameters and JSON bodies. Each rejects
 //! with a problem document.
 
+pub(crate) mod acting;
 pub(crate) mod authenticate;
 
 use std::error::Error as _;
@@ -79,8 +80,7 @@ impl User {
 
     /// Parses the id of a device for which the caller acts. A token with a device is bound to it.
     pub(crate) fn own_device(&self, text: &str) -> Result<wire::DeviceId, Refused> {
-        let device =
-            wire::DeviceId::new(text).map_err(|it| Refused::bad_request(it.to_string()))?;
+        let device = wire::command::client_device(text)?;
         if self.actor.device.as_ref().is_some_and(|own| *own != device) {
             return Err(Refused::new(ErrorCode::Forbidden, "the token belongs to another device"));
         }

@@ -26,7 +26,7 @@ pub(crate) async fn register(route: &Arc<Route<Dispatcher>>, actor: &Actor) -> R
     let Some(user_stream) = route.env.world.user_stream_id(&actor.tenant, &actor.user) else {
         return Ok(());
     };
-    if !is_required(route, actor) {
+    if !is_required(route, actor) || actor.is_backend() {
         return Ok(());
     }
     route.command(user_stream, actor.clone(), UserCommand::Register).await.map(|_| ())
@@ -60,8 +60,11 @@ async fn check_user(
     let Some(user_stream) = route.env.world.user_stream_id(&actor.tenant, user) else {
         return Ok(());
     };
-    let may_add = Query::MayAdd { user: user.clone() };
-    route.query(user_stream, Some(actor.clone()), may_add).await?;
+    // Nobody can block the backend.
+    if !actor.is_app() {
+        let may_add = Query::MayAdd { user: user.clone() };
+        route.query(user_stream, Some(actor.clone()), may_add).await?;
+    }
     check_known(route, actor, user).await
 }
 
@@ -81,7 +84,7 @@ pub(crate) async fn check_known(
     let Some(user_stream) = route.env.world.user_stream_id(&actor.tenant, user) else {
         return Ok(());
     };
-    if !is_required(route, actor) || *user == actor.user {
+    if !is_required(route, actor) || *user == actor.user || user.has_app_prefix() {
         return Ok(());
     }
     // Query on the edge's own behalf, because users can only read their own stream.

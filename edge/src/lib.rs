@@ -15,7 +15,8 @@
 //! | `sign_in` | lists a new user in the directory, and adds them to the `auto_join` groups |
 //! | `own_membership` | waits until a user's inbox shows their own join or leave |
 //! | `session` | session lifecycle and client frames, independent of the transport |
-//! | `attachments`, `known_users` | checks that both `api` and `session` apply to commands |
+//! | `attachments`, `known_users`, `send_check` | checks that both `api` and `session` apply to commands |
+//! | `streaming` | forwards the drafts of streamed replies |
 //! | `backfill` | catches a session up from history |
 //! | `presence` | online status, and the regional presence hub |
 //! | `delivery` | fans changes and signals out to sessions, encoding each once |
@@ -38,6 +39,7 @@
 
 mod admission;
 mod api;
+mod app_audit;
 mod attachments;
 mod auth;
 mod backfill;
@@ -59,11 +61,13 @@ mod presence;
 mod problem;
 mod region;
 mod route;
+mod send_check;
 mod send_metrics;
 mod session;
 mod shared;
 mod sign_in;
 mod start;
+mod streaming;
 mod transport;
 
 use std::io;
@@ -212,7 +216,10 @@ impl Edge {
     /// first to let pending requests complete.
     pub async fn stop(&self, deadline: Duration) {
         let started = tokio::time::Instant::now();
-        self.shared.admission.residency.flush(deadline / 2).await;
+        tokio::join!(
+            self.shared.admission.residency.flush(deadline / 2),
+            self.shared.app_audit.flush(deadline / 2)
+        );
         drain::close_all(&self.shared);
         self.shared.env.tasks.begin_stop();
         self.shared.env.tasks.stop(deadline.saturating_sub(started.elapsed())).await;

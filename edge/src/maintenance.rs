@@ -52,6 +52,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         shared.route.tick(shared.env.limits.linger);
         shared.presences.tick();
         shared.sessions.end_expired_parked();
+        shared.sessions.checks.evict_idle();
+        shared.sessions.streaming.evict_idle();
         shared.dispatcher.own_writes.evict_expired();
         shared.admission.evict_expired();
         if swept_at.elapsed() >= TRANSIT_SWEEP_INTERVAL {

@@ -46,6 +46,10 @@ pub(crate) async fn wait_for_inbox(
     answer: &Answer,
     expected: Membership,
 ) {
+    // The backend is never a member.
+    if actor.is_app() {
+        return;
+    }
     let Answer::View { view, .. } = answer else { return };
     let Some(stream) = route.env.world.user_stream_id(&actor.tenant, &actor.user) else { return };
     let recorded = async {

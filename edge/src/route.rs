@@ -26,7 +26,7 @@ use telemetry::queue;
 use telemetry::trace::{Kind, Span, Value};
 use tokio::sync::{oneshot, watch};
 use wire::change::Home;
-use wire::command::{Actor, Answer, MeshCommand, Query, Refusal, TableWrite, UserCommand};
+use wire::command::{Actor, Answer, Command, MeshCommand, Query, Refusal, TableWrite, UserCommand};
 use wire::signal::Signal;
 use wire::stream::ToOwner;
 use wire::trace::TraceContext;
@@ -46,6 +46,8 @@ const LINK_RESTART_BACKOFF: Duration = Duration::from_millis(100);
 pub(crate) enum OwnerRequest {
     /// A user's command, with its parent span if it is sampled.
     Command(Actor, UserCommand, Option<TraceContext>),
+    /// See [`Command::DryRun`].
+    DryRun { actor: Actor, command: UserCommand, is_confirmed: bool },
     /// A write to the table in the user's own stream.
     Write(Actor, TableWrite),
     /// A query on behalf of a user, or of the edge itself.
@@ -59,7 +61,9 @@ impl OwnerRequest {
     /// Returns the user, or `None` for the edge's own requests.
     fn actor(&self) -> Option<&Actor> {
         match self {
-            Self::Command(actor, ..) | Self::Write(actor, _) => Some(actor),
+            Self::Command(actor, ..) | Self::Write(actor, _) | Self::DryRun { actor, .. } => {
+                Some(actor)
+            }
             Self::Query(actor, _) => actor.as_ref(),
         }
     }
@@ -68,6 +72,10 @@ impl OwnerRequest {
         match self {
             Self::Command(actor, command, trace) => {
                 ToOwner::Command { rid, actor, conversation, command: command.into(), trace }
+            }
+            Self::DryRun { actor, command, is_confirmed } => {
+                let command = Command::DryRun { command: Box::new(command.into()), is_confirmed };
+                ToOwner::Command { rid, actor, conversation, command, trace: None }
             }
             Self::Write(actor, write) => {
                 let command = MeshCommand::Write(write).into();
@@ -202,7 +210,7 @@ impl<F: Feed> Route<F> {
         mut request: OwnerRequest,
         reply: Reply,
     ) {
-        let reply = self.reject_if_read_only(&conversation, &mut request, reply);
+        let reply = self.reject_if_forbidden(&conversation, &mut request, reply);
         let reply = self.trace(&conversation, &mut request, reply);
         let started = Instant::now();
         let deadline = started + self.env.limits.home_deadline;
@@ -224,24 +232,32 @@ impl<F: Feed> Route<F> {
         }
     }
 
-    /// Replaces a write to a read-only conversation with a membership check, so that only members
-    /// learn of its state. MLS commands pass, because a device must remain removable.
-    fn reject_if_read_only(
+    /// Replaces a command that `users_may` forbids, or a write to a read-only conversation, with a
+    /// membership check, so that outsiders get their usual error. MLS commands pass, because a device
+    /// must remain removable.
+    fn reject_if_forbidden(
         &self,
         conversation: &ConversationId,
         request: &mut OwnerRequest,
         reply: Reply,
     ) -> Reply {
-        let OwnerRequest::Command(actor, command, _) = &*request else { return reply };
-        let is_read_only = self.env.is_read_only(&actor.tenant, conversation);
-        if !is_read_only || matches!(command, UserCommand::Mls(_)) {
+        let (OwnerRequest::Command(actor, command, _)
+        | OwnerRequest::DryRun { actor, command, .. }) = &*request
+        else {
             return reply;
-        }
+        };
+        let is_read_only = self.env.is_read_only(&actor.tenant, conversation);
+        let allowed = if is_read_only && !matches!(command, UserCommand::Mls(_)) {
+            let message = "the conversation is read-only, because its erasure is pending";
+            Err(Refusal::new(ErrorCode::Forbidden, message))
+        } else {
+            self.env.check_users_may(actor, command)
+        };
+        let Err(refusal) = allowed else { return reply };
+        let creates =
+            matches!(command, UserCommand::CreateGroup { .. } | UserCommand::OpenDirect { .. });
         *request = OwnerRequest::Query(Some(actor.clone()), Query::membership_check());
-        let message = "the conversation is read-only, because its erasure is pending";
-        Box::new(move |checked| {
-            reply(checked.and(Err(Refusal::new(ErrorCode::Forbidden, message))))
-        })
+        Box::new(move |checked| reply(Err(checked.err().filter(|_| !creates).unwrap_or(refusal))))
     }
 
     /// Starts the `mesh.request` span of a sampled request, and makes it the parent of the owner's
@@ -254,7 +270,9 @@ impl<F: Feed> Route<F> {
     ) -> Reply {
         let parent = match request {
             OwnerRequest::Command(.., parent) => parent,
-            OwnerRequest::Write(..) | OwnerRequest::Query(..) => &mut telemetry::trace::current(),
+            OwnerRequest::DryRun { .. } | OwnerRequest::Write(..) | OwnerRequest::Query(..) => {
+                &mut telemetry::trace::current()
+            }
         };
         if parent.is_none() {
             return reply;

@@ -65,7 +65,8 @@ impl SendMetrics {
 
     pub(crate) fn start(self: &Arc<Self>) -> SendAttempt {
         let (message, outcome) = (OnceLock::new(), OnceLock::new());
-        SendAttempt { metrics: self.clone(), started: Instant::now(), message, outcome }
+        let started = Mutex::new(Some(Instant::now()));
+        SendAttempt { metrics: self.clone(), started, message, outcome }
     }
 
     /// Counts the messages whose deadline has passed. Called once a second.
@@ -84,7 +85,8 @@ fn tenant_outcomes(tenant: &str) -> Outcomes {
 /// One attempt to send a message. Dropping it without an outcome means that the client left.
 pub(crate) struct SendAttempt {
     metrics: Arc<SendMetrics>,
-    started: Instant,
+    /// `None` while the attempt waits for the tenant's send check.
+    started: Mutex<Option<Instant>>,
     /// Unset until the request has been authenticated and parsed.
     message: OnceLock<(TenantId, MessageId)>,
     outcome: OnceLock<SendOutcome>,
@@ -95,18 +97,29 @@ impl SendAttempt {
         self.message.get_or_init(|| (tenant.clone(), id));
     }
 
+    /// Stops the clock, because the time of a send check does not count against the service level.
+    pub(crate) fn stop_clock(&self) {
+        *self.started.lock() = None;
+    }
+
+    /// Starts the clock again, with `elapsed` already counted.
+    pub(crate) fn restart_clock(&self, elapsed: Duration) {
+        *self.started.lock() = Instant::now().checked_sub(elapsed);
+    }
+
     /// Records the attempt. Only the first call has an effect.
     pub(crate) fn finish(&self, outcome: SendOutcome) {
         if self.outcome.set(outcome).is_err() {
             return;
         }
         let (metrics, now) = (&*self.metrics, Instant::now());
+        let started = self.started.lock().unwrap_or(now);
         metrics.outcomes[outcome as usize].increment(1);
         if matches!(outcome, SendOutcome::Acked | SendOutcome::Duplicate) {
-            metrics.seconds.record(now - self.started);
+            metrics.seconds.record(now - started);
         }
         let Some((tenant, id)) = self.message.get() else { return };
-        metrics.deadlines.lock().record(*id, outcome, self.started, now);
+        metrics.deadlines.lock().record(*id, outcome, started, now);
         let tenants = metrics.tenants.read();
         tenants.get(tenant).unwrap_or(&metrics.other_tenants)[outcome as usize].increment(1);
     }
@@ -115,8 +128,8 @@ impl SendAttempt {
 impl Drop for SendAttempt {
     fn drop(&mut self) {
         if self.outcome.get().is_none() {
-            let has_timed_out =
-                self.message.get().is_some() && self.started.elapsed() >= CLIENT_TIMEOUT_MIN;
+            let has_timed_out = self.message.get().is_some()
+                && self.started.get_mut().is_some_and(|at| at.elapsed() >= CLIENT_TIMEOUT_MIN);
             self.finish(if has_timed_out {
                 SendOutcome::Unavailable
             } else {
@@ -220,7 +233,7 @@ mod tests {
         let id = MessageId::derive(&conversation, &user, &ClientMsgId::new("1").unwrap());
         for (waited, failures) in [(Duration::ZERO, 0), (CLIENT_TIMEOUT_MIN, 1)] {
             let mut attempt = metrics.start();
-            attempt.started -= waited;
+            *attempt.started.get_mut().as_mut().unwrap() -= waited;
             attempt.identify(tenant, id);
             drop(attempt);
             assert_eq!(metrics.deadlines.lock().failed.len(), failures);

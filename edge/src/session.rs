@@ -13,6 +13,7 @@ pub(crate) mod peers;
 pub(crate) mod requests;
 mod resume;
 pub(crate) mod revocation;
+mod sends;
 mod start;
 
 use std::collections::BTreeMap;
@@ -43,6 +44,8 @@ use crate::presence::Presences;
 use crate::problem::Refused;
 use crate::region::{Region, Registration};
 use crate::route::Route;
+use crate::send_check::SendChecks;
+use crate::streaming::Streaming;
 
 const RESTORED: Close = Close { code: close::GOING_AWAY, reason: "restored from a backup" };
 
@@ -58,6 +61,9 @@ pub(crate) struct Sessions {
     presences: Arc<Presences>,
     pub(crate) backfills: Arc<Backfills>,
     pub(crate) registry: Arc<Registry>,
+    pub(crate) checks: SendChecks,
+    pub(crate) streaming: Streaming,
+    waiting_sends: sends::Memory,
     parked: parked::Parked,
     next_number: AtomicU64,
 }
@@ -92,6 +98,9 @@ impl Sessions {
             presences: presences.clone(),
             backfills: Backfills::new(env, admission, region, dispatcher),
             registry,
+            checks: SendChecks::new(env, auth, dispatcher),
+            streaming: Streaming::new(&dispatcher.route, admission),
+            waiting_sends: sends::memory(),
             parked: parked::Parked::default(),
             next_number: AtomicU64::new(0),
         });

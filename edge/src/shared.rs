@@ -9,6 +9,7 @@ use wire::ZoneId;
 use wire::client::http::BackupsResponse;
 
 use crate::admission::Admission;
+use crate::app_audit::AppAudit;
 use crate::auth::Auth;
 use crate::client::typing::HttpTyping;
 use crate::delivery::dispatcher::Dispatcher;
@@ -28,6 +29,7 @@ pub type Backups = Arc<Mutex<BTreeMap<ZoneId, BackupsResponse>>>;
 pub(crate) struct Shared {
     pub(crate) env: Arc<Env>,
     pub(crate) auth: Arc<Auth>,
+    pub(crate) app_audit: Arc<AppAudit>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) sign_ins: Arc<SignIns>,

@@ -71,7 +71,7 @@ impl SignIns {
         let world = &self.route.env.world;
         // The request for a stream token has already been observed.
         if claims.kind != TokenKind::Identity
-            || claims.user.is_bot()
+            || claims.user.is_program()
             || !world.has_directory(&claims.tenant)
         {
             return;

@@ -12,6 +12,7 @@ use wire::NodeId;
 
 use crate::admission::Admission;
 use crate::admission::shedding::Shedding;
+use crate::app_audit::AppAudit;
 use crate::auth::Auth;
 use crate::auth::erased::ErasedUsers;
 use crate::auth::issuers::Fetch;
@@ -129,6 +130,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
     let listener = Listener::new(&env, &admission, tls, proxies);
     let route = dispatcher.route.clone();
     let shared = Arc::new(Shared {
+        app_audit: AppAudit::new(&env),
         env,
         auth,
         admission,

@@ -28,23 +28,25 @@ const serviceWorker: Plugin = {
   },
 };
 
-/** Emits the SDK as one ES module, which other pages can import from an edge. */
-const standaloneSdk: Plugin = {
-  name: "standalone-sdk",
-  async generateBundle() {
-    const [{ output }] = (await build({
-      configFile: false,
-      logLevel: "error",
-      build: {
-        write: false,
-        target: "es2022",
-        lib: { entry: "../../sdk/typescript/src/standalone.ts", formats: ["es"] },
-        rolldownOptions: { output: { codeSplitting: false, minify: true, comments: false } },
-      },
-    })) as [Rolldown.RolldownOutput];
-    this.emitFile({ type: "asset", fileName: "sdk/hearth.js", source: output[0].code });
-  },
-};
+/** Emits a single file that other pages can load from an edge. */
+function standalone(fileName: string, entry: string, format: "es" | "iife"): Plugin {
+  return {
+    name: fileName,
+    async generateBundle() {
+      const [{ output }] = (await build({
+        configFile: false,
+        logLevel: "error",
+        build: {
+          write: false,
+          target: "es2022",
+          lib: { entry, formats: [format], name: "hearth" },
+          rolldownOptions: { output: { codeSplitting: false, minify: true, comments: false } },
+        },
+      })) as [Rolldown.RolldownOutput];
+      this.emitFile({ type: "asset", fileName, source: output[0].code });
+    },
+  };
+}
 
 /** Restores the escapes of joiners and bidi controls, which the minifier writes as raw text. */
 const escapeInvisible: Plugin = {
@@ -60,7 +62,13 @@ const edge = process.env.HEARTH_EDGE;
 
 export default defineConfig({
   base: "./",
-  plugins: [standaloneSdk, emojiData, escapeInvisible, serviceWorker],
+  plugins: [
+    standalone("sdk/hearth.js", "../../sdk/typescript/src/standalone.ts", "es"),
+    standalone("sdk/element.js", "src/embed/element.ts", "iife"),
+    emojiData,
+    escapeInvisible,
+    serviceWorker,
+  ],
   oxc: { jsx: { runtime: "automatic", importSource: "preact" } },
   resolve: {
     alias: {

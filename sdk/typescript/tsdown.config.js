@@ -17,7 +17,9 @@ const plainClient = {
     order: "pre",
     handler: (source, importer) =>
       source.endsWith("../index.ts") &&
-      importer.startsWith(fileURLToPath(new URL("src/mls/", import.meta.url)))
+      ["src/mls/", "src/drafts/"].some((path) =>
+        importer.startsWith(fileURLToPath(new URL(path, import.meta.url))),
+      )
         ? { id: "@hearth/client", external: true }
         : null,
   },
@@ -54,5 +56,11 @@ export default [
     entry: { index: "src/accounts.ts" },
     outDir: "dist/accounts",
     plugins: [plainError],
+  },
+  {
+    ...shared,
+    entry: { index: "src/drafts/index.ts" },
+    outDir: "dist/drafts",
+    plugins: [plainClient],
   },
 ];

@@ -51,6 +51,10 @@ ChangeSettings:
   - {topic: who lights the lamp, post_policy: admins}
 ChangesResponse:
   - {changes: [], ver: 5, has_more: false}
+CheckPayload:
+  - {sender: alice, client_msg_id: m1, body: 'Is it new?'}
+CheckRequest:
+  - {type: message.check, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, external_id: order-1042, payload: {sender: alice, client_msg_id: m1, body: 'Is it new?'}}
 ClaimKeyPackages:
   - {user_ids: [bob]}
 ClaimedKeyPackage:
@@ -65,6 +69,8 @@ CommitAck:
   - {seq: 7, ver: 12, epoch: 3, ts_ms: 1767225600000, durability: multi-region, duplicate: false, mls_epoch: 4}
 ConfigResponse:
   - {region: eu-west, edges: [{region: eu-west, url: 'https://eu.chat.example'}], dev_login: false, issuers: [], features: [edits, reactions, typing, receipts, threads, pins, invites, profiles, blocks, presence, resume, channels]}
+ConversationEntry:
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: Order 1042, external_id: order-1042}
 ConversationId:
   - cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
 ConversationSettingsPayload:
@@ -73,6 +79,8 @@ ConversationThreadEntry:
   - {seq: 7, last_seq: 12}
 ConversationThreadsResponse:
   - {threads: [{seq: 7, last_seq: 12}], next: null}
+ConversationsResponse:
+  - {conversations: [], next: null}
 CreateAccount:
   - {code: c41f9b7a02d35e68a1b4c7d0f3a69258, username: ann, password: correct horse battery staple, display_name: Ann Lee}
 CreateErasure:
@@ -136,7 +144,7 @@ GoawayPayload:
 GroupEntry:
   - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, topic: who lights the lamp, member_count: 2, joined: false, join_policy: open, auto_join: false}
 GroupPayload:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, first_seq: 1, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, pins: [7]}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, first_seq: 1, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, frozen: false, pins: [7]}
 GroupsResponse:
   - {groups: [{conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, topic: who lights the lamp, member_count: 2, joined: false, join_policy: open, auto_join: false}], next: null}
 HandshakeResponse:
@@ -160,7 +168,7 @@ IdentityEntry:
 IdentityResponse:
   - {now_ms: 1767225600000, identity_key: 11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=, devices: [{device_id: phone, deleted: false, identity_key: 11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=}]}
 InboxEntry:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, head_seq: 42, read_seq: 40, unread: 2, last_ts_ms: 1767225600123, mentions: 1, last: {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}, settings: {muted_until_ms: null, notify: all, archived: false, pinned: true, marked_unread: false}}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, head_seq: 42, read_seq: 40, unread: 2, last_ts_ms: 1767225600123, mentions: 1, frozen: false, last: {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}, settings: {muted_until_ms: null, notify: all, archived: false, pinned: true, marked_unread: false}}
 InboxResponse:
   - {conversations: [], next: null}
 InvitationEntry:
@@ -180,7 +188,7 @@ InvitesResponse:
 IssuerEntry:
   - {name: acme, issuer: 'https://id.acme.example', client_id: hearth-web, scopes: [openid], resource: 'https://chat.example', signup_url: 'https://id.acme.example/register'}
 JoinedPayload:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, ver: 44, head_seq: 42, member_count: 3, role: member, joined_seq: 43, topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, pins: [7]}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, ver: 44, head_seq: 42, member_count: 3, role: member, joined_seq: 43, topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, frozen: false, pins: [7]}
 KeyPackageCount:
   - {available: 50, last_resort: true}
 LastEntry:
@@ -188,7 +196,7 @@ LastEntry:
 LeftPayload:
   - {ver: 44, epoch: 3, by: alice}
 LegalHold:
-  - {legal_hold_id: lgh_5d0c7e3a91b24f68a7c1e09b3d4f6a82, name: Case 7, state: active, confidential: false, placed_ms: 1767225600000, subjects: [5d0c7e3a91b24f68a7c1e09b3d4f6a82], conversation_ids: []}
+  - {legal_hold_id: lgh_5d0c7e3a91b24f68a7c1e09b3d4f6a82, name: Case 7, state: active, confidential: false, placed_ms: 1767225600000, tenant: false, subjects: [5d0c7e3a91b24f68a7c1e09b3d4f6a82], conversation_ids: []}
 LegalHolds:
   - {legal_holds: []}
 LinkPreview:
@@ -200,7 +208,7 @@ LinkPreviewResponse:
 Listing:
   - {partial: false, pending: [], joined_seqs: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 17}, vers: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 44}}
 LimitsResponse:
-  - {sends_per_second: 20, sends_burst: 60, conversations_per_minute: 5, conversations_burst: 50, members_added_per_hour: 10000, requests_per_minute: 600, frames_per_second: 50, sessions_per_device_type: 10, sessions_per_user: 50, open_requests_per_user: 32, presence_watches_per_user: 2000, conversations_per_user: 10000, group_members: 10000, members_per_change: 1000, frame_bytes: 65536, body_bytes: 16384, http_body_bytes: 262144, e2ee: allowed}
+  - {sends_per_second: 20, sends_burst: 60, conversations_per_minute: 5, conversations_burst: 50, members_added_per_hour: 10000, requests_per_minute: 600, frames_per_second: 50, sessions_per_device_type: 10, sessions_per_user: 50, open_requests_per_user: 32, presence_watches_per_user: 2000, conversations_per_user: 10000, group_members: 10000, members_per_change: 1000, frame_bytes: 65536, body_bytes: 16384, http_body_bytes: 262144, e2ee: allowed, users_may: [leave, edit]}
 LinksCondition:
   - {kind: links, allow: [example.org]}
 LoginRequest:
@@ -255,6 +263,7 @@ PermissionsResponse:
   - {may_post: true}
 PlaceLegalHold:
   - {name: Case 7, user_ids: [bob]}
+  - {name: Books and records, tenant: true}
 PollResponse:
   - {events: [], cursor: gq3kZ7i4G6m2B5d7}
 PongPayload:
@@ -271,6 +280,7 @@ PostReset:
   - {generation: 0}
 PostTyping:
   - {state: start}
+  - {state: start, draft: {client_msg_id: r1, offset: 0, text: It ships}}
 PostUnprocessable:
   - {generation: 0, mls_epoch: 4, device_id: phone}
 PostUnreadable:
@@ -349,7 +359,7 @@ SearchHit:
 SearchResponse:
   - {hits: [], next: null, complete: true}
 SettingsPayload:
-  - {topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, pins: [7]}
+  - {topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, frozen: false, pins: [7]}
 StreamTokenRequest:
   - {device_id: phone-1}
 StreamTokenResponse:
@@ -383,6 +393,8 @@ ThreadsResponse:
   - {threads: [{conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, last_seq: 12, read_seq: 9, unread: 2, mentions: 1}], next: null}
 TokenRenewedPayload:
   - {expires_at_ms: 1767229200000}
+TypingDraft:
+  - {client_msg_id: reply-1, offset: 0, text: The lamp}
 TypingPayload:
   - {user_id: bob, state: start, expires_ms: 6000}
 TypingSendPayload:

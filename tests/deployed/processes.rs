@@ -9,8 +9,9 @@ use hearth_stories::deployment::{Deployment, DeploymentGuard, Node, NodeRole, RE
 use hearth_stories::e2ee::{Offline, approve_commit_and_send};
 use hearth_stories::load::{Load, Pace};
 use hearth_stories::soak::{self, Until};
-use hearth_stories::{HANG_TIMEOUT, eventually, eventually_within};
-use serde_json::Value;
+use hearth_stories::user::User;
+use hearth_stories::{HANG_TIMEOUT, app, eventually, eventually_within};
+use serde_json::{Value, json};
 use test_cluster::Network;
 use wire::version::Feature;
 use wire::{Durability, TenantId, UserId};
@@ -94,6 +95,35 @@ async fn killing_the_owner_of_a_shard_loses_no_messages() {
     deployment.until_healthy().await;
     load.finish().await.assert_clean();
     Box::pin(devices_in_two_regions_exchange_encrypted_messages(&deployment)).await;
+    Box::pin(an_application_finds_lists_and_freezes_its_groups(&deployment)).await;
+}
+
+async fn an_application_finds_lists_and_freezes_its_groups(deployment: &Deployment) {
+    let [near, far] = [1, 2].map(|region| {
+        User::with_token(deployment.edges_from(region).remove(0), app::token("demo", "app:"))
+    });
+    let mut entries = Vec::new();
+    for durability in ["multi-region", "region"] {
+        let order = json!({
+            "name": "order",
+            "members": ["buyer"],
+            "external_id": durability,
+            "durability": durability,
+        });
+        let id = near.create_group(order.clone()).await;
+        let again = far.request("POST", "/v1/groups", order).await;
+        assert_eq!((again.status, &again.body["conversation_id"]), (200, &json!(id)));
+        far.request_ok("PATCH", &format!("/v1/groups/{id}"), json!({"frozen": true})).await;
+        assert_eq!(near.acting_as("buyer").try_send(&id).await, "forbidden");
+        let mut found = far.get(&format!("/v1/conversations?external_id={durability}")).await;
+        entries.push(found["conversations"][0].take());
+    }
+    eventually("each group once in the list", || async {
+        let listed = far.list("/v1/conversations?limit=4", "conversations").await;
+        let count = |entry| listed.iter().filter(|it| *it == entry).count();
+        entries.iter().all(|entry| count(entry) == 1).then_some(())
+    })
+    .await;
 }
 
 async fn devices_in_two_regions_exchange_encrypted_messages(deployment: &Deployment) {

@@ -128,6 +128,7 @@ impl Target {
         let planted = Planted::by(&self.ann()).await;
         self.kill();
         fs::write(self.dir().join("keys.json"), JWKS).unwrap();
+        fs::write(self.dir().join("check.secret"), hearth_stories::check::SECRET).unwrap();
         let (file, edits) = (self.dir().join("world.toml"), keys::edits());
         let mut world = fs::read_to_string(&file).unwrap();
         for (n, edit) in edits.iter().enumerate() {
@@ -173,7 +174,9 @@ async fn each_edit_by_itself_is_refused_or_keeps_all_data_in_the_embedded_store(
 #[ignore = "soak: world"]
 async fn each_edit_by_itself_is_refused_or_keeps_all_data_in_cassandra() {
     let services = "[media]\n[moderation]\n[compliance]\n";
-    let deployment = Deployment::with_world(&regional(&deployment::world()), services);
+    // The edits apply to the first issuer, which must be that of `regional`.
+    let world = deployment::world().replace(&hearth_stories::app::issuer("demo"), "");
+    let deployment = Deployment::with_world(&regional(&world), services);
     deployment.until_healthy().await;
     Box::pin(Target::Deployed(deployment).edit_every_key(true)).await;
 }

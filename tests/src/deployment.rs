@@ -48,11 +48,12 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 /// minutes.
 const FAILED_MAX: usize = 3;
 
-/// Returns the default world of `hearth up`, with limits that no test reaches.
+/// Returns the default world of `hearth up`, with limits that no test reaches and an app issuer.
 #[must_use]
 pub fn world() -> String {
     // Use fewer shards. Even idle shards put load on the servers, which all share this machine.
     crate::mesh::load_world("three-regions").replacen("# shards = 4", "shards = 2", 1)
+        + &crate::app::issuer("demo")
 }
 
 /// Nine nodes and three store servers.

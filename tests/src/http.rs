@@ -51,6 +51,21 @@ pub async fn request(
     token: Option<&str>,
     body: impl Into<Bytes>,
 ) -> Result<HttpResponse, String> {
+    let headers = Vec::from_iter(token.map(|token| ("authorization", format!("Bearer {token}"))));
+    request_with(method, base, path, headers, body.into()).await
+}
+
+/// Like [`request`], with any headers.
+///
+/// # Errors
+/// See [`request`].
+pub async fn request_with(
+    method: &str,
+    base: &str,
+    path: &str,
+    headers: Vec<(&'static str, String)>,
+    body: Bytes,
+) -> Result<HttpResponse, String> {
     let host = base.trim_start_matches("http://");
     let stream =
         net::Net::connect(&net::OsNet, host.parse().unwrap()).await.map_err(|e| e.to_string())?;
@@ -61,10 +76,10 @@ pub async fn request(
     let mut request =
         Request::builder().method(Method::from_bytes(method.as_bytes()).unwrap()).uri(path);
     request = request.header("host", host).header("content-type", "application/json");
-    if let Some(token) = token {
-        request = request.header("authorization", format!("Bearer {token}"));
+    for (name, value) in headers {
+        request = request.header(name, value);
     }
-    let response = sender.send_request(request.body(Full::new(body.into())).unwrap()).await;
+    let response = sender.send_request(request.body(Full::new(body)).unwrap()).await;
     let (head, body) = response.map_err(|e| e.to_string())?.into_parts();
     let body = body.collect().await.map_err(|e| e.to_string())?.to_bytes();
     driver.abort();

@@ -13,6 +13,7 @@
 //! - [`markers`] searches a data directory for values that should have been purged.
 //! - [`erasure`] fills an account with markers and erases it.
 //! - [`media`] is a raw client for the media routes.
+//! - [`check`] is an application's endpoint for send checks and webhooks.
 //! - [`push`] runs push receivers and collects their notifications.
 //! - [`silent_server`] accepts connections and never responds.
 //! - [`soak`] injects random faults into a deployment under load.
@@ -25,7 +26,9 @@
     reason = "this crate contains only test code"
 )]
 
+pub mod app;
 mod chat_logs;
+pub mod check;
 pub mod cut;
 pub mod deployment;
 pub mod doctor;

@@ -22,6 +22,8 @@ pub struct User {
     pub edge: String,
     pub token: String,
     pub retry: Retry,
+    /// The value of the `Hearth-User` header.
+    pub acting_user: Option<String>,
 }
 
 /// The failures that [`User::request`] retries. Each level includes the previous ones.
@@ -50,7 +52,7 @@ impl User {
 
     #[must_use]
     pub fn with_token(edge: String, token: String) -> Self {
-        Self { edge, token, retry: Retry::Disconnected }
+        Self { edge, token, retry: Retry::Disconnected, acting_user: None }
     }
 
     #[must_use]
@@ -64,6 +66,12 @@ impl User {
         Self { edge: mesh.edge(region), ..self.clone() }
     }
 
+    /// Returns the same caller with this percent-encoded id in `Hearth-User`.
+    #[must_use]
+    pub fn acting_as(&self, user: &str) -> Self {
+        Self { acting_user: Some(user.to_owned()), ..self.clone() }
+    }
+
     /// Opens a WebSocket session.
     pub async fn connect(&self) -> Socket {
         Socket::session(&self.edge, &self.token).await
@@ -71,7 +79,10 @@ impl User {
 
     /// Sends a request once. Returns `None` for a failure that this user retries.
     pub async fn attempt(&self, method: &str, path: &str, body: &Value) -> Option<HttpResponse> {
-        match http::try_call(method, &self.edge, path, &self.token, body).await {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let mut headers = vec![("authorization", format!("Bearer {}", self.token))];
+        headers.extend(self.acting_user.clone().map(|user| ("hearth-user", user)));
+        match http::request_with(method, &self.edge, path, headers, body.into()).await {
             Ok(response) if response.status == 503 && self.retry >= Retry::Unavailable => None,
             Ok(response) if response.status == 429 && self.retry >= Retry::RateLimited => None,
             Ok(response) => Some(response),

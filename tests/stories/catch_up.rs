@@ -33,7 +33,7 @@ impl Room {
     /// Sends a request as the owner. `{id}` in the path stands for the group.
     pub(crate) async fn call(&self, method: &str, path: &str, body: Value) -> Value {
         let owner =
-            User { edge: self.edge.clone(), token: self.owner.clone(), retry: Retry::RateLimited };
+            User::with_token(self.edge.clone(), self.owner.clone()).retrying(Retry::RateLimited);
         owner.request_ok(method, &path.replace("{id}", &self.id), body).await
     }
 

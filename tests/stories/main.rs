@@ -5,6 +5,7 @@
 
 mod agreements;
 mod amendments;
+mod app;
 mod attacks;
 mod bench;
 mod catch_up;

@@ -248,7 +248,8 @@ async fn reports_are_verified_by_franking(mesh: &Mesh) {
         assert_eq!(ned.user.request("POST", "/v1/reports", report).await.status, status);
     }
     let token = mesh.token_with_roles("demo", "mod", &["moderator"]);
-    let reports = User { edge: ned.user.edge, token, retry: Retry::RateLimited }
+    let reports = User::with_token(ned.user.edge, token)
+        .retrying(Retry::RateLimited)
         .get("/v1/moderation/reports")
         .await;
     assert_eq!(reports["reports"][0]["message"]["body"], "a threat");
@@ -262,11 +263,8 @@ async fn creation_follows_settings_and_blocks(mesh: &Mesh) {
         ("strict", "group", None, "forbidden"),
         ("strict", "group", Some("mls"), ""),
     ] {
-        let user = User {
-            edge: oli.user.edge.clone(),
-            token: mesh.tenant_token(tenant, "oli"),
-            retry: Retry::RateLimited,
-        };
+        let user = User::with_token(oli.user.edge.clone(), mesh.tenant_token(tenant, "oli"))
+            .retrying(Retry::RateLimited);
         let request = json!({"name": "g", "kind": kind, "encryption": encryption});
         assert_eq!(user.request("POST", "/v1/groups", request).await.code(), code, "{tenant}");
     }
@@ -343,7 +341,7 @@ async fn an_erased_user_is_in_no_handshake_or_key_package() {
     markers::assert_present(mesh.dir(), &[ERASED]);
 
     let token = mesh.token_with_roles("demo", "ada", &["tenant_admin"]);
-    let admin = User { edge: ann.user.edge.clone(), token, retry: Retry::RateLimited };
+    let admin = User::with_token(ann.user.edge.clone(), token).retrying(Retry::RateLimited);
     let erasure = admin.request_ok("POST", "/v1/erasures", json!({"user_id": ERASED})).await;
     eventually("the proposal", || async { ann.state(&active).await["proposals"].get(0).map(drop) })
         .await;

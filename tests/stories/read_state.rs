@@ -32,7 +32,7 @@ struct Member {
 async fn sign_in(edge: &str, name: &str) -> User {
     let body = json!({"user": name}).to_string();
     let response = http::request("POST", edge, "/v1/dev/token", None, body).await.unwrap();
-    User { edge: edge.to_owned(), token: text(&response.body["token"]), retry: Retry::Never }
+    User::with_token(edge.to_owned(), text(&response.body["token"])).retrying(Retry::Never)
 }
 
 /// Creates a group of the first user. The users are at different edges.

@@ -14,10 +14,9 @@ use serde_json::json;
 /// Returns users who are spread over the mesh's regions.
 fn users<const N: usize>(mesh: &Mesh, names: [&str; N]) -> [User; N] {
     let mut regions = mesh.regions().into_iter().cycle();
-    names.map(|name| User {
-        edge: mesh.edge(&regions.next().unwrap()),
-        token: mesh.token(name),
-        retry: Retry::RateLimited,
+    names.map(|name| {
+        User::with_token(mesh.edge(&regions.next().unwrap()), mesh.token(name))
+            .retrying(Retry::RateLimited)
     })
 }
 
@@ -68,10 +67,8 @@ async fn a_group_never_becomes_unmanageable() {
 async fn restrictions_survive_a_move_a_takeover_and_a_restart() {
     let mut mesh = Mesh::up_with(&["--no-services"]);
     let connect = |mesh: &Mesh| {
-        ["ann", "bob", "cid", "dan"].map(|name| User {
-            edge: mesh.edge("eu-west"),
-            token: mesh.token(name),
-            retry: Retry::RateLimited,
+        ["ann", "bob", "cid", "dan"].map(|name| {
+            User::with_token(mesh.edge("eu-west"), mesh.token(name)).retrying(Retry::RateLimited)
         })
     };
     let [ann, ..] = connect(&mesh);

@@ -1,5 +1,6 @@
 //! Tests of `hearth up --url`, the production server of a team.
 
+mod app_keys;
 mod https;
 mod server;
 

@@ -7,5 +7,5 @@ use hearth_stories::user::{Retry, User};
 /// mesh is overloaded or failing over.
 pub(crate) fn sign_in(mesh: &Mesh, region: usize, name: &str) -> User {
     let edge = mesh.edge(&mesh.regions()[region]);
-    User { edge, token: mesh.token(name), retry: Retry::RateLimited }
+    User::with_token(edge, mesh.token(name)).retrying(Retry::RateLimited)
 }

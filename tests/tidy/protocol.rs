@@ -60,7 +60,7 @@ fn every_route_is_described() {
     let mut findings: Vec<Finding> = Vec::new();
     for (route, file) in &served {
         if !described.contains(route) {
-            findings.push(Finding::new(file, format!("{route} is not in {}", described::OPENAPI)));
+            findings.push(Finding::new(file, format!("{route} is in no OpenAPI document")));
         }
     }
     for route in described.iter().filter(|route| !served.contains_key(*route)) {

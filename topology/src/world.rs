@@ -8,6 +8,7 @@ mod lifecycle;
 mod limits;
 mod naming;
 mod provider;
+mod send_check;
 mod tenancy;
 
 use std::sync::Arc;
@@ -22,6 +23,7 @@ pub use lifecycle::{ChangeRefused, RegionState};
 pub use limits::TenantLimits;
 pub use naming::NodeNameError;
 pub use provider::{ClaimValues, IdentityProvider, Jwks, PublicClient};
+pub use send_check::{CheckFailure, SendCheck};
 pub(crate) use tenancy::ReloadedTenants;
 pub use tenancy::Tenancy;
 
@@ -169,6 +171,8 @@ pub struct Tenant {
     pub limits: TenantLimits,
     /// Seconds during which an author can edit a message, or `None` for no limit.
     pub edit_window_s: Option<u32>,
+    /// The actions that users may take without the tenant's backend.
+    pub users_may: wire::users_may::UsersMay,
     /// The reactions that are accepted in addition to emoji, each in the form `:name:`.
     pub custom_reactions: Arc<[String]>,
     /// Whether the tenant has built-in accounts.
@@ -183,6 +187,8 @@ pub struct Tenant {
     pub erasure_grace_s: u32,
     /// Seconds between retention sweeps.
     pub sweep_s: u32,
+    /// The send check, if the tenant has one.
+    pub check: Option<Arc<SendCheck>>,
 }
 
 /// The configured properties of the link between two regions. They apply in both directions.

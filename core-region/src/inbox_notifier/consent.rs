@@ -7,7 +7,7 @@ use std::num::NonZeroUsize;
 
 use consumer::retry::retry_forever;
 use consumer::{ConsumerContext, ConsumerError};
-use conversation::consent::consenting_user;
+use conversation::consent::consenting_users;
 use conversation::log::LogFrame;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use lru::LruCache;
@@ -58,8 +58,10 @@ impl ConsentNotes {
                     self.noted.pop(&(conversation, user.clone()));
                 }
             }
-            let Some(user) = consenting_user(change) else { continue };
-            if self.noted.put((conversation, user.clone()), epoch) != Some(epoch) {
+            for user in consenting_users(change) {
+                if self.noted.put((conversation, user.clone()), epoch) == Some(epoch) {
+                    continue;
+                }
                 let since = StreamPosition { epoch, ver: change.ver };
                 let consented = Consented { conversation, since };
                 let note =

@@ -126,7 +126,7 @@ async fn notify(
                 .cloned(),
         );
     }
-    users.retain(|user| Viewer::member(user).notices(message));
+    users.retain(|user| !user.is_app() && Viewer::member(user).notices(message));
 
     let at = StreamPosition { epoch: change.epoch, ver: change.ver };
     let position = MessagePosition { conversation, seq, thread, ts_ms: change.ts_ms, at };

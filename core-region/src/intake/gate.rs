@@ -2,6 +2,8 @@
 //! topology determines what these may request. The checks are pure functions, and every frame of
 //! every stream passes them before it reaches the owner task.
 
+mod reservations;
+
 use topology::World;
 use topology::world::ServeDecision;
 use wire::codec::Unknown;
@@ -93,6 +95,9 @@ pub(crate) fn check(
     peer: &NodeId,
     frame: &ToOwner,
 ) -> Result<(), Refusal> {
+    if let Some(table) = reservations::external_id_table(world, frame) {
+        return check_shard(world, shard, &table);
+    }
     // Tables contain secrets, and an edge may be outside the zone.
     if let ToOwner::Query { conversation, .. } | ToOwner::Watch { conversation, .. } = frame
         && conversation.kind == ConversationKind::Registry
@@ -102,28 +107,7 @@ pub(crate) fn check(
     match frame {
         ToOwner::Command { actor, conversation, command, .. } => {
             check_shard(world, shard, conversation)?;
-            match command {
-                Command::User(command) => {
-                    check_tenant_zone(world, shard, actor)?;
-                    check_user_command(world, conversation, actor, command)
-                }
-                Command::Mesh(command) => {
-                    if !matches!(command, MeshCommand::Write(write) if is_edge_entry(conversation, &write.key))
-                    {
-                        reject_edges(peer.role)?;
-                    }
-                    if peer.role == NodeRole::Worker
-                        && (command.is_transfer() || matches!(command, MeshCommand::Move { .. }))
-                    {
-                        return Err(refuse(
-                            ErrorCode::Forbidden,
-                            "a worker may not move conversations",
-                        ));
-                    }
-                    check_mesh_command(world, shard, conversation, actor, command)
-                }
-                Command::Unknown(unknown) => Err(unknown_type("a command", unknown)),
-            }
+            check_command(world, shard, peer.role, conversation, actor, command)
         }
         ToOwner::Query { actor, conversation, query, .. } => {
             check_shard(world, shard, conversation)?;
@@ -143,6 +127,39 @@ pub(crate) fn check(
             check_tenant_zone(world, shard, actor)
         }
         ToOwner::Unwatch { .. } | ToOwner::Unsupported { .. } | ToOwner::Unknown(_) => Ok(()),
+    }
+}
+
+fn check_command(
+    world: &World,
+    shard: &ShardId,
+    peer: NodeRole,
+    conversation: &ConversationId,
+    actor: &Actor,
+    command: &Command,
+) -> Result<(), Refusal> {
+    match command {
+        Command::User(command) => {
+            check_tenant_zone(world, shard, actor)?;
+            check_user_command(world, conversation, actor, command)
+        }
+        Command::Mesh(command) => {
+            if !matches!(command, MeshCommand::Write(write) if is_edge_entry(conversation, &write.key))
+            {
+                reject_edges(peer)?;
+            }
+            if peer == NodeRole::Worker
+                && (command.is_transfer() || matches!(command, MeshCommand::Move { .. }))
+            {
+                return Err(refuse(ErrorCode::Forbidden, "a worker may not move conversations"));
+            }
+            check_mesh_command(world, shard, conversation, actor, command)
+        }
+        Command::DryRun { command, .. } => {
+            require_supported(command.client_msg_id().is_some())?;
+            check_command(world, shard, peer, conversation, actor, command)
+        }
+        Command::Unknown(unknown) => Err(unknown_type("a command", unknown)),
     }
 }
 
@@ -289,7 +306,7 @@ fn edges_only(role: NodeRole, message: &str) -> Result<(), Refusal> {
 }
 
 /// Edges keep MQTT sessions and the homes of new groups in the user's own stream, and may access no
-/// other table entries.
+/// other entries there.
 fn is_edge_entry(conversation: &ConversationId, key: &str) -> bool {
     conversation.kind == ConversationKind::User
         && (wire::mqtt::owns_key(key) || key.starts_with(conversation::inbox::NEW_GROUP_PREFIX))
@@ -339,7 +356,9 @@ fn check_user_command(
         }
         // The sequencer checks the kind of conversation, and that a user stream is the actor's.
         UserCommand::Mls(_) => id.kind.is_chat() || id.kind == ConversationKind::User,
-        UserCommand::RemoveReactions { .. } | UserCommand::Follow { .. } => id.kind.is_chat(),
+        UserCommand::RemoveReactions { .. }
+        | UserCommand::Follow { .. }
+        | UserCommand::Stream { .. } => id.kind.is_chat(),
         UserCommand::Register
         | UserCommand::SignIn
         | UserCommand::AdoptName(_)

@@ -79,7 +79,7 @@ fn requester(input: &Input) -> (Requester, Option<UserId>) {
     match &input.request {
         OwnerRequest::Command {
             actor,
-            command: Command::User(_) | Command::Mesh(MeshCommand::Post(_)),
+            command: Command::User(_) | Command::DryRun { .. } | Command::Mesh(MeshCommand::Post(_)),
             ..
         }
         | OwnerRequest::Signal { actor, .. }

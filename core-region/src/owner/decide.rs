@@ -81,6 +81,7 @@ impl Decider {
     ) {
         self.mark_fork(entry);
         let command = maybe_drop_precondition(command);
+        let is_advisory = matches!(command, Command::DryRun { is_confirmed: false, .. });
         let outcome = if matches!(command, Command::Mesh(MeshCommand::Move { .. }))
             && self.progress.has_forks()
         {
@@ -102,6 +103,9 @@ impl Decider {
             let decision = entry.conversation.decide(context, actor, command, duplicate);
             self.outcome(entry, decision, Some(&actor.user))
         };
+        if is_advisory && matches!(outcome, Ok(Answer::Noted)) {
+            return to.reply(outcome);
+        }
         self.reply(entry, to, outcome);
     }
 

@@ -5,7 +5,7 @@ use conversation::log::LogFrame;
 use conversation::moving::redirects::Redirect;
 use conversation::shard::Term;
 use tokio::sync::mpsc;
-use wire::command::{Answer, Command, MeshCommand, Query, Refusal};
+use wire::command::{Answer, Command, MeshCommand, Query, Refusal, UserCommand};
 use wire::{ConversationId, Durability, ErrorCode, NodeId, Slot};
 
 use super::OwnerOptions;
@@ -23,6 +23,7 @@ use super::receipts::Receipts;
 use super::relocation::Relocation;
 use super::rights;
 use super::scrub::Scrubs;
+use super::streaming;
 use super::watch::{self, Watch, Watches};
 use crate::feed::Feed;
 use crate::feed::replay::{self, After};
@@ -278,6 +279,15 @@ impl Dispatch {
             OwnerRequest::Command { rid, command, .. } if self.expires_early(entry, &command) => {
                 let message = "the expiring messages have not reached every region yet";
                 outbox.reply(rid, Err(Refusal::new(ErrorCode::HomeUnavailable, message)));
+            }
+            OwnerRequest::Command {
+                rid,
+                actor,
+                command: Command::User(UserCommand::Stream { active, draft }),
+                ..
+            } => {
+                let to = ReplyTo { outbox, rid };
+                streaming::serve(&mut self.decider, &self.feed, entry, to, actor, active, draft);
             }
             OwnerRequest::Command { rid, actor, command, trace, .. } => {
                 let (to, before) = (ReplyTo { outbox, rid }, self.decider.pending.changes());

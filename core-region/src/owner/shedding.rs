@@ -8,7 +8,7 @@
 
 use limits::overload::{Overload, Work};
 use tokio::time::Instant;
-use wire::command::{Query, Refusal};
+use wire::command::{Answer, Command, Query, Refusal, UserCommand};
 use wire::{ErrorCode, ShardId};
 
 use crate::input::{Input, OwnerRequest};
@@ -81,6 +81,14 @@ impl Shedding {
 
     /// Rejects the request if it is being shed, and otherwise returns it.
     pub(super) fn admit(&self, input: Input) -> Option<Input> {
+        if let OwnerRequest::Command { rid, command, .. } = &input.request
+            && matches!(command, Command::User(UserCommand::Stream { .. }))
+            && self.sheds(Work::Typing)
+        {
+            metrics::counter!("hearth_signals_shed_total").increment(1);
+            input.from.reply(*rid, Ok(Answer::Noted));
+            return None;
+        }
         if !(is_read(&input.request) && self.sheds(Work::Reads)) {
             return Some(input);
         }

@@ -10,9 +10,9 @@ use store::{InboxLine, Store, StoreError};
 use wire::change::Activity;
 use wire::command::{Actor, Answer, InboxItem, MeshCommand};
 use wire::limits::ACTIVITIES_PER_NOTE;
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, UserId, codec};
 
-use super::{Pages, READ_TIMEOUT};
+use super::{Pages, READ_TIMEOUT, count_fitting};
 use consumer::retry::retry_within;
 
 /// Minimum number of activity times that a search must have read before they are written back to
@@ -77,6 +77,7 @@ impl Pages {
         }
         let (mut lines, next) = search.page(now_ms);
         self.fill(&actor.user, &blocked, search.inbox(), &mut lines, read, is_badge).await?;
+        let next = truncate(&mut lines).and_then(|last| search.cursor_after(last, now_ms)).or(next);
         self.save_activity(stream, &actor, &search.take_notes());
         Ok(Answer::Recent { lines, next })
     }
@@ -187,6 +188,9 @@ impl Pages {
             (item.read_seq, item.preview_ver) = (line.read_seq, line.preview_ver);
             line.threads = inbox.thread_cursors(item.conversation);
             line.skips_replies = is_badge;
+            if is_badge {
+                line.app_settings.clear();
+            }
             filled.push(item);
             lines.push(line);
         }
@@ -204,4 +208,13 @@ impl Pages {
         }
         Ok(())
     }
+}
+
+/// Shortens a page that its `meta` has made too large for one response, and returns its new last
+/// conversation. Returns `None` if the whole page fits.
+pub(super) fn truncate(lines: &mut Vec<InboxItem>) -> Option<ConversationId> {
+    let fitting = count_fitting(lines.iter().map(codec::size));
+    let is_shortened = fitting < lines.len();
+    lines.truncate(fitting);
+    lines.last().filter(|_| is_shortened).map(|line| line.conversation)
 }

@@ -38,7 +38,7 @@ impl ReceiptsRead {
     ) -> Self {
         let conversation = state.id();
         if conversation.kind == ConversationKind::Channel {
-            let members = vec![reader.user.clone()];
+            let members = Vec::from_iter((!reader.is_app()).then(|| reader.user.clone()));
             return Self { conversation, reader, members, seq: None, world };
         }
         let members = state.members().keys().cloned().collect();

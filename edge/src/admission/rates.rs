@@ -59,6 +59,8 @@ pub(crate) struct RateLimits {
 struct TenantBuckets {
     people: Buckets,
     bots: Buckets,
+    /// The only bucket of the tenant's backend.
+    app: DirectLimiter,
     /// An edge cannot verify the URL of an incoming webhook. It therefore checks this bucket before
     /// it forwards a post and charges it only on success, so that invalid posts cost nothing.
     all_sends: Option<Mutex<TokenBucket>>,
@@ -99,7 +101,7 @@ impl TenantBuckets {
             let burst = quota.burst_size().get();
             Mutex::new(TokenBucket::new(quota.replenish_interval(), burst, Instant::now()))
         });
-        Self { all_sends, people, bots }
+        Self { all_sends, app: direct(people.quotas.app), people, bots }
     }
 
     fn for_user(&self, user: Option<&UserId>) -> &Buckets {
@@ -128,7 +130,8 @@ impl Buckets {
 
     /// Returns the quota for a kind of regional usage, or `None` if it is no longer limited.
     fn quota(&self, kind: &str) -> Option<Quota> {
-        let Quotas { sends, all_sends, conversations, members, requests, frames } = self.quotas;
+        let Quotas { sends, all_sends, conversations, members, requests, frames, app } =
+            self.quotas;
         match kind {
             SEND => Some(sends),
             ALL_SENDS => all_sends,
@@ -136,6 +139,7 @@ impl Buckets {
             REQUEST | CONNECT => Some(requests),
             CONVERSATION => Some(conversations),
             MEMBERS => Some(members),
+            APP => Some(app),
             _ => None,
         }
     }
@@ -149,6 +153,10 @@ const REQUEST: &str = "request";
 const CONNECT: &str = "connect";
 const CONVERSATION: &str = "conversation";
 const MEMBERS: &str = "members";
+/// The requests of a tenant's backend.
+const APP: &str = "app";
+/// The requests that a message of the backend costs in addition while messages are shed.
+const APP_SHEDDING_COST: NonZeroU32 = NonZeroU32::new(9).expect("the value is non-zero");
 
 /// The bucket that a request is charged to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -208,9 +216,10 @@ impl RateLimits {
     }
 
     /// Returns the per-user byte rate for history: one average page for each allowed request.
-    pub(crate) fn history_bytes_per_second(&self, tenant: &TenantId) -> u32 {
-        let requests = u32::from(self.limits(tenant).requests_per_minute);
-        requests.saturating_mul(HISTORY_BYTES_PER_REQUEST) / 60
+    pub(crate) fn history_bytes_per_second(&self, actor: &Actor) -> u32 {
+        let limits = self.limits(&actor.tenant);
+        let limits = if actor.is_backend() { limits.for_app() } else { limits };
+        u32::from(limits.requests_per_minute).saturating_mul(HISTORY_BYTES_PER_REQUEST) / 60
     }
 
     /// Charges a request to its user.
@@ -220,6 +229,9 @@ impl RateLimits {
     pub(crate) fn acquire(&self, actor: &Actor, request: RequestKind) -> Result<(), Refusal> {
         // Unknown tenants are rejected elsewhere.
         let Some(tenant) = self.tenant_buckets(&actor.tenant) else { return Ok(()) };
+        if actor.is_backend() {
+            return self.acquire_for_app(&actor.tenant, &tenant.app, request);
+        }
         let buckets = tenant.for_user(Some(&actor.user));
         let (user, is_shedding) = (&actor.user, self.is_shedding.load(Ordering::Relaxed));
         let key = &buckets.hasher.hash_one(user);
@@ -256,6 +268,26 @@ impl RateLimits {
         })
     }
 
+    /// The backend pays once for each HTTP request, whatever that request does.
+    fn acquire_for_app(
+        &self,
+        tenant: &TenantId,
+        bucket: &DirectLimiter,
+        request: RequestKind,
+    ) -> Result<(), Refusal> {
+        if matches!(request, RequestKind::Request | RequestKind::Connect) {
+            let local = bucket.check().map_err(|wait| retry_delay(&wait));
+            let result = local.and_then(|()| self.regional.acquire(tenant, None, APP, 1));
+            return result
+                .map_err(|wait| rate_limited(wait.max(RETRY_MIN), REQUEST, "requests from app:"));
+        }
+        let is_shed = request == RequestKind::Send && self.is_shedding.load(Ordering::Relaxed);
+        if is_shed && matches!(bucket.check_n(APP_SHEDDING_COST), Ok(Err(_))) {
+            return Err(shedding::overloaded(1_000));
+        }
+        Ok(())
+    }
+
     fn acquire_all_sends(
         &self,
         tenant: &TenantId,
@@ -267,8 +299,11 @@ impl RateLimits {
     }
 
     /// Charges a change of members to the tenant's send rate, because it is delivered like a message.
-    pub(crate) fn acquire_for_tenant(&self, tenant: &TenantId) -> Result<(), Refusal> {
-        let Some(buckets) = self.tenant_buckets(tenant) else { return Ok(()) };
+    pub(crate) fn acquire_for_tenant(&self, actor: &Actor) -> Result<(), Refusal> {
+        let tenant = &actor.tenant;
+        let Some(buckets) = self.tenant_buckets(tenant).filter(|_| !actor.is_backend()) else {
+            return Ok(());
+        };
         self.acquire_all_sends(tenant, &buckets).map_err(tenant_limited)
     }
 

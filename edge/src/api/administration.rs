@@ -11,7 +11,7 @@ use crate::extract::User;
 use crate::problem::internal;
 use crate::shared::Shared;
 
-fn administers(user: &User) -> bool {
+pub(super) fn administers(user: &User) -> bool {
     rights::check_tenant(&user.claims.roles, Action::AdministerGroups).is_ok()
 }
 
@@ -22,7 +22,7 @@ pub(super) fn view_query(user: &User, members_after: Option<UserId>) -> Query {
 
 /// Returns whether the user's tenant role may overcome the rejection of a change.
 pub(super) fn overrides(user: &User, id: ConversationId, refusal: &Refusal) -> bool {
-    let lacks_right = [ErrorCode::Forbidden, ErrorCode::NotAMember].contains(&refusal.code);
+    let lacks_right = [ErrorCode::Forbidden, id.non_member_code()].contains(&refusal.code);
     lacks_right && id.kind.has_roles() && administers(user)
 }
 

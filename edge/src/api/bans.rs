@@ -5,11 +5,13 @@ use std::sync::Arc;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use http::StatusCode;
+use tasks::clock::unix_ms;
 use wire::change::RestrictionKind;
 use wire::client::rights::{BanEntry, BansResponse, PermissionsResponse, PutBan};
 use wire::command::{Answer, Permission, Query, UserCommand};
 use wire::{ErrorCode, UserId};
 
+use super::successors;
 use crate::admission::rates::RequestKind;
 use crate::extract::{
     Json, PathParam, PathParams, User, UserQuery, UsersPage, conversation, user_id,
@@ -79,6 +81,12 @@ async fn restrict(
 ) -> Result<StatusCode, Refused> {
     let id = conversation(shared, &user, id)?;
     let target = user_id(target)?;
+    if user.actor.is_app()
+        && kind == Some(RestrictionKind::Ban)
+        && until_ms.is_none_or(|ms| ms > unix_ms())
+    {
+        Box::pin(successors::prepare_ban(shared, &user.actor, id, &target)).await?;
+    }
     let command = if kind.is_some() && shared.auth.erased.contains(&user.actor.tenant, &target) {
         // An erased user needs no restriction. This checks the caller's role without storing the id.
         UserCommand::Restrict { user: UserId::erased(), kind: None, until_ms: None }

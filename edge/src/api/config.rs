@@ -44,6 +44,7 @@ const FEATURES: &[&str] = &[
     "presence",
     "resume",
     "channels",
+    "app",
 ];
 
 /// `GET /v1/config`. The list of edges is public, because each edge checks tokens itself.
@@ -104,6 +105,9 @@ pub(super) async fn dev_token(
     let DevTokenRequest { user, tenant, roles, email } =
         Json::from_request(request, &shared).await?.0;
     let user = user_id(&user)?;
+    if user.has_app_prefix() {
+        return Err(Refused::bad_request("user: only an application's key can sign for app:"));
+    }
     if !roles.iter().all(|role| service::TENANT_ROLES.contains(&role.as_str())) {
         let known = service::TENANT_ROLES.join(", ");
         return Err(Refused::bad_request(format!("roles: each must be one of {known}")));

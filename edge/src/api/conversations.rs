@@ -6,16 +6,18 @@ use std::time::Duration;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use conversation::rights::users_may;
 use http::StatusCode;
 use serde::Deserialize;
 use wire::client::event::GroupPayload;
 use wire::client::http::{ChangeMembers, CreateGroup, OpenConversation};
 use wire::client::mls::{E2ee, Encryption};
 use wire::command::{Actor, Administration, Answer, Query, Refusal, UserCommand};
+use wire::users_may::Ability;
 use wire::{ClientMsgId, ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
 use super::group_ids::NewGroup;
-use super::{administration, directory, successors};
+use super::{administration, directory, external_ids, successors};
 use crate::admission::pacing::{MEMBER_CHANGE_WEIGHT, Paced};
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, User, UserQuery, user_id, user_ids};
@@ -27,7 +29,7 @@ use crate::shared::Shared;
 
 /// Timeout for counting a user's conversations before a new one is created.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
-const VIEW: Query = Query::View { members_after: None };
+pub(super) const VIEW: Query = Query::View { members_after: None };
 
 pub(super) fn group_payload(
     shared: &Shared,
@@ -51,6 +53,9 @@ pub(crate) async fn open(
         ));
     }
     let peer = user_id(&request.user_id)?;
+    if user.actor.is_app() || peer.has_app_prefix() {
+        return Err(Refused::bad_request("app: cannot be in a direct conversation"));
+    }
     let id = shared.env.world.direct_id(&user.actor.tenant, &user.actor.user, &peer);
     let id = id.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
     let id = if request.encryption.is_some() { id.encrypted() } else { id };
@@ -72,6 +77,8 @@ pub(crate) async fn open(
             return Ok(JsonResponse(group).into_response());
         }
     }
+    // The route checks this too, but the steps before it would reveal whether the user exists.
+    users_may::check(shared.env.world.users_may(&user.actor), Ability::CreateDirect)?;
     check_encryption(&shared, &user.actor, id.kind, request.encryption)?;
     shared.admission.rates.acquire(&user.actor, RequestKind::Conversation)?;
     check_conversation_quota(&shared, &user.actor).await?;
@@ -149,23 +156,15 @@ pub(crate) async fn create_group(
     user: User,
     Json(request): Json<CreateGroup>,
 ) -> Result<(StatusCode, JsonResponse<GroupPayload>), Refused> {
+    users_may::check(shared.env.world.users_may(&user.actor), Ability::CreateGroup)?;
+    if let Some(external_id) = &request.external_id {
+        return Box::pin(external_ids::create(&shared, &user, external_id, &request)).await;
+    }
+    let (group, home) = new_group(&shared, &user, &request)?;
     let settings = request.settings();
-    directory::check_settings(&shared, &user.actor, &settings)?;
-    let key = request.client_group_id.as_deref().map(ClientMsgId::new).transpose();
-    let key = key.map_err(|_| {
-        Refused::bad_request("client_group_id: must be 1 to 64 of A-Z, a-z, 0-9, _ and -")
-    })?;
-    let CreateGroup { name, members, kind, home_region, durability, encryption, .. } = request;
-    let kind = kind.unwrap_or(ConversationKind::Group);
-    check_kind(kind)?;
-    check_encryption(&shared, &user.actor, kind, encryption)?;
+    let CreateGroup { name, members, home_region, .. } = request;
     let members = user_ids(&members)?;
-    let home = choose_home(&shared, &user, home_region.as_deref())?;
     let tenant = shared.env.world.tenancy(&user.actor.tenant);
-    let durability =
-        durability.or(tenant.map(|tenant| tenant.durability)).unwrap_or(wire::Durability::Region);
-    let is_encrypted = encryption.is_some();
-    let group = NewGroup { creator: &user.actor, key, kind, durability, is_encrypted };
     let earlier = group.earlier(&shared).await?;
     if let Some(id) = earlier {
         match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
@@ -174,11 +173,9 @@ pub(crate) async fn create_group(
             view => return Ok((StatusCode::OK, JsonResponse(group_payload(&shared, view)?.0))),
         }
     }
-    let id = earlier.or_else(|| group.id_in(&shared.env.world, home)).ok_or_else(|| {
-        Refused::bad_request(format!(
-            "the tenant's zone does not offer durability {durability}: it has too few regions"
-        ))
-    })?;
+    let id = earlier
+        .or_else(|| group.id_in(&shared.env.world, home))
+        .ok_or_else(|| group.not_offered())?;
     shared.admission.rates.acquire(&user.actor, RequestKind::Conversation)?;
     charge_added_members(&shared, &user, &members)?;
     check_conversation_quota(&shared, &user.actor).await?;
@@ -191,6 +188,27 @@ pub(crate) async fn create_group(
     let answer =
         own_membership::change(&shared.route, id, &user.actor, command, Membership::Joined).await;
     Ok((StatusCode::CREATED, JsonResponse(group_payload(&shared, answer)?.0)))
+}
+
+/// Applies the tenant's rules and defaults to a request, and chooses the group's home.
+pub(super) fn new_group<'a>(
+    shared: &Shared,
+    user: &'a User,
+    request: &CreateGroup,
+) -> Result<(NewGroup<'a>, RegionId), Refused> {
+    directory::check_settings(shared, &user.actor, &request.settings())?;
+    let key = request.client_group_id.as_deref().map(ClientMsgId::new).transpose();
+    let key = key.map_err(|_| {
+        Refused::bad_request("client_group_id: must be 1 to 64 of A-Z, a-z, 0-9, _ and -")
+    })?;
+    let kind = request.kind.unwrap_or(ConversationKind::Group);
+    check_kind(kind)?;
+    check_encryption(shared, &user.actor, kind, request.encryption)?;
+    let home = choose_home(shared, user, request.home_region.as_deref())?;
+    let default = shared.env.world.tenancy(&user.actor.tenant).map(|tenant| tenant.durability);
+    let durability = request.durability.or(default).unwrap_or(wire::Durability::Region);
+    let is_encrypted = request.encryption.is_some();
+    Ok((NewGroup { creator: &user.actor, key, kind, durability, is_encrypted }, home))
 }
 
 /// Checks that a conversation of this kind can be created.
@@ -208,6 +226,9 @@ pub(super) async fn check_conversation_quota(
     shared: &Shared,
     actor: &Actor,
 ) -> Result<(), Refused> {
+    if actor.is_app() {
+        return Ok(());
+    }
     let max = shared.admission.rates.limits(&actor.tenant).conversations_per_user;
     let Some(user_stream) = shared.env.world.user_stream_id(&actor.tenant, &actor.user) else {
         return Ok(());
@@ -275,8 +296,10 @@ pub(crate) async fn view(
     let id = path.conversation(&shared, &user)?;
     let members_after = members_after.as_deref().map(user_id).transpose()?;
     let query = administration::view_query(&user, members_after);
-    let answer = shared.route.query(id, Some(user.actor), query).await;
-    Ok(JsonResponse(group_payload(&shared, answer)?.0))
+    let answer = shared.route.query(id, Some(user.actor.clone()), query).await;
+    let (group, _) = group_payload(&shared, answer)?;
+    shared.app_audit.record_read(&user.actor, id)?;
+    Ok(JsonResponse(group))
 }
 
 /// `POST /v1/groups/{id}/members`
@@ -297,12 +320,14 @@ pub(crate) async fn change_members(
     known_users::check(&shared.admission, &shared.route, &user.actor, &add).await?;
     shared.admission.pace(&user.actor, Paced::Members, MEMBER_CHANGE_WEIGHT).await;
     user.reauthenticate(&shared).await?;
-    shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
+    shared.admission.rates.acquire_for_tenant(&user.actor)?;
     let joined = add.contains(&user.actor.user).then_some(Membership::Joined);
     let left = remove.contains(&user.actor.user).then_some(Membership::Left);
     let affected: Vec<UserId> =
         roles.iter().map(|(user, _)| user).chain(&remove).cloned().collect();
-    let barred = if affected.contains(&user.actor.user) && id.kind.has_roles() {
+    let may_remove_last_owner =
+        affected.iter().any(|it| *it == user.actor.user || user.actor.is_app());
+    let barred = if may_remove_last_owner && id.kind.has_roles() {
         Box::pin(successors::barred(&shared, &user.actor, id, &affected)).await?
     } else {
         Vec::new()

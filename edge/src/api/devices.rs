@@ -133,7 +133,7 @@ pub(crate) async fn remove(
     User { actor, .. }: User,
     PathParams([device]): PathParams<1>,
 ) -> Result<StatusCode, Refused> {
-    let device = DeviceId::new(device).map_err(|error| Refused::bad_request(error.to_string()))?;
+    let device = wire::command::client_device(&device)?;
     let user = UserKey { tenant: actor.tenant.clone(), user: actor.user.clone() };
     let is_remote = actor.device.as_ref() != Some(&device);
     if !is_remote {

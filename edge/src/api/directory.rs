@@ -17,7 +17,7 @@ use crate::shared::Shared;
 const CURSOR_BYTES_MAX: usize = 2_048;
 
 pub(super) fn check_enabled(shared: &Shared, actor: &Actor) -> Result<(), Refused> {
-    if shared.env.world.has_directory(&actor.tenant) {
+    if shared.env.world.shows_directory(actor) {
         return Ok(());
     }
     Err(Refused::new(ErrorCode::Forbidden, "the directory is disabled for your tenant"))

@@ -3,14 +3,17 @@
 //! With a `client_group_id` the ID is derived, so the shard owner deduplicates retries. An ID also
 //! contains the home region, which by default depends on the edge. The creator's inbox is therefore
 //! searched for the IDs that the edges of other regions would have chosen. Attempts that overlap
-//! agree on the home through a conditional write to the creator's stream.
+//! agree on the home through a conditional write to the creator's stream. A backend's rate could
+//! fill that stream, so its writes are spread over the tables of external ids.
 
 use std::time::Duration;
 
+use conversation::external_ids;
 use conversation::inbox::NEW_GROUP_PREFIX;
+use futures_util::future::join_all;
 use tasks::clock::unix_ms;
 use topology::World;
-use wire::command::{Actor, Answer, Query, Refusal, TableWrite};
+use wire::command::{Actor, Answer, Query, Refusal};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Durability, ErrorCode, RegionId};
 
 use crate::client::mqtt::table_write;
@@ -45,6 +48,14 @@ impl NewGroup<'_> {
         Some(if is_encrypted { id.encrypted() } else { id })
     }
 
+    /// Returns the error for a group that [has no ID](Self::id_in) in a valid home.
+    pub(super) fn not_offered(&self) -> Refused {
+        let durability = self.durability;
+        Refused::bad_request(format!(
+            "the tenant's zone does not offer durability {durability}: it has too few regions"
+        ))
+    }
+
     /// Returns the group that an earlier request with the same key has created.
     pub(super) async fn earlier(&self, shared: &Shared) -> Result<Option<ConversationId>, Refused> {
         if self.key.is_none() {
@@ -54,6 +65,9 @@ impl NewGroup<'_> {
         let stream = super::people::user_stream_id(shared, self.creator, &self.creator.user)?;
         let zone = world.zone(stream.shard.zone).ok_or_else(internal)?;
         let candidates = zone.regions.iter().filter_map(|home| self.id_in(world, *home)).collect();
+        if self.creator.is_app() {
+            return Ok(Box::pin(find_existing(shared, self.creator, candidates)).await?);
+        }
         let query = Query::InboxEntry { candidates };
         let answer = shared.route.query(stream, Some(self.creator.clone()), query);
         match if_available(answer).await? {
@@ -72,33 +86,66 @@ impl NewGroup<'_> {
         let Self { creator, kind, durability, is_encrypted, .. } = *self;
         let world = &shared.env.world;
         let has_choice = world.zone(id.shard.zone).is_some_and(|zone| zone.regions.len() > 1);
-        let Some(key) = self.key.as_ref().filter(|_| has_choice) else { return Ok(id) };
+        let Some(key) = self.key.as_ref().filter(|_| has_choice) else {
+            return Ok(id);
+        };
         let scope = format!("{kind:?} {durability} {is_encrypted}");
         let hash = ConversationId::group_key(&creator.tenant, &creator.user, key.as_str(), &scope);
-        let key = format!("{NEW_GROUP_PREFIX}{:032x}", u128::from_be_bytes(hash));
-        let stream = super::people::user_stream_id(shared, creator, &creator.user)?;
-        let first = Box::pin(first_home(shared, creator, stream, &key, id.shard.home));
+        let hash = format!("{:032x}", u128::from_be_bytes(hash));
+        let first = Box::pin(first_home(shared, creator, &hash, id.shard.home));
         let home = if_available(first).await?.flatten();
         Ok(home.and_then(|home| self.id_in(world, home)).unwrap_or(id))
     }
+}
+
+/// Queries each candidate, because the stream of `app:` records nothing about its groups.
+async fn find_existing(
+    shared: &Shared,
+    app: &Actor,
+    candidates: Vec<ConversationId>,
+) -> Result<Option<ConversationId>, Refusal> {
+    let mut queries = Vec::new();
+    for id in &candidates {
+        queries.push(if_available(shared.route.query(
+            *id,
+            Some(app.clone()),
+            Query::Listing { is_admin: true },
+        )));
+    }
+    for (id, answer) in candidates.into_iter().zip(join_all(queries).await) {
+        match answer {
+            Ok(Some(_)) => return Ok(Some(id)),
+            Err(refusal) if refusal.code != ErrorCode::NotFound => return Err(refusal),
+            Ok(None) | Err(_) => {}
+        }
+    }
+    Ok(None)
 }
 
 /// Writes `home` to an entry unless it exists, and returns the home that the entry then has.
 async fn first_home(
     shared: &Shared,
     creator: &Actor,
-    stream: ConversationId,
-    key: &str,
+    hash: &str,
     home: RegionId,
 ) -> Result<Option<RegionId>, Refusal> {
-    let write = table_write(key, Some(home.0.to_string().into()), Some(0));
-    let write = TableWrite { expires_ms: Some(unix_ms() + RESERVATION_MS), ..write };
-    match shared.route.call(stream, OwnerRequest::Write(creator.clone(), write)).await {
+    let world = &shared.env.world;
+    let mut write = table_write(hash, Some(home.0.to_string().into()), Some(0));
+    write.expires_ms = Some(unix_ms() + RESERVATION_MS);
+    let (writer, table) = if creator.is_backend() {
+        write.table = external_ids::table(hash).ok_or_else(internal)?.into();
+        (Actor::app(creator.tenant.clone()), world.table_id(&creator.tenant, &write.table))
+    } else {
+        write.key = format!("{NEW_GROUP_PREFIX}{hash}").into();
+        (creator.clone(), world.user_stream_id(&creator.tenant, &creator.user))
+    };
+    let table = table.ok_or_else(internal)?;
+    let query = Query::Entries { prefix: write.key.clone(), after: None, limit: 1 };
+    match shared.route.call(table, OwnerRequest::Write(writer.clone(), write)).await {
         Err(refusal) if refusal.code == ErrorCode::Conflict => {}
         result => return result.map(|_| Some(home)),
     }
-    let query = Query::Entries { prefix: key.into(), after: None, limit: 1 };
-    let answer = shared.route.query(stream, Some(creator.clone()), query).await?;
+    let answer = shared.route.query(table, Some(writer), query).await?;
     let Answer::Entries { mut entries, .. } = answer else { return Err(internal()) };
     let value = entries.pop().and_then(|entry| entry.value);
     Ok(value.and_then(|value| str::from_utf8(&value).ok()?.parse().ok()).map(RegionId))

@@ -103,7 +103,7 @@ pub(crate) async fn join(
             .await
             .map_err(|_| exceeded)?;
     }
-    shared.admission.rates.acquire_for_tenant(&actor.tenant)?;
+    shared.admission.rates.acquire_for_tenant(actor)?;
     let command = UserCommand::JoinOpen { is_automatic: false };
     let answer =
         own_membership::change(&shared.route, id, actor, command, Membership::Joined).await;
@@ -121,6 +121,10 @@ pub(crate) async fn change_settings(
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let settings = request.clone().into_settings();
     directory::check_settings(&shared, &user.actor, &settings)?;
+    // The group would treat a tenant admin as an outsider.
+    if settings.iter().any(Setting::belongs_to_app) && administration::administers(&user) {
+        rights::check_app(&user.actor)?;
+    }
     // Other requests would fail anyway, and leave entries in the audit log.
     let may_override = settings.iter().all(Setting::concerns_joining)
         || request.auto_join.is_some()
@@ -142,7 +146,7 @@ pub(crate) async fn leave(
     path: PathParam,
 ) -> Result<StatusCode, Refused> {
     let id = path.conversation(&shared, &user)?;
-    shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
+    shared.admission.rates.acquire_for_tenant(&user.actor)?;
     shared.sign_ins.settled(&user.actor).await;
     let barred = Box::pin(successors::barred(&shared, &user.actor, id, &[])).await?;
     let leave = UserCommand::Leave { barred };

@@ -10,6 +10,8 @@ use axum::extract::State;
 use limits::overload::Work;
 use serde::Deserialize;
 use wire::ErrorCode;
+use wire::client::Meta;
+use wire::client::event::SettingsPayload;
 use wire::client::http::{InboxEntry, InboxResponse, LastEntry};
 use wire::command::{Answer, InboxCursor, InboxItem, InboxPreview, LastMessage};
 use wire::limits::{INBOX_PAGE_DEFAULT, INBOX_PAGE_MAX};
@@ -100,7 +102,8 @@ impl FromStr for Cursor {
 fn entry(item: InboxItem) -> InboxEntry {
     let unread = item.unread();
     let InboxItem { conversation, name, head_seq, read_seq, last_ts_ms, .. } = item;
-    let InboxPreview { last, mentions, counterpart, avatar, .. } = item.preview;
+    let InboxPreview { last, mentions, counterpart, avatar, app_settings, .. } = item.preview;
+    let SettingsPayload { external_id, frozen, .. } = SettingsPayload::new(&app_settings, &[]);
     let last = last.map(|last| LastEntry {
         seq: last.seq,
         sender: last.sender.to_string(),
@@ -123,5 +126,8 @@ fn entry(item: InboxItem) -> InboxEntry {
         avatar_media_id: avatar.map(Into::into),
         settings: item.settings.into(),
         encryption: wire::client::mls::Encryption::of(&conversation),
+        external_id,
+        meta: Meta::of_group(&app_settings),
+        frozen,
     }
 }

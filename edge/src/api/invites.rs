@@ -117,7 +117,7 @@ pub(crate) async fn join(
         check_conversation_quota(&shared, &user.actor),
         check_invite(&shared, &user.actor, &code),
     )?;
-    shared.admission.rates.acquire_for_tenant(&user.actor.tenant)?;
+    shared.admission.rates.acquire_for_tenant(&user.actor)?;
     let command = UserCommand::Join { key: code.key() };
     let id = code.conversation;
     let answer =

@@ -15,7 +15,6 @@ pub(crate) async fn limits(
     State(shared): State<Arc<Shared>>,
     user: User,
 ) -> JsonResponse<LimitsResponse> {
-    let tenant_limits = shared.admission.rates.limits(&user.actor.tenant);
     let TenantLimits {
         sends_per_second,
         sends_burst,
@@ -33,7 +32,8 @@ pub(crate) async fn limits(
         bot_sends_per_second: _,
         bot_sends_burst: _,
         bot_requests_per_minute: _,
-    } = if user.actor.user.is_bot() { tenant_limits.for_bots() } else { tenant_limits };
+        app_requests_per_second: _,
+    } = shared.admission.limits_of(&user.actor);
     let custom_reactions = shared.env.world.custom_reactions(&user.actor.tenant);
     JsonResponse(LimitsResponse {
         sends_per_second: sends_per_second.into(),
@@ -53,6 +53,7 @@ pub(crate) async fn limits(
         frame_bytes: limits::FRAME_BYTES as u64,
         body_bytes: limits::BODY_BYTES as u64,
         http_body_bytes: limits::HTTP_BODY_BYTES as u64,
+        users_may: shared.env.world.users_may(&user.actor).names(),
         custom_reactions: custom_reactions.unwrap_or_default().to_vec(),
         e2ee: shared.env.world.tenancy(&user.actor.tenant).map(|it| it.e2ee).unwrap_or_default(),
     })

@@ -89,13 +89,15 @@ async fn read(
             let history = History { shared, actor: &user.actor, id, at_least_ver };
             Box::pin(history.around(centre, limit)).await?
         }
-        None => shared.dispatcher.read(id, user.actor, query(limit), at_least_ver).await?,
+        None => shared.dispatcher.read(id, user.actor.clone(), query(limit), at_least_ver).await?,
     };
     let Answer::History { messages, head_seq, head_ver: ver, has_more, notes, first_seq } = answer
     else {
         return Err(internal().into());
     };
     page::check_ver(ver, at_least_ver)?;
+    shared.app_audit.record_read(&user.actor, id)?;
+
     let mut notes: HashMap<u64, MessageAnnotations> =
         notes.into_iter().map(|notes| (notes.seq, notes)).collect();
     let bytes = messages.iter().map(page::json_size).sum();
@@ -134,7 +136,7 @@ pub(crate) async fn send(
     attachments::resolve(&shared.env, &user.actor, id, &mut draft).await?;
     let mut command = UserCommand::Send(draft);
     shared.auth.erased.anonymize(&user.actor.tenant, &mut command);
-    let answer = shared.route.command(id, user.actor.clone(), command).await?;
+    let answer = shared.sessions.checks.submit(&user.actor, id, command, Some(&attempt)).await?;
     let Answer::Ack(ack) = answer else { return Err(internal().into()) };
     let write = Write::Sent { seq: ack.seq, ts_ms: ack.ts_ms };
     shared.dispatcher.own_writes.record(&user.actor, id, write);
@@ -229,10 +231,12 @@ pub(crate) async fn reactors(
     let (id, seq) = (conversation(&shared, &user, &id)?, extract::seq(&seq)?);
     let (after, limit) = page.bounds()?;
     let query = Query::Reactors { seq, emoji: emoji.into(), after, limit };
-    let Answer::Reactors { users, next } = shared.route.query(id, Some(user.actor), query).await?
+    let Answer::Reactors { users, next } =
+        shared.route.query(id, Some(user.actor.clone()), query).await?
     else {
         return Err(internal().into());
     };
+    shared.app_audit.record_read(&user.actor, id)?;
     let users = users.iter().map(ToString::to_string).collect();
     Ok(JsonResponse(ReactorsResponse { users, next: next.map(|user| user.to_string()) }))
 }
@@ -273,7 +277,8 @@ async fn change_message(
         command,
         UserCommand::Amend { amendment: Amendment::Edit(_) | Amendment::Delete, .. }
     );
-    let Answer::Ack(ack) = shared.route.command(id, user.actor.clone(), command).await? else {
+    let Answer::Ack(ack) = shared.sessions.checks.submit(&user.actor, id, command, None).await?
+    else {
         return Err(internal().into());
     };
     if is_revision {

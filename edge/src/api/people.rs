@@ -87,6 +87,9 @@ pub(crate) async fn change_me(
     User { actor, claims }: User,
     Json(patch): Json<PatchMe>,
 ) -> Result<JsonResponse<MePayload>, Refused> {
+    if patch.meta.is_some() && !actor.is_backend() {
+        return Err(Refused::new(ErrorCode::Forbidden, "only the application can change meta"));
+    }
     let sets_digest = patch.settings.as_ref().is_some_and(|it| it.email_digest.is_some());
     let (user_stream, user) = (own_stream(&shared, &actor)?, actor.user.clone());
     match shared
@@ -118,7 +121,7 @@ struct Profiles<'a> {
 impl<'a> Profiles<'a> {
     async fn new(shared: &'a Arc<Shared>, user: &'a User) -> Result<Self, Refused> {
         let viewer = &user.actor;
-        let has_directory = shared.env.world.has_directory(&viewer.tenant);
+        let has_directory = shared.env.world.shows_directory(viewer);
         let privacy = if consent::sees_all_profiles(has_directory, &user.claims.roles) {
             None
         } else {
@@ -206,7 +209,7 @@ async fn find(
     let cursor = params.cursor.as_deref();
     let (mut users, next) =
         directory::page(shared, actor, Catalog::Users, query, cursor, limit).await?;
-    users.retain(|user| !shared.auth.erased.rejects_user(&actor.tenant, user));
+    users.retain(|user| !user.is_app() && !shared.auth.erased.rejects_user(&actor.tenant, user));
     Ok((users, next))
 }
 
@@ -292,7 +295,7 @@ pub(crate) async fn configure(
             Err(refusal) if refusal.code == ErrorCode::NotAMember => {
                 // The user's stream learns of a join shortly after it happens.
                 check_member(&shared, &user.actor, conversation).await?;
-                retries.next().ok_or(refusal)?;
+                retries.next().filter(|_| !user.actor.is_app()).ok_or(refusal)?;
                 tokio::time::sleep(JOIN_BACKOFF).await;
             }
             Err(refusal) => return Err(refusal.into()),

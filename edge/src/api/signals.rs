@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use http::StatusCode;
 use limits::overload::Work;
+use tokio::sync::oneshot;
 use wire::ErrorCode;
 use wire::client::event::{ReceiptKind, TypingState};
 use wire::client::read_state::{PostReceipt, PostTyping};
@@ -18,7 +19,9 @@ use crate::delivery::own_writes::Write;
 use crate::delivery::receipts::{clear_mark, read_head};
 use crate::extract::{Json, PathParam, User};
 use crate::problem::{Refused, internal};
+use crate::route::unavailable;
 use crate::shared::Shared;
+use crate::streaming::Streaming;
 
 /// `POST /v1/conversations/{id}/receipts`
 pub(crate) async fn receipt(
@@ -67,16 +70,27 @@ pub(crate) async fn typing(
     State(shared): State<Arc<Shared>>,
     user: User,
     path: PathParam,
-    Json(PostTyping { state }): Json<PostTyping>,
+    Json(PostTyping { state, draft }): Json<PostTyping>,
 ) -> Result<StatusCode, Refused> {
     let (id, actor) = (path.conversation(&shared, &user)?, user.actor);
     shared.admission.rates.acquire(&actor, RequestKind::Frame)?;
+    let active = state == TypingState::Start;
+    if draft.is_some() {
+        // Waiting for the home keeps successive drafts in order, whichever edges they go to.
+        let (sender, response) = oneshot::channel();
+        let reply = Box::new(|result| drop(sender.send(result)));
+        shared.sessions.streaming.submit(&actor, id, active, draft, reply);
+        response.await.map_err(|_| unavailable())??;
+        return Ok(StatusCode::NO_CONTENT);
+    }
     if shared.admission.shedding.sheds(Work::Typing) {
         return Ok(StatusCode::NO_CONTENT);
     }
     read_head(&shared.route, &actor, id).await?;
-    let active = state == TypingState::Start;
-    if shared.typing.should_forward(&actor, id, active, shared.env.now_ms()) {
+    let is_due = shared.typing.should_forward(&actor, id, active, shared.env.now_ms());
+    if Streaming::may_end_reply(&actor, &id, active) {
+        shared.sessions.streaming.submit(&actor, id, active, None, Box::new(drop));
+    } else if is_due {
         shared.route.signal(actor, id, Signal::Typing { active });
     }
     Ok(StatusCode::NO_CONTENT)

@@ -1,6 +1,6 @@
 //! Finds the members who must not inherit a group, which does not know the state of their accounts.
 
-use wire::command::{Actor, Answer, Query, Refusal};
+use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::{ConversationId, UserId};
 
 use crate::problem::internal;
@@ -36,4 +36,21 @@ pub(super) async fn barred(
         }
     }
     Ok(barred)
+}
+
+/// Prepares a ban by `app:`, which may be that of the last owner. A ban has no list of barred
+/// successors, so the user is removed first if there are any.
+pub(super) async fn prepare_ban(
+    shared: &Shared,
+    app: &Actor,
+    id: ConversationId,
+    user: &UserId,
+) -> Result<(), Refusal> {
+    let remove = vec![user.clone()];
+    let barred = barred(shared, app, id, &remove).await?;
+    if barred.is_empty() {
+        return Ok(());
+    }
+    let removal = UserCommand::ChangeMembers { add: Vec::new(), remove, roles: Vec::new(), barred };
+    shared.route.command(id, app.clone(), removal).await.map(drop)
 }

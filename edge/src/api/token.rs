@@ -7,9 +7,8 @@ use axum::Json as JsonResponse;
 use axum::extract::{Request, State};
 use limits::overload::Work;
 use tasks::clock::unix_ms;
-use wire::DeviceId;
 use wire::client::http::{StreamTokenRequest, StreamTokenResponse};
-use wire::command::Actor;
+use wire::command::{Actor, client_device};
 
 use crate::extract::{Json, User};
 use crate::problem::Refused;
@@ -21,10 +20,7 @@ pub(crate) async fn stream_token(
     request: Request,
 ) -> Result<JsonResponse<StreamTokenResponse>, Refused> {
     let StreamTokenRequest { device_id } = Json::or_default(request, &shared).await?;
-    let device = device_id
-        .map(DeviceId::new)
-        .transpose()
-        .map_err(|error| Refused::bad_request(error.to_string()))?;
+    let device = device_id.as_deref().map(client_device).transpose()?;
     // Run the upgrade's checks here, because a browser cannot see why an upgrade was rejected.
     let actor = Actor { device: device.clone().or(user.actor.device), ..user.actor };
     shared.admission.check_session(&actor)?;

@@ -1,20 +1,24 @@
-//! Serves the web client at `/` and the TypeScript SDK at `/sdk/hearth.js`. These files are public
-//! and contain no tenant data.
+//! Serves the web client at `/` and, for `<hearth-chat>`, at `/embed`, and the scripts under
+//! `/sdk/`. These files are public and contain no tenant data.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::discovery::origin;
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::response::Response;
 use http::header::ACCESS_CONTROL_ALLOW_ORIGIN;
 use http::request::Parts;
-use http::{HeaderValue, Method};
+use http::{HeaderValue, Method, Uri};
+use static_files::Ancestors;
 use wire::ErrorCode;
 
 use crate::problem::Refused;
-use crate::shared::Shared;
+use crate::shared::{Origins, Shared};
+
+/// The only path that other pages may show in a frame.
+const EMBED_PATH: &str = "embed";
 
 /// Handles every path that matches no route.
 pub(super) async fn file(
@@ -25,6 +29,11 @@ pub(super) async fn file(
     let path =
         uri.path().strip_prefix('/').filter(|_| matches!(method, Method::GET | Method::HEAD));
     let path = path.ok_or_else(not_found)?.to_owned();
+    if path == EMBED_PATH {
+        let ancestors = ancestors(&shared.origins, &uri)?;
+        let page = shared.web.respond_in_frame("", &headers, &ancestors, || connect_src(&shared));
+        return Ok(page.ok_or_else(not_found)?.map(Body::from));
+    }
     let may_block = shared.web.may_block(&path);
     let respond = move || shared.web.respond(&path, &headers, || connect_src(&shared));
     let file = if may_block {
@@ -39,6 +48,23 @@ pub(super) async fn file(
         file.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
     }
     Ok(file.map(Body::from))
+}
+
+/// Checks the `origin` parameters, which name the pages around the frame. The browser verifies them
+/// through `frame-ancestors`, and the web client accepts messages only from the first.
+fn ancestors(allows: &Origins, uri: &Uri) -> Result<Ancestors, Refused> {
+    let parameters = Query::<Vec<(String, String)>>::try_from_uri(uri);
+    let parameters = parameters.map(|Query(it)| it).unwrap_or_default();
+    if parameters.is_empty() || parameters.iter().any(|(name, _)| name != "origin") {
+        return Err(Refused::bad_request("expected only `origin` parameters, and at least one"));
+    }
+    let origins: Vec<_> = parameters.into_iter().map(|(_, origin)| origin).collect();
+    if !origins.iter().all(|origin| allows(origin)) {
+        let detail = "this origin may not embed the chat; add it to the edge's origins";
+        return Err(Refused::new(ErrorCode::Forbidden, detail));
+    }
+    // Only an edge that allows every origin accepts the wildcard.
+    Ok(if allows("*") { Ancestors::Any } else { Ancestors::Only(origins) })
 }
 
 /// Returns the `connect-src` origins of the content security policy: every edge and every sign-in

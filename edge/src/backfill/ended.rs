@@ -99,6 +99,11 @@ impl Backfills {
         let Some((stream, head_ver)) = self.wait_for_leave(session, id).await? else {
             return Ok(None);
         };
+        if id.has_external_id() {
+            // Such a group rejects a former member with `not_found`, whether or not it is erased.
+            let query = Query::Listing { is_admin: true };
+            self.route.query(id, Some(session.actor.clone()), query).await?;
+        }
         // The following reads hold one page at a time.
         let _reservation = self.admission.reserve_page(&session.actor, MESH_FRAME_BYTES).await;
         let recent = shared.read(self, session, stream, head_ver).await?;

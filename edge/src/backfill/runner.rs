@@ -304,7 +304,9 @@ impl Runner {
                 let (result, reservation) = response.await;
                 let result = match result {
                     Ok((page, clearance)) => Ok(Fetched::Page(Box::new(page), clearance)),
-                    Err(refusal) if wants_ended && refusal.code == ErrorCode::NotAMember => {
+                    Err(refusal)
+                        if wants_ended && refusal.code == conversation.non_member_code() =>
+                    {
                         Box::pin(former::find(&backfills, &session, conversation, step, &notes))
                             .await
                     }
@@ -443,7 +445,7 @@ impl Runner {
         let readded_at =
             self.backfills.route.interest(&conversation, |i| i.remove(session, &conversation, ver));
         let (Some(readded_at), Some(job)) = (readded_at, self.jobs.get_mut(&conversation)) else {
-            self.give_up(&conversation, &not_a_member());
+            self.give_up(&conversation, &not_a_member(conversation));
             return false;
         };
         // The user was added again. Skip the changes made while they were not a member.
@@ -482,7 +484,7 @@ impl Runner {
             }
             RejoinOutcome::Missing => false,
             RejoinOutcome::Gone => {
-                self.give_up(&conversation, &not_a_member());
+                self.give_up(&conversation, &not_a_member(conversation));
                 true
             }
         }
@@ -525,7 +527,7 @@ impl Runner {
         let timed_out = job.started_at.elapsed() >= self.backfills.env.limits.home_deadline;
         let refusal = match job.step {
             // The owner did not list the user as a member.
-            Step::Probe { .. } if job.probed => not_a_member(),
+            Step::Probe { .. } if job.probed => not_a_member(conversation),
             Step::Await { .. } if timed_out => Refusal {
                 retry_after_ms: Some(1_000),
                 ..Refusal::new(
@@ -544,8 +546,8 @@ impl Runner {
     }
 }
 
-fn not_a_member() -> Refusal {
-    Refusal::new(ErrorCode::NotAMember, "you are not a member of this conversation")
+fn not_a_member(id: ConversationId) -> Refusal {
+    Refusal::new(id.non_member_code(), "you are not a member of this conversation")
 }
 
 /// Returns the position of a message, or `None` for other changes.

@@ -45,7 +45,7 @@ pub(crate) enum Visibility {
 pub(crate) fn visibility(session: &Session, delivery: &SignalDelivery) -> Visibility {
     let is_own = session.actor.user == delivery.user;
     let is_visible = match delivery.signal {
-        Signal::Typing { .. } => !is_own,
+        Signal::Typing { .. } | Signal::Draft { .. } => !is_own,
         Signal::Receipt { read, seq, .. } if is_own => {
             !session.sent_receipts().covers(delivery.conversation, read, seq)
         }

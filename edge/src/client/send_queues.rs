@@ -1,19 +1,24 @@
-//! Preserves the order of a session's sends to one conversation while attachments are resolved.
+//! Preserves the order of a session's sends to one conversation while attachments are resolved or
+//! the send check runs.
 //!
-//! A queue is created by a send with attachments and removed when it is empty. The session's limit
+//! A queue is created by a send that must wait, and removed when it is empty. The session's limit
 //! on pending requests bounds the queues.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use wire::ConversationId;
 use wire::command::{Answer, Refusal, UserCommand};
 use wire::trace::TraceContext;
 
+use crate::send_metrics::SendAttempt;
+
 pub(crate) struct QueuedCommand {
     pub(crate) command: UserCommand,
     /// The span of the client's request.
     pub(crate) parent: Option<TraceContext>,
+    pub(crate) attempt: Option<Arc<SendAttempt>>,
     pub(crate) reply: Box<dyn FnOnce(Result<Answer, Refusal>) + Send>,
 }
 
@@ -26,6 +31,7 @@ impl SendQueues {
         &self,
         conversation: ConversationId,
         queued: QueuedCommand,
+        must_wait: bool,
         drain: impl FnOnce(),
     ) -> Option<QueuedCommand> {
         let mut queues = self.0.lock();
@@ -33,7 +39,7 @@ impl SendQueues {
             queue.push_back(queued);
             return None;
         }
-        if !matches!(&queued.command, UserCommand::Send(draft) if !draft.attachments.is_empty()) {
+        if !must_wait {
             return Some(queued);
         }
         queues.insert(conversation, [queued].into());

@@ -51,6 +51,10 @@ impl Default for OwnWrites {
 impl OwnWrites {
     /// Records an acknowledged write. Only the highest of each kind is kept per conversation.
     pub(crate) fn record(&self, actor: &Actor, conversation: ConversationId, write: Write) {
+        // The backend has no inbox.
+        if actor.is_app() {
+            return;
+        }
         let retention = match write {
             Write::Read { .. } => RECEIPT_RETENTION,
             Write::Sent { .. } | Write::Revised { .. } => CHANGE_RETENTION,

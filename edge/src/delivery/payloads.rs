@@ -9,6 +9,7 @@ use wire::change::{
     Blocked, Change, Configured, Event, ProfileChanged, Role, ThreadChanged, UserEvent,
 };
 use wire::client::Envelope;
+use wire::client::Meta;
 use wire::client::event::{
     DeletedPayload, EditedPayload, GroupPayload, JoinedPayload, LeftPayload, MemberPayload,
     MessagePayload, ReactionPayload, ReceiptKind, ReceiptPayload, SettingsPayload, UpdatedPayload,
@@ -200,6 +201,7 @@ pub(super) fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload
             .collect(),
         member_count: view.member_count,
         members_next: view.members_next.as_ref().map(ToString::to_string),
+        meta: Meta::of_group(&view.settings),
         settings: SettingsPayload::new(&view.settings, &view.pins),
         encryption: Encryption::of(&view.conversation),
     }
@@ -227,6 +229,7 @@ fn joined_payload(names: &Names, change: &Change, view: &View, role: Role) -> Jo
         member_count: members_after(change, view),
         role,
         joined_seq,
+        meta: group.meta,
         settings: group.settings,
         encryption: group.encryption,
     }

@@ -133,7 +133,7 @@ impl Dispatcher {
     }
 
     /// Reads the latest state that the replica knows of. Returns `None` if it cannot serve that.
-    async fn read_latest(
+    pub(crate) async fn read_latest(
         &self,
         conversation: ConversationId,
         reader: &Actor,

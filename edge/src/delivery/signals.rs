@@ -3,7 +3,7 @@
 use tasks::clock::unix_ms;
 use wire::client::event::{ReceiptKind, ReceiptPayload, TypingPayload, TypingState};
 use wire::limits::TYPING_MS;
-use wire::signal::{Signal, SignalDelivery};
+use wire::signal::{Signal, SignalDelivery, TypingDraft};
 use wire::{ConversationId, ConversationKind};
 
 use super::Interest;
@@ -66,15 +66,10 @@ impl Interest {
 
 /// Encodes a signal for clients. Returns `None` for an unknown kind.
 fn encode(delivery: &SignalDelivery) -> Option<(Lane, Encoded)> {
-    let conversation = Some(delivery.conversation.to_string());
     match &delivery.signal {
-        Signal::Typing { active } => {
-            let payload = TypingPayload {
-                user_id: delivery.user.to_string(),
-                state: TypingState::from_active(*active),
-                expires_ms: if *active { TYPING_MS } else { 0 },
-            };
-            Some((Lane::Typing, frame::notice("typing", conversation, payload)))
+        Signal::Typing { active } => Some((Lane::Typing, encode_typing(delivery, *active, None))),
+        Signal::Draft { active, draft } => {
+            Some((Lane::Typing, encode_typing(delivery, *active, Some(draft))))
         }
         Signal::Receipt { read, seq, .. } => {
             let kind = if *read { ReceiptKind::Read } else { ReceiptKind::Delivered };
@@ -82,6 +77,16 @@ fn encode(delivery: &SignalDelivery) -> Option<(Lane, Encoded)> {
         }
         Signal::Unknown(_) => None,
     }
+}
+
+fn encode_typing(delivery: &SignalDelivery, active: bool, draft: Option<&TypingDraft>) -> Encoded {
+    let payload = TypingPayload {
+        user_id: delivery.user.to_string(),
+        state: TypingState::from_active(active),
+        expires_ms: if active { TYPING_MS } else { 0 },
+        draft: draft.cloned(),
+    };
+    frame::notice("typing", Some(delivery.conversation.to_string()), payload)
 }
 
 fn encode_receipt(delivery: &SignalDelivery, kind: ReceiptKind, seq: u64) -> Encoded {

@@ -11,6 +11,7 @@ use tasks::clock::unix_ms;
 use wire::ErrorCode;
 use wire::client::TOKEN_SUBPROTOCOL_PREFIX;
 
+use super::acting;
 use crate::admission::addresses::LimitExceeded;
 use crate::admission::connections::Connection;
 use crate::admission::pacing::{Paced, RequestWeight};
@@ -48,7 +49,7 @@ pub(crate) async fn authenticate(
     extensions: &Extensions,
 ) -> Result<auth::Claims, Refused> {
     let token = token(headers, endpoint).unwrap_or_default();
-    authenticate_token(shared, endpoint, token, extensions).await
+    authenticate_token(shared, endpoint, token, headers, extensions).await
 }
 
 /// Like [`authenticate`], for an API request. The claims become a request extension, with which the
@@ -67,6 +68,7 @@ pub(crate) async fn authenticate_token(
     shared: &Arc<Shared>,
     endpoint: Endpoint,
     token: &str,
+    headers: &HeaderMap,
     extensions: &Extensions,
 ) -> Result<auth::Claims, Refused> {
     // On a proxy's shared connection, each request counts as a new unauthenticated client.
@@ -91,7 +93,11 @@ pub(crate) async fn authenticate_token(
     let weight = extensions.get().map_or(1, |RequestWeight(weight)| *weight);
     shared.admission.pace(&actor, Paced::Requests, weight).await;
     shared.admission.admit(&actor, endpoint, extensions)?;
-    if check_access(shared, &mut claims, extensions).await? == Access::Full {
+    let mut claims = acting::resolve(claims, headers, extensions)?;
+    let access = check_access(shared, &mut claims, extensions).await?;
+    if claims.app.is_some() {
+        shared.app_audit.record_act(&claims.tenant, &claims.user)?;
+    } else if access == Access::Full {
         shared.auth.report_roles(&claims);
         shared.sign_ins.observe(&claims).await;
     }
@@ -136,13 +142,13 @@ async fn check_access(
     extensions: &Extensions,
 ) -> Result<Access, Refused> {
     let actor = actor_of(claims);
-    let admits_erased = extensions.get::<AdmitsErased>().is_some();
+    let admits_erased = extensions.get::<AdmitsErased>().is_some() && !actor.is_acting();
     let admits_officers = extensions.get::<AdmitsOfficers>().is_some();
     let (account, loaded) =
         join(shared.auth.check_account(&actor), shared.auth.load_revocations(&actor.tenant)).await;
     loaded?;
     // The request may have waited for its turn, for the list or for the end of a restore.
-    shared.auth.check_revocation(claims)?;
+    shared.auth.check_revocation(claims.app.as_deref().unwrap_or(claims))?;
     shared.auth.revocations.update_roles(claims);
     match account {
         Ok(()) => Ok(Access::Full),

@@ -342,7 +342,7 @@ impl Watchers {
         let settings = session.privacy_settings().unwrap_or_default();
         let viewer = (&session.actor.user, &*settings.privacy);
         session.actor.user != *user
-            && (self.output.world.has_directory(&session.actor.tenant)
+            && (self.output.world.shows_directory(&session.actor)
                 || consent::sees_profile((user, privacy), viewer))
     }
 

@@ -14,14 +14,13 @@ use wire::client::event::{AckPayload, PongPayload, TokenRenewedPayload};
 use wire::client::request::{RequestBody, SyncAfter};
 use wire::client::{Request, RequestError};
 use wire::command::{Answer, Query, Refusal, UserCommand};
-use wire::signal::Signal;
+use wire::signal::{Signal, TypingDraft};
 use wire::trace::TraceParent;
 use wire::{ConversationId, Durability, ErrorCode, MessageId, UserId};
 
 use super::Sessions;
-use super::resume;
+use super::{resume, sends};
 use crate::admission::rates::{self, RequestKind};
-use crate::attachments;
 use crate::backfill;
 use crate::client::send_queues::QueuedCommand;
 use crate::client::{Session, TOKEN_WITHDRAWN};
@@ -29,6 +28,7 @@ use crate::outbox::frame::{self, Echo};
 use crate::problem::internal;
 use crate::route::OwnerRequest;
 use crate::send_metrics::SendAttempt;
+use crate::streaming::Streaming;
 
 /// A presence watch is charged one extra frame for this many users.
 const PRESENCES_PER_FRAME: usize = 100;
@@ -168,7 +168,11 @@ fn dispatch(
             submit_command(sessions, session, submission);
             return handled;
         }
-        RequestBody::Typing { conversation, active } => {
+        RequestBody::Typing { conversation, active, draft: Some(draft) } => {
+            handle_draft(sessions, session, id, conversation, active, draft, timer);
+            return handled;
+        }
+        RequestBody::Typing { conversation, active, draft: None } => {
             outcome = handle_typing(sessions, session, id, conversation, active);
         }
         RequestBody::Receipt { conversation, kind, seq, thread: Some(root) } => {
@@ -306,12 +310,36 @@ fn handle_typing(
     if !check_signal(sessions, session, re, conversation) {
         return Outcome::Rejected;
     }
-    if !sessions.admission.shedding.sheds(Work::Typing)
-        && session.should_forward_typing(conversation, active, sessions.env.now_ms())
-    {
+    let is_due = !sessions.admission.shedding.sheds(Work::Typing)
+        && session.should_forward_typing(conversation, active, sessions.env.now_ms());
+    if Streaming::may_end_reply(&session.actor, &conversation, active) {
+        sessions.streaming.submit(&session.actor, conversation, active, None, Box::new(drop));
+    } else if is_due {
         sessions.route.signal(session.actor.clone(), conversation, Signal::Typing { active });
     }
     Outcome::Ok
+}
+
+/// The client gets a response only on error.
+fn handle_draft(
+    sessions: &Sessions,
+    session: &Arc<Session>,
+    re: Option<String>,
+    conversation: ConversationId,
+    active: bool,
+    draft: TypingDraft,
+    timer: Timer,
+) {
+    let requester = session.clone();
+    let reply = Box::new(move |result: Result<Answer, Refusal>| {
+        timer.finish(Outcome::of(&result));
+        if let Err(refusal) = result {
+            let conversation_id = Some(conversation.to_string());
+            let echo = Echo { re, conversation_id, ..Echo::default() };
+            requester.outbox.respond(frame::error(echo, refusal));
+        }
+    });
+    sessions.streaming.submit(&session.actor, conversation, active, Some(draft), reply);
 }
 
 /// Runs in its own task, because the token's key may have to be fetched.
@@ -367,11 +395,11 @@ async fn renew_token(
 fn submit_command(sessions: &Arc<Sessions>, session: &Arc<Session>, submission: Submission) {
     let Submission { conversation, mut command, echo, message_id, mut span, timer } = submission;
     let attempt = message_id.map(|id| {
-        let attempt = sessions.env.sends.start();
+        let attempt = Arc::new(sessions.env.sends.start());
         attempt.identify(&session.actor.tenant, id);
         attempt
     });
-    let measurement = Measurement { timer, attempt };
+    let measurement = Measurement { timer, attempt: attempt.clone() };
     let charged = charge_send(sessions, session);
     let admitted = charged
         .and_then(|()| sessions.env.check_conversation(&session.actor.tenant, &conversation));
@@ -388,46 +416,12 @@ fn submit_command(sessions: &Arc<Sessions>, session: &Arc<Session>, submission: 
     let pending =
         PendingAck { session: session.clone(), echo, durability, message_id, span, measurement };
     let reply = Box::new(move |result| pending.reply(result));
-    let drain = || {
-        let draining = drain_sends(sessions.clone(), session.clone(), conversation);
-        sessions.env.tasks.spawn_unboxed_until_stop("attachments", draining);
-    };
-    if let Some(QueuedCommand { command, parent, reply }) =
-        session.send_queues.push(conversation, QueuedCommand { command, parent, reply }, drain)
-    {
-        sessions.route.submit(
-            conversation,
-            OwnerRequest::Command(session.actor.clone(), command, parent),
-            reply,
-        );
-    }
-}
-
-/// Resolves attachments and submits the queued commands in order.
-async fn drain_sends(sessions: Arc<Sessions>, session: Arc<Session>, conversation: ConversationId) {
-    let mut outcome = Ok(());
-    while let Some(QueuedCommand { mut command, parent, reply }) =
-        session.send_queues.pop(&conversation)
-    {
-        if let (Ok(()), UserCommand::Send(draft)) = (&outcome, &mut command) {
-            outcome =
-                attachments::resolve(&sessions.env, &session.actor, conversation, draft).await;
-        }
-        let Err(refusal) = outcome.clone() else {
-            sessions.route.submit(
-                conversation,
-                OwnerRequest::Command(session.actor.clone(), command, parent),
-                reply,
-            );
-            continue;
-        };
-        // A retryable error also fails the commands queued behind this one, or they would overtake
-        // its retry.
-        if !refusal.code.is_retryable() {
-            outcome = Ok(());
-        }
-        reply(Err(refusal));
-    }
+    sends::submit(
+        sessions,
+        session,
+        conversation,
+        QueuedCommand { command, parent, attempt, reply },
+    );
 }
 
 /// Charges a message or amendment to the rate limit.
@@ -479,7 +473,7 @@ impl PendingAck {
 struct Measurement {
     timer: Timer,
     /// Set for new messages.
-    attempt: Option<SendAttempt>,
+    attempt: Option<Arc<SendAttempt>>,
 }
 
 impl Measurement {

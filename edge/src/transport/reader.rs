@@ -21,7 +21,7 @@ use tasks::clock::unix_ms;
 use wire::client::close;
 use wire::client::event::SyncDonePayload;
 use wire::command::Delivery;
-use wire::{ConversationId, DeviceId, Epoch, Era, ErrorCode};
+use wire::{ConversationId, Epoch, Era, ErrorCode};
 
 use self::left::{Leave, Missed};
 use crate::auth::actor_of;
@@ -445,7 +445,7 @@ impl Reader {
         ver: Option<u64>,
         code: Option<ErrorCode>,
     ) -> bool {
-        if code == Some(ErrorCode::NotAMember) {
+        if code == Some(conversation.non_member_code()) {
             return !self.is_behind;
         }
         let (Some(ver), Some(&left_ver)) = (ver, self.leaving.get(&conversation)) else {
@@ -475,8 +475,7 @@ pub(super) fn bind_device(
     claims: auth::Claims,
     device: Option<String>,
 ) -> Result<auth::Claims, Refused> {
-    let device = device.map(DeviceId::new).transpose();
-    let device = device.map_err(|error| Refused::bad_request(error.to_string()))?;
+    let device = device.as_deref().map(wire::command::client_device).transpose()?;
     match (&claims.device, device) {
         (Some(bound), Some(requested)) if *bound != requested => {
             let detail = "the token is bound to another device";

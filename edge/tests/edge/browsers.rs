@@ -85,6 +85,26 @@ async fn only_allowed_origins_can_open_a_stream() {
 }
 
 #[tokio::test]
+async fn only_allowed_origins_can_frame_the_page_and_only_at_its_embed_path() {
+    let harness = Harness::start().await;
+    for (path, status, ancestors) in [
+        (format!("/embed?origin={ALLOWED_ORIGIN}"), 200, Some(ALLOWED_ORIGIN)),
+        (format!("/?origin={ALLOWED_ORIGIN}"), 200, Some("'none'")),
+        (format!("/index.html?origin={ALLOWED_ORIGIN}"), 200, Some("'none'")),
+        (format!("/embed?origin=https://evil.example&origin={ALLOWED_ORIGIN}"), 403, None),
+        (format!("/embed?origin={ALLOWED_ORIGIN}+https://evil.example"), 403, None),
+        ("/embed?origin=*".to_owned(), 403, None),
+        ("/embed?origin=null".to_owned(), 403, None),
+        ("/embed".to_owned(), 400, None),
+    ] {
+        let response = request(&harness, "GET", &path, "host: x\r\n").await;
+        let policy = header(&response, "content-security-policy").unwrap_or_default();
+        let found = policy.split("; ").find_map(|it| it.strip_prefix("frame-ancestors "));
+        assert_eq!((response.status, found), (status, ancestors), "{path}");
+    }
+}
+
+#[tokio::test]
 async fn a_request_needs_exactly_one_host_header() {
     let harness = Harness::start().await;
     for (headers, status) in [

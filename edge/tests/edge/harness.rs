@@ -156,7 +156,7 @@ async fn start(
     };
     let options = EdgeOptions {
         fetch: None,
-        web: Default::default(),
+        web: static_files::Bundle::new(&[("index.html", b"<!doctype html>")]),
         public_url,
         tls,
         proxies,

@@ -253,7 +253,7 @@ async fn every_error_is_a_problem_document_with_a_code() {
     let long = json!({"conversation_id": harness.group("ann", &[]), "client_msg_id": "m", "body": "x".repeat(16_385)})
         .to_string();
     for (method, path, body, status, code) in [
-        ("GET", "/", "", 404, "not_found"),
+        ("GET", "/missing.js", "", 404, "not_found"),
         ("GET", "/v1/media/1", "", 404, "not_found"),
         ("GET", "/v1/poll?cursor=nonsense", "", 400, "bad_request"),
         ("DELETE", "/v1/inbox", "", 405, "bad_request"),

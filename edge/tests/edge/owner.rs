@@ -283,8 +283,9 @@ impl Homes {
             since,
         };
         let left = |at_ver| MeshCommand::NoteLeft { conversation: id, at_ver, since };
-        let consent = conversation::consent::consenting_user(&change)
-            .map(|user| (user.clone(), MeshCommand::NoteConsented { conversation: id, since }));
+        let consent: Vec<_> = conversation::consent::consenting_users(&change)
+            .map(|user| (user.clone(), MeshCommand::NoteConsented { conversation: id, since }))
+            .collect();
         let notes: Vec<(UserId, MeshCommand)> = match change.event {
             Event::Created(created) => {
                 created.members.into_iter().map(|(user, _)| (user, joined(1))).collect()

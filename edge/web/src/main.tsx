@@ -1,6 +1,8 @@
 // The entry point: loads the language, signs in, then starts the chat.
 
 import { render } from "preact";
+import { runEmbedded } from "./embed/embedded.tsx";
+import { acceptHost, isEmbedded } from "./embed/host.ts";
 import { type Account, lastAccount } from "./identity/account.ts";
 import { refreshConfig } from "./identity/config.ts";
 import { captureLink, pendingLink } from "./identity/link.ts";
@@ -48,4 +50,12 @@ async function knownAccount(params: URLSearchParams): Promise<Account | undefine
   return route.value.view === "login" && route.value.user !== last?.user ? undefined : last;
 }
 
-main();
+async function mainInFrame(): Promise<void> {
+  // A link in the frame was opened in a new tab.
+  if (parent === window) return location.replace(`/${location.hash}`);
+  routeKeys();
+  await runEmbedded(await acceptHost(), root);
+}
+
+if (isEmbedded) mainInFrame();
+else main();

@@ -1,6 +1,8 @@
-// Routes are stored in the URL fragment, so ids and invite codes never reach a server's log.
+// Routes are stored in the URL fragment, so ids and invite codes never reach a server's log. An
+// embedded page keeps its route in memory, because a frame shares the history of its host.
 
 import { signal } from "@preact/signals";
+import { isEmbedded, onlyConversation } from "./embed/host.ts";
 import { edgeUrls } from "./identity/config.ts";
 
 export const LISTS = ["threads", "mentions", "groups", "people"] as const;
@@ -32,11 +34,19 @@ export const paths = {
 };
 
 export function navigate(path: string, { replace = false } = {}): void {
-  if (path !== location.hash) {
+  if (!isEmbedded && path !== location.hash) {
     history[replace || overlayUrl ? "replaceState" : "pushState"](null, "", path);
     overlayUrl = undefined;
   }
-  route.value = parse(path);
+  route.value = isEmbedded ? confine(parse(path)) : parse(path);
+}
+
+/** Replaces a route that the host of an embedded page does not offer. */
+function confine(wanted: Route): Route {
+  const id = onlyConversation.peek();
+  if (!id) return wanted.view === "admin" || wanted.view === "login" ? { view: "home" } : wanted;
+  if (wanted.view === "conversation" && wanted.id === id) return wanted;
+  return { view: "conversation", id, details: false };
 }
 
 /** Set while the current history entry is one that was added for an overlay. */
@@ -48,6 +58,7 @@ let overlayUrl = history.state?.overlay ? location.href : undefined;
  * It is then reused or skipped.
  */
 export function addOverlayEntry(): void {
+  if (isEmbedded) return;
   if (!overlayUrl) history.pushState({ overlay: true }, "");
   overlayUrl = location.href;
 }
@@ -92,6 +103,14 @@ function decode(text: string): string {
     return text;
   }
 }
+
+if (isEmbedded)
+  addEventListener("click", (event) => {
+    const link = (event.target as Element).closest<HTMLAnchorElement>("a[href^='#']");
+    if (!link) return;
+    event.preventDefault();
+    navigate(link.hash);
+  });
 
 // Accounts are stored per edge origin, so a link to another edge is opened in this page.
 addEventListener("click", (event) => {

@@ -53,9 +53,14 @@ export function asHearthError(error: unknown): HearthError {
 
 /** Returns whether the error is temporary. */
 export function isRetryable({ code }: Failure): boolean {
-  return ["rate_limited", "home_unavailable", "draining", "overloaded", "unreachable"].includes(
-    code,
-  );
+  return [
+    "rate_limited",
+    "home_unavailable",
+    "check_unavailable",
+    "draining",
+    "overloaded",
+    "unreachable",
+  ].includes(code);
 }
 
 /**
@@ -64,6 +69,14 @@ export function isRetryable({ code }: Failure): boolean {
  */
 export function mayBeTransient({ code }: Failure): boolean {
   return code === "internal" || code === "token_expired";
+}
+
+/** Matches the marker in bytes 14 and 15. See `ConversationId` in crates/protocol/wire. */
+const HAS_EXTERNAL_ID = /^cnv_[a-z2-7]{22}[hpx7]hl[a-d]/;
+
+/** A group with an external id is `not_found` to all but its members. */
+export function isNotMember(conversation: string, { code }: Failure): boolean {
+  return code === "not_a_member" || (code === "not_found" && HAS_EXTERNAL_ID.test(conversation));
 }
 
 export function isTokenRejected(failure: Failure | undefined): boolean {

@@ -119,7 +119,12 @@ export class HttpLink implements Link {
     const http = this.#http;
     const { re: client_msg_id = "", conversation_id: id = "" } = echo;
     const query = { client_msg_id };
-    const sender = { query: { device_id: isEncrypted(id) ? this.#device : undefined }, signal };
+    const sender = {
+      query: { device_id: isEncrypted(id) ? this.#device : undefined },
+      signal,
+      // The outbox retries, and shows the reason meanwhile.
+      failsIfUnchecked: true,
+    };
     const ack = (payload: AckPayload) => this.onFrame?.({ ...echo, type: "message.ack", payload });
     switch (frame.type) {
       case "message.send": {

@@ -26,6 +26,8 @@ interface Input {
   signal?: AbortSignal;
   /** Throws `rate_limited` instead of waiting. */
   failsIfLimited?: boolean;
+  /** Throws `check_unavailable` instead of retrying. */
+  failsIfUnchecked?: boolean;
 }
 
 /** Each call throws a `HearthError`, or the reason of its aborted signal. */
@@ -37,6 +39,7 @@ export class Http {
   readonly delete: Call<"delete"> = this.#call("delete");
   readonly #settings: Settings<HttpOptions>;
   #edges: string[];
+  #headers: Record<string, string> | undefined;
 
   constructor(options: HttpOptions) {
     this.#settings = withDefaults(options);
@@ -46,6 +49,13 @@ export class Http {
   /** Tries these edges first. The edge of the user's session can respond from its own region. */
   prefer(...edges: string[]): void {
     this.#edges = [...new Set([...edges, ...this.#edges])].slice(0, EDGES_MAX);
+  }
+
+  /** Returns a client with which an application's backend (`app:`) acts as this user. */
+  as(user: string): Http {
+    const acting = new Http({ ...this.#settings, edges: this.#edges });
+    acting.#headers = { "hearth-user": encodeURIComponent(user) };
+    return acting;
   }
 
   #call<M extends Method>(method: M): Call<M> {
@@ -77,7 +87,14 @@ export class Http {
           const timeoutMs = Math.min(ATTEMPT_MS + pollMs, deadline - now());
           return await withTimeout(timeoutMs, input.signal, async (signal) => {
             const token = await this.#token(route, lastError);
-            const attempt = { url: edge + target, method, token, body, signal };
+            const attempt = {
+              url: edge + target,
+              method,
+              token,
+              headers: this.#headers,
+              body,
+              signal,
+            };
             return request(this.#settings.fetch, attempt);
           });
         } catch (thrown) {
@@ -85,6 +102,7 @@ export class Http {
           const error = asHearthError(thrown);
           if (isFinal(error, lastError) || now() >= deadline) throw error;
           if (error.code === "rate_limited" && input.failsIfLimited) throw error;
+          if (error.code === "check_unavailable" && input.failsIfUnchecked) throw error;
           lastError = error;
           delayMs = Math.max(delayMs, error.retryAfterMs ?? 0);
           // Rate limits apply to the user. Trying another region would only circumvent the limit.

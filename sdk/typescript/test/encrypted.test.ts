@@ -78,6 +78,16 @@ test("a response has no text of the server for an encrypted conversation", async
   expect(JSON.stringify(page)).not.toContain("forged");
 });
 
+test("an encrypted group keeps its own `meta`, and has no drafts", async () => {
+  const group = { conversation_id: ENCRYPTED, meta: { body: "order 7" } };
+  const { http } = serverThatReturns(group);
+  expect(await http.get("/v1/groups/{id}", { path: { id: ENCRYPTED } })).toEqual(group);
+  const { seen, receive } = linkWith(async () => ({ receive: async (_, frames) => frames }));
+  receive("typing", ENCRYPTED, { draft: { client_msg_id: "a", offset: 0, text: "forged" } });
+  await vi.waitUntil(() => seen.length > 0, { timeout: 60_000 });
+  expect(JSON.stringify(seen)).not.toContain("forged");
+});
+
 test("a waiting entry blocks only its conversation, awaits no ack, and can be discarded", () => {
   const outbox = new Outbox();
   const push = (id: string, conversation: string) =>

@@ -112,3 +112,15 @@ test("all attempts to create a group have the same key", async () => {
   await http.post("/v1/groups", { body: { name: "tea" } });
   expect(keys.map((key) => key === keys[0])).toEqual([true, true, false]);
 });
+
+test("a backend acts as a user only through the client that `as` returns", async () => {
+  const users: unknown[] = [];
+  const http = new Http({
+    edges: ["http://a"],
+    fetch: async (_, init) =>
+      Response.json(users.push(new Headers(init?.headers).get("hearth-user"))),
+  });
+  await http.as("zoë 1%").get("/v1/inbox");
+  await http.get("/v1/inbox");
+  expect(users).toEqual(["zo%C3%AB%201%25", null]);
+});

@@ -76,3 +76,13 @@ test("the frame of an entry carries its trace context", () => {
   const stored = validateOperation("m", { ...send, traceparent });
   expect(frameOf("m", stored)).toMatchObject({ traceparent });
 });
+
+test("an unavailable check holds up later messages, and a refusal does not", () => {
+  const outbox = outboxOf("aa");
+  outbox.due(0);
+  outbox.onRejected("a0", { code: "check_unavailable", message: "" }, 0);
+  expect(ids(outbox.due(1_000))).toEqual(["a0"]);
+  outbox.onRejected("a0", { code: "message_refused", message: "no numbers" }, 1_000);
+  expect(ids(outbox.due(1_000))).toEqual(["a1"]);
+  expect(outbox.find("a0")).toMatchObject({ status: "failed", error: { message: "no numbers" } });
+});

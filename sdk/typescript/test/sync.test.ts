@@ -62,6 +62,17 @@ test("an error affects only its own conversation", () => {
   expect(delivered).toEqual([{ type: "left", conversation: GROUP }]);
 });
 
+test("`not_found` ends the membership of a group with an external id", () => {
+  const conversation = "cnv_ceaacaacaabqaaicamcakbxhlaequcymbuha6";
+  const { syncs, delivered } = setUp();
+  syncs.follow(conversation, { seq: 3 });
+  expect([...syncs.due(0)]).toHaveLength(1);
+  syncs.onRejected("#1", conversation, { code: "not_found", message: "" }, 0);
+  expect([...syncs.due(0)]).toMatchObject([{ payload: { ended: [conversation] } }]);
+  syncs.onRejected("#2", conversation, { code: "not_found", message: "" }, 0);
+  expect(delivered).toEqual([{ type: "left", conversation }]);
+});
+
 test("a membership that ended while offline is delivered once, and stays unread in a position", async () => {
   const { emitter, delivered, syncs } = setUp();
   const [reader, history] = [emitter.read(syncs), historyOf(GROUP, messages(6))];

@@ -1,12 +1,18 @@
 //! Checks that the committed reference is current and that its examples are valid.
 
+mod conventions;
+
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use serde_json::{Deserializer, Value};
 use wire::client::{Event, Request, event};
 
-use crate::{asyncapi, error_reference, export_schema, openapi, round_trip, schemas};
+use crate::{
+    asyncapi, error_reference, export_schema, for_generators, openapi, round_trip, schemas,
+};
 
 fn path(name: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "../../docs/reference", name].iter().collect()
@@ -16,17 +22,24 @@ fn read(name: &str) -> String {
     fs::read_to_string(path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
+/// The expected content of the generated files, by name.
+static FILES: LazyLock<BTreeMap<&str, String>> = LazyLock::new(|| {
+    let [http, admin, stream] = ["openapi.yaml", "admin.openapi.yaml", "asyncapi.yaml"].map(read);
+    let exact = schemas();
+    let published = for_generators(exact.clone(), &[&http, &admin], &stream);
+    BTreeMap::from([
+        ("openapi.yaml", openapi(&http, &published)),
+        ("admin.openapi.yaml", openapi(&admin, &published)),
+        ("asyncapi.yaml", asyncapi(&stream, &http, &published)),
+        ("export.schema.json", export_schema(&read("export.schema.json"), &exact)),
+        ("errors.md", error_reference()),
+    ])
+});
+
 #[test]
 fn generated_files_are_current() {
-    let (schemas, http) = (schemas(), read("openapi.yaml"));
-    let files = [
-        ("openapi.yaml", openapi(&http, &schemas)),
-        ("asyncapi.yaml", asyncapi(&read("asyncapi.yaml"), &http, &schemas)),
-        ("export.schema.json", export_schema(&read("export.schema.json"), &schemas)),
-        ("errors.md", error_reference()),
-    ];
-    for (name, expected) in files {
-        if fs::read_to_string(path(name)).is_ok_and(|current| current == expected) {
+    for (name, expected) in &*FILES {
+        if fs::read_to_string(path(name)).is_ok_and(|current| current == *expected) {
             continue;
         }
         assert!(
@@ -35,15 +48,6 @@ fn generated_files_are_current() {
         );
         fs::write(path(name), expected).expect("the file is writable");
     }
-}
-
-/// OpenAPI Generator parses with SnakeYAML, which rejects more than 50 aliases.
-#[test]
-fn the_description_suits_client_generators() {
-    let text = read("openapi.yaml");
-    let aliases = [": *", "- *", "[*", ", *"].map(|prefix| text.matches(prefix).count());
-    assert!(aliases.iter().sum::<usize>() <= 50, "use $ref instead of a YAML alias");
-    assert_eq!(schemas()["ErrorCode"].get("enum"), None);
 }
 
 #[test]

@@ -23,7 +23,7 @@ const JSON_MARKER: &str = "  \"definitions\": {\n";
 const LEADING_KEYWORDS: [&str; 5] =
     ["$ref", "type", "description", "required", "additionalProperties"];
 
-/// Returns `openapi.yaml` with current schemas.
+/// Returns an OpenAPI document with current schemas.
 pub fn openapi(current: &str, schemas: &Schemas) -> String {
     let head = head(current, YAML_MARKER);
     let names = reachable(head, LOCAL_REF_PREFIX, schemas);
@@ -35,14 +35,14 @@ pub fn asyncapi(current: &str, openapi: &str, schemas: &Schemas) -> String {
     let shared = reachable(head(openapi, YAML_MARKER), LOCAL_REF_PREFIX, schemas);
     let head = head(current, YAML_MARKER);
     let names = reachable(head, LOCAL_REF_PREFIX, schemas);
-    let generated = names.difference(&shared).map(|name| yaml(name, &schemas[*name])).collect();
-    let generated = shared.iter().fold(generated, |generated: String, name| {
-        generated.replace(
+    let own = names.difference(&shared).map(|name| yaml(name, &schemas[*name]));
+    let document = own.fold(head.to_owned(), |out, schema| out + &schema);
+    shared.iter().fold(document, |document, name| {
+        document.replace(
             &format!("\"{LOCAL_REF_PREFIX}{name}\""),
             &format!("\"./openapi.yaml{LOCAL_REF_PREFIX}{name}\""),
         )
-    });
-    head.to_owned() + &generated
+    })
 }
 
 /// Returns `export.schema.json` with current definitions.
@@ -64,13 +64,18 @@ pub fn export_schema(current: &str, schemas: &Schemas) -> String {
     format!("{head}{}\n  }}\n}}\n", all.join(",\n").replace(LOCAL_REF_PREFIX, DEFINITIONS))
 }
 
+/// Parses the hand-written part of a YAML document.
+pub(crate) fn parse_head(document: &str) -> Value {
+    serde_saphyr::from_str(head(document, YAML_MARKER)).expect("the document is valid YAML")
+}
+
 fn head<'a>(document: &'a str, marker: &str) -> &'a str {
     let start = document.find(marker).unwrap_or_else(|| panic!("missing marker: {marker}"));
     &document[..start + marker.len()]
 }
 
 /// Returns the names of the schemas that `text` refers to with `prefix`, and of their dependencies.
-fn reachable<'a>(text: &str, prefix: &str, schemas: &'a Schemas) -> BTreeSet<&'a str> {
+pub(crate) fn reachable<'a>(text: &str, prefix: &str, schemas: &'a Schemas) -> BTreeSet<&'a str> {
     let references = |text: &str, prefix: &str| -> Vec<&'a str> {
         let names = text.split(prefix).skip(1).filter_map(|rest| rest.split('"').next());
         names.filter_map(|name| Some(schemas.get_key_value(name)?.0.as_str())).collect()
@@ -96,7 +101,7 @@ fn yaml(name: &str, schema: &Value) -> String {
                     properties.iter().map(|(name, it)| format!("        {name}: {}", inline(it))),
                 );
             }
-            ("examples" | "oneOf", Value::Array(items)) => {
+            ("examples" | "x-one-of", Value::Array(items)) => {
                 lines.push(format!("      {key}:"));
                 lines.extend(items.iter().map(|item| format!("        - {}", inline(item))));
             }

@@ -14,12 +14,15 @@
 
 mod documents;
 mod errors;
+mod generators;
 mod normalize;
 mod types;
+mod unions;
 
 #[cfg(test)]
 mod api_reference;
 
 pub use documents::{Schemas, asyncapi, export_schema, openapi};
 pub use errors::error_reference;
+pub use generators::for_generators;
 pub use types::{round_trip, schemas};

@@ -23,12 +23,6 @@ pub(crate) fn normalize(definitions: Map<String, Value>, is_request: bool) -> Sc
             remove_nulls(schema);
         })
         .transform(&mut schema);
-        // A generated client fails on a value that an `enum` lacks, and releases add error codes.
-        if name == "ErrorCode"
-            && let Some(codes) = schema.remove("enum")
-        {
-            schema.insert("x-extensible-enum".into(), codes);
-        }
         let mut schema = schema.to_value();
         // A variant with a title becomes a schema of that name, so that SDKs get a type for it.
         for variant in schema.get_mut("oneOf").and_then(Value::as_array_mut).into_iter().flatten() {
@@ -84,7 +78,8 @@ fn unwrap_description(schema: &mut Map<String, Value>) {
 fn replace_format(schema: &mut Map<String, Value>, is_request: bool) {
     let maximum = match schema.remove("format").as_ref().and_then(Value::as_str) {
         Some("uint32") => u32::MAX.into(),
-        Some("uint64") => u64::MAX,
+        // Generated clients use signed integers.
+        Some("uint64") => i64::MAX,
         _ => return,
     };
     if is_request {

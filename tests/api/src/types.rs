@@ -6,8 +6,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use wire::client::{
-    Envelope, Request, accounts, content, directory, event, http, media, mls, person, read_state,
-    request, rights, thread,
+    Envelope, Request, accounts, check, content, directory, event, http, media, mls, person,
+    read_state, request, rights, thread,
 };
 
 use crate::documents::{LOCAL_REF_PREFIX, Schemas};
@@ -54,7 +54,8 @@ fn requests() -> Vec<Type> {
 /// Types that the server sends. A field is required if the server always writes it.
 fn responses() -> Vec<Type> {
     let mut types = types! {
-        directory: GroupEntry GroupsResponse;
+        check: CheckPayload CheckRequest;
+        directory: ConversationEntry ConversationsResponse GroupEntry GroupsResponse;
         accounts: AccountCode AccountCreated AccountEntry AccountsResponse InvitationEntry
             InvitationResponse InvitationsResponse LoginResponse;
         event: AckPayload AddedPayload BehindPayload DeletedPayload EditedPayload ErrorPayload

@@ -11,6 +11,9 @@ test("two users of an identity provider talk without ever seeing an id", async (
   const signIn = async (name: string, url: string) => {
     const [tab, id] = [await chat.newDevice(), provider.addUser(name)];
     ids.push(id.slice(0, 8));
+    // An edge that has just started responds like this.
+    const unavailable = { status: 503, json: { code: "home_unavailable", detail: "retry later" } };
+    await tab.page.route("**/v1/users/me", (route) => route.fulfill(unavailable), { times: 1 });
     await tab.page.goto(url);
     await tab.press("Sign in with Example");
     await provider.signIn(tab.page, id);

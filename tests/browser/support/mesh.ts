@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 export const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
-const HEARTH = process.env.HEARTH_BIN ?? join(ROOT, "target/debug/hearth");
+export const HEARTH = process.env.HEARTH_BIN ?? join(ROOT, "target/debug/hearth");
 
 export interface Region {
   name: string;

@@ -9,6 +9,7 @@ mod outages;
 mod restores;
 mod takeouts;
 mod unknown_users;
+mod whole_tenant;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -199,6 +200,8 @@ async fn assert_rejections(admin: &User, officer: &User, hold: &str) {
     for (field, body) in [
         ("name", json!({"name": "", "user_ids": ["ann"]})),
         ("user_ids", json!({"name": "x"})),
+        ("tenant", json!({"name": "x", "tenant": false})),
+        ("tenant", json!({"name": "x", "tenant": true, "user_ids": ["ann"]})),
         ("user_ids", json!({"name": "x", "user_ids": [""]})),
         ("conversation_ids", json!({"name": "x", "conversation_ids": ["x"]})),
     ] {

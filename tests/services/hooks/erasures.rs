@@ -18,10 +18,9 @@ async fn an_erasure_is_announced_across_a_crash_and_removes_the_users_integratio
     let Some(receiver) = Receiver::start().await else { return };
     let mut mesh = Mesh::for_load("one-region");
     let region = mesh.regions().remove(0);
-    let [ann, eve] = ["ann", EVE].map(|name| User {
-        edge: mesh.edge(&region),
-        token: mesh.token_with_roles("demo", name, &["tenant_admin"]),
-        retry: Retry::RateLimited,
+    let [ann, eve] = ["ann", EVE].map(|name| {
+        User::with_token(mesh.edge(&region), mesh.token_with_roles("demo", name, &["tenant_admin"]))
+            .retrying(Retry::RateLimited)
     });
     let group = eve.group(&["ann"]).await;
     let narrow = json!({"url": receiver.url, "events": ERASED, "conversation_id": group});

@@ -174,3 +174,12 @@ pub(super) async fn a_pinned_tenant_leaves_nothing_outside_its_zone(
         "only its hash is stored"
     );
 }
+
+pub(super) async fn events_carry_the_external_id(mesh: &Mesh, receiver: &Receiver) {
+    let app = super::User::with_token(mesh.edge("eu-west"), mesh.token("app:"));
+    let group = app.create_group(json!({"name": "order", "external_id": "order-1"})).await;
+    let subscriber = receiver.subscribe(&app, Some(&group)).await;
+    app.send(&group, "shipped").await;
+    assert_eq!(subscriber.events(1).await[0]["external_id"], "order-1");
+    app.delete(&subscriber.resource).await;
+}

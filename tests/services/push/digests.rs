@@ -54,7 +54,7 @@ async fn the_webhook_needs_neither_smtp_nor_an_address() {
     let Some(receivers) = Receivers::start(&[]) else { return };
     let mesh = Mesh::with_services(&format!("{SETTINGS}{}", receivers.services("")));
     let token = mesh.token_with_roles("demo", "ann", &["tenant_admin"]);
-    let ann = User { edge: mesh.edge("eu-west"), token, retry: Retry::Unavailable };
+    let ann = User::with_token(mesh.edge("eu-west"), token).retrying(Retry::Unavailable);
     let url = format!("{}/report/sms", receivers.url());
     let subscription = json!({"url": url, "events": ["user.offline_digest"]});
     ann.request_ok("POST", "/v1/subscriptions", subscription).await;
@@ -87,7 +87,7 @@ async fn the_webhook_needs_neither_smtp_nor_an_address() {
 fn with_address(mesh: &Mesh, tenant: &str, name: &str, mailbox: &str) -> User {
     let email = format!("{mailbox}@example.org");
     let token = mesh.run_ok(&["token", "--tenant", tenant, "--user", name, "--email", &email]);
-    User { edge: mesh.edge("eu-west"), token: token.trim().to_owned(), retry: Retry::Unavailable }
+    User::with_token(mesh.edge("eu-west"), token.trim().to_owned()).retrying(Retry::Unavailable)
 }
 
 async fn subscriber(mesh: &Mesh, tenant: &str, name: &str) -> User {

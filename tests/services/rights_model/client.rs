@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hearth_stories::eventually;
 use hearth_stories::mqtt::{Connect, Mqtt, PUBLISH};
 use hearth_stories::socket::Socket;
+use hearth_stories::{app, eventually};
 use serde_json::{Value, json};
 use wire::{DeviceId, TenantId, UserId};
 
 use super::facts::Stream;
+use super::operation::Via;
 use super::parse::{self, Ids};
 use super::session::Session;
-use super::state::{BOT, TENANT_ADMIN, User};
-use super::testbed::{REGIONS, Reply, Testbed};
+use super::state::{APP, BOT, TENANT_ADMIN, User};
+use super::testbed::{Caller, FOREIGN_TENANT, REGIONS, Reply, Testbed};
 
 const MQTT_NOT_AUTHORIZED: u8 = 0x87;
 
@@ -24,6 +25,10 @@ pub(super) struct Client<'a> {
     pub(super) token: String,
     /// The latest `presence` event of each watched user.
     pub(super) presence: BTreeMap<String, Value>,
+    /// The credential of the current operation.
+    pub(super) via: Via,
+    app_token: String,
+    foreign_token: String,
     tenant: String,
     /// The number of phones that the user has removed.
     removed_phones: usize,
@@ -43,6 +48,9 @@ impl<'a> Client<'a> {
             region,
             token: String::new(),
             presence: BTreeMap::new(),
+            via: Via::OwnToken,
+            app_token: app::token(&tenant, APP),
+            foreign_token: app::token(FOREIGN_TENANT, APP),
             tenant,
             removed_phones: 0,
             socket: None,
@@ -70,6 +78,9 @@ impl<'a> Client<'a> {
         if self.user == BOT {
             return self.token.clone();
         }
+        if self.user == APP {
+            return self.app_token.clone();
+        }
         let tenant = TenantId::new(self.tenant.as_str()).unwrap();
         let user = UserId::new(self.user).unwrap();
         let device: DeviceId = device.parse().unwrap();
@@ -79,7 +90,22 @@ impl<'a> Client<'a> {
     }
 
     pub(super) async fn call(&self, line: &str, body: Value) -> Reply {
-        self.testbed.call(self.region, &self.token, line, &body).await
+        self.call_via(self.via, line, &body).await
+    }
+
+    pub(super) async fn call_via(&self, via: Via, line: &str, body: &Value) -> Reply {
+        self.testbed.call(self.region, self.caller(via), line, body).await
+    }
+
+    pub(super) fn caller(&self, via: Via) -> Caller<'_> {
+        match via {
+            Via::OwnToken => Caller { token: &self.token, acting_user: None },
+            Via::App => Caller { token: &self.app_token, acting_user: Some(self.user) },
+            Via::ForeignApp => Caller {
+                token: &self.foreign_token,
+                acting_user: Some(self.user).filter(|user| *user != APP),
+            },
+        }
     }
 
     pub(super) async fn get(&self, path: &str) -> Reply {
@@ -88,8 +114,10 @@ impl<'a> Client<'a> {
 
     async fn all_edges_return(&self, code: Option<&str>) -> bool {
         for region in 0..REGIONS {
-            let reply =
-                self.testbed.call(region, &self.token, "GET /v1/limits", &Value::Null).await;
+            let reply = self
+                .testbed
+                .call(region, self.caller(Via::OwnToken), "GET /v1/limits", &Value::Null)
+                .await;
             if reply.err().as_deref() != code {
                 return false;
             }
@@ -103,6 +131,9 @@ impl<'a> Client<'a> {
         let this = &*self;
         let accepted = || async move { this.all_edges_return(None).await.then_some(()) };
         eventually("a new token to be accepted", accepted).await;
+        if self.user == APP {
+            return;
+        }
         if self.user != BOT {
             let browser = self.testbed.pushes.browser(&self.push_address(self.removed_phones));
             self.call(&format!("PUT /v1/devices/{}/push", self.phone()), browser).await.unwrap();

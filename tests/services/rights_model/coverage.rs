@@ -3,15 +3,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::facts::{Output, REFUSED};
-use super::operation::{Action, Operation};
-use super::state::{Event, Kind, Role, Room, Setting, State, TENANT_ADMIN, USERS, User};
+use super::operation::{Action, Operation, Via};
+use super::state::{
+    ABILITIES, APP, Event, Kind, Role, Room, Setting, State, TENANT_ADMIN, USERS, User,
+};
 use super::{effects, plan, rules};
 
 /// The fixed seeds are chosen among this many.
 const CANDIDATES: u64 = 100;
 
 /// Required in addition to the success of every operation.
-const OUTCOMES: [&str; 11] = [
+const OUTCOMES: [&str; 21] = [
+    "app: send",
+    "app: delete",
+    "app: add",
+    "app: remove",
+    "acting: ok",
+    "acting: forbidden",
+    "acting: exempt from users_may",
+    "foreign: not_found",
+    "frozen: forbidden",
+    "frozen: ok",
     "join open: forbidden",
     "muted admin: add: forbidden",
     "muted admin: create hook: forbidden",
@@ -46,12 +58,19 @@ const SITUATIONS: &[Situation] = &[
     ("ban in an open group", |_, room| {
         room.has(Setting::Open) && USERS.into_iter().any(|user| room.is_banned(user))
     }),
+    ("directory without lookup", |state, _| {
+        state.has_directory && !state.users_may.contains(&"lookup")
+    }),
+    ("group of the backend", |_, room| room.is_created_by_app && room.kind == Kind::Group),
     ("hidden history", |_, room| room.members.keys().any(|&user| !room.shows(user, 1))),
     ("succession", |_, room| {
         room.log.iter().any(|event| matches!(event, Event::Removed { heir: Some(_), .. }))
     }),
     ("no owner", |_, room| {
-        room.kind != Kind::Direct && !room.members.is_empty() && room.owners().is_empty()
+        !room.is_created_by_app
+            && room.kind != Kind::Direct
+            && !room.members.is_empty()
+            && room.owners().is_empty()
     }),
 ];
 
@@ -98,6 +117,11 @@ impl Coverage {
                 return;
             }
         }
+        self.count_backend(state, name, operation, outcome);
+        // The other cases concern users with their own tokens.
+        if operation.via != Via::OwnToken || (actor == APP && !name.ends_with("freeze")) {
+            return;
+        }
         self.add(format!("{name}: {outcome}"), 1);
 
         let Action::In(index, _) = operation.action else { return };
@@ -117,6 +141,36 @@ impl Coverage {
         }
     }
 
+    /// Counts the cases of the backend, of `users_may` and of frozen groups.
+    fn count_backend(&mut self, state: &State, name: &str, operation: &Operation, outcome: &str) {
+        match operation.via {
+            Via::OwnToken if operation.actor == APP && outcome == "ok" => {
+                self.add(format!("app: {name}"), 1)
+            }
+            Via::OwnToken => {}
+            Via::App => self.add(format!("acting: {outcome}"), 1),
+            Via::ForeignApp => self.add(format!("foreign: {outcome}"), 1),
+        }
+        // A refusal counts only if it has no other reason.
+        let is_accepted_in = |other: &State| rules::refusals(other, operation).is_empty();
+        let ability = rules::needed_ability(&Operation { via: Via::OwnToken, ..operation.clone() });
+        if let Some(ability) = ability.filter(|it| !state.users_may.contains(it)) {
+            if outcome == "ok" {
+                self.add("acting: exempt from users_may".to_owned(), 1);
+            } else if is_accepted_in(&State { users_may: ABILITIES.to_vec(), ..state.clone() }) {
+                self.add(format!("users may not: {ability}"), 1);
+            }
+        }
+        let mut unfrozen = state.clone();
+        if let Action::In(index, _) = operation.action
+            && name != "unfreeze"
+            && unfrozen.rooms[index].settings.remove(&Setting::Frozen)
+            && is_accepted_in(&unfrozen)
+        {
+            self.add(format!("frozen: {outcome}"), 1);
+        }
+    }
+
     pub(super) fn count_state(&mut self, state: &State) {
         for &(name, applies) in SITUATIONS {
             if state.rooms.iter().any(|room| applies(state, room)) {
@@ -133,7 +187,12 @@ impl Coverage {
 
     pub(super) fn assert_complete(&self) {
         let mut missing = required_of_plans();
-        missing.extend(Output::all(&[0]).into_iter().map(output_case));
+        missing.extend(
+            Output::all(&[0])
+                .into_iter()
+                .filter(|it| !matches!(it, Output::Foreign(_)))
+                .map(output_case),
+        );
         missing.retain(|case| !self.0.contains_key(case));
         assert!(missing.is_empty(), "the seeds never reached {missing:?}");
     }
@@ -146,7 +205,8 @@ fn output_case(output: Output) -> String {
 fn required_of_plans() -> BTreeSet<String> {
     let successes = plan::GENERATORS.iter().map(|it| format!("{}: ok", it.0));
     let others = OUTCOMES.into_iter().chain(SITUATIONS.iter().map(|it| it.0));
-    successes.chain(others.map(str::to_owned)).collect()
+    let withheld = ABILITIES.map(|it| format!("users may not: {it}"));
+    successes.chain(withheld).chain(others.map(str::to_owned)).collect()
 }
 
 /// Returns a few seeds that reach all required cases, by greedy set cover. Unlike a list of

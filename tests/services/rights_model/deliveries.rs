@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::events::{Medium, Viewer};
 use super::facts::{Expected, Stream};
-use super::state::{BOT, Event, Member, State, Subscription, USERS, User};
+use super::state::{BOT, Event, Member, State, Subscription, USERS, User, users_and_app};
 
 #[derive(Default)]
 pub(super) struct Deliveries(BTreeMap<User, Recipient>);
@@ -42,7 +42,7 @@ impl Deliveries {
             let known = before.rooms.get(index).map_or(0, |room| room.log.len());
             events.extend(room.log[known..].iter().map(|event| (index, event.clone())));
         }
-        for user in USERS {
+        for user in users_and_app() {
             let recipient = self.0.entry(user).or_default();
             for &(index, ref event) in &events {
                 let was_member = before.rooms.get(index).is_some_and(|room| room.has_member(user));

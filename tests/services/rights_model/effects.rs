@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use super::operation::{Action, Operation, RoomAction};
 use super::state::{
-    BOT, Credential, Event, HOOK, Kind, Member, Message, Restriction, Role, Room, Setting, State,
-    Status, Subscription, USERS, User,
+    APP, BOT, Credential, Event, HOOK, Kind, Member, Message, Restriction, Role, Room, Setting,
+    State, Status, Subscription, USERS, User,
 };
 
 pub(super) fn apply(state: &mut State, operation: &Operation) {
@@ -17,6 +17,7 @@ pub(super) fn apply(state: &mut State, operation: &Operation) {
         Action::Block(user) => state.account(actor).blocked.extend([user]),
         Action::Unblock(user) => state.account(actor).blocked.retain(|it| *it != user),
         Action::ShowPresence(audience) => state.account(actor).show_presence = audience,
+        Action::SetStatus => state.account(actor).status_text = operation.text(),
         Action::SubscribeToTenant => state.account(actor).subscription = Some(Subscription::Tenant),
         Action::Suspend(user) => deactivate(state, user, Status::Suspended),
         Action::Reinstate(user) => state.account(user).status = Status::Active,
@@ -27,9 +28,9 @@ pub(super) fn apply(state: &mut State, operation: &Operation) {
         Action::SignOut(user) => state.account(user).revocations += 1,
     }
     // The subscription of a suspended user is paused, so it ends only after their return.
-    for user in active_users(state) {
+    for user in active_users(state).into_iter().chain([APP]) {
         if let Some(Subscription::Room(index)) = state.accounts[user].subscription
-            && !state.rooms[index].has_member(user)
+            && state.rooms[index].role(user).is_none()
         {
             state.account(user).subscription = Some(Subscription::Left(index));
         }
@@ -41,12 +42,12 @@ fn active_users(state: &State) -> Vec<User> {
 }
 
 fn create(kind: Kind, creator: User, others: &[User]) -> Room {
-    let mut room = Room { kind, ..Room::default() };
-    for user in others.iter().copied().chain([creator]) {
+    let mut room = Room { kind, is_created_by_app: creator == APP, ..Room::default() };
+    for user in others.iter().copied().chain([creator]).filter(|user| *user != APP) {
         room.founders.push(user);
         room.add(user, creator);
     }
-    if kind != Kind::Direct {
+    if kind != Kind::Direct && creator != APP {
         room.member(creator).role = Role::Owner;
     }
     if kind == Kind::Channel {
@@ -106,6 +107,13 @@ fn apply_in(state: &mut State, operation: &Operation, index: usize, action: Room
             room.settings.retain(|it| it.key() != setting.key());
             room.settings.extend(is_on.then_some(setting));
             room.log.push(Event::Configured(setting, is_on));
+            // A freeze postpones the succession of a suspended owner.
+            if (setting, is_on) == (Setting::Frozen, false)
+                && let Some(owner) = room.owners().into_iter().find(|it| !active.contains(it))
+                && let Some(heir) = room.heir(owner, &active)
+            {
+                room.set_role(heir, Role::Owner);
+            }
         }
         RoomAction::Invite => {
             room.invite = Some(Credential { creator: actor, is_revoked: false });
@@ -133,6 +141,8 @@ fn deactivate(state: &mut State, user: User, status: Status) {
     for room in state.rooms.iter_mut().filter(|room| !room.is_erased) {
         if status == Status::Erased {
             room.erase_content_of(user);
+        } else if room.has(Setting::Frozen) {
+            continue;
         }
         if status == Status::Suspended {
             // A suspended owner keeps the role, and shares it with the heir.
@@ -157,7 +167,7 @@ impl Room {
     fn add(&mut self, user: User, by: User) {
         if !self.has_member(user) {
             let read_seq = self.messages.len();
-            let has_consented = user == by;
+            let has_consented = user == by || by == APP;
             let member =
                 Member { role: Role::Member, joined_seq: read_seq + 1, read_seq, has_consented };
             self.members.insert(user, member);
@@ -185,6 +195,7 @@ impl Room {
         let owners = self.owners();
         let others: Vec<User> = active.iter().copied().filter(|it| *it != user).collect();
         if !owners.contains(&user)
+            || self.is_created_by_app
             || others.iter().any(|&it| owners.contains(&it) && !self.is_muted(it))
         {
             return None;

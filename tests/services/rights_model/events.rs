@@ -1,7 +1,7 @@
 //! The visible part of one event.
 
 use super::facts::{Expected, NONE};
-use super::state::{ERASED, Event, Kind, Message, Role, Room, Setting, State, User};
+use super::state::{APP, ERASED, Event, Kind, Message, Role, Room, Setting, State, User};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Medium {
@@ -126,6 +126,7 @@ impl Viewer<'_> {
 
     fn reaction(&self, seq: usize, user: User, is_active: bool, facts: &mut Expected) {
         let is_named = self.room().kind != Kind::Channel
+            || self.user == APP
             || user == self.user
             || self.medium == Medium::TenantWebhook;
         let name = if is_named { self.state.name(user) } else { NONE };

@@ -11,6 +11,10 @@ pub(super) enum Output {
     Changes(usize),
     Sync(usize),
     Files(usize),
+    /// The history that the backend reads as this user.
+    ActedHistory(usize),
+    /// Everything that the backend of another tenant can find about a conversation.
+    Foreign(usize),
     Inbox,
     Mentions,
     OpenGroups,
@@ -35,7 +39,15 @@ impl Output {
     /// that follow, and the slowest outputs come last.
     pub(super) fn all(rooms: &[usize]) -> Vec<Self> {
         let mut all = vec![Self::Stream(Stream::Live), Self::Stream(Stream::Mqtt)];
-        for output in [Self::Details, Self::History, Self::Changes, Self::Sync, Self::Files] {
+        for output in [
+            Self::Details,
+            Self::History,
+            Self::Changes,
+            Self::Sync,
+            Self::Files,
+            Self::ActedHistory,
+            Self::Foreign,
+        ] {
             all.extend(rooms.iter().copied().map(output));
         }
         all.extend([Self::Stream(Stream::Webhooks), Self::Stream(Stream::Push)]);

@@ -1,10 +1,12 @@
 //! Reads one output of the mesh as one user.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::client::Client;
 use super::facts::{self, Output};
-use super::operation::COMMON_WORD;
+use super::operation::{COMMON_WORD, Via};
 use super::parse::{self, Ids, list, string};
 
 /// The facts, or the code of a refusal.
@@ -24,6 +26,11 @@ async fn read(client: &mut Client<'_>, ids: &Ids, output: Output) -> Observation
             let path = format!("/v1/conversations/{}/messages?limit=200", ids.rooms[room].id);
             parse::history(&client.get(&path).await?)
         }
+        Output::ActedHistory(room) => {
+            let line = format!("GET /v1/conversations/{}/messages?limit=200", ids.rooms[room].id);
+            parse::history(&client.call_via(Via::App, &line, &Value::Null).await?)
+        }
+        Output::Foreign(room) => foreign(client, ids, room).await,
         Output::Changes(room) => {
             let id = &ids.rooms[room].id;
             let path = format!("/v1/conversations/{id}/changes?after_ver=0&limit=200");
@@ -78,6 +85,23 @@ async fn read(client: &mut Client<'_>, ids: &Ids, output: Output) -> Observation
             list(&page["hits"]).iter().map(|hit| parse::search_hit(ids, hit)).collect()
         }
     })
+}
+
+/// Returns the distinct refusals, and every response with data.
+async fn foreign(app: &Client<'_>, ids: &Ids, room: usize) -> Vec<String> {
+    let id = &ids.rooms[room].id;
+    let mut paths =
+        vec![format!("groups/{id}"), format!("search?q={COMMON_WORD}&conversation_id={id}")];
+    paths.extend(["messages", "changes", "receipts"].map(|it| format!("conversations/{id}/{it}")));
+    paths.extend(ids.rooms[room].files.values().map(|file| format!("media/{file}")));
+    let mut facts = BTreeSet::new();
+    for path in paths {
+        let reply = app.call_via(Via::ForeignApp, &format!("GET /v1/{path}"), &Value::Null).await;
+        facts.extend(
+            reply.map_or_else(|code| facts::refused(&code), |body| vec![format!("{path}: {body}")]),
+        );
+    }
+    facts.into_iter().collect()
 }
 
 async fn sync(client: &mut Client<'_>, ids: &Ids, id: &str) -> Vec<String> {

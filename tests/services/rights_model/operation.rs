@@ -9,7 +9,18 @@ pub(super) struct Operation {
     /// Unique within a seed. It determines the text and the `client_msg_id`.
     pub(super) number: usize,
     pub(super) actor: User,
+    pub(super) via: Via,
     pub(super) action: Action,
+}
+
+/// The credential of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Via {
+    OwnToken,
+    /// The tenant's backend, with the actor in `Hearth-User`.
+    App,
+    /// The backend of another tenant, as itself or as its own user with the actor's name.
+    ForeignApp,
 }
 
 #[derive(Clone, Debug)]
@@ -20,6 +31,7 @@ pub(super) enum Action {
     Block(User),
     Unblock(User),
     ShowPresence(&'static str),
+    SetStatus,
     SubscribeToTenant,
     Suspend(User),
     Reinstate(User),
@@ -80,13 +92,13 @@ impl Operation {
                 | Action::Reinstate(_)
                 | Action::Erase(_)
                 | Action::DeleteBot
-                | Action::In(_, RoomAction::Erase)
+                | Action::In(_, RoomAction::Erase | RoomAction::Set(Setting::Frozen, false))
         )
     }
 }
 
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "({}) {} {:?}", self.number, self.actor, self.action)
+        write!(f, "({}) {} {:?} {:?}", self.number, self.actor, self.via, self.action)
     }
 }

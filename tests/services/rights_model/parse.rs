@@ -93,7 +93,8 @@ pub(super) fn details(group: &Value) -> Vec<String> {
 
 fn settings(object: &Value) -> Vec<String> {
     let keys = Setting::ALL.into_iter().map(Setting::key);
-    keys.filter_map(|key| Some(format!("{key} is {}", object[key].as_str()?))).collect()
+    let present = keys.filter(|key| !object[*key].is_null());
+    present.map(|key| format!("{key} is {}", object[key]).replace('"', "")).collect()
 }
 
 fn pins(object: &Value) -> Vec<String> {

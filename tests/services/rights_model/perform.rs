@@ -9,9 +9,11 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::client::Client;
-use super::operation::{Action, Operation, RoomAction, Transport};
+use super::operation::{Action, Operation, RoomAction, Transport, Via};
 use super::parse::{Ids, RoomIds};
-use super::state::{BOT, Kind, Restriction, TENANT_ADMIN, USERS, User, display_name};
+use super::state::{
+    APP, BOT, Kind, Restriction, Setting, TENANT_ADMIN, User, display_name, users_and_app,
+};
 use super::testbed::{self, REGIONS, Reply, Testbed};
 
 /// The documented time in which services notice a change of an account. No route shows when they
@@ -31,13 +33,15 @@ impl<'a> Tenant<'a> {
     /// Creates the bot, and signs in every user with a profile.
     pub(super) async fn start(testbed: &'a Testbed<'a>, seed: u64) -> Self {
         let mut this = Self { clients: BTreeMap::new(), ids: Ids::default() };
-        for (index, user) in USERS.into_iter().enumerate() {
+        for (index, user) in users_and_app().enumerate() {
             let mut client = Client::new(testbed, testbed::tenant(seed), user, index % REGIONS);
             if user != BOT {
                 client.token = client.issue_token(&client.phone());
                 let settings = json!({"show_last_seen": true, "push_preview": "full"});
                 let profile = json!({"display_name": display_name(user), "settings": settings});
-                client.call("PATCH /v1/users/me", profile).await.unwrap();
+                // The tenant may not let users edit their profiles.
+                let via = if user == APP { Via::OwnToken } else { Via::App };
+                client.call_via(via, "PATCH /v1/users/me", &profile).await.unwrap();
             }
             this.clients.insert(user, client);
         }
@@ -60,6 +64,13 @@ impl<'a> Tenant<'a> {
 
     /// Sends the request of an operation.
     pub(super) async fn perform(&mut self, operation: &Operation) -> Reply {
+        self.client(operation.actor).via = operation.via;
+        let reply = self.request(operation).await;
+        self.client(operation.actor).via = Via::OwnToken;
+        reply
+    }
+
+    async fn request(&mut self, operation: &Operation) -> Reply {
         let client = self.clients.get_mut(operation.actor).unwrap();
         let ids = &self.ids;
         let suspension = |user: User| format!("/v1/moderation/suspensions/{}", ids.user(user));
@@ -83,6 +94,9 @@ impl<'a> Tenant<'a> {
             Action::Unblock(user) => (format!("DELETE /v1/blocks/{}", ids.user(user)), Value::Null),
             Action::ShowPresence(audience) => {
                 ("PATCH /v1/users/me".into(), json!({"settings": {"show_presence": audience}}))
+            }
+            Action::SetStatus => {
+                ("PATCH /v1/users/me".into(), json!({"status_text": operation.text()}))
             }
             Action::SubscribeToTenant => subscription(client, None),
             Action::Suspend(user) => {
@@ -145,6 +159,7 @@ impl<'a> Tenant<'a> {
             | Action::Block(_)
             | Action::Unblock(_)
             | Action::ShowPresence(_)
+            | Action::SetStatus
             | Action::SubscribeToTenant => {}
         }
         if operation.is_asynchronous() {
@@ -173,7 +188,9 @@ async fn perform_in(
     let id = room.id.as_str();
     let key = format!("m{}", operation.number);
     let text = operation.text();
-    if let Some((kind, payload)) = frame(action, &text).filter(|_| client.is_connected()) {
+    if let Some((kind, payload)) =
+        frame(action, &text).filter(|_| client.is_connected() && operation.via == Via::OwnToken)
+    {
         let frame =
             json!({"type": kind, "conversation_id": id, "client_msg_id": key, "payload": payload});
         return client.request(frame).await;
@@ -186,9 +203,12 @@ async fn perform_in(
     let reaction = |seq: usize| format!("{path}/messages/{seq}/reactions/{EMOJI_IN_PATH}");
     let (line, body): (String, Value) = match action {
         RoomAction::Publish if client.is_connected() => return client.publish(id, &text).await,
-        RoomAction::SendFile if client.is_connected() => {
+        RoomAction::SendFile if client.get("/v1/limits").await.is_ok() => {
             let edge = client.testbed.address(client.region, "edge").to_owned();
-            let file = user::User::with_token(edge, client.token.clone()).upload(b"notes").await;
+            let caller = client.caller(operation.via);
+            let mut uploader = user::User::with_token(edge, caller.token.to_owned());
+            uploader.acting_user = caller.acting_user.map(str::to_owned);
+            let file = uploader.upload(b"notes").await;
             message["attachments"] = json!([{"media_id": file}]);
             message["mentions"] = json!(ids.users());
             let ack = client.call("POST /v1/messages", message).await?;
@@ -220,6 +240,9 @@ async fn perform_in(
                 Some(Restriction::Mute) => (format!("PUT {path}"), json!({"kind": "mute"})),
                 None => (format!("DELETE {path}"), Value::Null),
             }
+        }
+        RoomAction::Set(Setting::Frozen, is_on) => {
+            (format!("PATCH {group}"), json!({"frozen": is_on}))
         }
         RoomAction::Set(setting, is_on) => {
             (format!("PATCH {group}"), json!({setting.key(): setting.value(is_on)}))

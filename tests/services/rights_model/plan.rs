@@ -4,16 +4,17 @@ use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
 
-use super::operation::{Action, Operation, RoomAction, Transport};
+use super::operation::{Action, Operation, RoomAction, Transport, Via};
 use super::state::{
-    BOT, Kind, Restriction, Role, Room, Setting, State, Status, TENANT_ADMIN, USERS, User,
+    ABILITIES, APP, BOT, Kind, Restriction, Role, Room, Setting, State, Status, TENANT_ADMIN,
+    USERS, User,
 };
 use super::{effects, rules};
 
 /// The steps between the opening and the closing one.
 const RANDOM_STEPS: usize = 18;
 /// A refusal costs far less than a comparison, so each step tries this many more operations.
-const PROBES_PER_STEP: usize = 10;
+const PROBES_PER_STEP: usize = 14;
 const DRAWS_MAX: usize = 30;
 
 /// The operations between two comparisons, with the names of their generators.
@@ -47,6 +48,9 @@ pub(super) const GENERATORS: &[Generator] = &[
     ("open", 3, |it| it.toggle(Setting::Open)),
     ("join open", 8, |it| it.in_group(RoomAction::JoinOpen)),
     ("history visibility", 3, |it| it.toggle(Setting::HiddenHistory)),
+    ("freeze", 1, |it| it.toggle(Setting::Frozen).filter(|_| !it.room.has(Setting::Frozen))),
+    ("unfreeze", 8, |it| it.toggle(Setting::Frozen).filter(|_| it.room.has(Setting::Frozen))),
+    ("set status", 1, |_| Some(Action::SetStatus)),
     ("invite", 1, |it| it.in_group(RoomAction::Invite)),
     ("join", 4, |it| it.room.invite.and(it.in_group(RoomAction::Join))),
     ("create hook", 1, |it| it.in_group(RoomAction::CreateHook)),
@@ -96,7 +100,10 @@ const OPENING: [&str; 7] = [
 ];
 
 pub(super) fn initial_state(seed: u64) -> State {
-    State::new(seed.is_multiple_of(3))
+    let mut rng = SmallRng::seed_from_u64(seed);
+    let share = [0.0, 0.5].get(seed as usize % 5).copied().unwrap_or(1.0);
+    let users_may = ABILITIES.into_iter().filter(|_| rng.random_bool(share)).collect();
+    State::new(seed.is_multiple_of(3), users_may)
 }
 
 pub(super) fn steps(seed: u64) -> Vec<Step> {
@@ -127,15 +134,23 @@ struct Planner {
 }
 
 impl Planner {
-    /// Creates a group and a channel, each with an owner, an admin, one or two other members and a
-    /// message.
+    /// Creates a group and a channel, each with an admin, one or two other members, a message, and
+    /// an owner unless the backend creates it.
     fn open(&mut self) {
         for (index, kind) in [Kind::Group, Kind::Channel].into_iter().enumerate() {
             let mut users = USERS;
             users.shuffle(&mut self.rng);
             let size: usize = self.rng.random_range(3..=4);
             let create = Action::Create(kind, users[1..size].to_vec());
-            self.push("create group", self.operation(users[0], create));
+            if self.rng.random_bool(0.25) {
+                users[0] = APP;
+            }
+            let may_create = users[0] == APP || self.state.users_may.contains(&"create_group");
+            if !may_create && users[0] == BOT {
+                users[0] = APP;
+            }
+            let via = if may_create || users[0] == APP { Via::OwnToken } else { Via::App };
+            self.push("create group", Operation { via, ..self.operation(users[0], create) });
             let promote = Action::In(index, RoomAction::SetRole(users[1], Role::Admin));
             self.push("set role", self.operation(users[0], promote));
         }
@@ -194,7 +209,7 @@ impl Planner {
     }
 
     fn operation(&self, actor: User, action: Action) -> Operation {
-        Operation { number: self.operations + 1, actor, action }
+        Operation { number: self.operations + 1, actor, via: Via::OwnToken, action }
     }
 
     fn push(&mut self, name: &'static str, operation: Operation) {
@@ -217,11 +232,20 @@ impl Planner {
                 (true, true) => 8,
             }
         };
+        let user = USERS.choose_weighted(rng, weight).copied().unwrap();
+        let callers = [
+            (user, Via::OwnToken, 28),
+            (user, Via::App, 4),
+            (APP, Via::OwnToken, 3),
+            (user, Via::ForeignApp, 1),
+            (APP, Via::ForeignApp, 2),
+        ];
+        let (actor, via, _) = *callers.choose_weighted(rng, |it| it.2).unwrap();
         let draw = Draw {
             state,
             room,
             index,
-            actor: USERS.choose_weighted(rng, weight).copied().unwrap(),
+            actor,
             target: USERS.choose(rng).copied().unwrap(),
             seq: (!room.messages.is_empty()).then(|| rng.random_range(1..=room.messages.len())),
             role: *[Role::Member, Role::Admin, Role::Owner].choose(rng).unwrap(),
@@ -229,7 +253,21 @@ impl Planner {
             audience: ["everyone", "shared", "nobody"].choose(rng).copied().unwrap(),
         };
         let action = (generator.2)(&draw).filter(|_| draw.exists(draw.target))?;
-        Some(self.operation(draw.actor, action))
+        Some(Operation { via, ..self.operation(actor, action) }).filter(suits_caller)
+    }
+}
+
+/// The backend has no devices, and the model does not track who holds a bot or a subscription's token.
+fn suits_caller(Operation { actor, via, action, .. }: &Operation) -> bool {
+    match action {
+        Action::RemoveDevice
+        | Action::RotateBotToken
+        | Action::In(_, RoomAction::Publish | RoomAction::PostToHook) => {
+            *via == Via::OwnToken && *actor != APP
+        }
+        Action::In(_, RoomAction::Subscribe) => *via != Via::App,
+        Action::In(..) => true,
+        _outside_conversations => *via != Via::ForeignApp,
     }
 }
 

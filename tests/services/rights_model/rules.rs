@@ -1,7 +1,7 @@
 //! The rules for refusing a request.
 
-use super::operation::{Action, Operation, RoomAction};
-use super::state::{Kind, Role, Room, Setting, State, Status, TENANT_ADMIN, User};
+use super::operation::{Action, Operation, RoomAction, Via};
+use super::state::{APP, BOT, Kind, Role, Room, Setting, State, Status, TENANT_ADMIN, User};
 
 pub(super) type Code = &'static str;
 
@@ -14,31 +14,86 @@ pub(super) const NOT_FOUND: Code = "not_found";
 /// Returns the code of every reason to refuse an operation. The protocol does not rank them, so
 /// the server may return any one. Without a reason, it must accept the operation.
 pub(super) fn refusals(state: &State, operation: &Operation) -> Vec<Code> {
-    let actor = operation.actor;
+    let Operation { actor, via, .. } = *operation;
+    let is_admin = actor == APP || (actor == TENANT_ADMIN && via == Via::OwnToken);
+    if via != Via::OwnToken && actor == BOT {
+        return vec![FORBIDDEN];
+    }
+    if via == Via::ForeignApp {
+        let lacks_role = matches!(operation.action, Action::In(_, RoomAction::Erase)) && !is_admin;
+        return [vec![NOT_FOUND], when(lacks_role, FORBIDDEN)].concat();
+    }
     if let Some(code) = account_refusal(state, actor) {
         return vec![code];
     }
     let mut codes = match &operation.action {
         Action::In(room, action) => {
-            Request { state, room: &state.rooms[*room], actor }.refusals(*action)
+            let has_directory = state.shows_directory(if via == Via::App { APP } else { actor });
+            Request { state, room: &state.rooms[*room], actor, is_admin, has_directory }
+                .refusals(*action)
+        }
+        Action::Create(Kind::Direct, _) | Action::Block(_) | Action::Unblock(_) if actor == APP => {
+            vec![BAD_REQUEST]
         }
         Action::Create(_, others) => {
             when(others.iter().any(|&it| state.blocks(it, actor)), BLOCKED)
         }
-        Action::Block(_) | Action::Unblock(_) | Action::ShowPresence(_) | Action::RemoveDevice => {
-            Vec::new()
-        }
-        Action::SignOut(user) => when(*user != actor && actor != TENANT_ADMIN, FORBIDDEN),
+        Action::Block(_)
+        | Action::Unblock(_)
+        | Action::ShowPresence(_)
+        | Action::SetStatus
+        | Action::RemoveDevice => Vec::new(),
+        Action::SignOut(user) => when(*user != actor && !is_admin, FORBIDDEN),
         Action::SubscribeToTenant
         | Action::Suspend(_)
         | Action::Reinstate(_)
         | Action::Erase(_)
         | Action::DeleteBot
-        | Action::RotateBotToken => when(actor != TENANT_ADMIN, FORBIDDEN),
+        | Action::RotateBotToken => when(!is_admin, FORBIDDEN),
     };
+    // An outsider must not learn of a freeze.
+    let is_outsider = matches!(operation.action, Action::In(room, _) if outsider_refusal(&state.rooms[room], actor).is_some_and(|code| codes.contains(&code)));
+    let is_withheld = needed_ability(operation).is_some_and(|it| !state.users_may.contains(&it));
+    codes.extend(when(!is_outsider && (is_withheld || is_frozen_for(state, operation)), FORBIDDEN));
     codes.sort_unstable();
     codes.dedup();
     codes
+}
+
+/// Returns the entry of `users_may` that an operation needs.
+pub(super) fn needed_ability(operation: &Operation) -> Option<&'static str> {
+    if operation.actor == APP || operation.via != Via::OwnToken {
+        return None;
+    }
+    Some(match operation.action {
+        Action::Create(Kind::Direct, _) => "create_direct",
+        Action::Create(..) => "create_group",
+        Action::SetStatus => "edit_profile",
+        Action::In(_, RoomAction::Add(_) | RoomAction::Set(Setting::Open, true))
+            if operation.actor != TENANT_ADMIN =>
+        {
+            "invite"
+        }
+        Action::In(_, RoomAction::Invite) => "invite",
+        Action::In(_, RoomAction::Leave) => "leave",
+        Action::In(_, RoomAction::Edit(..)) => "edit",
+        Action::In(_, RoomAction::Delete(..)) => "delete",
+        Action::In(_, RoomAction::CreateHook | RoomAction::Subscribe) => "integrate",
+        Action::In(_, RoomAction::JoinOpen) => "lookup",
+        ref _always_allowed => return None,
+    })
+}
+
+fn is_frozen_for(state: &State, operation: &Operation) -> bool {
+    let Action::In(index, action) = operation.action else { return false };
+    let room = &state.rooms[index];
+    let is_exempt = match action {
+        RoomAction::Subscribe | RoomAction::Erase => true,
+        RoomAction::Join => room.has_member(operation.actor),
+        RoomAction::PostToHook => false,
+        _other_change => operation.actor == APP,
+    };
+    room.has(Setting::Frozen) && !is_exempt
 }
 
 /// Returns the code with which all of a user's requests fail.
@@ -54,7 +109,7 @@ pub(super) fn account_refusal(state: &State, user: User) -> Option<Code> {
 /// Returns the code for a user who is not in a conversation.
 pub(super) fn outsider_refusal(room: &Room, user: User) -> Option<Code> {
     let is_hidden = room.is_erased || room.kind == Kind::Direct;
-    (!room.has_member(user)).then_some(if is_hidden { NOT_FOUND } else { NOT_A_MEMBER })
+    room.role(user).is_none().then_some(if is_hidden { NOT_FOUND } else { NOT_A_MEMBER })
 }
 
 fn when(condition: bool, code: Code) -> Vec<Code> {
@@ -66,11 +121,14 @@ struct Request<'a> {
     state: &'a State,
     room: &'a Room,
     actor: User,
+    /// Whether the request has the role `tenant_admin`.
+    is_admin: bool,
+    has_directory: bool,
 }
 
 impl Request<'_> {
     fn refusals(self, action: RoomAction) -> Vec<Code> {
-        let Self { state, room, actor } = self;
+        let Self { state, room, actor, is_admin, has_directory } = self;
         let is_author = |seq: usize| room.messages[&seq].sender == actor;
         match action {
             RoomAction::Send(_) | RoomAction::SendFile | RoomAction::Publish => {
@@ -94,7 +152,9 @@ impl Request<'_> {
             }
             RoomAction::Pin(seq) => self.as_member(&[self.posting(), self.target(seq)]),
             RoomAction::Subscribe => self.as_member(&[self.needs(Role::Member)]),
-            RoomAction::Leave => self.as_member(&[]),
+            RoomAction::Leave => self.as_member(&[when(actor == APP, BAD_REQUEST)]),
+            RoomAction::Set(Setting::Frozen, _) if is_admin && actor != APP => vec![FORBIDDEN],
+            RoomAction::Set(Setting::Frozen, _) => self.as_member(&[when(actor != APP, FORBIDDEN)]),
             RoomAction::Add(user) => {
                 let in_room =
                     self.administering(Role::Admin, when(room.is_banned(user), FORBIDDEN));
@@ -104,12 +164,13 @@ impl Request<'_> {
             RoomAction::SetRole(user, role) => self.assigning(user, role),
             RoomAction::Restrict(user, _) => self.as_member(&[self.needs(self.superior_of(user))]),
             RoomAction::Set(setting @ (Setting::MembersInvite | Setting::Open), is_on) => {
-                let lacks_directory = setting == Setting::Open && is_on && !state.has_directory;
+                let lacks_directory = setting == Setting::Open && is_on && !has_directory;
                 [self.administering(Role::Admin, Vec::new()), when(lacks_directory, FORBIDDEN)]
                     .concat()
             }
-            RoomAction::JoinOpen if !state.has_directory => vec![FORBIDDEN],
+            RoomAction::JoinOpen if !has_directory => vec![FORBIDDEN],
             RoomAction::JoinOpen if room.is_erased => vec![NOT_FOUND],
+            RoomAction::JoinOpen if actor == APP && room.has(Setting::Open) => vec![BAD_REQUEST],
             RoomAction::JoinOpen => {
                 when(!room.has(Setting::Open) || room.is_banned(actor), FORBIDDEN)
             }
@@ -132,6 +193,7 @@ impl Request<'_> {
                     room.is_banned(actor) || room.removed_since_invite.contains(actor);
                 [
                     when(is_paused, NOT_FOUND),
+                    when(actor == APP, BAD_REQUEST),
                     when(is_excluded && !room.has_member(actor), FORBIDDEN),
                 ]
                 .concat()
@@ -144,7 +206,7 @@ impl Request<'_> {
                 }
                 when(!self.permits(hook.creator, RoomAction::CreateHook), FORBIDDEN)
             }
-            RoomAction::Erase => when(actor != TENANT_ADMIN, FORBIDDEN),
+            RoomAction::Erase => when(!is_admin, FORBIDDEN),
         }
     }
 
@@ -164,7 +226,7 @@ impl Request<'_> {
 
     /// For changes of members, roles and the join policy, which a tenant admin can make in every group.
     fn administering(self, role: Role, other_reasons: Vec<Code>) -> Vec<Code> {
-        if self.actor == TENANT_ADMIN && !self.room.is_erased {
+        if self.is_admin && !self.room.is_erased {
             return other_reasons;
         }
         let reasons = self.needs(role);
@@ -181,7 +243,8 @@ impl Request<'_> {
             room.owners().into_iter().any(|it| self.state.is_active(it) && !room.is_muted(it));
         let appoints_muted =
             role == Role::Owner && room.role(user) != Some(role) && room.is_muted(user);
-        let is_invalid = abandons || (appoints_muted && !is_managed) || !room.has_member(user);
+        let lacks_owner = abandons || (appoints_muted && !is_managed);
+        let is_invalid = (lacks_owner && !room.is_created_by_app) || !room.has_member(user);
         let needed = if steps_down { Role::Member } else { Role::Owner };
         self.administering(needed, when(is_invalid, BAD_REQUEST))
     }
@@ -200,7 +263,7 @@ impl Request<'_> {
             return Vec::new();
         }
         let other = self.room.founders.iter().copied().find(|it| *it != self.actor).unwrap();
-        if self.state.status(other) == Status::Erased {
+        if self.room.founders.iter().any(|it| self.state.status(it) == Status::Erased) {
             return vec![FORBIDDEN];
         }
         when(self.state.blocks(other, self.actor), BLOCKED)

@@ -17,7 +17,7 @@ use super::observe::observe;
 use super::operation::{Action, Operation};
 use super::parse::Ids;
 use super::perform::Tenant;
-use super::state::{State, User};
+use super::state::{APP, State, User};
 use super::testbed::Testbed;
 use super::{effects, plan, rules, views};
 
@@ -77,6 +77,7 @@ pub(super) async fn run(testbed: &Testbed<'_>, seed: u64) -> Result<Coverage, Fa
 impl Run {
     async fn steps(&mut self, testbed: &Testbed<'_>, seed: u64) {
         self.transcript.push(format!("directory: {}", self.state.has_directory));
+        self.transcript.push(format!("users_may: {:?}", self.state.users_may));
         let mut tenant = Tenant::start(testbed, seed).await;
         let steps = plan::steps(seed);
         for (number, step) in (1..).zip(&steps) {
@@ -160,7 +161,8 @@ impl Run {
             else {
                 continue;
             };
-            let may_lag = scope.is_asynchronous || !output.follows_live_events();
+            // The backend has no live events to wait for.
+            let may_lag = scope.is_asynchronous || user == APP || !output.follows_live_events();
             let started = Instant::now();
             loop {
                 // After one timeout, the other outputs have had their time too.

@@ -12,6 +12,25 @@ pub(super) const ERASED: User = "erased:";
 /// No name may be part of another word in a fact.
 pub(super) const USERS: [User; 5] = ["amy", "ben", "kim", TENANT_ADMIN, BOT];
 
+/// The tenant's backend, which has an account in the model but is never a member.
+pub(super) const APP: User = "app:";
+/// The possible entries of `users_may`.
+pub(super) const ABILITIES: [&str; 9] = [
+    "create_direct",
+    "create_group",
+    "invite",
+    "leave",
+    "edit",
+    "delete",
+    "edit_profile",
+    "integrate",
+    "lookup",
+];
+
+pub(super) fn users_and_app() -> impl Iterator<Item = User> {
+    USERS.into_iter().chain([APP])
+}
+
 pub(super) fn display_name(user: User) -> String {
     user.trim_end_matches(':').to_uppercase()
 }
@@ -19,6 +38,7 @@ pub(super) fn display_name(user: User) -> String {
 #[derive(Clone, PartialEq)]
 pub(super) struct State {
     pub(super) has_directory: bool,
+    pub(super) users_may: Vec<&'static str>,
     pub(super) accounts: BTreeMap<User, Account>,
     pub(super) rooms: Vec<Room>,
 }
@@ -32,6 +52,7 @@ pub(super) struct Account {
     pub(super) subscription: Option<Subscription>,
     /// The number of times that the user's token has been revoked.
     pub(super) revocations: usize,
+    pub(super) status_text: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +89,7 @@ pub(super) struct Room {
     pub(super) hook: Option<Credential>,
     pub(super) log: Vec<Event>,
     pub(super) is_erased: bool,
+    pub(super) is_created_by_app: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,7 +105,8 @@ pub(super) struct Member {
     pub(super) role: Role,
     pub(super) joined_seq: usize,
     pub(super) read_seq: usize,
-    /// Whether the member created the conversation, wrote in it or joined it themselves.
+    /// Whether the member created the conversation, wrote in it or joined it themselves, or was
+    /// added by the backend.
     pub(super) has_consented: bool,
 }
 
@@ -107,6 +130,7 @@ pub(super) enum Setting {
     /// Excludes `MembersInvite`, which is another value of the same key.
     Open,
     HiddenHistory,
+    Frozen,
 }
 
 #[derive(Clone, PartialEq)]
@@ -159,16 +183,17 @@ pub(super) enum Event {
 }
 
 impl State {
-    pub(super) fn new(has_directory: bool) -> Self {
+    pub(super) fn new(has_directory: bool, users_may: Vec<&'static str>) -> Self {
         let account = Account {
             status: Status::Active,
             blocked: BTreeSet::new(),
             show_presence: "shared",
             subscription: None,
             revocations: 0,
+            status_text: String::new(),
         };
-        let accounts = USERS.into_iter().map(|user| (user, account.clone())).collect();
-        Self { has_directory, accounts, rooms: Vec::new() }
+        let accounts = users_and_app().map(|user| (user, account.clone())).collect();
+        Self { has_directory, users_may, accounts, rooms: Vec::new() }
     }
 
     pub(super) fn account(&mut self, user: User) -> &mut Account {
@@ -177,6 +202,10 @@ impl State {
 
     pub(super) fn status(&self, user: User) -> Status {
         self.accounts.get(user).map_or(Status::Active, |account| account.status)
+    }
+
+    pub(super) fn shows_directory(&self, user: User) -> bool {
+        self.has_directory && (user == APP || self.users_may.contains(&"lookup"))
     }
 
     pub(super) fn is_active(&self, user: User) -> bool {
@@ -210,7 +239,8 @@ impl State {
 
 impl Room {
     pub(super) fn role(&self, user: User) -> Option<Role> {
-        self.members.get(user).map(|member| member.role)
+        let as_app = (user == APP && !self.is_erased).then_some(Role::Owner);
+        self.members.get(user).map(|member| member.role).or(as_app)
     }
 
     pub(super) fn has_member(&self, user: User) -> bool {
@@ -235,6 +265,9 @@ impl Room {
 
     /// Returns whether a message, deleted or not, is in the user's history.
     pub(super) fn shows(&self, user: User, seq: usize) -> bool {
+        if user == APP {
+            return !self.is_erased;
+        }
         let member = self.members.get(user);
         member.is_some_and(|member| !self.has(Setting::HiddenHistory) || seq >= member.joined_seq)
     }
@@ -256,14 +289,15 @@ impl Role {
 
 impl Setting {
     /// One setting for each key.
-    pub(super) const ALL: [Self; 3] =
-        [Self::OnlyAdminsPost, Self::MembersInvite, Self::HiddenHistory];
+    pub(super) const ALL: [Self; 4] =
+        [Self::Frozen, Self::OnlyAdminsPost, Self::MembersInvite, Self::HiddenHistory];
 
     pub(super) fn key(self) -> &'static str {
         match self {
             Self::OnlyAdminsPost => "post_policy",
             Self::MembersInvite | Self::Open => "join_policy",
             Self::HiddenHistory => "history_visibility",
+            Self::Frozen => "frozen",
         }
     }
 
@@ -274,6 +308,8 @@ impl Setting {
             (Self::Open, true) => "open",
             (Self::MembersInvite | Self::Open, false) => "invite",
             (Self::HiddenHistory, true) => "joined",
+            (Self::Frozen, true) => "true",
+            (Self::Frozen, false) => "false",
             (Self::OnlyAdminsPost | Self::HiddenHistory, false) => "all",
         }
     }

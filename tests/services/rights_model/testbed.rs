@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::DevIssuer;
-use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::push::Receivers;
+use hearth_stories::{app, eventually};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -24,6 +24,8 @@ use super::plan;
 
 pub(super) const REGIONS: usize = 2;
 
+/// A tenant without data, in the same zone as the others.
+pub(super) const FOREIGN_TENANT: &str = "foreign";
 const WORLD: &str = "
 name = 'rights'
 region = [
@@ -57,6 +59,13 @@ pub(super) type Reply = Result<Value, String>;
 /// The received webhooks by path.
 type Webhooks = Arc<Mutex<BTreeMap<String, Vec<Value>>>>;
 
+/// The credential of a request.
+#[derive(Clone, Copy)]
+pub(super) struct Caller<'a> {
+    pub(super) token: &'a str,
+    pub(super) acting_user: Option<&'a str>,
+}
+
 pub(super) struct Testbed<'a> {
     pub(super) pushes: &'a Receivers,
     pub(super) issuer: DevIssuer,
@@ -72,10 +81,13 @@ pub(super) fn tenant(seed: u64) -> String {
 
 impl<'a> Testbed<'a> {
     pub(super) async fn start(seeds: &[u64], pushes: &'a Receivers) -> Self {
-        let mut world = WORLD.to_owned();
+        let mut world = format!("{WORLD}{TENANT}name = '{FOREIGN_TENANT}'\ndirectory = 'on'\n");
+        world += &app::issuer(FOREIGN_TENANT);
         for seed in seeds {
-            let directory = if plan::initial_state(*seed).has_directory { "on" } else { "off" };
+            let state = plan::initial_state(*seed);
+            let directory = if state.has_directory { "on" } else { "off" };
             world += &format!("{TENANT}name = '{}'\ndirectory = '{directory}'\n", tenant(*seed));
+            world += &format!("users_may = {:?}{}", state.users_may, app::issuer(&tenant(*seed)));
         }
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("world.toml"), world).unwrap();
@@ -99,16 +111,32 @@ impl<'a> Testbed<'a> {
     }
 
     /// Sends a request such as `GET /v1/inbox`, and repeats it while the mesh sheds load.
-    pub(super) async fn call(&self, region: usize, token: &str, line: &str, body: &Value) -> Reply {
-        eventually(line, || Box::pin(self.attempt(region, token, line, body))).await
+    pub(super) async fn call(
+        &self,
+        region: usize,
+        caller: Caller<'_>,
+        line: &str,
+        body: &Value,
+    ) -> Reply {
+        eventually(line, || Box::pin(self.attempt(region, caller, line, body))).await
     }
 
-    async fn attempt(&self, region: usize, token: &str, line: &str, body: &Value) -> Option<Reply> {
+    async fn attempt(
+        &self,
+        region: usize,
+        caller: Caller<'_>,
+        line: &str,
+        body: &Value,
+    ) -> Option<Reply> {
         let (method, path) = line.split_once(' ').unwrap();
-        let request = Request::builder()
+        let mut request = Request::builder();
+        if let Some(user) = caller.acting_user {
+            request = request.header("hearth-user", user);
+        }
+        let request = request
             .method(method)
             .uri(format!("{}{path}", self.address(region, "edge")))
-            .header("authorization", format!("Bearer {token}"))
+            .header("authorization", format!("Bearer {}", caller.token))
             .header("content-type", "application/json")
             .body(if body.is_null() { String::new() } else { body.to_string() });
         let response = self.http.request(request.unwrap()).await.expect(line);

@@ -2,10 +2,11 @@
 
 use super::deliveries::Deliveries;
 use super::events::{Medium, Viewer, message_fact, setting_fact};
-use super::facts::{self, Expected, NONE, Output, REFUSED};
+use super::facts::{self, Expected, NONE, Output, REFUSED, Stream};
 use super::rules::{FORBIDDEN, NOT_A_MEMBER, NOT_FOUND, account_refusal, outsider_refusal};
 use super::state::{
-    Kind, Role, Room, Setting, State, Status, Subscription, TENANT_ADMIN, USERS, User, display_name,
+    APP, BOT, Kind, Role, Room, Setting, State, Status, Subscription, TENANT_ADMIN, USERS, User,
+    display_name,
 };
 
 /// Returns `None` if the user does not have this output.
@@ -17,12 +18,24 @@ pub(super) fn expected(
 ) -> Option<Expected> {
     let lockout = account_refusal(state, user);
     Some(match (output, lockout) {
+        (Output::Foreign(_), _) => {
+            (user == APP).then(|| Expected::exactly(facts::refused(NOT_FOUND)))?
+        }
+        (Output::ActedHistory(_), _) if [APP, BOT].contains(&user) => {
+            Expected::exactly(facts::refused(FORBIDDEN))
+        }
+        (
+            Output::Stream(Stream::Live | Stream::Mqtt | Stream::Push)
+            | Output::Sync(_)
+            | Output::WatchedPresence,
+            _,
+        ) if user == APP => return None,
         (Output::Stream(stream), _) => deliveries.expected(user, stream).clone(),
         (Output::Files(index), _) => Expected::exactly(files(state, user, &state.rooms[index])),
         (Output::Sync(_) | Output::WatchedPresence, Some(_)) => return None,
         (_, Some(code)) => Expected::exactly(facts::refused(code)),
         (Output::Details(index), None) => Expected::exactly(details(user, &state.rooms[index])),
-        (Output::History(index), None) => {
+        (Output::History(index) | Output::ActedHistory(index), None) => {
             Expected::exactly(history(state, user, &state.rooms[index]))
         }
         (Output::Changes(index) | Output::Sync(index), None) => changes(state, user, index),
@@ -48,7 +61,7 @@ pub(super) fn expected(
 }
 
 fn open_groups(state: &State, user: User) -> Vec<String> {
-    if !state.has_directory {
+    if !state.shows_directory(user) {
         return facts::refused(FORBIDDEN);
     }
     let mut facts = Vec::new();
@@ -73,7 +86,7 @@ fn details(user: User, room: &Room) -> Vec<String> {
     let mut facts = vec![format!("{} members", room.members.len())];
     for (other, member) in &room.members {
         let is_administered = user == TENANT_ADMIN && member.role >= Role::Admin;
-        if room.kind != Kind::Channel || *other == user || is_administered {
+        if room.kind != Kind::Channel || *other == user || is_administered || user == APP {
             facts.push(format!("{other} is {}", member.role.name()));
         }
     }
@@ -170,7 +183,7 @@ fn search(state: &State, user: User) -> Vec<String> {
 }
 
 fn profiles(state: &State, user: User) -> Vec<String> {
-    let sees_all = state.has_directory || user == TENANT_ADMIN;
+    let sees_all = state.shows_directory(user) || [TENANT_ADMIN, APP].contains(&user);
     let mut facts = Vec::new();
     for other in USERS {
         let is_shared = state.shares_with(other, user) && !state.blocks(other, user);

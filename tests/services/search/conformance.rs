@@ -73,7 +73,7 @@ pub(super) async fn run(mesh: &Mesh, tenant: &str, engine: &str) {
     let token =
         mesh.run_ok(&["token", "--user", "root", "--tenant", tenant, "--role", "tenant_admin"]);
     rebuild(
-        &User { edge: mesh.edge(EU), token: token.trim().to_owned(), retry: Retry::Unavailable },
+        &User::with_token(mesh.edge(EU), token.trim().to_owned()).retrying(Retry::Unavailable),
         &ann,
         engine,
     )

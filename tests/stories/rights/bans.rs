@@ -118,7 +118,7 @@ pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
     // Signals from one edge arrive in order, so the owner's marks the end of the muted user's.
     let mut watcher = Socket::session(&quiet.edge, &quiet.token).await;
     let owner_nearby =
-        User { edge: loud.edge.clone(), token: owner.token.clone(), retry: Retry::RateLimited };
+        User::with_token(loud.edge.clone(), owner.token.clone()).retrying(Retry::RateLimited);
     let typing = async {
         loop {
             for user in [&loud, &owner_nearby] {

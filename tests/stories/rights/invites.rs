@@ -40,13 +40,10 @@ pub(super) async fn a_link_stops_with_its_creators_role(mesh: &Mesh) {
 pub(super) async fn a_link_stops_with_its_creators_account(mesh: &Mesh) {
     let [keeper, sam, visitor] = users(mesh, ["keeper", "sam", "visitor"]);
     let token = mesh.token_with_roles("demo", "root", &["tenant_admin"]);
-    let root = User { edge: visitor.edge.clone(), token, retry: Retry::RateLimited };
+    let root = User::with_token(visitor.edge.clone(), token).retrying(Retry::RateLimited);
     let created = root.request_ok("POST", "/v1/bots", json!({"name": "bot"})).await;
-    let bot = User {
-        edge: visitor.edge.clone(),
-        token: text(&created["token"]),
-        retry: Retry::RateLimited,
-    };
+    let bot = User::with_token(visitor.edge.clone(), text(&created["token"]))
+        .retrying(Retry::RateLimited);
     let bot_id = text(&created["user_id"]);
     let group = keeper.create("group", &["sam", &bot_id]).await;
     keeper
@@ -69,11 +66,8 @@ pub(super) async fn links_can_be_previewed_listed_and_revoked(mesh: &Mesh) {
     let (link, invites) = (maker.invite(&group).await, format!("/v1/groups/{group}/invites"));
     let preview = json!({"name": "tea", "member_count": 1, "invited_by": "maker"});
     assert_eq!(joiner.get(&link).await, preview);
-    let foreign = User {
-        edge: mesh.edge("eu-west"),
-        token: mesh.tenant_token("demo-eu", "maker"),
-        retry: Retry::RateLimited,
-    };
+    let foreign = User::with_token(mesh.edge("eu-west"), mesh.tenant_token("demo-eu", "maker"))
+        .retrying(Retry::RateLimited);
     assert_eq!(foreign.code("GET", &link, NONE).await, "not_found");
     assert_eq!(joiner.code("GET", &invites, NONE).await, "not_a_member");
     assert_eq!(joiner.join(&link).await, "ok");

@@ -5,12 +5,14 @@ use serde_json::Value;
 use crate::tree::read;
 
 pub(super) const OPENAPI: &str = "docs/reference/openapi.yaml";
+const ADMIN: &str = "docs/reference/admin.openapi.yaml";
 pub(super) const ASYNCAPI: &str = "docs/reference/asyncapi.yaml";
 
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 
 pub(super) struct Descriptions {
-    pub(super) openapi: Value,
+    openapi: Value,
+    admin: Value,
     pub(super) asyncapi: Value,
 }
 
@@ -26,7 +28,7 @@ fn load(file: &str) -> Value {
 
 impl Descriptions {
     pub(super) fn load() -> Self {
-        Self { openapi: load(OPENAPI), asyncapi: load(ASYNCAPI) }
+        Self { openapi: load(OPENAPI), admin: load(ADMIN), asyncapi: load(ASYNCAPI) }
     }
 
     /// The types of the frames of an operation.
@@ -39,20 +41,27 @@ impl Descriptions {
             .collect()
     }
 
+    /// The paths of both OpenAPI documents, with their operations.
+    pub(super) fn paths(&self) -> impl Iterator<Item = (&String, &Value)> {
+        [&self.openapi, &self.admin].into_iter().filter_map(|it| it["paths"].as_object()).flatten()
+    }
+
     /// `METHOD /path`, with parameters as `{}`.
     pub(super) fn routes(&self) -> BTreeSet<String> {
         let mut routes = BTreeSet::new();
-        for (path, item) in self.openapi["paths"].as_object().into_iter().flatten() {
+        for (path, item) in self.paths() {
             let methods = METHODS.iter().filter(|method| item.get(**method).is_some());
             routes.extend(methods.map(|method| super::routes::route(method, path)));
         }
         routes
     }
 
-    /// Every `$ref` of both files, with its file.
+    /// Every `$ref` of the documents, with its file.
     pub(super) fn references(&self) -> Vec<(&'static str, String)> {
         let mut references = Vec::new();
-        for (file, document) in [(OPENAPI, &self.openapi), (ASYNCAPI, &self.asyncapi)] {
+        for (file, document) in
+            [(OPENAPI, &self.openapi), (ADMIN, &self.admin), (ASYNCAPI, &self.asyncapi)]
+        {
             let mut pending = vec![document];
             while let Some(value) = pending.pop() {
                 match value {
@@ -75,6 +84,7 @@ impl Descriptions {
         let (other, pointer) = reference.split_once('#')?;
         let document = match (other, file) {
             ("./openapi.yaml", ASYNCAPI) | ("", OPENAPI) => &self.openapi,
+            ("", ADMIN) => &self.admin,
             ("", ASYNCAPI) => &self.asyncapi,
             _ => return None,
         };

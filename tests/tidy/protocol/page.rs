@@ -14,7 +14,7 @@ fn the_page_documents_every_frame_and_every_route() {
         findings.push(Finding::new(PAGE, format!("does not mention `{kind}`")));
     }
     let described = Descriptions::load();
-    for path in described.openapi["paths"].as_object().into_iter().flat_map(|paths| paths.keys()) {
+    for (path, _) in described.paths() {
         if !page.contains(path.as_str()) {
             findings.push(Finding::new(PAGE, format!("does not mention {path}")));
         }

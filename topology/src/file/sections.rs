@@ -5,7 +5,7 @@ use config::{Located, section};
 use serde::Deserialize;
 use wire::Durability;
 
-use crate::world::{ClaimValues, Fence, RegionState, TenantLimits, Transit};
+use crate::world::{CheckFailure, ClaimValues, Fence, RegionState, TenantLimits, Transit};
 
 pub(super) type Text = Located<String>;
 
@@ -121,6 +121,10 @@ section! {
         known_members_only: bool = default("false"),
         /// Whether users can search for each other by name and read every profile: "on" or "off".
         directory: bool = default(r#""off""#) => |switch: Switch| switch == Switch::On,
+        /// The actions allowed to users and bots: any of `create_direct`, `create_group`, `invite`,
+        /// `leave`, `edit`, `delete`, `edit_profile`, `integrate` and `lookup`. Defaults to all of
+        /// them. The application's backend is exempt.
+        users_may: Option<Vec<wire::users_may::Ability>> = optional(r#"["edit", "leave"]"#),
         limits: TenantLimits = inline(),
         /// Seconds during which an author can edit a message; 0 disables editing. Unlimited if
         /// unset.
@@ -144,6 +148,24 @@ section! {
         erasure_grace_s: Option<u32> = optional("259200") in 0..=u32::MAX,
         /// Seconds between retention sweeps. An expired message stays visible at most this long.
         sweep_s: u32 = default("86400") in 1..=u32::MAX,
+        check: SendCheck = inline(),
+    }
+}
+
+section! {
+    /// The send check of a tenant.
+    pub(super) struct SendCheck {
+        /// URL that must approve every plaintext message and edit before it is committed.
+        /// `[egress.zones]` applies. Requires `check_secret_file`.
+        check_url: Option<Text> = optional(r#""https://shop.example.org/chat/check""#),
+        /// File with the secrets that sign the checks, one `whsec_BASE64` per line, relative to this
+        /// file. The cores and workers of the tenant's zone read it.
+        check_secret_file: Option<Text> = optional(r#""check.secret""#),
+        /// Time allowed for a check, including the connection.
+        check_timeout_ms: u64 = default("1500") in 1..=30_000,
+        /// The result of a check without a valid response: "refuse" returns `check_unavailable`,
+        /// and "allow" commits the message.
+        check_failure: CheckFailure = default(r#""refuse""#),
     }
 }
 
@@ -177,6 +199,9 @@ section! {
         roles_claim: Option<Text> = optional(r#""/realm_access/roles""#),
         /// Roles that this issuer may grant: `tenant_admin`, `moderator` or `compliance`.
         roles: Option<Vec<Text>> = optional(r#"["moderator"]"#),
+        /// Whether this issuer may sign tokens for `app:`, the application's backend, which reads
+        /// and manages every conversation of the tenant.
+        app: bool = default("false"),
         /// Label of the sign-in button. Defaults to the tenant's name.
         name: Option<String> = optional(r#""Acme""#),
         client: PublicClient = inline(),

@@ -24,6 +24,7 @@ impl World {
         let mut records: Vec<Vec<u8>> = self.zones.iter().map(zone_record).collect();
         records.extend(self.regions.iter().chain(&self.retired).map(region_record));
         records.extend(self.tenants.iter().map(tenant_record));
+        records.extend(self.tenants.iter().filter_map(check_record));
         records.sort_unstable();
         WorldDigests { digest: digest(&records), founding, mesh_id: None }
     }
@@ -59,9 +60,15 @@ fn region_record(region: &Region) -> Vec<u8> {
 fn tenant_record(tenant: &Tenant) -> Vec<u8> {
     let Tenant { id, zone, home, known_members_only, directory, .. } = tenant;
     let durability = tenant.durability.to_string();
-    let issuers: BTreeSet<_> = tenant.providers.iter().map(|it| &it.issuer).collect();
-    let limits = limits_record(&tenant.limits);
+    let issuers: BTreeSet<_> = tenant.providers.iter().map(|it| (&it.issuer, it.app)).collect();
+    let limits = (limits_record(&tenant.limits), tenant.users_may.names());
     encode(&("tenant", id, zone, durability, home, issuers, limits, known_members_only, directory))
+}
+
+/// An edge that lacks a tenant's check lets messages bypass it, so the difference must be reported.
+fn check_record(tenant: &Tenant) -> Option<Vec<u8>> {
+    let check = tenant.check.as_ref()?;
+    Some(encode(&("check", &tenant.id, &check.url, check.failure as u8)))
 }
 
 fn limits_record(limits: &TenantLimits) -> Vec<u8> {
@@ -82,6 +89,7 @@ fn limits_record(limits: &TenantLimits) -> Vec<u8> {
         bot_sends_per_second,
         bot_sends_burst,
         bot_requests_per_minute,
+        app_requests_per_second,
     } = limits;
     encode(&(
         (sends_per_second, sends_burst, tenant_sends_per_second),
@@ -90,6 +98,7 @@ fn limits_record(limits: &TenantLimits) -> Vec<u8> {
         (sessions_per_device_type, sessions_per_user),
         (open_requests_per_user, presence_watches_per_user),
         (bot_sends_per_second, bot_sends_burst, bot_requests_per_minute),
+        app_requests_per_second,
     ))
 }
 
@@ -134,7 +143,7 @@ mod tests {
     /// Versions that run in one mesh must compute the same digest for the same file.
     #[test]
     fn the_digest_of_the_default_world_is_stable() {
-        assert_eq!(World::default_world().digests().digest, 0xfab4_a881_6cbd_5c14);
+        assert_eq!(World::default_world().digests().digest, 0x06b4_279a_e65c_6756);
     }
 
     #[test]

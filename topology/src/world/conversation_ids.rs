@@ -40,7 +40,8 @@ impl World {
         let durability = zone.class_for(durability)?;
         let shard =
             ShardId { zone: zone.id, home, durability, n: remainder(&random[8..], zone.shards) };
-        Some(ConversationId { kind: ConversationKind::Group, shard, unique: random })
+        let id = ConversationId { kind: ConversationKind::Group, shard, unique: random };
+        Some(id.with_external_marker(false))
     }
 
     /// Returns the ID of the direct conversation between two users, which is the same in every
@@ -123,7 +124,7 @@ impl World {
         let home = initial_region(zone, &unique);
         let n = remainder(&unique[8..], zone.founding_shards);
         let shard = ShardId { zone: zone.id, home, durability: DERIVED_CLASS, n };
-        Some(ConversationId { kind, shard, unique })
+        Some(ConversationId { kind, shard, unique }.with_external_marker(false))
     }
 }
 

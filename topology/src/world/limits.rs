@@ -48,10 +48,31 @@ config::section! {
         bot_sends_burst: u16 = default("150") in POSITIVE,
         /// HTTP requests per bot per minute.
         bot_requests_per_minute: u16 = default("3000") in POSITIVE,
+        /// HTTP requests per second from the application's backend in one region, including those
+        /// with `Hearth-User`. Also the burst size. No other rate limit applies to the backend.
+        app_requests_per_second: u32 = default("1000") in 1..=1_000_000,
     }
 }
 
 impl TenantLimits {
+    /// Returns the backend's rate in terms of the other limits, as far as they can express it.
+    #[must_use]
+    pub fn for_app(&self) -> Self {
+        let rate = self.app_requests_per_second;
+        let within = |seconds: u32| u16::try_from(rate.saturating_mul(seconds)).unwrap_or(u16::MAX);
+        Self {
+            sends_per_second: within(1),
+            sends_burst: within(1),
+            conversations_per_minute: within(60),
+            conversations_burst: within(1),
+            members_added_per_hour: u16::MAX,
+            requests_per_minute: within(60),
+            frames_per_second: within(1),
+            open_requests_per_user: self.open_requests_per_user.max(rate),
+            ..self.clone()
+        }
+    }
+
     /// Returns the limits that apply to a bot.
     #[must_use]
     pub fn for_bots(&self) -> Self {

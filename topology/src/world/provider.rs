@@ -26,6 +26,8 @@ pub struct IdentityProvider {
     pub roles_claim: Option<String>,
     /// The roles that the provider may grant.
     pub roles: Vec<String>,
+    /// Whether the provider may sign tokens for `app:`.
+    pub app: bool,
     /// The OAuth client that web pages sign in with. If `None`, the provider is not advertised to
     /// them.
     pub client: Option<PublicClient>,

@@ -6,10 +6,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use wire::command::Refusal;
+use wire::command::{Actor, Refusal};
+use wire::users_may::{Ability, UsersMay};
 use wire::{Durability, ErrorCode, RegionId, TenantId, ZoneId};
 
-use super::{PublicClient, Tenant, World};
+use super::{PublicClient, SendCheck, Tenant, World};
 
 /// A tenant's data placement, and the settings that its shard owners need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub struct Tenancy {
     pub edit_window_s: Option<u32>,
     /// Whether users can search for each other by name.
     pub directory: bool,
+    /// See [`Tenant::users_may`].
+    pub users_may: UsersMay,
     /// See [`Tenant::accounts`].
     pub accounts: bool,
     /// See [`Tenant::self_erasure`].
@@ -49,6 +52,7 @@ impl Tenancy {
             known_members_only: tenant.known_members_only,
             edit_window_s: tenant.edit_window_s,
             directory: tenant.directory,
+            users_may: tenant.users_may,
             accounts: tenant.accounts,
             self_erasure: tenant.self_erasure,
             e2ee: tenant.e2ee,
@@ -98,6 +102,19 @@ impl World {
         self.tenancy(tenant).is_some_and(|tenancy| tenancy.directory)
     }
 
+    /// Returns the value of [`Tenant::users_may`] that applies to an actor.
+    #[must_use]
+    pub fn users_may(&self, actor: &Actor) -> UsersMay {
+        let tenancy = self.tenancy(&actor.tenant).filter(|_| !actor.is_backend());
+        tenancy.map_or(UsersMay::ALL, |tenancy| tenancy.users_may)
+    }
+
+    /// Returns whether the tenant has a directory, and this actor may use it.
+    #[must_use]
+    pub fn shows_directory(&self, actor: &Actor) -> bool {
+        self.has_directory(&actor.tenant) && self.users_may(actor).contains(Ability::Lookup)
+    }
+
     /// Returns whether the tenant exists and has built-in accounts.
     #[must_use]
     pub fn has_accounts(&self, tenant: &TenantId) -> bool {
@@ -138,6 +155,15 @@ impl World {
         match self.reloaded.current() {
             Some(reloaded) => reloaded.get(tenant).map(|it| it.custom_reactions.clone()),
             None => self.tenant(tenant).map(|it| it.custom_reactions.clone()),
+        }
+    }
+
+    /// Returns a tenant's current send check.
+    #[must_use]
+    pub fn send_check(&self, tenant: &TenantId) -> Option<Arc<SendCheck>> {
+        match self.reloaded.current() {
+            Some(reloaded) => reloaded.get(tenant)?.check.clone(),
+            None => self.tenant(tenant)?.check.clone(),
         }
     }
 

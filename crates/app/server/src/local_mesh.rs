@@ -17,6 +17,7 @@ mod console;
 mod control;
 mod copies;
 mod data;
+mod demo_app;
 mod doctor;
 pub(crate) mod export;
 mod external_files;
@@ -234,6 +235,7 @@ fn open(
     crate::gauges::declare(&world, &world.nodes());
     let world_dir =
         options.world.as_deref().and_then(Path::parent).unwrap_or(data.dir()).to_owned();
+    let services = services.with_checks(&world, &world_dir, None)?;
     let ports = control.block_on(data.ports(&world))?;
     let Options { wan, tls, accept_loss, redis, .. } = options;
     // A world with an issuer has real users, and a local proxy makes each of them a loopback peer.
@@ -390,6 +392,7 @@ fn ready(mesh: &LocalWorld, local: &LocalMesh, setup: Option<&Setup>) -> Ready {
         regions: local.regions.clone(),
         ca: local.ca.clone(),
         url: mesh.resources.site.as_ref().map(|site| site.url.origin.clone()),
+        app: mesh.resources.trust.demo_app.as_ref().map(|app| app.info.clone()),
         setup_code: setup.map(|setup| setup.code.clone()),
         setup_url: setup.map(|setup| setup.url.clone()),
     }

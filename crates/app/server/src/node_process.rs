@@ -395,6 +395,8 @@ impl Process {
     async fn core_plan(&self, config: &CoreConfig) -> anyhow::Result<CorePlan> {
         let (shared, context) = (&self.shared, &self.shared.context);
         let services = Services::read(config.services.file.as_deref())?;
+        let services =
+            services.with_checks(&context.world, context.world_dir(), Some(context.node.region))?;
         let store::Opened { connection, store, mesh_id } =
             store::open(config, context, &shared.health).await?;
         let watch = store::watch(

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
+use hooks::checks::Checks;
 use mesh::Mesh;
 use net::Net;
 use objects::BucketConfig;
@@ -19,7 +20,7 @@ use service::{Egress, Service, ServiceContext, ServiceContextOptions, StartError
 use store::Store;
 use topology::World;
 use topology::world::Zone;
-use wire::service::{ACCOUNTS, STORED_LISTS};
+use wire::service::{ACCOUNTS, CHECKS, STORED_LISTS};
 use wire::version::Features;
 use wire::{RegionId, ZoneId};
 
@@ -40,11 +41,14 @@ config::section! {
     }
     internal {
         config_dir: PathBuf = PathBuf::new(),
+        /// Base directory for the paths in the world file.
+        world_dir: PathBuf = PathBuf::new(),
     }
 }
 
-type Start =
-    Box<dyn FnOnce(ServiceContext) -> LocalBoxFuture<'static, Result<Service, StartError>>>;
+type Start = Box<
+    dyn FnOnce(ServiceContext, Arc<Checks>) -> LocalBoxFuture<'static, Result<Service, StartError>>,
+>;
 
 impl Services {
     /// Reads the configuration. Without a file, no service is enabled.
@@ -109,11 +113,24 @@ impl Services {
         services
     }
 
+    /// Sets the directory of the world file, and validates the send checks of `region` or of all
+    /// regions.
+    pub(crate) fn with_checks(
+        self,
+        world: &World,
+        world_dir: &Path,
+        region: Option<RegionId>,
+    ) -> anyhow::Result<Self> {
+        hooks::checks::validate(world, world_dir, region)?;
+        Ok(Self { world_dir: world_dir.to_owned(), ..self })
+    }
+
     /// Advertises the enabled services to other nodes.
     pub(crate) fn advertise(&self, features: &mut Features) {
         self.enabled().for_each(|(name, _)| features.offer(name));
         features.offer(STORED_LISTS);
         features.offer(ACCOUNTS);
+        features.offer(CHECKS);
     }
 
     /// Starts the enabled services and their request handlers. The caller must run the returned
@@ -147,8 +164,11 @@ impl Services {
         context.founding = Some(founding);
         Box::pin(storage::check_at_startup(&self, &context)).await?;
         let (mut consumers, mut handlers) = (Consumers::new(), HashMap::new());
+        let checks = Checks::new(context.clone(), self.world_dir.clone());
         for (name, start) in self.enabled() {
-            let service = start(context.clone()).await.with_context(|| format!("[{name}]"))?;
+            let service = start(context.clone(), checks.clone())
+                .await
+                .with_context(|| format!("[{name}]"))?;
             consumers = consumers.and(service.consumers);
             handlers.extend(service.handler.map(|handler| (name, handler)));
         }
@@ -159,6 +179,7 @@ impl Services {
         }
         handlers.insert(STORED_LISTS, compliance::stored_lists(context.clone()));
         handlers.insert(ACCOUNTS, accounts::handler(context.clone()));
+        handlers.insert(CHECKS, checks);
         service::server::start(&context, handlers);
         storage::report_unusable_buckets(&self, &context);
         Ok((context, consumers))
@@ -213,7 +234,7 @@ impl Services {
             ("push", bind(self.push.clone(), push::start)),
             ("search", bind(self.search.clone(), search::start)),
             ("media", bind(self.media.clone(), media::start)),
-            ("hooks", bind(self.hooks.clone(), hooks::start)),
+            ("hooks", self.hooks.clone().map(bind_hooks)),
             ("moderation", bind(self.moderation.clone(), moderation::start)),
             ("compliance", bind(self.compliance.clone(), compliance::start)),
         ];
@@ -226,7 +247,11 @@ where
     F: Future<Output = Result<Service, StartError>> + 'static,
 {
     let config = config?;
-    Some(Box::new(move |context| start(context, config).boxed_local()))
+    Some(Box::new(move |context, _| start(context, config).boxed_local()))
+}
+
+fn bind_hooks(config: hooks::Config) -> Start {
+    Box::new(move |context, checks| hooks::start(context, config, checks).boxed_local())
 }
 
 #[cfg(test)]

@@ -17,6 +17,9 @@
 //! | `erasure` | throughput during the erasure of 100,000 messages, against before and after |
 //! | `mls` | adding a member to encrypted groups of 10, 200 and 1,000, against plain groups |
 //! | `encrypted-ack` | send to ack in an encrypted group with `--wan`, against a plain group |
+//! | `acting-send` | an HTTP send with `Hearth-User`, against the user's own |
+//! | `send-check` | send to ack with a check that responds at once, against a tenant without one |
+//! | `external-id` | creating the Nth group by `external_id`, against the first in a fresh mesh |
 //! | `mqtt` | send to ack and memory per idle session over MQTT, against WebSocket |
 //! | `channel` | a channel with 100,000 members, against one with only the connected members |
 //! | `deployed` | node processes on three Cassandra datacenters, against bare CQL statements |
@@ -28,6 +31,7 @@
     reason = "the benchmarks never run in the simulator, so they may use plain sockets and threads"
 )]
 
+mod app;
 mod channel;
 mod deployed;
 mod encrypted_ack;
@@ -59,6 +63,9 @@ const BENCHMARKS: &[(&str, Benchmark)] = &[
     ("erasure", erasure::run),
     ("mls", mls::run),
     ("encrypted-ack", encrypted_ack::run),
+    ("acting-send", app::acting_send),
+    ("send-check", app::send_check),
+    ("external-id", app::external_id),
     ("mqtt", |_| mqtt::run()),
     ("channel", |_| channel::run()),
     ("deployed", |_| deployed::run()),

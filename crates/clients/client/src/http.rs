@@ -16,6 +16,7 @@ mod push;
 mod read_state;
 mod rights;
 mod search;
+mod streaming;
 mod threads;
 mod transport;
 
@@ -134,6 +135,15 @@ impl Http {
     #[must_use]
     pub fn at(&self, endpoints: Arc<dyn Endpoints>) -> Self {
         Self { endpoints, ..self.clone() }
+    }
+
+    /// Returns a copy whose requests act as `user`. It shares this client's connections. The
+    /// requests are `forbidden` unless the token is that of `app:`, the application's backend.
+    #[must_use]
+    pub fn acting_as(&self, user: &wire::UserId) -> Self {
+        let mut acting = self.clone();
+        acting.transport.acting_user = Some(encode(user.as_str()).into());
+        acting
     }
 
     /// Fetches a page of a thread: the root message, then its replies. The bounds work as in

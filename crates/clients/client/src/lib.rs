@@ -52,6 +52,7 @@
 
 mod changes;
 mod dial;
+mod drafts;
 pub mod e2ee;
 pub mod endpoint;
 mod events;
@@ -69,6 +70,7 @@ mod send_error;
 mod service;
 mod trust;
 
+pub use drafts::{Drafts, StreamedDraft};
 pub use endpoint::{Endpoints, TokenError, Tokens, fixed, fixed_token};
 pub use events::Event;
 pub use handle::{Client, Events, Pending};

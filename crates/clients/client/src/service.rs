@@ -125,7 +125,7 @@ impl Typing {
 
     fn take(&self) -> Option<Request> {
         let (conversation, active) = self.latest.lock().take()?;
-        Some(Request { id: None, body: RequestBody::Typing { conversation, active } })
+        Some(Request { id: None, body: RequestBody::Typing { conversation, active, draft: None } })
     }
 }
 

@@ -168,6 +168,20 @@ pub struct Ready {
     /// The link to the web client with that code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub setup_url: Option<String>,
+    /// The application key of the tenant `demo`. A production server has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<LocalApp>,
+}
+
+/// The settings with which an application signs tokens for a demo.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocalApp {
+    /// The absolute path of the Ed25519 private key.
+    pub key_file: String,
+    /// The `iss` claim.
+    pub issuer: String,
+    /// The `aud` claim.
+    pub audience: String,
 }
 
 /// An error locating the local mesh.
@@ -200,6 +214,12 @@ impl LocalMesh {
     /// Returns the directory of the development keys in a data directory.
     pub fn keys(dir: &Path) -> PathBuf {
         dir.join("keys")
+    }
+
+    /// Returns the directory of the demo's application key in a data directory.
+    #[must_use]
+    pub fn app_keys(dir: &Path) -> PathBuf {
+        dir.join("app")
     }
 
     /// Reads the discovery file. Its existence does not prove that the mesh is still running.

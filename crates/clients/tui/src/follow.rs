@@ -186,7 +186,10 @@ impl Output {
                             tokio::time::sleep(RETRY_INTERVAL).await;
                             continue;
                         }
-                        Err(HttpError::Refused { code: ErrorCode::NotAMember, .. }) => break,
+                        Err(HttpError::Refused {
+                            code: ErrorCode::NotAMember | ErrorCode::NotFound,
+                            ..
+                        }) => break,
                         page => page?.messages,
                     };
             }

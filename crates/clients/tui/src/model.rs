@@ -103,6 +103,7 @@ pub(super) struct Room {
     pins: Vec<u64>,
     /// Users who are typing, with the time at which each indicator expires.
     typing_users: BTreeMap<String, Instant>,
+    drafts: client::Drafts,
     /// Whether the members and the newest page of history have been requested.
     pub(super) opened: bool,
 }

@@ -27,7 +27,7 @@ pub const LINK_WINDOW_BYTES: u32 = 32 * 1024 * 1024;
 pub const LINK_SEND_BYTES: u64 = 16 * 1024 * 1024;
 /// Maximum number of channels that a peer may have open to this node. A further `open` waits until
 /// it times out.
-pub const CHANNELS_PER_LINK: u32 = 1024;
+pub const CHANNELS_PER_LINK: u32 = 2048;
 /// Maximum size of a gossip datagram, including its tag. Fits in QUIC's minimum packet size of
 /// 1,200 bytes.
 pub(crate) const DATAGRAM_BYTES: usize = 1100;

@@ -55,6 +55,7 @@ pub struct Reader {
     pub seq: u64,
     /// The shard's epoch at the change `ver`.
     pub epoch: Epoch,
+    /// Also true for `app:` wherever it may read.
     pub is_member: bool,
     /// The seq of the first message since the user joined, or 0 for an initial member.
     pub joined_seq: u64,
@@ -84,8 +85,9 @@ impl Reader {
                         if created.tenant != actor.tenant {
                             break;
                         }
+                        let is_app = actor.is_app() && !change.conversation.is_encrypted();
                         self.is_member =
-                            created.members.iter().any(|(user, _)| *user == actor.user);
+                            is_app || created.members.iter().any(|(user, _)| *user == actor.user);
                     } else if let Event::MembersChanged(changed) = &change.event {
                         if changed.added.iter().any(|(user, _)| *user == actor.user) {
                             (self.is_member, self.joined_seq) = (true, changed.head_seq + 1);

@@ -1,7 +1,7 @@
 //! Decides who sees a user's presence and profile.
 //!
 //! Anyone can add a user to a conversation, so membership alone reveals nothing. A user *consents*
-//! to a group or direct conversation by [taking part](consenting_user) in it, and is then visible
+//! to a group or direct conversation by [taking part](consenting_users) in it, and is then visible
 //! to its members. Consent ends with the membership. It is recorded in the user's stream, and
 //! travels between edges in their [`Privacy`].
 
@@ -31,12 +31,27 @@ pub fn can_be_shared(kind: ConversationKind) -> bool {
     matches!(kind, ConversationKind::Group | ConversationKind::Direct)
 }
 
-/// Returns the user who consents to the conversation with this change, if any.
-#[must_use]
-pub fn consenting_user(change: &Change) -> Option<&UserId> {
+/// Returns the users who consent to the conversation with this change. The tenant's backend consents
+/// for those whom it adds.
+pub fn consenting_users(change: &Change) -> impl Iterator<Item = &UserId> {
+    let placed: &[_] = if let Event::Created(created) = &change.event
+        && created.by.is_app()
+    {
+        &created.members
+    } else if let Event::MembersChanged(changed) = &change.event
+        && changed.by.is_app()
+    {
+        &changed.added
+    } else {
+        &[]
+    };
+    let users = placed.iter().map(|(user, _)| user).chain(participant(change));
+    users.filter(|_| can_be_shared(change.conversation.kind))
+}
+
+/// Returns the member who takes part in the conversation with this change, if any.
+fn participant(change: &Change) -> Option<&UserId> {
     let user = match &change.event {
-        // The tenant does not take part in its default group.
-        Event::Created(created) if created.members.is_empty() => return None,
         Event::Created(created) => &created.by,
         Event::Message(message) => &message.sender,
         Event::MembersChanged(changed) => {
@@ -59,8 +74,8 @@ pub fn consenting_user(change: &Change) -> Option<&UserId> {
         | Event::Table(_)
         | Event::Unknown(_) => return None,
     };
-    let has_stream = !user.is_hook() && !user.as_str().starts_with(UserId::ERASED);
-    (has_stream && can_be_shared(change.conversation.kind)).then_some(user)
+    let is_member = !user.is_hook() && !user.is_app() && !user.as_str().starts_with(UserId::ERASED);
+    is_member.then_some(user)
 }
 
 /// Returns the value of [`Privacy::conversations`].
@@ -131,7 +146,9 @@ pub fn sees_all_profiles(has_directory: bool, roles: &[impl AsRef<str>]) -> bool
 /// Returns whether `viewer` sees the profile and avatar of `user` without the directory or a role.
 #[must_use]
 pub fn sees_profile((user, user_privacy): Party<'_>, (viewer, viewer_privacy): Party<'_>) -> bool {
-    user == viewer || (shares_with(user_privacy, viewer_privacy) && !blocks(user_privacy, viewer))
+    user == viewer
+        || user.is_app()
+        || (shares_with(user_privacy, viewer_privacy) && !blocks(user_privacy, viewer))
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@
 //! | [`channel`] | Storage for up to a million members, and which of their events other members receive |
 //! | [`receipts`] | Members' read positions, and the recipients of each receipt |
 //! | [`directory`] | Lookup of users and groups by name |
+//! | [`external_ids`] | Lookup of groups by an application's own ids |
 //! | [`folding`] | Compares words regardless of case, accents and spelling variants |
 //! | [`people`] | Profiles and blocking |
 //! | [`dedupe`] | The outcome of an earlier send with the same `client_msg_id` |
@@ -49,6 +50,7 @@ pub mod dedupe;
 pub mod delivery;
 pub mod directory;
 pub mod edge_cursor;
+pub mod external_ids;
 pub mod folding;
 pub mod inbox;
 pub mod known_heads;

@@ -17,16 +17,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The id under which automatic moderation rules act.
 pub const RULES_USER: &str = "moderation";
-/// The prefix of the id under which a tenant's own backend acts.
-pub const APP_PREFIX: &str = "app:";
 
 /// Returns `false` for the ids of programs and of erased users.
 pub(crate) fn is_person(user: &UserId) -> bool {
-    let id = user.as_str();
-    !(user.is_bot()
-        || id.starts_with(UserId::ERASED)
-        || id.starts_with(APP_PREFIX)
-        || id == RULES_USER)
+    !user.is_reserved() && user.as_str() != RULES_USER
 }
 
 /// A user's profile, settings and blocks. A direct conversation uses only the blocks.

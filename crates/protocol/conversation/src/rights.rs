@@ -4,9 +4,12 @@
 //! of them compares roles to grant a request. `docs/reference/permissions.md` is generated from it.
 
 mod action;
+mod app;
+mod freeze;
 mod requests;
 #[cfg(test)]
 mod tests;
+pub mod users_may;
 
 use wire::change::{Authority, JoinPolicy, PostPolicy, RestrictionKind, Role};
 use wire::command::Refusal;
@@ -14,6 +17,8 @@ use wire::service::TENANT_ROLES;
 use wire::{ConversationKind, ErrorCode};
 
 pub use action::Action;
+pub use app::check_app;
+pub(crate) use app::check_not_app;
 
 /// Everything on which an actor's rights depend. The default has no conversation and no roles.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,6 +32,8 @@ pub struct Standing {
     pub counterpart: Counterpart,
     pub tenant_roles: TenantRoles,
     pub authority: Authority,
+    /// Whether the actor is the tenant's backend, which has an owner's role without a membership.
+    pub is_app: bool,
 }
 
 /// The properties of a conversation that change what ordinary members may do.
@@ -38,8 +45,13 @@ pub struct Policy {
     pub is_large: bool,
     /// Whether the members cannot see each other, as in a channel.
     pub hides_members: bool,
-    /// Whether this is the tenant's default group, which needs no owner.
+    pub is_encrypted: bool,
+    /// Whether the tenant or its backend created this group, which then needs no owner.
     pub is_tenant_owned: bool,
+    /// Whether only `app:` may change the group.
+    pub is_frozen: bool,
+    /// Whether non-members get `not_found`, as from a group with an external id.
+    pub is_unlisted: bool,
 }
 
 /// The state of the other user of a direct conversation.
@@ -85,6 +97,8 @@ enum Rule {
     Anyone,
     /// The holders of any of these roles.
     Tenant(TenantRoles),
+    /// Only the tenant's backend.
+    App,
     Conversation(Requirement),
     /// Any user of the tenant who is not banned, if the group is open.
     Open,
@@ -97,6 +111,8 @@ struct Requirement {
     role: Role,
     /// Whether the action exists only in groups and channels.
     needs_group: bool,
+    /// Whether only the tenant's backend may perform it.
+    needs_app: bool,
     survives_mute: bool,
     /// Whether the action remains possible if the counterpart is blocking or erased.
     survives_block: bool,
@@ -107,6 +123,7 @@ struct Requirement {
 const MEMBER: Requirement = Requirement {
     role: Role::Member,
     needs_group: false,
+    needs_app: false,
     survives_mute: false,
     survives_block: false,
     granted_to: TenantRoles::NONE,
@@ -143,6 +160,7 @@ fn rule(action: Action, policy: Policy) -> Rule {
         }
         Action::RemoveReactions => Requirement { role: Role::Admin, ..MEMBER },
         Action::Join => return Rule::Open,
+        Action::ManageApp => return Rule::App,
         Action::ChangeSettings if policy.is_tenant_owned => or_tenant_admin(ADMIN),
         Action::ChangeSettings
         | Action::ManageInvites
@@ -152,6 +170,7 @@ fn rule(action: Action, policy: Policy) -> Rule {
             or_tenant_admin(ADMIN)
         }
         Action::RestrictAdmins => OWNER,
+        Action::ChangeAppSettings => Requirement { needs_app: true, needs_group: true, ..MEMBER },
         Action::RemoveAdmins | Action::AssignRoles => or_tenant_admin(OWNER),
 
         Action::CreateGroup
@@ -189,8 +208,15 @@ fn rule(action: Action, policy: Policy) -> Rule {
 /// Returns `not_a_member`, `forbidden` or `blocked`. In a direct conversation it returns `not_found`
 /// to third parties, and `bad_request` for an action that needs a group.
 pub fn check(standing: &Standing, action: Action) -> Result<(), Refusal> {
+    check_rule(standing, action)?;
+    if action.survives_freeze() { Ok(()) } else { standing.check_unfrozen() }
+}
+
+fn check_rule(standing: &Standing, action: Action) -> Result<(), Refusal> {
     match rule(action, standing.policy) {
         Rule::Anyone => Ok(()),
+        Rule::App if standing.is_app => Ok(()),
+        Rule::App => Err(forbidden("only the application's backend can make this request")),
         Rule::Tenant(roles) if roles.intersects(standing.tenant_roles) => Ok(()),
         Rule::Tenant(roles) => {
             Err(forbidden(format!("this request requires the role {}", roles.names().join(" or "))))
@@ -219,6 +245,9 @@ fn check_join(standing: &Standing) -> Result<(), Refusal> {
         return check_in_conversation(standing, Action::Join, ADMIN);
     }
     if standing.policy.join != JoinPolicy::Open {
+        if standing.policy.is_unlisted {
+            check_in_conversation(standing, Action::Join, READER)?;
+        }
         return Err(forbidden("this group is not open"));
     }
     if standing.restriction == Some(RestrictionKind::Ban) {
@@ -233,6 +262,11 @@ fn check_in_conversation(
     required: Requirement,
 ) -> Result<(), Refusal> {
     let is_group = standing.kind.is_some_and(ConversationKind::has_roles);
+    // Outsiders get their usual error.
+    if required.needs_app && (standing.role.is_some() || standing.tenant_roles != TenantRoles::NONE)
+    {
+        check_rule(standing, Action::ManageApp)?;
+    }
     let is_granted = required.granted_to.intersects(standing.tenant_roles)
         || standing.authority == Authority::Restore;
     // Only the deletion of a reported message reaches into a direct conversation.
@@ -240,7 +274,7 @@ fn check_in_conversation(
         return Ok(());
     }
     let Some(role) = standing.role else {
-        return Err(if is_group {
+        return Err(if is_group && !standing.policy.is_unlisted {
             Refusal::new(ErrorCode::NotAMember, "not a member of this conversation")
         } else {
             Refusal::new(ErrorCode::NotFound, "no such conversation")
@@ -249,6 +283,7 @@ fn check_in_conversation(
     if required.needs_group && !is_group {
         return Err(Refusal::new(ErrorCode::BadRequest, "this is not a group"));
     }
+    app::check_limits(standing, action)?;
     if role < required.role {
         let holders = if required.role == Role::Owner { "owners" } else { "admins and owners" };
         return Err(forbidden(format!("only {holders} can {} here", action.description())));

@@ -98,7 +98,10 @@ pub fn change_members<M>(
     if !changed.added.is_empty() && standing.authority != Authority::Restore {
         check_size(standing.kind.unwrap_or(ConversationKind::Group), count)?;
     }
-    if standing.authority == Authority::Member {
+    if standing.authority == Authority::Member
+        && !standing.is_app
+        && !standing.policy.is_tenant_owned
+    {
         check_owner_remains(members, &role_of, &changed)?;
     }
     Ok(Some(changed))

@@ -69,13 +69,14 @@ use targets::Targets;
 pub use crate::projection::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
 pub use amend::check_amendment;
 pub use conflicts::{Conflicts, StrandedMessages};
-pub use draft::check_draft;
+pub use draft::{check_draft, check_stream};
 pub use final_revisions::FinalRevisions;
 pub use mls::MlsDecision;
 pub use outcome::Outcome;
 pub use person::check_profile;
 pub use reactions::stored_reaction;
 pub use scrub::handshake_removal;
+pub use settings::check_external_id;
 
 /// A conversation's state at its shard owner, including both committed and in-flight changes.
 #[derive(Clone, Debug)]

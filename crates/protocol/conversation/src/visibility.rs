@@ -139,10 +139,15 @@ impl<'a> Viewer<'a> {
         self.blocked.binary_search(user).is_ok()
     }
 
+    /// The tenant's backend sees every message and reaction.
+    fn is_app(&self) -> bool {
+        self.user.is_some_and(UserId::is_app)
+    }
+
     fn message(&self, message: &Message) -> Sight {
         if message.seq < self.first_seq {
             Sight::Placeholder
-        } else if self.user.is_some_and(|user| withheld::applies(message, user)) {
+        } else if self.user.is_some_and(|user| withheld::applies(message, user)) && !self.is_app() {
             Sight::Deleted
         } else if self.has_blocked(&message.sender) {
             Sight::Folded
@@ -162,7 +167,7 @@ impl<'a> Viewer<'a> {
 
     fn channel_reaction(&self, reacted: &Reacted) -> Sight {
         let is_party = |user: &UserId| reacted.by == *user || reacted.reactor() == Some(user);
-        if self.user.is_some_and(is_party) {
+        if self.user.is_some_and(is_party) || self.is_app() {
             Sight::Whole
         } else if !channel::announces_reaction(reacted) {
             Sight::Nothing

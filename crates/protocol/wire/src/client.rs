@@ -9,6 +9,7 @@
 
 pub mod accounts;
 mod backups;
+pub mod check;
 pub mod close;
 mod config;
 pub mod content;
@@ -37,3 +38,5 @@ pub use request::{Request, RequestError};
 pub const SUBPROTOCOL: &str = "hearth.v1";
 /// Prefix of the subprotocol that carries the token for browsers, which cannot set headers.
 pub const TOKEN_SUBPROTOCOL_PREFIX: &str = "hearth.token.";
+/// The request header with the percent-encoded id of the user as whom `app:` acts.
+pub const ACTING_USER_HEADER: &str = "hearth-user";

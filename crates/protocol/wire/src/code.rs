@@ -130,6 +130,14 @@ pub enum ErrorCode {
     ///
     /// Join the group again, and send the content with a new ciphertext.
     MlsLost,
+    /// The application's send check refused the message or edit. It was not stored.
+    ///
+    /// Show the reason in the error message, and let the user change the text.
+    MessageRefused,
+    /// The application's send check gave no valid response in time. Nothing was stored.
+    ///
+    /// Send the same request again after `retry_after_ms`.
+    CheckUnavailable,
 }
 
 /// Encodes a code by name in binary formats. A code from a newer version is decoded as
@@ -185,6 +193,8 @@ impl ErrorCode {
             Self::MlsStaleEpoch => "mls_stale_epoch",
             Self::MlsClientMismatch => "mls_client_mismatch",
             Self::MlsLost => "mls_lost",
+            Self::MessageRefused => "message_refused",
+            Self::CheckUnavailable => "check_unavailable",
         }
     }
 
@@ -199,6 +209,7 @@ impl ErrorCode {
             | Self::Blocked
             | Self::Erased
             | Self::ResidencyDenied
+            | Self::MessageRefused
             | Self::QuotaExceeded => 403,
             Self::NotFound => 404,
             Self::ClientMsgIdReused
@@ -212,7 +223,9 @@ impl ErrorCode {
             Self::WrongZone => 421,
             Self::RateLimited => 429,
             Self::Internal => 500,
-            Self::HomeUnavailable | Self::Draining | Self::Overloaded => 503,
+            Self::HomeUnavailable | Self::Draining | Self::Overloaded | Self::CheckUnavailable => {
+                503
+            }
         }
     }
 
@@ -221,7 +234,11 @@ impl ErrorCode {
     pub fn is_retryable(self) -> bool {
         matches!(
             self,
-            Self::RateLimited | Self::HomeUnavailable | Self::Draining | Self::Overloaded
+            Self::RateLimited
+                | Self::HomeUnavailable
+                | Self::Draining
+                | Self::Overloaded
+                | Self::CheckUnavailable
         )
     }
 }

@@ -49,6 +49,7 @@ pub mod service;
 pub mod signal;
 pub mod stream;
 pub mod trace;
+pub mod users_may;
 pub mod version;
 
 #[cfg(test)]

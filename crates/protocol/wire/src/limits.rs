@@ -4,8 +4,14 @@
 pub const FRAME_BYTES: usize = 64 * 1024;
 /// Maximum size of a message body in UTF-8.
 pub const BODY_BYTES: usize = 16 * 1024;
-/// Maximum size of a message's `meta` as JSON.
+/// Maximum size of the `meta` of a message, group or profile, as JSON.
 pub const META_BYTES: usize = 4 * 1024;
+/// Maximum size of a group's `external_id`.
+pub const EXTERNAL_ID_BYTES: usize = 256;
+/// Default number of conversations in a page of the tenant's list.
+pub const CONVERSATIONS_PAGE_DEFAULT: u16 = 100;
+/// Maximum number of conversations in a page of the tenant's list.
+pub const CONVERSATIONS_PAGE_MAX: u16 = 1_000;
 /// Maximum number of user ids in `mentions`.
 pub const MENTIONS: usize = 64;
 /// Maximum size of a group in which members other than admins may use `@all`.
@@ -93,6 +99,8 @@ pub const SYNC_CHANGES: u64 = 1_000;
 pub const TYPING_MS: u64 = 6_000;
 /// Minimum interval between repeated typing signals.
 pub const TYPING_INTERVAL_MS: u64 = 2_000;
+/// Maximum sustained rate of one sender's drafts in a conversation.
+pub const DRAFTS_PER_SECOND: u32 = 20;
 /// Maximum size of a conversation in which typing signals and receipts are broadcast.
 pub const SIGNAL_MEMBERS: usize = 200;
 /// Maximum number of users whose presence one session can watch.

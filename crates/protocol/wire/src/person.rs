@@ -22,6 +22,9 @@ pub struct Profile {
     /// The username of a built-in account.
     #[serde(default)]
     pub username: SmolStr,
+    /// The application's data, as the text of a JSON object.
+    #[serde(default)]
+    pub meta: SmolStr,
 }
 
 /// The user's privacy and notification settings.
@@ -115,6 +118,9 @@ pub struct ProfileChange {
     /// See [`Profile::username`]. Only the accounts service sets it.
     #[serde(default)]
     pub username: Option<SmolStr>,
+    /// See [`Profile::meta`]. Empty clears it.
+    #[serde(default)]
+    pub meta: Option<SmolStr>,
 }
 
 /// A user's private settings for one conversation.
@@ -275,6 +281,7 @@ impl ProfileChange {
             status_text: text(&self.status_text, &profile.status_text),
             changed_ms: profile.changed_ms,
             username: text(&self.username, &profile.username),
+            meta: text(&self.meta, &profile.meta),
         };
         let settings = UserSettings {
             read_receipts: self.read_receipts.unwrap_or(settings.read_receipts),

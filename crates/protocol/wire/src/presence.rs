@@ -55,9 +55,13 @@ impl Privacy {
     /// Returns the approximate encoded size, in units of one hash.
     #[must_use]
     pub fn weight(&self) -> usize {
-        let Profile { display_name, avatar_media_id, status_text, username, .. } = &self.profile;
-        let text_bytes =
-            display_name.len() + avatar_media_id.len() + status_text.len() + username.len();
+        let Profile { display_name, avatar_media_id, status_text, username, meta, .. } =
+            &self.profile;
+        let text_bytes = display_name.len()
+            + avatar_media_id.len()
+            + status_text.len()
+            + username.len()
+            + meta.len();
         self.blocked.len() + self.conversations.len() + text_bytes / size_of::<u64>()
     }
 }

@@ -10,6 +10,9 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use crate::ids::{ClientMsgId, ConversationId, DeviceId, UserId};
 use crate::limits;
 
+/// Any JSON object.
+pub(crate) type Object = serde_json::Map<String, serde_json::Value>;
+
 /// Matches a media id or the empty string.
 pub(crate) const OPTIONAL_MEDIA_ID: &str = "^[A-Za-z0-9_-]{0,64}$";
 

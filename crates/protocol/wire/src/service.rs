@@ -24,6 +24,10 @@ pub const ADDRESS_HEADER: &str = "hearth-address";
 /// edge applies ahead of its next poll.
 pub const REVOCATION_HEADER: &str = "hearth-revocation";
 
+/// The built-in service that calls the tenants' send checks. Every core and worker runs it. The path
+/// of a call is the conversation, and its body a [`CheckPayload`](crate::client::check::CheckPayload).
+pub const CHECKS: &str = "checks";
+
 /// The roles that an identity token can grant in its tenant.
 pub const TENANT_ROLES: [&str; 3] = ["tenant_admin", "moderator", "compliance"];
 
@@ -37,6 +41,11 @@ pub const MESSAGES_HEADER: &str = "hearth-messages";
 /// The operation of the compliance service with which an edge outside a tenant's zone reports how
 /// many requests it has rejected. Its only path parameter is the edge's node id.
 pub const REPORT_REFUSALS: &str = "residency.refuse";
+/// The operation of [`STORED_LISTS`] with which an edge reports [`AppAccesses`].
+pub const REPORT_APP_ACCESSES: &str = "app.accesses";
+/// A reply header that names a conversation whose content the reply reveals to `app:`. It may be
+/// repeated. The edge audits and removes it.
+pub const READ_HEADER: &str = "hearth-read";
 
 /// The call header in which an edge passes the devices of a takeout's user, as a JSON array.
 pub const DEVICES_HEADER: &str = "hearth-devices";
@@ -45,7 +54,7 @@ pub const DEVICES_HEADER: &str = "hearth-devices";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct CallHead {
-    /// One of [`NAMES`], [`STORED_LISTS`] or [`ACCOUNTS`].
+    /// One of [`NAMES`], [`STORED_LISTS`], [`CHECKS`] or [`ACCOUNTS`].
     pub service: SmolStr,
     /// The operation name, defined by the service.
     pub operation: SmolStr,
@@ -185,4 +194,20 @@ pub fn parse_locator(locator: &str) -> Option<(TenantId, Option<RegionId>, &str)
         None => tenant.to_owned(),
     };
     Some((TenantId::new(tenant).ok()?, region, rest))
+}
+
+/// A use of the rights of a tenant's backend that the audit log records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AppAccess {
+    /// It read a conversation.
+    Read(ConversationId),
+    /// It acted as a user.
+    Act(Subject),
+}
+
+/// The body of [`REPORT_APP_ACCESSES`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AppAccesses {
+    /// Each access with its time, in Unix milliseconds.
+    pub accesses: Vec<(u64, AppAccess)>,
 }

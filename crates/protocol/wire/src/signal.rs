@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{Unknown, kinds, numbered};
-use crate::ids::{ConversationId, UserId};
+use crate::ids::{ClientMsgId, ConversationId, UserId};
 
 /// An ephemeral signal in a conversation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,6 +13,13 @@ pub enum Signal {
     Typing {
         /// `false` if the user stopped typing.
         active: bool,
+    },
+    /// A typing signal with part of a streamed reply. Only the owner sends it.
+    Draft {
+        /// `false` if the user stopped typing.
+        active: bool,
+        /// The new text.
+        draft: Box<TypingDraft>,
     },
     /// The user read, or one of their devices received, all messages up to a `seq`.
     Receipt {
@@ -32,10 +39,24 @@ pub enum Signal {
 kinds! {
     Signal:
     1 => Typing { active },
+    2 => Draft { active, draft },
     100 => Receipt { read, seq, private; away },
 }
 
 numbered!(Signal);
+
+/// Part of a reply that a bot or `app:` is still writing. It is never stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct TypingDraft {
+    /// The id of the message that will replace the draft.
+    pub client_msg_id: ClientMsgId,
+    /// The length to which the draft is cut, in UTF-16 code units. A reader who has less text waits
+    /// for a lower offset.
+    pub offset: u64,
+    /// The text to append, up to 16384 bytes.
+    pub text: String,
+}
 
 /// A signal as delivered to the watchers of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -115,7 +115,11 @@ impl Features {
 fn offer_number(service: &str) -> Option<u16> {
     (1_000..)
         .zip(crate::service::NAMES)
-        .chain([(2_000, crate::service::STORED_LISTS), (2_001, crate::service::ACCOUNTS)])
+        .chain([
+            (2_000, crate::service::STORED_LISTS),
+            (2_001, crate::service::ACCOUNTS),
+            (2_002, crate::service::CHECKS),
+        ])
         .find_map(|(number, name)| (name == service).then_some(number))
 }
 

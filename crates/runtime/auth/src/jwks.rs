@@ -114,6 +114,10 @@ impl Jwks {
         Self(vec![Key { kid, algorithm: Algorithm::EdDSA, key, fingerprint }])
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Key> {
+        self.0.iter()
+    }
+
     /// Returns the fingerprints of all keys in the set.
     pub(crate) fn fingerprints(&self) -> impl Iterator<Item = &Fingerprint> {
         self.0.iter().map(|key| &key.fingerprint)

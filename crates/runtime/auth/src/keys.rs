@@ -1,5 +1,7 @@
 //! The mesh's own Ed25519 signing keys. Each is stored in a file that only its owner can read.
 
+mod app;
+
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -7,7 +9,7 @@ use std::path::Path;
 use data_encoding::HEXLOWER;
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::spki::der::pem::LineEnding;
-use ed25519_dalek::pkcs8::{DecodePrivateKey, EncodePrivateKey};
+use ed25519_dalek::pkcs8::{DecodePrivateKey, EncodePrivateKey, KeypairBytes};
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -15,6 +17,7 @@ use wire::{DeviceId, TenantId, UserId};
 
 use crate::error::KeyError;
 use crate::{AUDIENCE, DEV_ISSUER, private};
+pub use app::AppKey;
 
 const DEV_FILE: &str = "dev.pem";
 const STREAM_FILE: &str = "stream.pem";
@@ -221,7 +224,8 @@ impl Signer {
         }
         let mut seed = [0; 32];
         getrandom::fill(&mut seed).map_err(KeyError::Random)?;
-        let key = SigningKey::from_bytes(&seed);
+        // OpenSSL cannot read version 2 of PKCS #8, which includes the public key.
+        let key = KeypairBytes { secret_key: seed, public_key: None };
         let pem = key.to_pkcs8_pem(LineEnding::LF).expect("an Ed25519 key always has a PEM form");
         private::create(path, pem.as_bytes())
             .map_err(|source| KeyError::Io { path: path.into(), source })?;

@@ -38,7 +38,7 @@ pub mod verifier;
 
 pub use error::{AuthError, KeyError};
 pub use jwks::Jwks;
-pub use keys::{DevClaims, DevIssuer, PublicKey, StreamKey};
+pub use keys::{AppKey, DevClaims, DevIssuer, PublicKey, StreamKey};
 pub use mapping::ClaimMapping;
 pub use resume::ResumeTicket;
 pub use verifier::{
@@ -49,6 +49,10 @@ pub use verifier::{
 pub const AUDIENCE: &str = "hearth";
 /// The issuer of the development key of a local mesh.
 pub const DEV_ISSUER: &str = "hearth-dev";
+/// The issuer of the application key that a local mesh creates for [`DEMO_TENANT`].
+pub const DEMO_APP_ISSUER: &str = "hearth-demo-app";
+/// The first tenant of the built-in demo worlds.
+pub const DEMO_TENANT: &str = "demo";
 /// The issuer of bot tokens.
 pub const BOT_ISSUER: &str = "hearth-bots";
 /// The issuer of the tokens of built-in accounts.

@@ -13,6 +13,8 @@ use wire::service::{EmailClaim, TENANT_ROLES};
 use crate::AUDIENCE;
 use crate::error::AuthError;
 
+/// The roles of `app:`, whatever its token claims.
+const APP_ROLES: [&str; 2] = ["tenant_admin", "moderator"];
 /// Claims that occur only in ID tokens and logout tokens (OpenID Connect Core, section 2).
 const ID_TOKEN_CLAIMS: [&str; 4] = ["nonce", "at_hash", "c_hash", "events"];
 /// Claims whose value is a space-separated list (RFC 8693, section 4.2).
@@ -41,6 +43,8 @@ pub struct ClaimMapping {
     pub roles_claim: Option<String>,
     /// The roles that the provider may grant. Other values of `roles_claim` are ignored.
     pub roles: Vec<String>,
+    /// Whether the provider may sign tokens for `app:`.
+    pub app: bool,
 }
 
 impl Default for ClaimMapping {
@@ -58,6 +62,7 @@ impl ClaimMapping {
             user_prefix: String::new(),
             roles_claim: None,
             roles: Vec::new(),
+            app: false,
         }
     }
 
@@ -68,7 +73,10 @@ impl ClaimMapping {
     }
 
     /// Returns the roles that a token claims and that its provider may grant.
-    pub(crate) fn granted_roles(&self, claims: &Value) -> Vec<String> {
+    pub(crate) fn granted_roles(&self, user: &UserId, claims: &Value) -> Vec<String> {
+        if user.is_app() {
+            return APP_ROLES.map(str::to_owned).to_vec();
+        }
         let Some(name) = &self.roles_claim else { return Vec::new() };
         let is_claimed = |role: &&String| has_one_of(claims, name, std::slice::from_ref(*role));
         self.roles.iter().filter(is_claimed).cloned().collect()
@@ -90,8 +98,13 @@ impl ClaimMapping {
                 }));
             }
         }
+        // Only `sub` names the backend, so that no prefix or other claim can produce its id.
+        if claims["sub"] == UserId::APP {
+            return self.app.then(UserId::app).ok_or(AuthError::Claim("sub"));
+        }
         let name = claim(claims, &self.user_claim).as_str().filter(|name| !name.is_empty());
         let user = name.and_then(|name| UserId::new(format!("{}{name}", self.user_prefix)).ok());
+        let user = user.filter(|user| !user.has_app_prefix());
         user.ok_or(AuthError::Claim(if self.user_claim == "sub" {
             "sub"
         } else {

@@ -2,12 +2,13 @@
 //! request.
 
 mod account;
+mod app;
 mod bot;
 #[cfg(feature = "fuzzing")]
 mod fuzzing;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use data_encoding::HEXLOWER;
 use jsonwebtoken::dangerous::insecure_decode;
@@ -98,6 +99,8 @@ pub struct Claims {
     /// Unique ID (`jti`) of a stream token. `None` for identity tokens.
     pub token_id: Option<u128>,
     pub kind: TokenKind,
+    /// The token that was presented, if `app:` [acts](Claims::acting_as) as this user.
+    pub app: Option<Arc<Claims>>,
 }
 
 /// Identifies an issuer and one of its keys. See [`Verifier::trusts`].
@@ -301,7 +304,9 @@ impl Verifier {
         let kind = kind(&header)?;
         let iss = claims["iss"].as_str().ok_or(AuthError::Malformed)?;
         let signer = self.signer(kind, iss, &claims)?;
-        let key = signer.keys.find(header.kid.as_deref()).ok_or(AuthError::Key)?;
+        let key = signer.keys.find(header.kid.as_deref());
+        let key =
+            key.or_else(|| self.find_app_key(&signer, &header, token)).ok_or(AuthError::Key)?;
         if header.alg != key.algorithm {
             return Err(AuthError::Algorithm);
         }
@@ -433,11 +438,12 @@ impl Verifier {
             return Err(AuthError::Claim("sub"));
         }
         let account_claim = |name: &str| claims[name].as_u64().filter(|_| is_account_issuer);
-        let roles = if user.is_bot() { Vec::new() } else { mapping.granted_roles(claims) };
+        let roles = if user.is_bot() { Vec::new() } else { mapping.granted_roles(&user, claims) };
         let payload = Payload::deserialize(claims).map_err(|_| MALFORMED_CLAIM)?;
         let device = payload
             .device
-            .map(DeviceId::new)
+            .as_deref()
+            .map(wire::command::client_device)
             .transpose()
             .map_err(|_| AuthError::Claim("device"))?;
         let exp_ms = to_millis("exp", payload.exp)?;
@@ -493,6 +499,7 @@ impl Verifier {
             signed_by,
             token_id,
             kind,
+            app: None,
         })
     }
 }

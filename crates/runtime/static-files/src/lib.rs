@@ -22,8 +22,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 /// policy `hearth` is only used for the service worker's script URL.
 const POLICY: &str = "default-src 'none'; style-src 'self'; \
     img-src 'self' blob:; font-src 'self'; worker-src 'self'; manifest-src 'self'; \
-    base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-    require-trusted-types-for 'script'; trusted-types hearth";
+    base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'; trusted-types hearth";
 const WASM: &str = "application/wasm";
 
 /// The files of one web app. Cheap to clone. The default bundle is empty.
@@ -33,6 +32,15 @@ pub struct Bundle {
     /// Only an app that has a WebAssembly module may compile one.
     has_wasm: bool,
     files: Arc<HashMap<String, File>>,
+}
+
+/// The pages that may show a file in a frame.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ancestors {
+    /// Pages of these origins. An empty list forbids framing.
+    Only(Vec<String>),
+    /// All pages, including local files, which a policy cannot name.
+    Any,
 }
 
 struct File {
@@ -87,8 +95,20 @@ impl Bundle {
         request: &HeaderMap,
         connect_src: impl FnOnce() -> Vec<String>,
     ) -> Option<Response<Bytes>> {
+        self.respond_in_frame(path, request, &Ancestors::Only(Vec::new()), connect_src)
+    }
+
+    /// Like [`Self::respond`], but allows `ancestors` to show the file in a frame.
+    #[must_use]
+    pub fn respond_in_frame(
+        &self,
+        path: &str,
+        request: &HeaderMap,
+        ancestors: &Ancestors,
+        connect_src: impl FnOnce() -> Vec<String>,
+    ) -> Option<Response<Bytes>> {
         let file = self.files.get(if path.is_empty() { "index.html" } else { path })?;
-        let policy = policy(&connect_src(), self.has_wasm);
+        let policy = policy(&connect_src(), ancestors, self.has_wasm);
         // Browsers keep the old policy after a 304, so a new policy needs a new ETag.
         let tag = format!("\"{:016x}\"", self.digest ^ xxh3_64(policy.as_bytes()));
         let response = Response::builder()
@@ -132,14 +152,26 @@ fn content_type(path: &str) -> &'static str {
     }
 }
 
-/// Builds the Content Security Policy. Some origins come from identity providers, which must not be
-/// able to inject directives or wildcards.
-fn policy(connect_src: &[String], has_wasm: bool) -> String {
-    let is_safe = |c: char| c.is_ascii_alphanumeric() || ":/.-_".contains(c);
-    let origins = connect_src.iter().filter(|origin| origin.chars().all(is_safe));
-    let sources = origins.fold("'self'".to_owned(), |sources, origin| sources + " " + origin);
+/// Builds the Content Security Policy.
+fn policy(connect_src: &[String], ancestors: &Ancestors, has_wasm: bool) -> String {
+    let sources = format!("'self'{}", source_list(connect_src));
     let scripts = if has_wasm { "'self' 'wasm-unsafe-eval'" } else { "'self'" };
-    format!("{POLICY}; script-src {scripts}; media-src blob: {sources}; connect-src {sources}")
+    let framing = match ancestors {
+        Ancestors::Only(origins) if origins.is_empty() => "; frame-ancestors 'none'".to_owned(),
+        Ancestors::Only(origins) => format!("; frame-ancestors{}", source_list(origins)),
+        Ancestors::Any => String::new(),
+    };
+    format!(
+        "{POLICY}{framing}; script-src {scripts}; media-src blob: {sources}; connect-src {sources}"
+    )
+}
+
+/// Returns the origins, each after a space. Some come from identity providers or requests, which
+/// must not be able to inject directives or wildcards.
+fn source_list(origins: &[String]) -> String {
+    let is_safe = |c: char| c.is_ascii_alphanumeric() || ":/.-_".contains(c);
+    let origins = origins.iter().filter(|origin| origin.chars().all(is_safe));
+    origins.fold(String::new(), |sources, origin| sources + " " + origin)
 }
 
 /// Returns the elements of a list-valued header (RFC 9110, section 5.6.1).
@@ -200,7 +232,9 @@ mod tests {
     #[test]
     fn an_origin_cannot_inject_directives_into_the_policy() {
         let origins = ["wss://edge:8443", "https://a;script-src", "https://*", "a b", "a\n"];
-        let policy = policy(&origins.map(String::from), false);
+        let origins = origins.map(String::from);
+        let policy = policy(&origins, &Ancestors::Only(origins.to_vec()), false);
+        assert!(policy.contains("; frame-ancestors wss://edge:8443; script-src 'self';"));
         assert!(policy.ends_with("connect-src 'self' wss://edge:8443"));
     }
 

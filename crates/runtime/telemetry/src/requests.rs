@@ -50,7 +50,7 @@ pub static CORE: EntryPoint = EntryPoint::new(
 pub static SERVICE: EntryPoint = EntryPoint::new(
     "hearth_service_requests_total",
     "hearth_service_request_seconds",
-    &["push", "search", "media", "hooks", "moderation", "compliance", "other"],
+    &["push", "search", "media", "hooks", "moderation", "compliance", "checks", "other"],
 );
 /// Requests to the admin listener, other than probes and scrapes.
 pub static ADMIN: EntryPoint = EntryPoint::new(
@@ -98,7 +98,8 @@ impl Outcome {
 
 impl From<ErrorCode> for Outcome {
     fn from(code: ErrorCode) -> Self {
-        if code == ErrorCode::Draining {
+        // A send check is the tenant's own server, so its failure is not this node's.
+        if matches!(code, ErrorCode::Draining | ErrorCode::CheckUnavailable) {
             Self::Rejected
         } else {
             Self::of_status(code.http_status())

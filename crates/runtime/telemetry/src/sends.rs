@@ -13,7 +13,7 @@ pub enum SendOutcome {
     Acked,
     /// An earlier attempt had already been committed.
     Duplicate,
-    /// The message is invalid or not permitted.
+    /// The message is invalid or not permitted, or the tenant's own send check failed.
     Rejected,
     RateLimited,
     /// The client was redirected to another edge.
@@ -47,6 +47,7 @@ impl From<ErrorCode> for SendOutcome {
             ErrorCode::Draining => Self::Draining,
             ErrorCode::HomeUnavailable => Self::Unavailable,
             ErrorCode::Overloaded => Self::Overloaded,
+            ErrorCode::CheckUnavailable => Self::Rejected,
             other if other.http_status() < 500 => Self::Rejected,
             _ => Self::Internal,
         }

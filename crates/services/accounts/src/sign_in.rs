@@ -8,14 +8,14 @@ use conversation::rights::{self, Action};
 use serde_json::json;
 use service::erasure_grace::Targets;
 use service::staff::{self, Bar, Staff};
-use service::{Call, Reply, bad_request, profiles, revocations};
+use service::{Call, Reply, profiles, revocations};
 use tasks::clock::unix_ms;
+use wire::ErrorCode;
 use wire::client::accounts::{LoginRequest, RefreshRequest};
 use wire::client::http::DeviceView;
 use wire::command::Refusal;
 use wire::revocation::Cutoffs;
 use wire::service::LoginGrant;
-use wire::{DeviceId, ErrorCode};
 
 use crate::account::Account;
 use crate::credentials::{digest, name_key, new_secret};
@@ -42,7 +42,7 @@ impl Accounts<'_> {
         let wrong = || Refusal::new(ErrorCode::Unauthenticated, "wrong username or password");
         let address = address_of(&call);
         let LoginRequest { username, password, device_id, .. } = call.json().await?;
-        let device = DeviceId::new(device_id).map_err(bad_request)?;
+        let device = wire::command::client_device(&device_id)?;
         let account = self.find_by_name(&username).await?;
         let hash = account.as_ref().and_then(|account| account.password.clone());
         let guess = Guess {

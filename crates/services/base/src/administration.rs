@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use boxed_async::boxed_async;
-use conversation::rights::Action;
+use conversation::rights::{self, Action};
 use serde_json::{Value, json};
 use wire::change::Authority;
 use wire::client::http::ChangeSettings;
@@ -48,6 +48,9 @@ pub async fn administer(context: &ServiceContext, mut call: Call) -> Result<Repl
 pub async fn change_settings(context: &ServiceContext, mut call: Call) -> Result<Reply, Refusal> {
     call.require(Action::AdministerGroups)?;
     let request: ChangeSettings = call.json().await?;
+    if request.meta.is_some() || request.frozen.is_some() {
+        rights::check_app(&call.actor()?)?;
+    }
     let admin = call.actor()?;
     let id = context.conversation(&admin.tenant, call.path(0)?)?;
     context.query(id, Some(admin.clone()), Query::Listing { is_admin: true }).await?;
@@ -55,7 +58,7 @@ pub async fn change_settings(context: &ServiceContext, mut call: Call) -> Result
     if request.auto_join == Some(true) {
         groups::check_auto_join_quota(context, &admin.tenant, id).await?;
     }
-    let mut detail = json!(request);
+    let mut detail = json!(ChangeSettings { meta: None, ..request.clone() });
     // The audit log outlives an erasure, so it records only that content was changed.
     for field in ["name", "topic", "avatar_media_id"] {
         if let Some(content) = detail.get_mut(field) {

@@ -3,11 +3,14 @@
 //! log from it. An entry never contains message text, a secret or a URL.
 
 use boxed_async::boxed_async;
+use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use wire::command::{Actor, Refusal};
+use wire::service::{AppAccess, AppAccesses};
 use wire::{Subject, TenantId, UserId};
 
+use crate::call::{Call, Reply};
 use crate::context::ServiceContext;
 use crate::journal::{EntryId, Journal};
 
@@ -15,8 +18,8 @@ use crate::journal::{EntryId, Journal};
 pub const JOURNAL: &str = "audit";
 
 /// The nouns of the actions that only the role `compliance` may see.
-const RESTRICTED: [&str; 6] =
-    ["erasure", "retention", "legal_hold", "takeout", "residency", "mesh"];
+const RESTRICTED: [&str; 7] =
+    ["app", "erasure", "retention", "legal_hold", "takeout", "residency", "mesh"];
 
 /// An entry in a tenant's audit stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -88,6 +91,27 @@ pub async fn record(
 ) -> Result<(), Refusal> {
     let (ts_ms, action) = (tasks::clock::unix_ms(), action.to_owned());
     append(context, &by.tenant, &Entry { ts_ms, by: Some(by.user.clone()), action, detail }).await
+}
+
+/// Handles an edge's report of what the tenant's backend has accessed.
+#[boxed_async]
+pub async fn record_app_accesses(
+    context: &ServiceContext,
+    mut call: Call,
+) -> Result<Reply, Refusal> {
+    let AppAccesses { accesses } = call.json().await?;
+    let mut entries = Vec::new();
+    for (ts_ms, access) in accesses {
+        let (action, detail) = match access {
+            AppAccess::Read(id) => ("app.read", json!({"conversation_id": id})),
+            AppAccess::Act(subject) => ("app.act", json!({"subject": subject})),
+        };
+        entries.push(Entry { ts_ms, by: Some(UserId::app()), action: action.to_owned(), detail });
+    }
+    let tenant = call.head.tenant;
+    let appends: Vec<_> = entries.iter().map(|entry| append(context, &tenant, entry)).collect();
+    try_join_all(appends).await?;
+    Ok(Reply::empty())
 }
 
 /// Appends an entry. An identical entry is stored only once, so a consumer may safely repeat the

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::rights::{self, Action};
+use limits::Capacity;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shard_client::calls::{self, Body};
@@ -13,8 +14,11 @@ use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::limits::HTTP_BODY_BYTES;
 use wire::revocation::{ISSUED_HEADER, Issued};
-use wire::service::CallHead;
+use wire::service::{CallHead, READ_HEADER};
 use wire::{ConversationId, ErrorCode, TenantId, UserId, ZoneId};
+
+/// The default of [`Handler::calls`]. Calls cannot be evicted, because a handler runs to completion.
+pub(crate) const CALLS: Capacity = Capacity::new(512).per_tenant(256).per_user(32);
 
 /// Handles the calls to one service.
 #[boxed_async]
@@ -60,6 +64,11 @@ pub trait Handler: Send + Sync + 'static {
     /// may use. All services together must leave a quarter of them for the shards.
     fn channels_max(&self) -> usize {
         48
+    }
+
+    /// Returns the bounds on the concurrent calls of each operation on a node.
+    fn calls(&self) -> Capacity {
+        CALLS
     }
 }
 
@@ -138,7 +147,13 @@ impl Call {
     /// Reads the body. Returns `too_large` if it exceeds the size limit for HTTP bodies.
     #[boxed_async]
     pub async fn bytes(&mut self) -> Result<Bytes, Refusal> {
-        calls::read(&mut self.body, HTTP_BODY_BYTES).await
+        self.bytes_up_to(HTTP_BODY_BYTES).await
+    }
+
+    /// Like [`Call::bytes`], with another limit.
+    #[boxed_async]
+    pub async fn bytes_up_to(&mut self, max: usize) -> Result<Bytes, Refusal> {
+        calls::read(&mut self.body, max).await
     }
 
     /// Parses the body as a JSON object. Returns `bad_request` if it does not match `T`. An empty
@@ -181,6 +196,14 @@ impl Reply {
     pub fn json(status: u16, value: &impl Serialize) -> Self {
         let body = serde_json::to_vec(value).expect("plain data in memory always serializes");
         Self::stream(status, calls::body(body)).header("content-type", "application/json")
+    }
+
+    /// Names the conversations whose content this reply reveals, so that the edge audits a read by
+    /// `app:`.
+    #[must_use]
+    pub fn revealing(self, reader: &Actor, ids: impl IntoIterator<Item = ConversationId>) -> Self {
+        let audited = ids.into_iter().filter(|_| reader.is_app());
+        audited.fold(self, |reply, id| reply.header(READ_HEADER, id))
     }
 
     /// Returns a `204 No Content` reply.

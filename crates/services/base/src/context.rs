@@ -11,6 +11,7 @@ use futures_util::stream::BoxStream;
 use mesh::{Membership, Mesh};
 use net::Net;
 use shard_client::calls::{self, Body, Response};
+use smol_str::SmolStr;
 use store::Store;
 use tasks::{Backoff, Tasks};
 use tokio::sync::watch;
@@ -32,6 +33,10 @@ use crate::table::Table;
 
 /// Maximum number of conversations whose tenant is cached.
 const TENANTS_MAX: usize = 65_536;
+/// Maximum number of groups whose external id is cached.
+const EXTERNAL_IDS_MAX: usize = 16_384;
+/// An external id never changes, but it is erased with its group.
+const EXTERNAL_ID_TTL: Duration = Duration::from_secs(60);
 const ERASURE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Write access to the [founding record](topology::founding), which is kept outside the store.
@@ -82,6 +87,7 @@ pub struct ServiceContext {
     pub(crate) mesh: Mesh,
     owners: Arc<Owners>,
     tenants: Arc<Cache<ConversationId, TenantId>>,
+    external_ids: Arc<Cache<(TenantId, ConversationId), Option<SmolStr>>>,
 }
 
 impl ServiceContext {
@@ -109,6 +115,7 @@ impl ServiceContext {
             mesh,
             owners,
             tenants,
+            external_ids: Arc::new(Cache::new(EXTERNAL_IDS_MAX, EXTERNAL_ID_TTL)),
         }
     }
 
@@ -287,6 +294,28 @@ impl ServiceContext {
             tokio::time::timeout(REQUEST_TIMEOUT, read).await.map_err(|_| unavailable())
         };
         self.tenants.get(id, load).await
+    }
+
+    /// Returns a group's external id, or `None` if it has none or does not exist in the tenant.
+    #[boxed_async]
+    pub async fn external_id(
+        &self,
+        tenant: &TenantId,
+        id: ConversationId,
+    ) -> Result<Option<SmolStr>, Refusal> {
+        if !id.has_external_id() {
+            return Ok(None);
+        }
+        let load = async {
+            let app = Actor { tenant: tenant.clone(), user: UserId::app(), device: None };
+            let answer = self.query(id, Some(app), Query::Listing { is_admin: true }).await?;
+            let Answer::View { view, .. } = answer else { return Err(unavailable()) };
+            Ok(view.external_id().cloned())
+        };
+        match self.external_ids.get((tenant.clone(), id), load).await {
+            Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(None),
+            loaded => loaded,
+        }
     }
 
     /// Polls the store until the conversation's first change is projected.

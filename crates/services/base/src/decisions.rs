@@ -199,6 +199,8 @@ pub enum GroupSetting {
     JoinPolicy(JoinPolicy),
     AutoJoin(bool),
     HistoryVisibility(HistoryVisibility),
+    NoMeta,
+    Frozen(bool),
 }
 
 /// A change of a profile that can be described without text.
@@ -209,6 +211,7 @@ pub enum UserSetting {
     NoUsername,
     NoAvatar,
     NoStatus,
+    NoMeta,
     ReadReceipts(bool),
     ShowLastSeen(bool),
     PushPreview(PushPreview),

@@ -265,7 +265,7 @@ impl Egress {
             UrlSource::Preview => Some(self.0.allow_previews.clone()),
             UrlSource::Operator => None,
         };
-        Connector { net: self.0.net.clone(), allow }
+        Connector::new(self.0.net.clone(), allow)
     }
 
     fn client(&self, source: UrlSource) -> &Client {

@@ -11,7 +11,6 @@ use std::time::Duration;
 use boxed_async::boxed_async;
 use consumer::{Consumer, ConsumerContext, ConsumerError, Done};
 use conversation::log::LogFrame;
-use conversation::people::APP_PREFIX;
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use smol_str::SmolStr;
@@ -20,7 +19,7 @@ use wire::client::mls::E2ee;
 use wire::command::{Actor, Answer, MeshCommand, Query, Refusal};
 use wire::directory::{Catalog, group_key};
 use wire::limits::AUTO_JOIN_GROUPS;
-use wire::{ConversationId, Epoch, ErrorCode, TenantId, UserId};
+use wire::{ConversationId, Epoch, ErrorCode, TenantId};
 
 use crate::context::ServiceContext;
 
@@ -44,7 +43,9 @@ pub async fn ensure_default_group(
     if context.world.tenancy(tenant).is_some_and(|tenancy| tenancy.e2ee == E2ee::Required) {
         return Ok(());
     }
-    context.command(id, tenant_actor(tenant), MeshCommand::CreateDefaultGroup(name.into())).await?;
+    context
+        .command(id, Actor::app(tenant.clone()), MeshCommand::CreateDefaultGroup(name.into()))
+        .await?;
     refresh(context, tenant, id).await
 }
 
@@ -115,7 +116,7 @@ pub(crate) async fn refresh(
     id: ConversationId,
 ) -> Result<(), Refusal> {
     let query = Query::Listing { is_admin: true };
-    let view = match context.query(id, Some(tenant_actor(tenant)), query).await {
+    let view = match context.query(id, Some(Actor::app(tenant.clone())), query).await {
         Ok(Answer::View { view, .. }) => view,
         Ok(_) => return Err(unexpected()),
         // The group or its tenant was erased.
@@ -161,7 +162,8 @@ pub(crate) async fn check_auto_join_quota(
     let key = group_key(id);
     let part = context.world.catalog_id(tenant, Catalog::AutoJoin, &key).ok_or_else(no_tenant)?;
     let query = Query::People { begins: SmolStr::default(), limit: AUTO_JOIN_GROUPS, after: None };
-    let Answer::People(groups) = context.query(part, Some(tenant_actor(tenant)), query).await?
+    let Answer::People(groups) =
+        context.query(part, Some(Actor::app(tenant.clone())), query).await?
     else {
         return Err(unexpected());
     };
@@ -183,7 +185,7 @@ async fn note(
     let part =
         context.world.catalog_id(tenant, catalog, &group_key(group)).ok_or_else(no_tenant)?;
     let command = MeshCommand::NoteGroup { catalog, group, name, since };
-    match context.command(part, tenant_actor(tenant), command).await {
+    match context.command(part, Actor::app(tenant.clone()), command).await {
         // One tenant's full catalog must not stall the consumer of a shard.
         Err(refusal) if refusal.code == ErrorCode::QuotaExceeded => {
             metrics::counter!("hearth_user_updates_dropped_total").increment(1);
@@ -192,11 +194,6 @@ async fn note(
         }
         answer => answer.map(drop),
     }
-}
-
-fn tenant_actor(tenant: &TenantId) -> Actor {
-    let user = UserId::new(APP_PREFIX).expect("a short ASCII id is valid");
-    Actor { tenant: tenant.clone(), user, device: None }
 }
 
 fn no_tenant() -> Refusal {

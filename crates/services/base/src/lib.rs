@@ -25,6 +25,7 @@
 //! | [`pools`] | shares bounded resources between tenants and users |
 //! | [`egress`] | the client for all outbound HTTP requests |
 //! | [`groups`] | lists groups in the directory, and creates a tenant's default group |
+//! | [`listing`] | lists a tenant's conversations for its application |
 //! | `worker` | runs consumers outside the cores, with one lease per shard |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -44,6 +45,7 @@ pub mod groups;
 pub mod journal;
 pub mod known_urls;
 pub mod legal_holds;
+pub mod listing;
 mod nodes;
 mod owners;
 pub mod pools;

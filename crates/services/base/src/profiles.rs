@@ -23,7 +23,7 @@ pub async fn read(
     user: &UserId,
 ) -> Result<Profile, Refusal> {
     let privacy = read_privacy(context, &actor.tenant, user).await?;
-    if consent::sees_all_profiles(context.world.has_directory(&actor.tenant), roles) {
+    if consent::sees_all_profiles(context.world.shows_directory(actor), roles) {
         return Ok(privacy.profile);
     }
     let own = read_privacy(context, &actor.tenant, &actor.user).await?;

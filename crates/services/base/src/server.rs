@@ -19,7 +19,7 @@ use wire::service::{CallHead, NAMES};
 use wire::stream::CallFrame;
 use wire::{ErrorCode, NodeId, NodeRole, RegionId, TenantId, UserId};
 
-use crate::call::{Call, Handler, Reply};
+use crate::call::{CALLS, Call, Handler, Reply};
 use crate::context::ServiceContext;
 use crate::known_urls::KnownUrls;
 use crate::pools::{self, Capacity, Pool, PoolPermit};
@@ -29,9 +29,6 @@ use crate::{forget, nodes};
 /// push address into the zone, and its reply is empty.
 pub const PUSH_TRANSFER: &str = "transfer.admin";
 
-/// The concurrent calls of one operation on a node. Calls cannot be evicted, because a handler runs
-/// to completion.
-const CALLS: Capacity = Capacity::new(512).per_tenant(256).per_user(32);
 /// When there are this many pools, the unused ones are removed.
 const POOLS_MAX: usize = 256;
 
@@ -117,7 +114,8 @@ impl Server {
         }
         let handler = self.handler(head)?;
         let (client, secret) = (Client::of(head, &self.context.known_urls), secret(head).cloned());
-        let slots = self.slots.acquire(peer, head, &client, handler.channels_max())?;
+        let slots =
+            self.slots.acquire(peer, head, &client, handler.calls(), handler.channels_max())?;
         let reply = catch_panic(handler.call(call)).await;
         if let Some(secret) = secret.filter(|_| reply.is_ok()) {
             self.context.known_urls.insert(&secret);
@@ -144,14 +142,16 @@ impl Slots {
         peer: &NodeId,
         head: &CallHead,
         client: &Client,
+        calls: Capacity,
         channels_max: usize,
     ) -> Result<Vec<Slot>, Refusal> {
         let CallHead { tenant, service, operation, .. } = head;
-        let mut needed = vec![(format!("{service}/{operation}"), CALLS)];
+        let mut needed = vec![(format!("{service}/{operation}"), calls)];
         if *client != Client::Node {
             needed.push((format!("{service} for {peer}"), Capacity::new(channels_max)));
         }
         let bound = match client {
+            Client::User(user) if user.is_app() => CALLS.per_tenant,
             Client::User(_) | Client::Url(_) => CALLS.per_user,
             // This includes the first use of valid URLs that another node has issued.
             Client::UnknownUrls => channels_max * 2 / 5,
@@ -174,6 +174,7 @@ impl Slots {
 impl Client {
     fn of(head: &CallHead, known_urls: &KnownUrls) -> Self {
         match (&head.caller, secret(head)) {
+            (Some(caller), _) if caller.actor.is_acting() => Self::User(UserId::app()),
             (Some(caller), _) => Self::User(caller.actor.user.clone()),
             (None, Some(secret)) if known_urls.contains(secret) => Self::Url(secret.clone()),
             (None, Some(_)) => Self::UnknownUrls,
@@ -314,7 +315,7 @@ mod tests {
         let known_urls = KnownUrls::default();
         known_urls.insert("valid");
         let peer = format!("r1/edge/{edge}").parse().unwrap();
-        slots.acquire(&peer, head, &Client::of(head, &known_urls), CHANNELS)
+        slots.acquire(&peer, head, &Client::of(head, &known_urls), CALLS, CHANNELS)
     }
 
     fn fill(slots: &Slots, edge: usize, head: &CallHead) -> Vec<Vec<Slot>> {

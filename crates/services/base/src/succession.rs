@@ -3,6 +3,7 @@
 
 use boxed_async::boxed_async;
 use futures_util::future::join_all;
+use serde::de::IgnoredAny;
 use tokio::sync::OnceCell;
 use wire::command::{Actor, Answer, Command, MeshCommand, Query, Refusal, UserCommand};
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
@@ -58,7 +59,7 @@ impl Succession<'_> {
         Ok(Some(users))
     }
 
-    /// Gives up one group. Has no effect unless the user is a member.
+    /// Gives up one group. Has no effect unless the user is a member, or while it is frozen.
     pub async fn depart(&self, id: ConversationId, departure: Departure) -> Result<(), Refusal> {
         let command: Command = match (departure, self.barred(id).await?) {
             (Departure::Leave, barred) => {
@@ -69,7 +70,11 @@ impl Succession<'_> {
             }
             (Departure::Suspension, None) => return Ok(()),
         };
-        unless_gone(self.context.command(id, self.actor.clone(), command).await).map(drop)
+        match self.context.command(id, self.actor.clone(), command).await {
+            // The end of the freeze starts another succession, and removes deleted bots.
+            Err(refusal) if refusal.code == ErrorCode::Forbidden => Ok(()),
+            answer => unless_gone(answer).map(drop),
+        }
     }
 
     /// Gives up all of the user's groups. If one fails, the others are still processed.
@@ -112,6 +117,31 @@ impl Succession<'_> {
             }
         }
     }
+}
+
+/// Makes the members leave who are bots that no longer exist.
+#[boxed_async]
+pub async fn remove_deleted_bots(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    id: ConversationId,
+) -> Result<(), Refusal> {
+    let table = context.table(tenant, bots::TABLE);
+    // Members are sorted by id, so the bots directly follow their prefix.
+    let mut members_after = Some(UserId::new(UserId::BOT_PREFIX).map_err(|_| unexpected())?);
+    while members_after.is_some() {
+        let query = Query::Details { members_after };
+        let answer = context.query(id, Some(Actor::app(tenant.clone())), query).await?;
+        let Answer::View { view, .. } = answer else { return Err(unexpected()) };
+        for member in &view.members {
+            let user = &member.user_id;
+            if user.is_bot() && table.get::<IgnoredAny>(user.as_str()).await?.is_none() {
+                Succession::new(context, tenant, user).depart(id, Departure::Leave).await?;
+            }
+        }
+        members_after = view.members_next.filter(UserId::is_bot);
+    }
+    Ok(())
 }
 
 /// Returns either error, preferring a retryable one.

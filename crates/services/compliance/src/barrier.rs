@@ -11,7 +11,7 @@ use store::votes::lease_with_opening;
 use store::{Mark, Store, StoreError};
 use tokio::time::{Instant, sleep};
 use wire::command::Refusal;
-use wire::{Durability, ErrorCode, RegionId, ShardId, Slot, ZoneId};
+use wire::{Durability, ErrorCode, Position, RegionId, ShardId, Slot, ZoneId};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
@@ -67,10 +67,51 @@ pub(crate) fn require_regions(context: &ServiceContext, zone: ZoneId) -> Result<
 /// could take them over, and its notes have reached the user streams. Fails during an open fork.
 pub(crate) async fn settled(context: &ServiceContext, zone: ZoneId) -> Result<(), Blocked> {
     require_regions(context, zone)?;
+    for_each_shard(context, zone, |shard| wait(context, shard)).await.map(drop)
+}
+
+/// Waits until this region can read everything that the zone's shards have acknowledged, except
+/// stranded changes. It does not need a region whose shards have been taken over.
+pub(crate) async fn projected_here(context: &ServiceContext, zone: ZoneId) -> Result<(), Blocked> {
+    let wait = |shard: ShardId| async move {
+        let lease = lease_with_opening(&*context.store, shard).await?;
+        let Some(acting) = lease.acting.map(|acting| acting.region) else { return Ok(()) };
+        let end = log_end(&context.store.at(acting), shard, &lease.starts).await?;
+        let here = context.node.region;
+        let mark = if shard.durability == Durability::Region && acting != here {
+            (here, Mark::Follower(here))
+        } else {
+            (acting, Mark::Checkpoint)
+        };
+        wait_for_marks(context, shard, &lease.starts, end, vec![mark]).await
+    };
+    for_each_shard(context, zone, wait).await.map(drop)
+}
+
+/// Returns a position after every acknowledged frame, for each of the zone's shards.
+pub(crate) async fn log_ends(
+    context: &ServiceContext,
+    zone: ZoneId,
+) -> Result<Vec<(ShardId, Position)>, Blocked> {
+    let read = |shard| async move {
+        let lease = lease_with_opening(&*context.store, shard).await?;
+        let Some((acting, (epoch, _))) = lease.acting.zip(lease.starts.last()) else {
+            return Ok((shard, Position::default()));
+        };
+        let slot = log_end(&context.store.at(acting.region), shard, &lease.starts).await?;
+        Ok((shard, Position { epoch, slot }))
+    };
+    for_each_shard(context, zone, read).await
+}
+
+async fn for_each_shard<T, F: Future<Output = Result<T, Blocked>>>(
+    context: &ServiceContext,
+    zone: ZoneId,
+    run: impl Fn(ShardId) -> F,
+) -> Result<Vec<T>, Blocked> {
     let mut shards = context.world.all_shards();
     shards.retain(|shard| shard.zone == zone);
-    let waits = stream::iter(shards).map(|shard| wait(context, shard));
-    waits.buffer_unordered(CONCURRENT_SHARDS_MAX).try_collect().await
+    stream::iter(shards).map(run).buffer_unordered(CONCURRENT_SHARDS_MAX).try_collect().await
 }
 
 async fn wait(context: &ServiceContext, shard: ShardId) -> Result<(), Blocked> {
@@ -85,22 +126,32 @@ async fn wait(context: &ServiceContext, shard: ShardId) -> Result<(), Blocked> {
         let followers = zone.regions.iter().filter(|region| **region != acting);
         marks.extend(followers.map(|region| (*region, Mark::Follower(*region))));
     }
+    wait_for_marks(context, shard, &lease.starts, end, marks).await
+}
+
+async fn wait_for_marks(
+    context: &ServiceContext,
+    shard: ShardId,
+    starts: &Starts,
+    end: Slot,
+    marks: Vec<(RegionId, Mark)>,
+) -> Result<(), Blocked> {
     let deadline = Instant::now() + TIMEOUT;
     for (region, mark) in marks {
         loop {
             let at = context.store.at(region).mark(shard, &mark).await;
             let at = at.map_err(|error| Blocked::by([region], &error.to_string()))?;
-            if lease.starts.bound(at.unwrap_or_default()) >= end {
+            if starts.bound(at.unwrap_or_default()) >= end {
                 break;
             }
             if Instant::now() >= deadline {
                 return Err(Blocked::by([region], "a region is lagging"));
             }
             sleep(POLL_INTERVAL).await;
-            require_term(context, shard, &lease.starts).await?;
+            require_term(context, shard, starts).await?;
         }
     }
-    require_term(context, shard, &lease.starts).await
+    require_term(context, shard, starts).await
 }
 
 /// Fails if a new term has started, because it may have discarded the end of the log.

@@ -7,6 +7,7 @@
 //! | [`job`] | takes a hold through its phases |
 //! | [`ledger`] | carries holds and releases across a restore |
 //! | [`index`] | records which conversations a hold covers |
+//! | [`whole_tenant`] | covers all conversations of a tenant without listing them |
 //! | [`snapshot`] | copies what a conversation contains now |
 //! | [`originals`] | recovers what changed between a join and its snapshot |
 //! | [`consumer`] | copies every later change from the log |
@@ -26,6 +27,7 @@ pub(crate) mod repair;
 pub(crate) mod segment;
 mod snapshot;
 pub(crate) mod vault;
+mod whole_tenant;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -37,7 +39,7 @@ use service::legal_holds::{HOLD_PREFIX, TABLE};
 use service::{Cache, Table};
 use tokio::time::Instant;
 use wire::command::Refusal;
-use wire::{ConversationId, ErrorCode, RegionId, Subject, TenantId, UserId};
+use wire::{ConversationId, ErrorCode, Position, RegionId, ShardId, Subject, TenantId, UserId};
 
 use crate::jobs::Job;
 use crate::{Shared, archive};
@@ -59,6 +61,8 @@ struct Hold {
     id: String,
     name: String,
     is_confidential: bool,
+    /// A copy of [`Scope::is_whole_tenant`], which the consumers need for every change.
+    is_whole_tenant: bool,
     placed_ms: u64,
     phase: Phase,
     /// Changes when a restore adds to the index, so that the consumers reload it.
@@ -71,7 +75,7 @@ struct Hold {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Phase {
-    /// The job adds the present conversations to the index.
+    /// The job adds the present conversations to the index, or records where a tenant's logs end.
     Listing,
     /// The consumers follow those conversations, and the job copies their content.
     Copying,
@@ -93,12 +97,15 @@ struct Scope {
     /// The stream of each user.
     users: BTreeMap<Subject, ConversationId>,
     conversations: BTreeSet<ConversationId>,
+    is_whole_tenant: bool,
 }
 
 /// The in-memory state of one node.
 pub(crate) struct State {
     lists: Cache<TenantId, Arc<[Hold]>>,
     scopes: Cache<String, Arc<Scope>>,
+    /// The start of each hold on a whole tenant in each log.
+    starts: Cache<(String, ShardId), Position>,
     /// When a write to each region last failed.
     failures: Mutex<HashMap<RegionId, Instant>>,
 }
@@ -106,7 +113,12 @@ pub(crate) struct State {
 impl Default for State {
     fn default() -> Self {
         let (lists, scopes) = (Cache::new(4096, LIST_TTL), Cache::new(256, Duration::MAX));
-        Self { lists, scopes, failures: Mutex::default() }
+        Self {
+            lists,
+            scopes,
+            starts: Cache::new(16_384, Duration::MAX),
+            failures: Mutex::default(),
+        }
     }
 }
 
@@ -176,7 +188,8 @@ pub(crate) async fn covering(
             return Err(unavailable("a legal hold is being placed"));
         }
         let scope = Scope::of(shared, tenant, &hold.id).await?;
-        let mut is_covered = user.is_some_and(|user| scope.names(tenant, user));
+        let mut is_covered =
+            hold.is_whole_tenant || user.is_some_and(|user| scope.names(tenant, user));
         for &id in conversations {
             is_covered = is_covered || index.entry(shared, tenant, &hold, id).await?.is_some();
         }

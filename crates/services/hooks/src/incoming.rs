@@ -17,6 +17,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::rights::users_may;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -28,9 +29,11 @@ use tokio::time::Instant;
 use wire::client::event::AckPayload;
 use wire::command::{Actor, Answer, MeshCommand, Permission, Query, Refusal};
 use wire::service::{MESSAGES_HEADER, TRUNCATED_HEADER, locator, parse_locator};
+use wire::users_may::Ability;
 use wire::{ConversationId, ErrorCode, MessageId, TenantId, UserId};
 
 use crate::accounts::{Account, Accounts};
+use crate::checks::Checks;
 use crate::names::{self, Name, NameRequest};
 use crate::parsers::Parsers;
 use crate::rate::RateLimiter;
@@ -44,6 +47,7 @@ const MAY_MANAGE: Query = Query::May(Permission::ManageHooks);
 pub(crate) struct Incoming {
     context: ServiceContext,
     accounts: Arc<Accounts>,
+    checks: Arc<Checks>,
     rates: Mutex<RateLimiter>,
     parsers: Parsers,
 }
@@ -104,10 +108,11 @@ impl Incoming {
     pub(crate) fn new(
         context: ServiceContext,
         accounts: Arc<Accounts>,
+        checks: Arc<Checks>,
         posts_per_minute: NonZeroU32,
     ) -> Self {
         let rates = Mutex::new(RateLimiter::new(posts_per_minute.get(), "messages of a hook"));
-        Self { context, accounts, rates, parsers: Parsers::new() }
+        Self { context, accounts, checks, rates, parsers: Parsers::new() }
     }
 
     /// `POST /v1/conversations/{id}/hooks`
@@ -115,9 +120,11 @@ impl Incoming {
         let name = call.json::<NameRequest>().await?.validate()?;
         let actor = call.actor()?;
         let conversation = self.authorize(&actor, call.path(0)?).await?;
+        users_may::check(self.context.world.users_may(&actor), Ability::Integrate)?;
         if conversation.is_encrypted() {
             return Err(crate::bad_request("a hook cannot post to an encrypted conversation"));
         }
+        self.check_unfrozen(&actor, conversation).await?;
         let rest = format!("{conversation}.{}", names::random::<24>());
         let secret = locator(&actor.tenant, None, &rest);
         let hook = Hook {
@@ -162,6 +169,7 @@ impl Incoming {
         if !self.hooks(&actor.tenant, conversation).await?.iter().any(|hook| hook.id == id) {
             return Err(not_found("hook"));
         }
+        self.check_unfrozen(&actor, conversation).await?;
         let delete = async {
             let revocation = Revocation::Hook { conversation, id: id.to_owned() };
             record(&self.context, &actor.tenant, revocation).await?;
@@ -208,6 +216,7 @@ impl Incoming {
         let content = first.body.text().filter(|_| waits).map(str::to_owned);
         let message_id = MessageId::derive(&conversation, &user, &first.client_msg_id).to_string();
         let actor = Actor { tenant, user, device: username.or(hook.name) };
+        Box::pin(self.checks.check_post(&actor, conversation, &first, &rest)).await?;
         let send =
             |draft| self.context.command(conversation, actor.clone(), MeshCommand::Post(draft));
         let Answer::Ack(ack) = send(first).await? else { return Err(unexpected_answer()) };
@@ -286,7 +295,8 @@ impl Incoming {
         let creator = Actor { tenant: tenant.clone(), user: hook.created_by.clone(), device: None };
         match self.context.query(conversation, Some(creator), MAY_MANAGE).await {
             Err(refusal)
-                if [ErrorCode::Forbidden, ErrorCode::NotAMember].contains(&refusal.code) =>
+                if [ErrorCode::Forbidden, conversation.non_member_code()]
+                    .contains(&refusal.code) =>
             {
                 forbidden(
                     "the hook's creator is muted, or is no longer an admin of the conversation",
@@ -301,6 +311,11 @@ impl Incoming {
         let conversation = self.context.conversation(&actor.tenant, id)?;
         self.context.query(conversation, Some(actor.clone()), MAY_MANAGE).await?;
         Ok(conversation)
+    }
+
+    /// Only a freeze stops a user who may manage hooks from posting.
+    async fn check_unfrozen(&self, actor: &Actor, id: ConversationId) -> Result<(), Refusal> {
+        self.context.query(id, Some(actor.clone()), Query::May(Permission::Post)).await.map(drop)
     }
 
     async fn hooks(

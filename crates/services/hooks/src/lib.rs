@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `incoming` | turns a POST to a secret URL into a message |
 //! | `outgoing` | turns a committed change into a signed POST to a subscriber |
+//! | [`checks`] | has the tenant's application approve a message before it is committed |
 //! | `bots` | users whose tokens are signed by the mesh itself |
 //! | `accounts` | stops all three when their creator is suspended or deleted, and a person's subscriptions when their token is revoked |
 //! | `previews` | fetches the title, description and image of a page that a message links to |
@@ -13,6 +14,7 @@
 
 mod accounts;
 mod bots;
+pub mod checks;
 mod incoming;
 mod names;
 mod outgoing;
@@ -34,6 +36,7 @@ use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, ZoneId};
 
 use accounts::Accounts;
+use checks::Checks;
 use incoming::Incoming;
 use outgoing::{Dispatcher, Outgoing};
 use previews::Previews;
@@ -76,9 +79,14 @@ pub fn add_schemas(
 ///
 /// # Errors
 /// Never fails, because every configuration that parses is valid.
-pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
+pub async fn start(
+    context: ServiceContext,
+    config: Config,
+    checks: Arc<Checks>,
+) -> Result<Service, StartError> {
     let accounts = Arc::new(Accounts::new(context.clone()));
-    let incoming = Incoming::new(context.clone(), accounts.clone(), config.posts_per_minute);
+    let incoming =
+        Incoming::new(context.clone(), accounts.clone(), checks, config.posts_per_minute);
     let outgoing = Arc::new(Outgoing::new(context.clone(), accounts.clone(), &config));
     let previews = Previews::new(context.clone(), config.link_previews);
     let hooks = Hooks { context, accounts, incoming, outgoing: outgoing.clone(), previews };

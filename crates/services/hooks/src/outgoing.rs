@@ -22,7 +22,7 @@ mod reader;
 mod recovery;
 mod retry;
 mod roles;
-mod signature;
+pub(crate) mod signature;
 mod subscriptions;
 
 use std::sync::Arc;

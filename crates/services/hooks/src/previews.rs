@@ -104,6 +104,7 @@ impl Previews {
             () = slot.evicted() => return Err(rejected(Exhausted::Total)),
         };
         Ok(Reply::stream(200, service::body(body))
+            .revealing(&actor, [conversation])
             .header("content-type", "application/json")
             .header("cache-control", "no-store"))
     }
@@ -138,7 +139,9 @@ impl Previews {
         zone: ZoneId,
         url: Url,
     ) -> Result<(Bytes, Duration), Refusal> {
-        self.rates.lock().acquire(&rate_key(reader), Instant::now())?;
+        if let Some(key) = rate_key(reader) {
+            self.rates.lock().acquire(&key, Instant::now())?;
+        }
         let preview = self.preview(reader, zone, url).await;
         let (outcome, ttl) =
             if preview.is_some() { ("found", FOUND_TTL) } else { ("none", MISSING_TTL) };
@@ -150,8 +153,10 @@ impl Previews {
     async fn preview(&self, reader: &Actor, zone: ZoneId, url: Url) -> Option<LinkPreview> {
         let fetcher = self.fetcher(zone);
         let page = fetcher.get(url.clone()).await?;
-        for _ in 0..page.body.len() / BYTES_PER_FETCH {
-            self.rates.lock().charge(&rate_key(reader), Instant::now());
+        if let Some(key) = rate_key(reader) {
+            for _ in 0..page.body.len() / BYTES_PER_FETCH {
+                self.rates.lock().charge(&key, Instant::now());
+            }
         }
         let base = page.url.clone();
         let parse = move || {
@@ -179,8 +184,9 @@ impl Previews {
     }
 }
 
-fn rate_key(reader: &Actor) -> String {
-    names::hash(&format!("{}/{}", reader.tenant, reader.user))
+/// Returns `None` for a tenant's backend, whose only rate limit is at the edge.
+fn rate_key(reader: &Actor) -> Option<String> {
+    (!reader.is_backend()).then(|| names::hash(&format!("{}/{}", reader.tenant, reader.user)))
 }
 
 /// Returns the first web link that is neither code, nor a link's label, nor in angle brackets.

@@ -156,7 +156,8 @@ async fn query_as_reader(
 ) -> Result<Option<Answer>, Refusal> {
     match file.shared.context.query(conversation, reader, query).await {
         Err(Refusal {
-            code: ErrorCode::NotFound | ErrorCode::NotAMember | ErrorCode::Erased,
+            code:
+                ErrorCode::NotFound | ErrorCode::NotAMember | ErrorCode::Erased | ErrorCode::Forbidden,
             ..
         }) => Ok(None),
         answer => answer.map(Some),

@@ -106,7 +106,10 @@ async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
         let roles = call.head.caller.as_ref().map(|it| it.roles.clone()).unwrap_or_default();
         access::authorize_read(&file, &call.actor()?, &roles).await?
     };
-    Ok(Reply::json(200, &links.describe(&record).await?))
+    let reader = call.actor()?;
+    let references = record.references.values().filter(|_| record.owner != reader.user);
+    let conversations: Vec<_> = references.map(|it| it.conversation()).collect();
+    Ok(Reply::json(200, &links.describe(&record).await?).revealing(&reader, conversations))
 }
 
 /// Streams a file to another service, with the caller's permissions if the call has one. A file that

@@ -53,7 +53,7 @@ async fn update_user_usage(
     record: &Record,
     change: impl Fn(u64) -> Result<u64, Refusal> + Send + Sync,
 ) -> Result<(), Refusal> {
-    if record.owner.is_erased() {
+    if record.owner.is_erased() || record.owner.is_app() {
         return Ok(());
     }
     let table = file.shared.context.user_table(&file.tenant, &record.owner);

@@ -152,6 +152,15 @@ pub(crate) enum Reference {
     },
 }
 
+impl Reference {
+    pub(crate) fn conversation(self) -> ConversationId {
+        let (Self::Pending { conversation, .. }
+        | Self::Posted { conversation, .. }
+        | Self::Avatar { conversation }) = self;
+        conversation
+    }
+}
+
 impl Record {
     pub(crate) fn new(owner: UserId, declared: CreateMedia, key: String, now_ms: u64) -> Self {
         let (state, references) = (State::Uploading, BTreeMap::new());

@@ -130,13 +130,16 @@ fn setting(setting: &Setting, by: &UserId) -> Option<Label> {
         | Setting::PostPolicy(_)
         | Setting::JoinPolicy(_)
         | Setting::AutoJoin(_)
+        | Setting::ExternalId { .. }
+        | Setting::Meta(_)
+        | Setting::Frozen(_)
         | Setting::HistoryVisibility(_)
         | Setting::Unknown(_) => None,
     }
 }
 
 fn profile(changed: &ProfileChanged) -> Vec<Label> {
-    let Profile { display_name, status_text, avatar_media_id: _, changed_ms: _, username } =
+    let Profile { display_name, status_text, avatar_media_id: _, changed_ms: _, username, meta: _ } =
         &changed.profile;
     let mut labels = Vec::new();
     if changed.requested.display_name.is_some() {

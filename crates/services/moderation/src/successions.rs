@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
-use service::succession::{Departure, Succession};
+use service::succession::{Departure, Succession, remove_deleted_bots};
 use service::suspensions::{self, Suspension};
 use service::{Consumer, ConsumerContext, ConsumerError, Done, ServiceContext};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
-use wire::change::{Change, Event};
+use wire::change::{Change, Event, Setting};
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
 
@@ -57,7 +57,7 @@ impl Consumer for Successions {
         let (context, shard, slot) = (self.context.clone(), shard.clone(), frame.slot);
         Ok(Done::When(Box::pin(async move {
             for cause in causes {
-                if matches!(cause, Cause::Salvage(_)) {
+                if matches!(cause, Cause::Salvage(_) | Cause::Unfreeze(_)) {
                     shard.wait_projected(slot).await;
                 }
                 with_retry(|| cause.appoint(&context, &shard)).await;
@@ -73,6 +73,8 @@ enum Cause {
     Suspension(TenantId, UserId),
     /// Salvage has changed a group's members without knowing who is suspended.
     Salvage(ConversationId),
+    /// A freeze has ended, which may have prevented a succession or the departure of a deleted bot.
+    Unfreeze(ConversationId),
 }
 
 impl Cause {
@@ -82,6 +84,10 @@ impl Cause {
             let is_salvaged = changed.recovered_from.is_some();
             return (is_salvaged && may_affect_owners)
                 .then_some(Self::Salvage(change.conversation));
+        }
+        if let Event::SettingsChanged(changed) = &change.event {
+            let ends_freeze = changed.settings.contains(&Setting::Frozen(false));
+            return ends_freeze.then_some(Self::Unfreeze(change.conversation));
         }
         let stored = change.event.stored().filter(|it| it.table == suspensions::TABLE)?;
         let suspension: Suspension = serde_json::from_slice(stored.value.as_ref()?).ok()?;
@@ -101,23 +107,30 @@ impl Cause {
             Self::Suspension(tenant, user) => {
                 Succession::new(context, tenant, user).appoint_all().await
             }
-            Self::Salvage(id) => appoint_in(context, shard, *id).await,
+            Self::Salvage(id) => appoint_in(context, tenant_of(shard, *id).await?, *id).await,
+            Self::Unfreeze(id) => {
+                let tenant = tenant_of(shard, *id).await?;
+                remove_deleted_bots(context, &tenant, *id).await?;
+                appoint_in(context, tenant, *id).await
+            }
         }
     }
+}
+
+async fn tenant_of(shard: &ConsumerContext, id: ConversationId) -> Result<TenantId, Refusal> {
+    let Ok(rows) = shard.store().conversation(id).await else {
+        return Err(Refusal::new(ErrorCode::HomeUnavailable, "failed to read the group"));
+    };
+    let tenant = rows.and_then(|rows| rows.facts).map(|facts| facts.tenant);
+    tenant.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "the group no longer exists"))
 }
 
 /// Starts the succession of the senior owner, which has no effect unless all owners are barred.
 async fn appoint_in(
     context: &ServiceContext,
-    shard: &ConsumerContext,
+    tenant: TenantId,
     id: ConversationId,
 ) -> Result<(), Refusal> {
-    let Ok(rows) = shard.store().conversation(id).await else {
-        return Err(Refusal::new(ErrorCode::HomeUnavailable, "failed to read the group"));
-    };
-    let Some(tenant) = rows.and_then(|rows| rows.facts).map(|facts| facts.tenant) else {
-        return Err(Refusal::new(ErrorCode::NotFound, "the group no longer exists"));
-    };
     let actor = Actor { tenant: tenant.clone(), user: UserId::erased(), device: None };
     let query = Query::Successors { if_owner: false };
     let Answer::Successors(users) = context.query(id, Some(actor), query).await? else {

@@ -37,7 +37,7 @@ pub(crate) async fn suspend(
     user_id: UserId,
     SuspendUser { reason, duration_s }: SuspendUser,
 ) -> Result<Suspension, Refusal> {
-    reject_self(moderator, &user_id)?;
+    check_target(moderator, &user_id)?;
     check_reason(&reason)?;
     let (by, ts_ms) = (moderator.user.clone(), unix_ms());
     let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
@@ -62,7 +62,7 @@ pub(crate) async fn lift(
     moderator: &Actor,
     user: &UserId,
 ) -> Result<(), Refusal> {
-    reject_self(moderator, user)?;
+    check_target(moderator, user)?;
     let suspensions = Suspensions::new(context, &moderator.tenant);
     let detail = json!({"user_id": user});
     audit::perform(context, moderator, "user.reinstate", detail, suspensions.lift(user)).await?;
@@ -75,9 +75,12 @@ fn person(context: &ServiceContext, moderator: &Actor, user: &UserId) -> Result<
     Ok(Person { subject, ..Person::new(&context.world, &moderator.tenant, user)? })
 }
 
-/// Rejects an action on the moderator's own account. Otherwise, moderators could lift their own
-/// suspension before their edge enforces it.
-fn reject_self(moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
+/// Rejects an action on `app:` or on the moderator's own account. Moderators could otherwise lift
+/// their own suspension before their edge enforces it.
+fn check_target(moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
+    if user.has_app_prefix() {
+        return Err(service::bad_request("the application's backend cannot be suspended"));
+    }
     if moderator.user == *user {
         return Err(Refusal::new(
             ErrorCode::Forbidden,

@@ -41,7 +41,7 @@ impl Handler for Api {
             _ => {}
         }
         let actor = call.actor()?;
-        let device = call.path(0).and_then(|id| DeviceId::new(id).map_err(bad_request));
+        let device = call.path(0).and_then(wire::command::client_device);
         match call.head.operation.as_str() {
             "register" => {
                 let issued = call.issued()?;

@@ -254,7 +254,7 @@ impl Recipient {
     async fn mentioned_name(&self, user: &UserId) -> Result<String, Refusal> {
         let context = &self.shared.context;
         let name = self.display_name_of(user).await?;
-        if name == user.as_str() || context.world.has_directory(&self.actor.tenant) {
+        if name == user.as_str() || context.world.shows_directory(&self.actor) {
             return Ok(name);
         }
         let profile = service::profiles::read(context, &self.actor, &[], user).await;

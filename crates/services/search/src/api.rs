@@ -74,7 +74,7 @@ impl Api {
         self.budgets.admit(&actor, cost, Instant::now())?;
         let index = zone.index().await?;
         let (rights, is_current) =
-            tokio::join!(Rights::load(&self.context, &actor), index.refresh());
+            tokio::join!(Rights::load(&self.context, &actor, only), index.refresh());
         let rights = rights?;
         if let Some(only) = only {
             rights.check_direct(&self.context, &actor, only).await?;
@@ -101,7 +101,7 @@ impl Api {
         page.complete &= is_current && rights.are_current;
         let outcome = if page.complete { "complete" } else { "partial" };
         metrics::counter!("hearth_search_queries_total", "outcome" => outcome).increment(1);
-        Ok(Reply::json(200, &page))
+        Ok(Reply::json(200, &page).revealing(&actor, page.conversations()))
     }
 
     async fn status(&self, zone: &Zone, call: Call) -> Result<Reply, Refusal> {

@@ -40,6 +40,9 @@ impl Budgets {
     /// Charges the estimated cost, or returns `rate_limited` and charges nothing. A full bucket
     /// admits a search of any cost. Returns `overloaded` if the tenant has no room for a bucket.
     pub(crate) fn admit(&self, actor: &Actor, cost: u32, now: Instant) -> Result<(), Refusal> {
+        if actor.is_backend() {
+            return Ok(());
+        }
         self.sweep(now);
         let now = now.into_std();
         let charge = |bucket: &mut TokenBucket| {
@@ -64,6 +67,9 @@ impl Budgets {
 
     /// Charges the part of a search's time in the index that its estimated cost did not cover.
     pub(crate) fn settle(&self, actor: &Actor, paid: u32, busy: Duration, now: Instant) {
+        if actor.is_backend() {
+            return;
+        }
         let cost = u32::try_from(busy.as_micros() / TIME_PER_UNIT.as_micros()).unwrap_or(u32::MAX);
         let unpaid = cost.saturating_sub(paid).min(self.burst);
         let now = now.into_std();

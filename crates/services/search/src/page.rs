@@ -111,6 +111,10 @@ impl Page {
         Ok(page.with_cursor(&request))
     }
 
+    pub(crate) fn conversations(&self) -> impl Iterator<Item = ConversationId> {
+        self.hits.iter().map(|hit| hit.conversation_id)
+    }
+
     fn with_cursor(mut self, request: &Request) -> Self {
         self.next = request.after.map(|after| after.cursor(request.order));
         // Without a cursor the page is incomplete: access was denied for every rank so far, so

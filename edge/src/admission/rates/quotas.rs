@@ -20,6 +20,7 @@ pub(super) struct Quotas {
     pub(super) members: Quota,
     pub(super) requests: Quota,
     pub(super) frames: Quota,
+    pub(super) app: Quota,
 }
 
 pub(super) fn non_zero(n: u16) -> NonZeroU32 {
@@ -38,6 +39,9 @@ impl Quotas {
             conversations: conversations.allow_burst(non_zero(limits.conversations_burst)),
             members: Quota::per_hour(non_zero(limits.members_added_per_hour)),
             requests: Quota::per_minute(non_zero(limits.requests_per_minute)),
+            app: Quota::per_second(
+                NonZeroU32::new(limits.app_requests_per_second).unwrap_or(NonZeroU32::MIN),
+            ),
             frames: Quota::per_second(frames).allow_burst(frames_burst),
         }
     }

@@ -42,6 +42,9 @@ impl Runner {
     pub(super) fn on_refusal(&mut self, conversation: ConversationId, refusal: &Refusal) {
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
         let syncs = std::mem::take(&mut job.syncs);
+        let lost_access = self.session.history_access.restriction(&conversation).filter(|access| {
+            refusal.code == conversation.non_member_code() && job.needs_filtering(*access)
+        });
         match job.step {
             Step::Probe { .. } | Step::Await { .. } | Step::Ended { .. } => {
                 self.jobs.remove(&conversation);
@@ -52,7 +55,7 @@ impl Runner {
                 job.step = Step::Changes;
                 self.ready.push(conversation);
             }
-            Step::Changes if refusal.code == ErrorCode::NotFound => {
+            Step::Changes if refusal.code == ErrorCode::NotFound && lost_access.is_none() => {
                 self.jobs.remove(&conversation);
                 self.backfills
                     .route
@@ -61,10 +64,7 @@ impl Runner {
             Step::Changes => {
                 // The owner no longer filters pages for a removed user. Skip to the changes that
                 // this edge can filter itself, which include the removal.
-                if refusal.code == ErrorCode::NotAMember
-                    && let Some(access) = self.session.history_access.restriction(&conversation)
-                    && job.needs_filtering(access)
-                {
+                if let Some(access) = lost_access {
                     let ver = job.filtered_until(access);
                     job.progress = Progress::from(ChangePosition { ver, seq: 0 });
                 }

@@ -21,9 +21,9 @@ pub(super) async fn find(
     step: Step,
     notes: &SharedNotes,
 ) -> Result<Fetched, Refusal> {
-    let Step::Probe { after } = step else { return Err(not_a_member()) };
+    let Step::Probe { after } = step else { return Err(not_a_member(id)) };
     let found = backfills.find_ended(session, id, after, notes).await?;
-    let (removal, replay) = found.ok_or_else(not_a_member)?;
+    let (removal, replay) = found.ok_or_else(|| not_a_member(id))?;
     Ok(Fetched::Ended(Box::new(removal), replay))
 }
 
@@ -96,6 +96,6 @@ impl Runner {
         if let Some(frame) = event.frame_for(&self.session.actor) {
             self.session.outbox.push_always(Queued { conversation: None, seq: 0, frame });
         }
-        self.give_up(&id, &not_a_member());
+        self.give_up(&id, &not_a_member(id));
     }
 }

@@ -140,7 +140,9 @@ async fn open(
     check(version, connect)?;
     extensions.insert(connection);
     extensions.insert(OpensSession::Upgraded);
-    let claims = authenticate_token(shared, Endpoint::Api, &connect.token, &extensions).await?;
+    let headers = http::HeaderMap::new();
+    let claims =
+        authenticate_token(shared, Endpoint::Api, &connect.token, &headers, &extensions).await?;
     let client_id = Some(connect.client_id.clone()).filter(|id| !id.is_empty());
     let claims = bind_device(claims, client_id)
         .map_err(|refused| Rejection(Reason::ClientIdentifierNotValid, refused))?;

@@ -4,6 +4,7 @@
 import { Client, type ClientEvent, type HearthError, type TokenSource } from "@hearth/client";
 import { IndexedDbStore } from "@hearth/client/indexeddb";
 import { type Cipher, withCipher } from "@hearth/client/mls/link";
+import { isEmbedded } from "../embed/host.ts";
 import { edgeUrls } from "../identity/config.ts";
 import { readStored } from "../storage/local.ts";
 import type { TabMessage } from "./messages.ts";
@@ -20,7 +21,7 @@ export class Leader {
     cipher: () => Promise<Cipher>,
     private post: (message: TabMessage) => void,
   ) {
-    const store = new IndexedDbStore(`${scope}outbox`);
+    const store = isEmbedded ? undefined : new IndexedDbStore(`${scope}outbox`);
     this.client = new Client({
       edges: edgeUrls(),
       discovery: "fallback",
@@ -30,7 +31,7 @@ export class Leader {
       position: { listed: false, conversations: {}, era: readStored<number>(`${scope}era`) },
       token,
       store,
-      intercept: (link) => withCipher(link, cipher),
+      intercept: isEmbedded ? undefined : (link) => withCipher(link, cipher),
     });
     this.client.on("*", (event) => this.post({ kind: "event", event }));
     this.client.on("presence", (event) => this.presence.set(event.payload.user_id, event));

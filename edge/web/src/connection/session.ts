@@ -3,6 +3,7 @@
 
 import { Http, type State, type TokenSource } from "@hearth/client";
 import { computed, signal } from "@preact/signals";
+import { isEmbedded, postToHost } from "../embed/host.ts";
 import { type Account, eraseAccount, freshToken, scopeOf } from "../identity/account.ts";
 import { edgeUrls } from "../identity/config.ts";
 import { newDeviceId } from "../identity/device.ts";
@@ -33,7 +34,7 @@ export function openSession(signedIn: Account, listener: Listener): void {
   account = signedIn;
   me = account.user;
   device = account.device ?? storedDeviceId();
-  const token = tokenSource();
+  const token = account.tokens ?? tokenSource();
   cache = new Database(scoped("cache"));
   http = new Http({ edges: edgeUrls(), token });
   tabs = new Tabs(scopeOf(account), deviceId(), token, listener);
@@ -57,6 +58,7 @@ export function scoped(key: string): string {
 }
 
 export async function signOut(): Promise<void> {
+  if (isEmbedded) return postToHost({ type: "restart" });
   isSigningOut.value = true;
   // Nobody may encrypt for keys that are about to be deleted. A built-in account removes its device
   // when it ends its login.

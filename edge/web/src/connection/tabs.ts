@@ -1,5 +1,6 @@
 // Shares one socket among all tabs. A Web Lock elects the leader, and a BroadcastChannel carries
 // the messages between tabs. The model uses only this class, and behaves the same in every tab.
+// An embedded page is always its own leader.
 
 import {
   type Client,
@@ -11,6 +12,7 @@ import {
 } from "@hearth/client";
 import type { Notice } from "@hearth/client/mls";
 import type { Cipher } from "@hearth/client/mls/link";
+import { isEmbedded } from "../embed/host.ts";
 import { Leader } from "./leader.ts";
 import type { Method, TabMessage } from "./messages.ts";
 
@@ -32,7 +34,7 @@ const UNCONFIRMED_MAX = 64;
 const RESPONSE_TIMEOUT_MS = 10_000;
 
 export class Tabs {
-  private readonly channel: BroadcastChannel;
+  private readonly channel?: BroadcastChannel;
   private leader?: Leader;
   private lockRequest?: AbortController;
   private watchdog?: number;
@@ -50,8 +52,10 @@ export class Tabs {
     private readonly token: TokenSource,
     private readonly listener: Listener,
   ) {
-    this.channel = new BroadcastChannel(scope);
-    this.channel.onmessage = ({ data }) => this.receive(data);
+    if (!isEmbedded) {
+      this.channel = new BroadcastChannel(scope);
+      this.channel.onmessage = ({ data }) => this.receive(data);
+    }
     this.post({ kind: "opened" });
     this.startWatchdog();
     this.requestLock();
@@ -79,7 +83,7 @@ export class Tabs {
 
   /** Sends a message to every tab, including this one. */
   post(message: TabMessage): void {
-    this.channel.postMessage(message);
+    this.channel?.postMessage(message);
     // Deferred, so that the client is never called from inside one of its own event handlers.
     queueMicrotask(() => this.receive(message));
   }
@@ -110,6 +114,10 @@ export class Tabs {
       this.post({ kind: "elected" });
       return new Promise(() => {});
     };
+    if (isEmbedded) {
+      void lead();
+      return;
+    }
     navigator.locks
       .request(`${this.scope}leader`, steal ? { steal } : { signal }, lead)
       .catch((error) => {

@@ -20,6 +20,8 @@ export interface Account {
   tenant?: string;
   /** The roles chosen at a dev login. */
   roles?: string[];
+  /** The tokens of the host, in an embedded page. */
+  tokens?: TokenSource;
 }
 
 /**
@@ -71,8 +73,8 @@ export async function devLogin(user: string, admin: boolean, tenant?: string): P
   return saveSignIn(account, await devToken(account));
 }
 
-export function isDevLogin({ issuer, username }: Account): boolean {
-  return !issuer && !username;
+export function isDevLogin({ issuer, username, tokens }: Account): boolean {
+  return !issuer && !username && !tokens;
 }
 
 export async function freshToken(

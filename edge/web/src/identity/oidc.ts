@@ -1,6 +1,7 @@
 // Sign-in with an OpenID provider: authorization code flow with PKCE, then rotating refresh tokens.
 // Loaded only if an account has a provider.
 
+import { Http } from "@hearth/client";
 import * as oauth from "oauth4webapi";
 import { navigate, paths } from "../route.ts";
 import { readStored, writeStored } from "../storage/local.ts";
@@ -157,8 +158,6 @@ async function discover({ issuer, client_id, resource }: Issuer, timeoutMs = 15_
 
 /** Requests the user id from the edge, since only the edge knows which claim contains it. */
 async function fetchUserId(token: string): Promise<string> {
-  const response = await fetch("/v1/users/me", { headers: { Authorization: `Bearer ${token}` } });
-  const body = await response.json();
-  if (!response.ok) throw new Error(body.detail);
-  return body.user_id;
+  const http = new Http({ edges: [location.origin], token: async () => token });
+  return (await http.get("/v1/users/me")).user_id;
 }

@@ -1,6 +1,7 @@
 // This browser's sound and quiet hours. The service worker reads a copy from the cache.
 
 import { scoped } from "../connection/session.ts";
+import { isEmbedded } from "../embed/host.ts";
 import { storedSignal } from "../storage/local.ts";
 
 /** Local times as `HH:MM`. The end is exclusive, and may be on the next day. */
@@ -28,6 +29,8 @@ export function isQuietTime(): boolean {
 
 /** Returns true in only one tab for each message. The tab that the user attends to is preferred. */
 export async function claimAlert(message: string, isAttended: boolean): Promise<boolean> {
+  // The host decides how to alert its user.
+  if (isEmbedded) return false;
   const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
   if (!isAttended) await sleep(HEAD_START_MS);
   if (!mayPlay()) await sleep(HEAD_START_MS / 2);

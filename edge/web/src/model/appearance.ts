@@ -1,12 +1,16 @@
 // The density of the layout, and whether pictures may move by themselves.
 
 import { computed, signal } from "@preact/signals";
+import { isEmbedded } from "../embed/host.ts";
 import { storedSignal } from "../storage/local.ts";
 
 const isHandheld = mediaSignal("(width <= 720px), (pointer: coarse)");
 
 export const reducedMotion = mediaSignal("(prefers-reduced-motion: reduce)");
-export const layout = storedSignal<"auto" | "compact" | "bubbles">("layout", "auto");
+export const layout = storedSignal<"auto" | "compact" | "bubbles">(
+  "layout",
+  isEmbedded ? "bubbles" : "auto",
+);
 export const isCompact = computed(() =>
   layout.value === "auto" ? !isHandheld.value : layout.value === "compact",
 );

@@ -15,6 +15,7 @@ import { navigate, openId, paths } from "../route.ts";
 import { Activity, type Position } from "./activity.ts";
 import { applyChange, type Change } from "./changes.ts";
 import { awaitsKeys, decryptPage, isEncrypted } from "./encryption.ts";
+import { visible } from "./focus.ts";
 import * as inbox from "./inbox.ts";
 import { isBlocked } from "./people.ts";
 import { Receipts } from "./receipts.ts";
@@ -27,6 +28,8 @@ import { MESSAGES_MAX, PAGE, type Target, Timeline, type Window } from "./timeli
 const ACTIVITY_REQUESTS: Record<string, number> = { channel: 1, group: 5 };
 /** A timed mute ends without an event. */
 const MUTE_CHECK_MS = 30_000;
+/** A malformed id gives `bad_request`. */
+const UNAVAILABLE = ["not_a_member", "not_found", "bad_request"];
 
 export interface Cached {
   window: Window;
@@ -51,8 +54,10 @@ export class Conversation {
   readonly role = computed(
     () => this.group.value?.members.find(({ user_id }) => user_id === me)?.role ?? "member",
   );
-  readonly canModerate = computed(() => this.role.value !== "member" && !this.muted.value);
-  readonly mayPost = computed(() => this.roleMayPost.value && !this.muted.value);
+  readonly frozen = computed(() => Boolean(this.group.value?.frozen));
+  readonly isReadOnly = computed(() => this.muted.value || this.frozen.value);
+  readonly canModerate = computed(() => this.role.value !== "member" && !this.isReadOnly.value);
+  readonly mayPost = computed(() => this.roleMayPost.value && !this.isReadOnly.value);
 
   /** The group as the server describes it. */
   private readonly listedGroup = signal<GroupPayload | undefined>(undefined);
@@ -259,7 +264,7 @@ export class Conversation {
       const position = type === "message" ? payload : this.cursor;
       this.cursor = { seq: position.seq, epoch: payload.epoch, ver: payload.ver };
     }
-    if (type === "message" && document.hidden && inbox.row(this.id)?.read_seq === payload.seq - 1) {
+    if (type === "message" && !visible.value && inbox.row(this.id)?.read_seq === payload.seq - 1) {
       this.timeline.firstUnread.value = payload.seq;
     }
     this.timeline.apply(change);
@@ -336,7 +341,8 @@ export class Conversation {
 
   private async readMuted(): Promise<void> {
     const requestId = this.groupRequestId;
-    const canBeMuted = this.group.value?.kind !== "direct" && this.roleMayPost.value;
+    const canBeMuted =
+      this.group.value?.kind !== "direct" && this.roleMayPost.value && !this.frozen.value;
     try {
       const path = { id: this.id };
       const muted =
@@ -382,8 +388,7 @@ export class Conversation {
       // Start over if the user has rejoined, or if the server has fewer messages than the cache.
       if (this.unavailable.value || group.head_seq < knownSeq) this.reset();
     } catch (error) {
-      if (!(error instanceof HearthError && ["not_a_member", "not_found"].includes(error.code)))
-        throw error;
+      if (!(error instanceof HearthError && UNAVAILABLE.includes(error.code))) throw error;
       if (requestId === this.groupRequestId) this.unavailable.value = true;
     }
   }

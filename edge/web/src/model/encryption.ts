@@ -6,6 +6,7 @@ import { Encryption, IndexedDbKeyStore, type Notice } from "@hearth/client/mls";
 import { isEncrypted } from "@hearth/client/mls/link";
 import { signal } from "@preact/signals";
 import { deviceId, http, isSigningOut, me, scoped, tabs } from "../connection/session.ts";
+import { isEmbedded } from "../embed/host.ts";
 import { readStored, writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
 
@@ -30,6 +31,11 @@ const bindings = new Map<string, { peer: string; done: Promise<void> }>();
 export function loadEncryption(): Promise<Encryption> {
   loading ??= create();
   return loading;
+}
+
+/** An embedded page cannot store keys, so it must not become one of the user's devices. */
+export function isUnreadable(id: string): boolean {
+  return isEmbedded && isEncrypted(id);
 }
 
 /** The kind is part of the id, like the encryption. See `ConversationId` in crates/protocol/wire. */
@@ -106,6 +112,7 @@ function addNewcomers(id: string, kind: Newcomers, users: string[]): void {
 }
 
 async function create(): Promise<Encryption> {
+  if (isEmbedded) throw new Error(t.embedded.encrypted);
   await firstPaint.promise;
   // Opening the key store would create it again.
   if (isSigningOut.value) throw new Error("the user is signing out");

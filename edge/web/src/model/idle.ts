@@ -3,6 +3,7 @@
 
 import { effect, signal } from "@preact/signals";
 import { storedSignal } from "../storage/local.ts";
+import { visible } from "./focus.ts";
 
 const IDLE_MS = 300_000;
 /** Allows for a switch between tabs. */
@@ -16,14 +17,13 @@ const sharedUntil = storedSignal("activeUntil", 0);
 
 function onInput(): void {
   const until = Date.now() + IDLE_MS;
-  if (!document.hidden && until > ownUntil.value + RENEW_MS) ownUntil.value = until;
+  if (visible.value && until > ownUntil.value + RENEW_MS) ownUntil.value = until;
 }
 
-onInput();
 for (const type of ["pointermove", "pointerdown", "keydown", "wheel"])
   addEventListener(type, onInput, { capture: true, passive: true });
-document.addEventListener("visibilitychange", () => {
-  if (!document.hidden) return onInput();
+visible.subscribe((isVisible) => {
+  if (isVisible) return onInput();
   ownUntil.value = 0;
   sharedUntil.value = Math.min(sharedUntil.value, Date.now() + HIDDEN_MS);
 });

@@ -10,6 +10,7 @@ import type {
 } from "@hearth/client";
 import { computed, effect, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
+import { isEmbedded } from "../embed/host.ts";
 import { summaryOf } from "../text/files.ts";
 import { foldName } from "../text/names.ts";
 import { isEncrypted, isEncryptedDirect, sendRead } from "./encryption.ts";
@@ -77,9 +78,9 @@ export const badge = computed(() =>
 
 const hasEncrypted = computed(() => sorted.value.some((row) => isEncrypted(row.conversation_id)));
 
-/** Returns whether the user has an encrypted conversation. */
+/** Returns whether the user has an encrypted conversation that this page can show. */
 export function usesEncryption(): boolean {
-  return hasEncrypted.value;
+  return !isEmbedded && hasEncrypted.value;
 }
 
 /** Divides rows into the sections of the sidebar, in their order. */
@@ -186,6 +187,7 @@ export function addGroup(group: GroupPayload | JoinedPayload): void {
     },
     ...old,
     name,
+    frozen: group.frozen,
     avatar_media_id: group.avatar_media_id ?? undefined,
     counterpart: other?.user_id ?? old?.counterpart,
   });
@@ -262,6 +264,7 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
     case "updated":
       return {
         name: event.payload.name ?? row.name,
+        frozen: event.payload.frozen ?? row.frozen,
         avatar_media_id: event.payload.avatar_media_id ?? row.avatar_media_id,
       };
     case "settings":

@@ -5,6 +5,7 @@ import type { ClientEvent } from "@hearth/client";
 import type { Account } from "@hearth/client/mls";
 import { signal } from "@preact/signals";
 import { http, tabs } from "../connection/session.ts";
+import { isEmbedded } from "../embed/host.ts";
 import { storedSignal } from "../storage/local.ts";
 import { loadEncryption } from "./encryption.ts";
 import * as inbox from "./inbox.ts";
@@ -30,7 +31,7 @@ export async function readKeys(): Promise<Account> {
 }
 
 export function apply(event: ClientEvent): void {
-  if (event.type === "connected" && tabs.isLeader) inBackground(publish());
+  if (event.type === "connected" && tabs.isLeader && !isEmbedded) inBackground(publish());
 }
 
 async function publish(): Promise<void> {

@@ -3,12 +3,13 @@
 import type { ClientEvent, EventOf, Failure } from "@hearth/client";
 import { signal } from "@preact/signals";
 import { me } from "../connection/session.ts";
+import { onlyConversation } from "../embed/host.ts";
 import { isOpen, paths } from "../route.ts";
 import { summaryOf } from "../text/files.ts";
 import { isolate, t } from "../text/language.ts";
 import { chime, claimAlert, isQuietTime } from "./alerts.ts";
-import { isEncrypted } from "./encryption.ts";
-import { focused } from "./focus.ts";
+import { isEncrypted, isUnreadable } from "./encryption.ts";
+import { focused, visible } from "./focus.ts";
 import * as inbox from "./inbox.ts";
 import { excerpt, loadNames, mentionsMe } from "./mentions.ts";
 import { availability, isBlocked, nameOf } from "./people.ts";
@@ -26,13 +27,11 @@ const TOASTS_MAX = 3;
 /** The server reports that the user now follows a thread shortly after the reply that caused it. */
 const FOLLOW_WAIT_MS = 5_000;
 const TOAST_MS = 8_000;
+/** The edge's text for a refusal for which the application gave no reason. */
+const NO_REASON = "the application refused this message";
 
 export const toasts = signal<Toast[]>([]);
 export const announcement = signal("");
-export const visible = signal(!document.hidden);
-document.addEventListener("visibilitychange", () => {
-  visible.value = !document.hidden;
-});
 
 let unannounced = { count: 0, last: "" };
 const announceSoon = coalesce(1_000, () => {
@@ -58,6 +57,7 @@ export function apply(event: ClientEvent): void {
 async function notify({ conversation, payload }: EventOf<"message">): Promise<void> {
   const row = inbox.row(conversation);
   if (!row || payload.sender === me || isBlocked(payload.sender)) return;
+  if (isUnreadable(conversation) || (onlyConversation.value && !isOpen(conversation))) return;
   const { seq, thread } = payload;
   const cursor = thread ? readSeq(conversation, thread) : row.read_seq;
   if (payload.seq <= Math.max(cursor, lastNotifiedSeq.get(conversation) ?? 0)) return;
@@ -131,6 +131,7 @@ export function dismiss(dismissed: Toast): void {
 /** Returns a user-facing text for an error. `texts` take precedence over the general ones. */
 export function errorText(error: unknown, texts: Record<string, string> = {}): string {
   const { code, message } = error as Failure;
+  if (code === "message_refused" && message && message !== NO_REASON) return isolate(message);
   // Bans and mutes have no error code of their own.
   if (code === "forbidden" && message.includes("you are muted")) return t.youAreMuted;
   if (code === "forbidden" && message.includes("banned from")) return t.bannedHere;

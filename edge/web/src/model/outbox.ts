@@ -3,6 +3,7 @@
 import type { ClientEvent, Operation, OutboxEntry } from "@hearth/client";
 import { computed, signal } from "@preact/signals";
 import { tabs } from "../connection/session.ts";
+import { isEmbedded } from "../embed/host.ts";
 import { t } from "../text/language.ts";
 import { bindDirect, isEncryptedDirect, wasBound } from "./encryption.ts";
 import * as inbox from "./inbox.ts";
@@ -31,7 +32,7 @@ export async function enqueue(operation: Operation, id?: string): Promise<void> 
     else await bound;
   }
   await tabs.enqueue(operation, id);
-  if (!persistRequested) navigator.storage?.persist();
+  if (!persistRequested && !isEmbedded) navigator.storage?.persist();
   persistRequested = true;
 }
 
@@ -44,10 +45,10 @@ export function failures(id: string): OutboxEntry[] {
 export function apply(event: ClientEvent): void {
   if (event.type === "rewound") entries.value = entries.value.filter(({ ack }) => !ack);
   if (event.type !== "outbox") return;
-  const byId = new Map(entries.value.map((entry) => [entry.id, entry])).set(
-    event.entry.id,
-    event.entry,
-  );
+  const byId = new Map(entries.value.map((entry) => [entry.id, entry]));
+  const { id, status } = event.entry;
+  // The reason for a delay stays on display during the next attempt.
+  byId.set(id, status === "sending" ? { ...event.entry, error: byId.get(id)?.error } : event.entry);
   const all = [...byId.values()].filter(({ status }) => status !== "discarded");
   const old = all.filter(({ ack }) => ack).slice(0, -ACKED_MAX);
   entries.value = all.filter((entry) => !old.includes(entry));

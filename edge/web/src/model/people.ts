@@ -11,16 +11,19 @@ import type {
 } from "@hearth/client";
 import { computed, effect, type Signal, signal } from "@preact/signals";
 import { account, cache, http, me, online, scoped, tabs } from "../connection/session.ts";
+import { hasFeature } from "../identity/config.ts";
 import { readStored, storedSignal, writeStored } from "../storage/local.ts";
 import { isolate, language, t } from "../text/language.ts";
 import { cleanName, distinguish, foldName, handleOf, isOpaque } from "../text/names.ts";
 import { formatShort } from "../text/time.ts";
 import { idle } from "./idle.ts";
-import { setRoles } from "./roles.ts";
+import { ifAllowed, setRoles } from "./roles.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
 /** The id that replaces every erased user. */
 export const ERASED = "erased:";
+/** The id of the application's backend. */
+export const APP = "app:";
 
 const PROFILES_MAX = 2_000;
 /** Profiles expire because events report only the changes of watched users. */
@@ -56,10 +59,11 @@ const expireSoon = coalesce(PROFILE_TTL_MS, () => {
 let lastSearch = { query: "", users: [] as string[] };
 let watched: string[] = [];
 
+/** Includes the application even before it has posted, so that an imitation gets a handle. */
 const names = computed(() =>
-  [...profiles.value.values()].map(({ user_id, display_name }): [string, string] => [
-    user_id,
-    nameOrId(user_id, display_name),
+  [...new Set([APP, ...profiles.value.keys()])].map((user): [string, string] => [
+    user,
+    nameOrId(user, profiles.value.get(user)?.display_name),
   ]),
 );
 const unconfuse = signal((text: string) => text);
@@ -109,7 +113,7 @@ export function usernameOf(user: string) {
 }
 
 export function distinguishingHandle(user: string): string | undefined {
-  return handles.value.get(user);
+  return user === APP ? undefined : handles.value.get(user);
 }
 
 export function plainName(user: string): string {
@@ -120,6 +124,7 @@ export function plainName(user: string): string {
 }
 
 function nameOrId(user: string, name?: string | null): string {
+  if (user === APP) return cleanName(name ?? "") || t.app.name;
   return (
     cleanName(name ?? usernameOf(user) ?? "") ||
     (isOpaque(user) ? t.unnamedUser(handleOf(user)) : user)
@@ -156,7 +161,9 @@ export function presenceText(user: string): string {
 
 /** Returns the cached users who have a display name, and therefore certainly exist. */
 export function namedUsers(): string[] {
-  return [...profiles.value.values()].flatMap((user) => (user.display_name ? user.user_id : []));
+  return [...profiles.value.values()]
+    .filter(({ user_id, display_name }) => display_name && user_id !== APP)
+    .map(({ user_id }) => user_id);
 }
 
 export async function restore(): Promise<void> {
@@ -167,6 +174,7 @@ export async function restore(): Promise<void> {
 
 export async function refresh(): Promise<void> {
   requested.clear();
+  if (hasFeature("app")) profile(APP);
   ownProfile.value = await http.get("/v1/users/me");
   setRoles(ownProfile.value.roles);
   blocked.value = (await http.get("/v1/blocks")).user_ids;
@@ -174,7 +182,8 @@ export async function refresh(): Promise<void> {
   if (readStored(scoped("listed")) === name) return;
   const { read } = new TextEncoder().encodeInto(name, new Uint8Array(DISPLAY_NAME_BYTES));
   // A provider's access token may lack the name that its ID token has.
-  if (name && !ownProfile.value.display_name) await update({ display_name: name.slice(0, read) });
+  if (name && !ownProfile.value.display_name)
+    await ifAllowed(update({ display_name: name.slice(0, read) }));
   writeStored(scoped("listed"), name);
 }
 

@@ -3,6 +3,7 @@
 import type { ClientEvent } from "@hearth/client";
 import { computed, effect, signal } from "@preact/signals";
 import { cache, deviceId, http, online } from "../connection/session.ts";
+import { isEmbedded } from "../embed/host.ts";
 import { hasFeature } from "../identity/config.ts";
 import { navigate } from "../route.ts";
 import { storedSignal } from "../storage/local.ts";
@@ -28,7 +29,7 @@ const ROUTE = "/v1/devices/{device_id}/push";
 /** Timeout for unregistering, so that signing out also works offline. */
 const UNREGISTER_MS = 10_000;
 
-export const canNotify = "Notification" in window && "serviceWorker" in navigator;
+export const canNotify = !isEmbedded && "Notification" in window && "serviceWorker" in navigator;
 /** Undefined until the user has made a choice. */
 export const systemNotifications = storedSignal<boolean | undefined>("notifications", undefined);
 const hasSentMessage = signal(false);

@@ -4,6 +4,7 @@
 import type { BackupsResponse, ClientEvent, Failure } from "@hearth/client";
 import { computed, signal } from "@preact/signals";
 import { http, scoped } from "../connection/session.ts";
+import { isEmbedded } from "../embed/host.ts";
 import { hasFeature } from "../identity/config.ts";
 import { writeStored } from "../storage/local.ts";
 import { coalesce, inBackground } from "./schedule.ts";
@@ -31,7 +32,7 @@ export function apply(event: ClientEvent): void {
 
 export function setRoles(roles: string[] = []): void {
   const wasAdmin = isAdmin.value;
-  isAdmin.value = roles.includes("tenant_admin");
+  isAdmin.value = !isEmbedded && roles.includes("tenant_admin");
   if (isAdmin.value !== wasAdmin) inBackground(refreshBackups());
 }
 

@@ -2,6 +2,7 @@
 // no side effects.
 
 import type { MessagePayload as Message, OutboxEntry } from "@hearth/client";
+import type { Draft } from "@hearth/client/drafts";
 import { applyPending } from "./changes.ts";
 import type { Timeline } from "./timeline.ts";
 
@@ -14,10 +15,19 @@ export interface Row {
   nextVer?: number;
   /** The pending send or edit. */
   entry?: OutboxEntry;
+  /** Whether this is a reply that its sender is still writing. */
+  isStreaming?: boolean;
 }
 
-/** Returns the rows of a timeline. `outbox` contains the entries of this conversation. */
-export function rowsOf(timeline: Timeline, outbox: OutboxEntry[], me: string): Row[] {
+const UNSEQUENCED = { message_id: "", device_id: "", seq: 0, ver: 0, epoch: 0 };
+
+/** Returns the rows of a timeline. `outbox` and `drafts` are those of this conversation. */
+export function rowsOf(
+  timeline: Timeline,
+  outbox: OutboxEntry[],
+  me: string,
+  drafts: Draft[] = [],
+): Row[] {
   const { messages = [], hasOlder, hasNewer } = timeline.window.value ?? {};
   const pending = outbox.filter(
     ({ status, ack }) => status !== "failed" && (!ack || (ack.ver ?? 0) > timeline.ver),
@@ -35,12 +45,16 @@ export function rowsOf(timeline: Timeline, outbox: OutboxEntry[], me: string): R
     if (entry.type !== "message.send" || !timeline.shows(entry.payload)) continue;
     if (messages.some(({ sender, client_msg_id }) => sender === me && client_msg_id === entry.id))
       continue;
-    const unsequenced = { message_id: "", device_id: "", seq: 0, ver: 0, epoch: 0 };
     rows.push({
       key: entry.id,
       entry,
-      message: { ...unsequenced, body: "", ...entry.payload, sender: me, ts_ms: entry.queuedAtMs },
+      message: { ...UNSEQUENCED, body: "", ...entry.payload, sender: me, ts_ms: entry.queuedAtMs },
     });
+  }
+  for (const { id, sender, text, startedAtMs } of hasNewer || timeline.thread ? [] : drafts) {
+    if (!text || messages.some((it) => it.sender === sender && it.client_msg_id === id)) continue;
+    const message = { ...UNSEQUENCED, sender, bot: true, body: text, ts_ms: startedAtMs };
+    rows.push({ key: `${sender} ${id}`, message, isStreaming: true });
   }
   // A row's height depends on the preceding message, so the first row is hidden until that is
   // loaded.

@@ -19,6 +19,7 @@ import * as people from "./people.ts";
 import * as playback from "./playback.ts";
 import * as push from "./push.ts";
 import * as restore from "./restore.ts";
+import * as rights from "./rights.ts";
 import * as roles from "./roles.ts";
 import { inBackground } from "./schedule.ts";
 import * as threads from "./threads.ts";
@@ -63,6 +64,7 @@ function dispatch(event: ClientEvent): void {
 function refresh(): void {
   inBackground(inbox.refresh());
   inBackground(people.refresh());
+  inBackground(rights.refresh());
   inBackground(people.probeDirectory());
   inBackground(threads.refresh());
   for (const conversation of opened.values()) conversation.refresh();

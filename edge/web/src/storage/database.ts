@@ -1,15 +1,17 @@
 // A key-value store in IndexedDB. It never throws: a failed read returns nothing, and a failed
-// write sets `storageFailed`.
+// write sets `storageFailed`. In an embedded page it is always empty.
 
+import { isEmbedded } from "../embed/host.ts";
 import { storageFailed } from "./local.ts";
 
 const STORE = "values";
 
 export class Database {
-  private readonly opened: Promise<IDBDatabase>;
+  private readonly opened?: Promise<IDBDatabase>;
   private isDiscarded = false;
 
   constructor(name: string) {
+    if (isEmbedded) return;
     this.opened = new Promise((resolve, reject) => {
       const request = indexedDB.open(name);
       request.onupgradeneeded = () => request.result.createObjectStore(STORE);
@@ -43,6 +45,7 @@ export class Database {
     mode: IDBTransactionMode,
     makeRequest: (store: IDBObjectStore) => IDBRequest<T>,
   ) {
+    if (!this.opened) return undefined;
     try {
       const transaction = (await this.opened).transaction(STORE, mode);
       const request = makeRequest(transaction.objectStore(STORE));

@@ -2,15 +2,28 @@
 // tokens.
 
 import { type Signal, signal } from "@preact/signals";
+import { isEmbedded } from "../embed/host.ts";
 
 type Area = "localStorage" | "sessionStorage";
 
 /** True once the browser has rejected a write. The page continues in memory and shows a warning. */
 export const storageFailed = signal(false);
 
+const memory = new Map<string, string>();
+
+/** An embedded page neither reads nor writes the browser's storage. */
+function storageOf(area: Area): Pick<Storage, "getItem" | "setItem" | "removeItem"> {
+  if (!isEmbedded) return window[area];
+  return {
+    getItem: (key) => memory.get(key) ?? null,
+    setItem: (key, value) => memory.set(key, value),
+    removeItem: (key) => memory.delete(key),
+  };
+}
+
 export function readStored<T>(key: string, area: Area = "localStorage"): T | undefined {
   try {
-    return JSON.parse(window[area].getItem(key) ?? "null") ?? undefined;
+    return JSON.parse(storageOf(area).getItem(key) ?? "null") ?? undefined;
   } catch {
     return undefined;
   }
@@ -19,8 +32,8 @@ export function readStored<T>(key: string, area: Area = "localStorage"): T | und
 /** Stores a value. `undefined` removes the key. */
 export function writeStored(key: string, value: unknown, area: Area = "localStorage"): void {
   try {
-    if (value === undefined) window[area].removeItem(key);
-    else window[area].setItem(key, JSON.stringify(value));
+    if (value === undefined) storageOf(area).removeItem(key);
+    else storageOf(area).setItem(key, JSON.stringify(value));
   } catch {
     storageFailed.value = true;
   }

@@ -175,6 +175,7 @@ export const de = {
     symbols: "Symbole",
     flags: "Flaggen",
   },
+  frozen: "Diese Unterhaltung ist eingefroren. Du kannst sie weiterhin lesen.",
   adminsOnly: "Hier schreiben nur Admins. Du kannst lesen und reagieren.",
   queued: "Wartet auf Versand",
   sending: "Wird gesendet…",
@@ -531,11 +532,20 @@ export const de = {
     },
   },
 
+  app: { name: "System", badge: "Offiziell", hint: "Der Dienst, der diesen Chat betreibt" },
+  embedded: {
+    choose: "Wähle eine Unterhaltung.",
+    unavailable: "Der Chat ist gerade nicht verfügbar. Neuer Versuch…",
+    encrypted:
+      "Diese Unterhaltung ist Ende-zu-Ende-verschlüsselt und kann hier nicht angezeigt werden. Öffne sie auf einem Gerät, das deine Schlüssel hat.",
+  },
   errors: {
     blocked: "Diese Person nimmt deine Nachrichten nicht an.",
+    check_unavailable: "Nachrichten können gerade nicht geprüft werden. Neuer Versuch…",
     forbidden: "Das darfst du hier nicht.",
     invite_expired: "Dieser Link ist abgelaufen. Bitte um einen neuen.",
     invite_used_up: "Dieser Link ist aufgebraucht. Bitte um einen neuen.",
+    message_refused: "Diese Nachricht ist hier nicht erlaubt.",
     mls_lost:
       "Eine verschlüsselte Nachricht, die du kürzlich gesendet hast, ging bei einem Ausfall verloren. Bitte sende sie erneut.",
     not_a_member: "Du bist nicht in dieser Unterhaltung.",

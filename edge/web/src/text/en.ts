@@ -171,6 +171,7 @@ export const en = {
     symbols: "Symbols",
     flags: "Flags",
   },
+  frozen: "This conversation is frozen. You can still read it.",
   adminsOnly: "Only admins post here. You can read and react.",
   queued: "Waiting to send",
   sending: "Sending…",
@@ -515,11 +516,20 @@ export const en = {
     },
   },
 
+  app: { name: "System", badge: "Official", hint: "The service that runs this chat" },
+  embedded: {
+    choose: "Choose a conversation.",
+    unavailable: "The chat is not available right now. Trying again…",
+    encrypted:
+      "This conversation is end-to-end encrypted and cannot be shown here. Open it on a device that has your keys.",
+  },
   errors: {
     blocked: "This person does not accept your messages.",
+    check_unavailable: "Messages cannot be checked right now. Trying again…",
     forbidden: "You are not allowed to do that here.",
     invite_expired: "This link has expired. Ask for a new one.",
     invite_used_up: "This link is used up. Ask for a new one.",
+    message_refused: "This message is not allowed here.",
     mls_lost:
       "An encrypted message that you sent recently was lost in an outage. Please send it again.",
     not_a_member: "You are not in this conversation.",

@@ -13,11 +13,13 @@ const LOADERS: Record<Language, () => Promise<Catalog>> = {
   ar: async () => (await import("./ar.ts")).ar,
 };
 
-const preferred = navigator.languages
-  .map((tag) => tag.slice(0, 2))
-  .find((tag): tag is Language => tag in LANGUAGES);
+/** Returns the first language among these BCP 47 tags that the page has. */
+export function chooseLanguage(tags: readonly string[]): Language {
+  const codes = tags.map((tag) => tag.slice(0, 2).toLowerCase());
+  return codes.find((code): code is Language => code in LANGUAGES) ?? "en";
+}
 
-export const language = storedSignal<Language>("language", preferred ?? "en");
+export const language = storedSignal("language", chooseLanguage(navigator.languages));
 const catalog = signal(en);
 
 /** The current catalogue. A view that reads it renders again when the language changes. */

@@ -4,17 +4,19 @@
 import { useSignalEffect } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { me } from "../connection/session.ts";
-import { firstPaint } from "../model/encryption.ts";
+import { isEmbedded, onlyConversation } from "../embed/host.ts";
+import { firstPaint, isUnreadable } from "../model/encryption.ts";
 import { badge } from "../model/inbox.ts";
 import { announcement } from "../model/notices.ts";
 import { nameOf } from "../model/people.ts";
 import { playback } from "../model/playback.ts";
 import { inBackground } from "../model/schedule.ts";
 import { route } from "../route.ts";
+import { t } from "../text/language.ts";
 import { ConnectionLine } from "./connection-line.tsx";
 import { modal } from "./controls/dialog.tsx";
 import { onDemand } from "./controls/on-demand.tsx";
-import { ConversationView } from "./conversation/view.tsx";
+import { ConversationView, Unavailable } from "./conversation/view.tsx";
 import { Sidebar } from "./inbox/sidebar.tsx";
 import { onShortcut } from "./shortcuts.tsx";
 import { Toasts } from "./toasts.tsx";
@@ -33,6 +35,7 @@ export function App() {
   useEffect(() => addEventListener("keydown", onShortcut), []);
   useEffect(() => firstPaint.resolve(), []);
   useSignalEffect(() => {
+    if (isEmbedded) return;
     document.title = `${badge.value ? `(${badge.value}) ` : ""}Hearth · ${nameOf(me)}`;
     if (navigator.setAppBadge) inBackground(navigator.setAppBadge(badge.value));
   });
@@ -44,12 +47,17 @@ export function App() {
         <Administration section={current.section} />
       ) : (
         <>
-          <Sidebar />
+          {!onlyConversation.value && <Sidebar />}
           <main>
             {List && <List />}
             {current.view === "home" && <Welcome />}
             {current.view === "invite" && <Invitation key={current.code} code={current.code} />}
-            {current.view === "conversation" && <ConversationView key={current.id} {...current} />}
+            {current.view === "conversation" &&
+              (isUnreadable(current.id) ? (
+                <Unavailable reason={t.embedded.encrypted} />
+              ) : (
+                <ConversationView key={current.id} {...current} />
+              ))}
           </main>
         </>
       )}

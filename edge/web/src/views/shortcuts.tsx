@@ -1,8 +1,10 @@
 // The global keyboard shortcuts, and the dialog that lists all shortcuts.
 
+import { isEmbedded, onlyConversation } from "../embed/host.ts";
 import { hasFeature } from "../identity/config.ts";
 import * as inbox from "../model/inbox.ts";
-import { navigate, openId, paths } from "../route.ts";
+import { may, mayCreate } from "../model/rights.ts";
+import { navigate, openId, paths, route } from "../route.ts";
 import { t } from "../text/language.ts";
 import { Dialog, modal, show } from "./controls/dialog.tsx";
 import { showSearch } from "./dialogs/lazy.tsx";
@@ -13,19 +15,20 @@ const COMMAND = /Mac|iP/.test(navigator.platform) ? "⌘" : "Ctrl";
 
 const WITH_COMMAND: Record<string, () => void> = {
   k: focusFilter,
-  j: () => show(<NewConversation />),
+  j: () => mayCreate() && show(<NewConversation />),
   ",": () => show(<Settings />),
   "/": () => show(<Shortcuts />),
   ".": () => {
-    const id = openId();
-    if (id)
-      navigate(location.hash === paths.details(id) ? paths.conversation(id) : paths.details(id));
+    const open = route.value;
+    if (open.view === "conversation")
+      navigate(open.details ? paths.conversation(open.id) : paths.details(open.id));
   },
 };
 
 export function onShortcut(event: KeyboardEvent): void {
   if (modal.value || event.defaultPrevented) return;
   const { key, altKey, shiftKey } = event;
+  if (onlyConversation.value && key !== "Escape" && key !== ".") return;
   // If search is not offered, leave the key to the browser.
   const handler =
     key === "f" && (hasFeature("search") || inbox.usesEncryption())
@@ -67,7 +70,7 @@ export function Shortcuts() {
     [t.keys.everywhere]: {
       [`${COMMAND} K`]: t.findConversation,
       ...(hasFeature("search") && { [`${COMMAND} F`]: t.searchMessages }),
-      [`${COMMAND} J`]: t.newConversation,
+      ...(mayCreate() && { [`${COMMAND} J`]: t.newConversation }),
       "Alt ↑ ↓": t.keys.next,
       "Alt Shift ↑ ↓": t.keys.nextUnread,
       [`${COMMAND} .`]: t.details,
@@ -79,7 +82,7 @@ export function Shortcuts() {
       Enter: t.send,
       [`${COMMAND} Enter`]: t.sendFromCode,
       "Shift Enter": t.keys.newLine,
-      "↑": t.keys.editLast,
+      ...(may("edit") && { "↑": t.keys.editLast }),
       "Shift Tab": t.keys.toMessages,
     },
     [t.messages]: {
@@ -87,13 +90,13 @@ export function Shortcuts() {
       A: t.react,
       R: t.reply,
       T: t.replyInThread,
-      E: t.edit,
+      ...(may("edit") && { E: t.edit }),
       P: t.pin,
       C: t.copy,
-      L: t.copyLink,
+      ...(!isEmbedded && { L: t.copyLink }),
       S: t.forward,
       U: t.markUnread,
-      D: t.delete,
+      ...(may("delete") && { D: t.delete }),
       ...(hasFeature("moderation") && { F: t.report }),
     },
   };

@@ -2,10 +2,12 @@
 // another region.
 
 import { account, http, me } from "../connection/session.ts";
+import { isEmbedded } from "../embed/host.ts";
 import { isDevLogin } from "../identity/account.ts";
 import { config } from "../identity/config.ts";
 import { toastOnError } from "../model/notices.ts";
 import { hasDirectory, nameOf } from "../model/people.ts";
+import { may, mayCreate } from "../model/rights.ts";
 import { isAdmin } from "../model/roles.ts";
 import { paths } from "../route.ts";
 import { isolate, t } from "../text/language.ts";
@@ -21,7 +23,7 @@ export function Welcome() {
     <div class="empty">
       <Fireplace />
       <h2>{t.welcome(isolate(nameOf(me)))}</h2>
-      <p class="lead">{t.welcomeLead}</p>
+      <p class="lead">{isEmbedded ? t.embedded.choose : t.welcomeLead}</p>
       <FirstSteps />
     </div>
   );
@@ -38,7 +40,7 @@ export function FirstSteps() {
             {t.invitePeople}
           </a>
         )}
-        {isDevLogin(account) && (
+        {isDevLogin(account) && may("create_direct") && (
           <button
             type="button"
             class="button primary"
@@ -47,9 +49,11 @@ export function FirstSteps() {
             {t.sayHelloTo(partner)}
           </button>
         )}
-        <button type="button" class="button" onClick={() => show(<NewConversation />)}>
-          {t.startConversation}
-        </button>
+        {mayCreate() && (
+          <button type="button" class="button" onClick={() => show(<NewConversation />)}>
+            {t.startConversation}
+          </button>
+        )}
       </div>
       {hasDirectory.value && (
         <div class="chips wide-only">

@@ -33,7 +33,7 @@ export function isEncrypted(conversation: unknown): boolean {
 /** Throws if a request would reveal content, or acknowledge messages that nobody has decrypted. */
 export function checkRequest({ route, id, body }: Exchange): void {
   const fields = body as Fields | undefined;
-  if (!fields || !/(messages(\/\{seq\})?|receipts)$/.test(route)) return;
+  if (!fields || !(fields.draft || /(messages(\/\{seq\})?|receipts)$/.test(route))) return;
   if (isEncrypted(id || fields.conversation_id) && (fields.body || !fields.ciphertext))
     throw new HearthError(NEEDS_ENCRYPTION);
 }
@@ -55,8 +55,10 @@ export function removeContent(value: unknown, outer?: unknown): void {
     if (isEncrypted(id)) {
       if (/^(body|preview|snippet)$/.test(name)) fields[name] &&= "";
       // In a list of conversations or threads, `mentions` is a count.
-      if (/^(username|mentions|meta|attachments)$/.test(name) && typeof fields[name] !== "number")
+      if (/^(username|mentions|draft|attachments)$/.test(name) && typeof fields[name] !== "number")
         delete fields[name];
+      // The `meta` of the group itself is not encrypted.
+      if ("seq" in fields || "sender" in fields || "body" in fields) delete fields.meta;
     }
     if (name !== "meta") removeContent(fields[name], id);
   }

@@ -3,7 +3,7 @@
  * No I/O.
  */
 
-import { type Failure, isRetryable, mayBeTransient } from "../error.ts";
+import { type Failure, isNotMember, isRetryable, mayBeTransient } from "../error.ts";
 import type { Change, ClientEvent } from "../events.ts";
 import type {
   JoinedPayload,
@@ -339,7 +339,7 @@ export class Syncs {
     // Request conversations one at a time, to find the one that caused the frame to be rejected.
     if (isFinal && requested.length > 1) this.#batch = 1;
     for (const [conversation, order] of requested) {
-      if (error.code === "not_a_member" && !order.isEnded) {
+      if (isNotMember(conversation, error) && !order.isEnded) {
         order.isEnded = true;
         order.onSyncFailed();
       } else if (isFinal && requested.length === 1) this.#giveUp(conversation, error);
@@ -444,7 +444,7 @@ export class Syncs {
 
   #giveUp(conversation: string, error: Failure): void {
     const isErased = error.code === "not_found" && this.#listedLeft[conversation];
-    if (error.code === "not_a_member" || isErased || this.#orders.get(conversation)?.left) {
+    if (isNotMember(conversation, error) || isErased || this.#orders.get(conversation)?.left) {
       this.#leave(conversation);
       return;
     }

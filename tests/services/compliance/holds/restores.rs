@@ -10,10 +10,10 @@ use crate::compliance::grace::{mesh_with_grace, path};
 
 const SUSPENSIONS: &str = "/v1/moderation/suspensions";
 
-struct Backups(TempDir);
+pub(super) struct Backups(TempDir);
 
 impl Backups {
-    fn of(mesh: &Mesh) -> Self {
+    pub(super) fn of(mesh: &Mesh) -> Self {
         let backups = Self(tempfile::tempdir().unwrap());
         mesh.run_ok(&["backup", "create", "--to", &backups.url()]);
         backups
@@ -24,7 +24,7 @@ impl Backups {
     }
 
     /// Replaces the whole data directory, and returns the counts that are printed for a zone.
-    fn restore(&self, mesh: &Mesh, zone: &str) -> Value {
+    pub(super) fn restore(&self, mesh: &Mesh, zone: &str) -> Value {
         fs::remove_dir_all(mesh.dir()).unwrap();
         let output = mesh.run_ok(&["backup", "restore", "--from", &self.url(), "--json"]);
         let mut zones = output.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -32,7 +32,7 @@ impl Backups {
     }
 
     /// Waits for a mirrored entry of the zone `eu` that contains a text, and returns its file.
-    async fn until_mirrored(&self, text: &str) -> PathBuf {
+    pub(super) async fn until_mirrored(&self, text: &str) -> PathBuf {
         eventually(&format!("{text} in the mirror"), || async {
             let files = fs::read_dir(self.0.path().join("eu/ledger/decisions.z1/demo")).ok()?;
             let files = files.map(|file| file.unwrap().path());

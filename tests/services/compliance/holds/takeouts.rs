@@ -68,6 +68,7 @@ async fn a_takeout_has_only_the_users_data_survives_sigkill_and_ends_with_an_era
     until_gone(&folder(&mesh, EU, &of_bob)).await;
     officer.until_audit_count("takeout.create", 4).await;
     officer.until_audit_count("takeout.download", 4).await;
+    Box::pin(assert_meta_is_unchanged(&User::with_token(mesh.edge(EU), mesh.token("app:")))).await;
 }
 
 async fn add_unposted_files(ann: &User) {
@@ -80,6 +81,21 @@ async fn add_unposted_files(ann: &User) {
         (ann.metadata(&replaced).await.status == 404).then_some(())
     })
     .await;
+}
+
+async fn assert_meta_is_unchanged(app: &User) {
+    const META: &str = r#"{"z": 1e400,"a":1.50}"#;
+    let group =
+        format!(r#"{{"name":"n","members":["dan"],"external_id":"order-1","meta":{META}}}"#);
+    let profile = format!(r#"{{"meta":{META}}}"#);
+    let authorization = format!("Bearer {}", app.token);
+    let headers = [("authorization", authorization.as_str()), ("hearth-user", "dan")];
+    let url = |path| json!(format!("{}{path}", app.edge));
+    fetch("POST", &url("/v1/groups"), &headers[..1], group.as_bytes()).await;
+    fetch("PATCH", &url("/v1/users/me"), &headers, profile.as_bytes()).await;
+    let takeout = download(app, &app.start_job("takeout", json!({"user_id": "dan"})).await).await;
+    let user = &takeout.entries["user.json"];
+    assert_eq!([META, "order-1"].map(|text| user.matches(text).count()), [2, 1], "{user}");
 }
 
 async fn assert_unknown_user_is_empty(admin: &User) {

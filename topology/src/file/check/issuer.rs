@@ -8,7 +8,7 @@ use super::unknown_name;
 use crate::world::{ClaimValues, IdentityProvider, Jwks, PublicClient, Tenant};
 
 /// Issuer names that are reserved for the mesh's own signing keys.
-const RESERVED: [&str; 2] = ["hearth-dev", "hearth-mesh"];
+const RESERVED: [&str; 3] = ["hearth-demo-app", "hearth-dev", "hearth-mesh"];
 
 /// Builds a provider from the short form, whose tokens have the audience `hearth` and name their
 /// tenant in the `tenant` claim.
@@ -32,6 +32,7 @@ pub(super) fn from_tenant(
                 user_prefix: String::new(),
                 roles_claim: None,
                 roles: Vec::new(),
+                app: false,
                 client,
             });
         }
@@ -61,6 +62,7 @@ pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagno
         require: raw.require,
         user_claim: raw.user_claim,
         user_prefix: raw.user_prefix,
+        app: raw.app,
         roles_claim: raw.roles_claim.map(|claim| roles_claim(claim, errors)),
         roles: raw.roles.into_iter().flatten().map(|name| role(name, errors)).collect(),
         client: public_client(raw.client, raw.name.as_ref().unwrap_or(tenant), true, errors),
@@ -72,7 +74,8 @@ pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagno
                 "these tokens cannot be distinguished from those of tenant \"{}\"",
                 other.id
             );
-            let hint = "make both issuers `require` different values of the same claim";
+            let hint = "delete a repeated entry, use another `url`, or make both issuers `require` \
+                        different values of the same claim";
             errors.add(url.line, problem, hint);
         }
     }

@@ -1,12 +1,16 @@
 //! Validates `[[tenant]]` sections.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use config::{Diagnostics, Located};
 use wire::TenantId;
 use wire::limits::EMOJI_BYTES;
+use wire::users_may::UsersMay;
 
 use super::super::sections;
 use super::{Names, issuer, unknown_name};
-use crate::world::{Tenant, Zone};
+use crate::world::{SendCheck, Tenant, Zone};
 
 pub(super) fn tenant(
     raw: sections::Tenant,
@@ -44,6 +48,7 @@ pub(super) fn tenant(
     let provider = issuer::from_tenant(own_name, raw.issuer, raw.keys, raw.client, errors);
     let custom_reactions = raw.custom_reactions.iter();
     let custom_reactions = custom_reactions.filter_map(|it| custom_reaction(it, errors)).collect();
+    let check = send_check(raw.check, errors).map(Arc::new);
     let name = raw.name?;
     let id = TenantId::new(&name.value).map_err(|error| {
         errors.add(name.line, error.to_string(), "choose a name of 1 to 128 bytes")
@@ -56,6 +61,7 @@ pub(super) fn tenant(
         providers: provider.into_iter().collect(),
         known_members_only: raw.known_members_only,
         directory: raw.directory,
+        users_may: raw.users_may.map_or(UsersMay::ALL, UsersMay::from_iter),
         limits: raw.limits,
         edit_window_s: raw.edit_window_s,
         custom_reactions,
@@ -65,6 +71,26 @@ pub(super) fn tenant(
         retention_grace_s: raw.retention_grace_s,
         erasure_grace_s: raw.erasure_grace_s.unwrap_or(raw.retention_grace_s),
         sweep_s: raw.sweep_s,
+        check,
+    })
+}
+
+fn send_check(raw: sections::SendCheck, errors: &Diagnostics) -> Option<SendCheck> {
+    let line = raw.check_url.as_ref().or(raw.check_secret_file.as_ref())?.line;
+    let Some((url, secret_file)) = raw.check_url.zip(raw.check_secret_file) else {
+        errors.add(line, "incomplete send check", "set both check_url and check_secret_file");
+        return None;
+    };
+    let rest = url.value.strip_prefix("https://").or(url.value.strip_prefix("http://"));
+    let host = rest.and_then(|rest| rest.split(['/', '?', '#']).next()).unwrap_or_default();
+    if host.is_empty() || host.contains('@') || !url.value.bytes().all(|c| c.is_ascii_graphic()) {
+        errors.add(line, "check_url is not a valid URL", "use the form https://host/path");
+    }
+    Some(SendCheck {
+        url: url.value,
+        secret_file: secret_file.value.into(),
+        timeout: Duration::from_millis(raw.check_timeout_ms),
+        failure: raw.check_failure,
     })
 }
 
@@ -78,4 +104,26 @@ fn custom_reaction(text: &Located<String>, errors: &Diagnostics) -> Option<Strin
         return None;
     }
     Some(format!(":{name}:"))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::World;
+
+    #[test]
+    fn a_send_check_needs_a_web_url_and_a_secret() {
+        for (settings, problem) in [
+            ("check_url = 'https://a.example'", "set both"),
+            ("check_secret_file = 's'", "set both"),
+            ("check_secret_file = 's'\ncheck_url = 'a.example'", "not a valid URL"),
+            ("check_secret_file = 's'\ncheck_url = 'https://u:p@a.example'", "not a valid URL"),
+            ("check_timeout_ms = 0", "check_timeout_ms"),
+            ("check_failure = 'open'", "check_failure"),
+        ] {
+            let tenant = format!("[[tenant]]\n{settings}\n");
+            let text = crate::world::SHIPPED[0].1.replacen("[[tenant]]\n", &tenant, 1);
+            let error = World::parse(&text).unwrap_err().to_string();
+            assert!(error.contains(problem), "{settings}: {error}");
+        }
+    }
 }

@@ -24,9 +24,10 @@ pub(crate) fn verifier(
     world: &World,
     world_dir: &Path,
     dev: Option<PublicKey>,
+    demo_app: Option<TenantIssuer>,
     stream: StreamKey,
 ) -> anyhow::Result<Verifier> {
-    let mut issuers = Vec::new();
+    let mut issuers = Vec::from_iter(demo_app);
     for tenant in &world.tenants {
         for provider in tenant.providers.iter().cloned() {
             let IdentityProvider {
@@ -38,6 +39,7 @@ pub(crate) fn verifier(
                 user_prefix,
                 roles_claim,
                 roles,
+                app,
                 ..
             } = provider;
             let jwks = jwks.map(|jwks| read(jwks, world_dir)).transpose();
@@ -54,6 +56,7 @@ pub(crate) fn verifier(
                     user_prefix,
                     roles_claim,
                     roles,
+                    app,
                 },
             });
         }

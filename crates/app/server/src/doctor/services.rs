@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use objects::{Access, FormatError, Scope};
-use service::Egress;
+use service::{Egress, UrlSource};
 use topology::{MeshId, World};
 use wire::{NodeId, RegionId};
 
@@ -79,6 +79,7 @@ pub(crate) fn check_services<'a>(
         });
     }
     check_push(checks, world, region, services, egress);
+    check_send_checks(checks, world, region, services, egress);
     if uses_disk {
         check_disk(checks, services);
     }
@@ -136,6 +137,36 @@ fn check_push<'a>(
                 .map_err(anyhow::Error::msg)?;
             Ok("the credentials were not rejected")
         });
+    }
+}
+
+fn check_send_checks<'a>(
+    checks: &mut Checks<'a>,
+    world: &World,
+    region: RegionId,
+    services: &Services,
+    egress: &'a Egress,
+) {
+    if let Err(error) = hooks::checks::validate(world, &services.world_dir, Some(region)) {
+        checks.record(Check::failed("config", error, "correct this before the next start"));
+    }
+    let hint = "start the application, or check the URL, [egress.zones] and the CA certificates";
+    for tenant in world.current_tenants() {
+        let is_stored = world.zones_of(region).any(|zone| zone.id == tenant.zone);
+        let Some(check) = tenant.check.filter(|_| is_stored) else { continue };
+        checks.add(
+            "reachability",
+            format!("check_url of tenant {}", tenant.id),
+            hint,
+            async move {
+                // The application might act on an invented message, and need not implement HEAD.
+                let request = http::Request::head(&check.url).body(bytes::Bytes::new())?;
+                let status =
+                    egress.stream(tenant.zone, UrlSource::Operator, request).await?.status();
+                ensure!(!status.is_redirection() && status.as_u16() < 502, "status {status}");
+                Ok("the server responds")
+            },
+        );
     }
 }
 

@@ -46,7 +46,7 @@ const SETTINGS: &[&str] = &[
 /// Those of [`SETTINGS`] that every mesh has. A restored mesh would generate different ones.
 const EXPECTED_KEYS: &[&str] = &[STREAM_KEY, "keys/ca.pem", "keys/ca.key.pem"];
 /// Entries without user data that the target of a restore may have, besides `REGION/ledger`.
-const ALLOWED_IN_TARGET: &[&str] = &["hearth.lock", "keys", KMS, "lost+found"];
+const ALLOWED_IN_TARGET: &[&str] = &["app", "hearth.lock", "keys", KMS, "lost+found"];
 
 /// The open store and the files of a data directory.
 pub(crate) struct LocalData {

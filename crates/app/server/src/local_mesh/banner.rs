@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use control_api::discovery::{LocalMesh, data_argument};
+use control_api::discovery::{LocalApp, LocalMesh, data_argument};
 use control_api::out;
 
 use super::LocalWorld;
@@ -33,6 +33,13 @@ pub(super) fn print(
     }
     setup_links(setups)?;
     overview(mesh, local, dir, local.wan)?;
+    if let Some(app) = &mesh.resources.trust.demo_app {
+        let LocalApp { key_file, issuer, audience } = &app.info;
+        out::line(format_args!(
+            "\n  An application signs tokens for the tenant demo with {key_file}"
+        ))?;
+        out::line(format_args!("  (EdDSA, issuer {issuer}, audience {audience})."))?;
+    }
     commands(local, dir)
 }
 

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `REGION/` | the data stored in that region, and none from other regions |
 //! | `keys/` | the token keys, the mesh CA, the ACME state and the KMS keys of encrypted zones; no user data |
+//! | `app/` | a demo's application key |
 //! | `kms.toml` | optional: other KMS keys for encrypted zones |
 //! | `world.toml` | the world that the mesh was last started with |
 //! | `url` | the last `--url`, which keeps the directory from being started as a demo |

@@ -17,6 +17,7 @@ pub(super) struct ExternalFiles {
     pub(super) services: Option<PathBuf>,
     limits: Option<PathBuf>,
     key_sets: BTreeSet<PathBuf>,
+    check_secrets: BTreeSet<PathBuf>,
 }
 
 impl ExternalFiles {
@@ -32,9 +33,13 @@ impl ExternalFiles {
                 key_sets.insert(absolute(world_dir.join(file))?);
             }
         }
+        let mut check_secrets = BTreeSet::new();
+        for check in world.tenants.iter().filter_map(|tenant| tenant.check.as_ref()) {
+            check_secrets.insert(absolute(world_dir.join(&check.secret_file))?);
+        }
         let services = services.map(absolute).transpose()?;
         let limits = limits.map(absolute).transpose()?;
-        Ok(Self { services, limits, key_sets })
+        Ok(Self { services, limits, key_sets, check_secrets })
     }
 
     pub(super) fn save(&self, data_dir: &Path) -> anyhow::Result<()> {
@@ -57,7 +62,8 @@ impl ExternalFiles {
         let services = self.services.iter().map(|path| ("--services", path));
         let limits = self.limits.iter().map(|path| ("--limits", path));
         let key_sets = self.key_sets.iter().map(|path| ("jwks_file", path));
-        services.chain(limits).chain(key_sets).map(|(setting, path)| {
+        let secrets = self.check_secrets.iter().map(|path| ("check_secret_file", path));
+        services.chain(limits).chain(key_sets).chain(secrets).map(|(setting, path)| {
             let path = path.display();
             format!("the configuration file {path} ({setting}) is not included, and a restored mesh needs it")
         })

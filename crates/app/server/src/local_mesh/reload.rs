@@ -71,6 +71,7 @@ impl LocalWorld {
                 && Some(site::public_edge(&world)?) == resources.public_edge,
             "{name}: a change of regions, zones, links or the public edge needs a restart"
         );
+        hooks::checks::validate(&world, &resources.services.world_dir, None)?;
         let verifier = resources.trust.verifier(&world)?;
         resources.record.replace_world(&world, &text).context(name.clone())?;
         resources.world.reload_tenants(&world);

@@ -21,6 +21,7 @@ use wire::{NodeId, NodeRole, RegionId, ZoneId};
 
 use super::certificates::{self, Certificates};
 use super::data::{Data, Ports};
+use super::demo_app::DemoApp;
 use super::site::{self, Site};
 use super::witnesses::{self, WitnessedStore};
 use crate::founding::directory::{LoadedWorld, Writer};
@@ -72,14 +73,22 @@ pub(super) struct Resources {
 pub(super) struct Trust {
     /// A production server has none.
     dev: Option<DevIssuer>,
+    pub(super) demo_app: Option<DemoApp>,
     stream: StreamKey,
     world_dir: PathBuf,
 }
 
 impl Trust {
-    fn load_or_create(dir: &Path, settings: &ResourceOptions<'_>) -> anyhow::Result<Self> {
+    fn load_or_create(
+        data_dir: &Path,
+        world: &World,
+        settings: &ResourceOptions<'_>,
+    ) -> anyhow::Result<Self> {
+        let dir = &LocalMesh::keys(data_dir);
+        let is_demo = settings.site.is_none();
         Ok(Self {
-            dev: settings.site.is_none().then(|| DevIssuer::load_or_create(dir)).transpose()?,
+            dev: is_demo.then(|| DevIssuer::load_or_create(dir)).transpose()?,
+            demo_app: if is_demo { DemoApp::load_or_create(data_dir, world)? } else { None },
             stream: StreamKey::load_or_create(dir)?,
             world_dir: settings.world_dir.to_owned(),
         })
@@ -87,7 +96,8 @@ impl Trust {
 
     pub(super) fn verifier(&self, world: &World) -> anyhow::Result<Arc<Verifier>> {
         let dev = self.dev.as_ref().map(DevIssuer::public_key);
-        assembly::verifier(world, &self.world_dir, dev, self.stream.clone()).map(Arc::new)
+        let demo_app = self.demo_app.as_ref().map(|app| app.issuer.clone());
+        assembly::verifier(world, &self.world_dir, dev, demo_app, self.stream.clone()).map(Arc::new)
     }
 }
 
@@ -124,7 +134,7 @@ impl Resources {
     ) -> anyhow::Result<(Self, OpenReport)> {
         let LoadedWorld { world, text, founding } = loaded;
         let keys_dir = LocalMesh::keys(data.dir());
-        let trust = Trust::load_or_create(&keys_dir, settings)
+        let trust = Trust::load_or_create(data.dir(), &world, settings)
             .context("cannot load or create the token keys")?;
         let verifier = Mutex::new(trust.verifier(&world)?);
         let public_edge = settings.site.is_some().then(|| site::public_edge(&world)).transpose()?;

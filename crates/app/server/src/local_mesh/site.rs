@@ -19,6 +19,7 @@ use url::Url;
 use wire::{NodeId, NodeRole};
 
 use super::acme::Authority;
+use crate::node_process::origins::Origin;
 
 /// The port behind a proxy, which itself occupies the default port of the URL's scheme.
 const PROXIED_PORT: u16 = 8080;
@@ -42,6 +43,10 @@ pub(super) struct SiteOptions {
     /// Leave port 80 free. By default a server with TLS on port 443 redirects it to the URL
     #[arg(long, requires = "url")]
     no_redirect: bool,
+    /// Also allow the pages of this origin, such as `https://shop.example.org`, to call the API and
+    /// to embed the chat. May be repeated
+    #[arg(long = "origin", value_name = "ORIGIN", requires = "url")]
+    origins: Vec<Origin>,
     /// Use this PEM certificate chain instead of ACME. SIGHUP reloads it
     #[arg(long, value_name = "FILE", requires = "url", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
@@ -142,6 +147,7 @@ pub(super) struct Site {
     pub(super) listen: SocketAddr,
     /// The address at which plain HTTP is redirected to the URL.
     redirect: Option<SocketAddr>,
+    other_origins: Vec<Origin>,
     pub(super) security: Security,
     /// The current configuration, which an edge also gets when it is restarted.
     pub(super) tls: Mutex<Option<Tls>>,
@@ -166,7 +172,8 @@ impl SiteOptions {
         );
         let redirects = tls.is_some() && listen.port() == 443 && !self.no_redirect;
         let redirect = redirects.then(|| SocketAddr::new(listen.ip(), 80));
-        Ok(Some(Site { url, listen, redirect, security, tls: Mutex::new(tls) }))
+        let other_origins = self.origins.clone();
+        Ok(Some(Site { url, listen, redirect, other_origins, security, tls: Mutex::new(tls) }))
     }
 
     fn security(&self, url: &PublicUrl, listen: SocketAddr) -> anyhow::Result<Security> {
@@ -255,13 +262,16 @@ impl Site {
         }
     }
 
-    /// Allows only the pages that an edge serves itself, at the URL or at its own address.
+    /// Allows the pages that an edge serves itself, at the URL or at its own address, and those of
+    /// `--origin`.
     pub(super) fn origins(&self, bind: SocketAddr) -> Origins {
-        let mut allowed = vec![self.url.origin.clone()];
+        let mut allowed = self.other_origins.clone();
+        allowed.push(Origin::Exact(self.url.origin.clone()));
         if bind.ip().is_loopback() {
-            allowed.extend([format!("http://{bind}"), format!("https://{bind}")]);
+            allowed
+                .extend([format!("http://{bind}"), format!("https://{bind}")].map(Origin::Exact));
         }
-        Arc::new(move |origin: &str| allowed.iter().any(|it| it == origin))
+        Arc::new(move |origin: &str| allowed.iter().any(|it| it.matches(origin)))
     }
 }
 

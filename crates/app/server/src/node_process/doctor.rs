@@ -49,7 +49,8 @@ pub(crate) async fn run(
         Role::Core(config) | Role::Worker(config) => {
             let test = Box::pin(check_store(config, &context));
             checks.add_many("store", "the cluster".into(), STORE_HINT, test);
-            services = Services::read(config.services.file.as_deref())?;
+            let read = Services::read(config.services.file.as_deref())?;
+            services = Services { world_dir: context.world_dir().to_owned(), ..read };
             egress = services.egress_client(world)?;
             let mesh_id = Box::pin(check_founding(&mut checks, config, &context)).await;
             doctor::check_services(&mut checks, world, mesh_id, &context.node, &services, &egress);

@@ -40,7 +40,7 @@ impl<'de> Deserialize<'de> for Origin {
 }
 
 impl Origin {
-    fn matches(&self, origin: &str) -> bool {
+    pub(crate) fn matches(&self, origin: &str) -> bool {
         match self {
             Self::Any => true,
             Self::Exact(exact) => exact == origin,

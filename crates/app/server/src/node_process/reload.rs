@@ -61,7 +61,7 @@ impl Part {
     }
 }
 
-/// Returns the world file and the key files of its identity providers.
+/// Returns the world file and the key and secret files that it names.
 fn world_files(path: &Path) -> Vec<PathBuf> {
     let mut files = vec![path.to_owned()];
     let Ok(world) = read_world(path) else { return files };
@@ -70,6 +70,8 @@ fn world_files(path: &Path) -> Vec<PathBuf> {
             files.push(config::resolve_path(path, file));
         }
     }
+    let checks = world.tenants.iter().filter_map(|tenant| tenant.check.as_ref());
+    files.extend(checks.map(|check| config::resolve_path(path, &check.secret_file)));
     files
 }
 
@@ -177,6 +179,9 @@ impl Process {
                 "{file}: regions, zones and links cannot change while a node is running: \
                  restart the nodes one at a time"
             );
+        }
+        if !matches!(self.shared.role, Role::Edge(_)) {
+            hooks::checks::validate(&world, context.world_dir(), Some(context.node.region))?;
         }
         let verifier = match &self.shared.trust {
             Some(trust) => Some(trust.verifier(&world, context)?),

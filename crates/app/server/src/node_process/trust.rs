@@ -50,7 +50,7 @@ impl TrustAnchors {
         world: &World,
         context: &NodeContext,
     ) -> anyhow::Result<Verifier> {
-        assembly::verifier(world, context.world_dir(), self.dev, self.stream.clone())
+        assembly::verifier(world, context.world_dir(), self.dev, None, self.stream.clone())
     }
 }
 

@@ -84,7 +84,8 @@ pub enum Event {
     /// An edge has listed the user's conversations, which may have extended
     /// [`Events::position`](crate::Events::position).
     Listed,
-    /// A user started or stopped typing. Delivery is best effort.
+    /// A user started or stopped typing. Delivery is best effort. [`Drafts`](crate::Drafts)
+    /// reassembles the streamed replies in these events.
     Typing {
         /// The conversation in which the user is typing.
         conversation: ConversationId,
@@ -245,7 +246,8 @@ pub enum Event {
         /// The delay before sending resumes.
         retry_after: Duration,
     },
-    /// An error that is not the response to a request from this client.
+    /// An error that is not the response to a request from this client. `check_unavailable` is
+    /// also reported here, while its message stays in the outbox and is retried.
     Error(ErrorPayload),
     /// The client has stopped permanently, for example because its token is invalid. This is the
     /// last event.

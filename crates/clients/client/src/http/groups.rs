@@ -1,13 +1,13 @@
 //! Conversations and groups: members, settings and invites.
 
 use ::http::Method;
-use wire::client::directory::GroupsResponse;
+use wire::client::directory::{ConversationEntry, ConversationsResponse, GroupsResponse};
 use wire::client::event::{GroupPayload, MemberPayload};
 use wire::client::http::{
     ChangeMembers, ChangeSettings, CreateGroup, CreateInvite, InviteResponse, OpenConversation,
 };
 use wire::client::mls::Encryption;
-use wire::{ConversationId, ConversationKind, ErrorCode};
+use wire::{ConversationId, ConversationKind};
 
 use super::{Http, HttpError, encode, json_body};
 
@@ -22,6 +22,31 @@ impl Http {
         request.client_group_id.get_or_insert_with(random_key);
         let group = self.post("/v1/groups", &request).await?;
         self.with_members(group, request.encryption.is_some()).await
+    }
+
+    /// Finds the group with an external id. Only for `app:`.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn find_conversation(
+        &self,
+        external_id: &str,
+    ) -> Result<Option<ConversationEntry>, HttpError> {
+        let path = format!("/v1/conversations?external_id={}", encode(external_id));
+        let mut page: ConversationsResponse = self.request(Method::GET, &path, None).await?;
+        Ok(page.conversations.pop())
+    }
+
+    /// Fetches a page of all conversations of the tenant. Only for `app:`.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn tenant_conversations(
+        &self,
+        cursor: Option<&str>,
+    ) -> Result<ConversationsResponse, HttpError> {
+        let path = format!("/v1/conversations?cursor={}", encode(cursor.unwrap_or_default()));
+        self.request(Method::GET, &path, None).await
     }
 
     /// Returns the direct conversation with another user, creating it if necessary.
@@ -153,7 +178,9 @@ impl Http {
     /// See [`HttpError`].
     pub async fn leave(&self, conversation: ConversationId) -> Result<(), HttpError> {
         match self.request_empty(Method::POST, &format!("/v1/groups/{conversation}/leave")).await {
-            Err(HttpError::Refused { code: ErrorCode::NotAMember, .. }) => Ok(()),
+            Err(HttpError::Refused { code, .. }) if code == conversation.non_member_code() => {
+                Ok(())
+            }
             result => result,
         }
     }

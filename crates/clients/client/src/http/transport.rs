@@ -37,6 +37,8 @@ pub(crate) enum CallResult {
 #[derive(Clone)]
 pub(crate) struct Transport {
     client: Client<Connector, Full<Bytes>>,
+    /// The value of the `Hearth-User` header, which accompanies the token.
+    pub(super) acting_user: Option<Arc<str>>,
 }
 
 impl Transport {
@@ -45,7 +47,7 @@ impl Transport {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(Duration::from_secs(10))
             .build(Connector { net, trust });
-        Self { client }
+        Self { client, acting_user: None }
     }
 
     pub(crate) async fn call(
@@ -60,6 +62,9 @@ impl Transport {
             .method(method)
             .uri(format!("{}{path}", url.trim_end_matches('/')))
             .header(header::AUTHORIZATION, format!("Bearer {token}"));
+        if let Some(user) = &self.acting_user {
+            request = request.header(wire::client::ACTING_USER_HEADER, &**user);
+        }
         if body.is_some() {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }

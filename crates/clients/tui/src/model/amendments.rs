@@ -16,6 +16,8 @@ use super::{Model, OutputLine};
 const REACTIONS_SHOWN: usize = 8;
 /// Maximum number of users shown as typing in one room.
 const TYPING_USERS_MAX: usize = 20;
+/// The length of the end of a streamed reply that replaces the typing indicator.
+const DRAFT_CHARS: usize = 48;
 
 /// The changes made to a message after it was sent.
 #[derive(Default)]
@@ -143,6 +145,7 @@ impl Model {
         now: Instant,
     ) {
         let Some(room) = self.room_mut(id) else { return };
+        room.drafts.on_typing(typing, now);
         room.typing_users.retain(|_, until| *until > now);
         let user = sanitize(&typing.user_id);
         if typing.state == TypingState::Stop {
@@ -154,7 +157,13 @@ impl Model {
 
     /// Returns the typing indicator for the current room, or `None` if no one is typing.
     pub(in super::super) fn typing_indicator(&self, now: Instant) -> Option<String> {
-        let typing_users = self.room()?.typing_users.iter().filter(|(_, until)| **until > now);
+        let room = self.room()?;
+        if let Some(draft) = room.drafts.current(now).find(|it| !self.folds(room.id, &it.sender)) {
+            let text = sanitize(&draft.text());
+            let start = text.char_indices().nth_back(DRAFT_CHARS - 1).map_or(0, |(index, _)| index);
+            return Some(format!("{}: {}…", sanitize(&draft.sender), &text[start..]));
+        }
+        let typing_users = room.typing_users.iter().filter(|(_, until)| **until > now);
         let names: Vec<&str> = typing_users.map(|(user, _)| user.as_str()).collect();
         match names.as_slice() {
             [] => None,

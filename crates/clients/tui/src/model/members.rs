@@ -82,6 +82,7 @@ impl Model {
             topic: None,
             pins: Vec::new(),
             typing_users: BTreeMap::new(),
+            drafts: client::Drafts::default(),
             opened: false,
         });
         self.rooms.len() - 1

@@ -115,6 +115,7 @@ impl Model {
                 .map(|to| room.quote(to)),
             amendments: Amendments::from_message(id, message),
         };
+        room.drafts.on_message(message);
         room.typing_users.remove(&sanitize(&shown.sender_id));
         let is_muted = !is_current && message.ts_ms < room.muted_until_ms;
         // The user's own message has already been printed if its ack arrived first.

@@ -208,6 +208,11 @@ fn a_typing_indicator_ends_on_send_or_expiry() {
     assert_eq!(model.typing_indicator(now).as_deref(), Some("cid is typing…"));
     let until = model.typing_expiry(now).unwrap();
     assert_eq!((model.typing_indicator(until), model.typing_expiry(until)), (None, None));
+    let draft = json!({"client_msg_id": "r", "offset": 0, "text": "one\ntwo"});
+    let mut streaming = typing("bot:1");
+    streaming.draft = serde_json::from_value(draft).unwrap();
+    model.on_typing(id(1), &streaming, until);
+    assert_eq!(model.typing_indicator(until).as_deref(), Some("bot:1: one two…"));
 }
 
 #[test]

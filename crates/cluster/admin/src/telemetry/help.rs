@@ -111,6 +111,8 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_frames_in_flight", Gauge, Core, &[("shard", Shards)], "Frames of a shard that are being appended to the log"),
     ("hearth_gossip_rejected_total", Counter, All, &[], "Gossip updates about other nodes that were ignored as untrustworthy"),
     ("hearth_hooks_attempts_total", Counter, Core, &[("outcome", Fixed(&["delivered", "retry", "dead_letter", "gone"]))], "Outgoing webhook delivery attempts, by outcome"),
+    ("hearth_hooks_check_seconds", Histogram, Core, &[], "Duration of the requests to the tenants' send checks"),
+    ("hearth_hooks_checks_total", Counter, Core, &[("outcome", Fixed(&["allowed", "refused", "failed_closed", "failed_open"]))], "Send checks, by outcome. With `failed_open`, the message passed unchecked"),
     ("hearth_hooks_posts_total", Counter, Core, &[], "Accepted incoming webhook posts"),
     ("hearth_hooks_previews_total", Counter, Core, &[("outcome", Fixed(&["found", "none"]))], "Linked pages that were requested for a preview, by outcome"),
     ("hearth_hooks_retries_dropped_total", Counter, Core, &[], "Webhook deliveries not retried because there was no room for a cursor"),

@@ -192,15 +192,22 @@ impl Search {
                 preview_ver: 0,
             }
         };
-        let to_cursor = |(&SortKey { is_pinned, active_ms, conversation }, _)| {
-            // A page of only pinned conversations may not include the most recently active one.
-            let floor_ms = if is_pinned { now_ms } else { 0 };
-            let newest = || page().map(|(key, _)| key.active_ms).fold(floor_ms, u64::max);
-            let as_of_ms = self.after.map_or_else(newest, |after| after.as_of_ms);
-            InboxCursor { as_of_ms, active_ms, conversation, is_pinned }
-        };
-        let next = page().next_back().filter(|_| self.entries.len() > self.limit).map(to_cursor);
+        let last = page().next_back().filter(|_| self.entries.len() > self.limit);
+        let next = last.and_then(|(key, _)| self.cursor_after(key.conversation, now_ms));
         (page().map(item).collect(), next)
+    }
+
+    /// Returns the cursor that continues after a conversation of the page.
+    #[must_use]
+    pub fn cursor_after(&self, conversation: ConversationId, now_ms: u64) -> Option<InboxCursor> {
+        let page = || self.entries.keys().rev().take(self.limit);
+        let &SortKey { is_pinned, active_ms, .. } =
+            page().find(|key| key.conversation == conversation)?;
+        // A page of only pinned conversations may not include the most recently active one.
+        let floor_ms = if is_pinned { now_ms } else { 0 };
+        let newest = || page().map(|key| key.active_ms).fold(floor_ms, u64::max);
+        let as_of_ms = self.after.map_or_else(newest, |after| after.as_of_ms);
+        Some(InboxCursor { as_of_ms, active_ms, conversation, is_pinned })
     }
 }
 

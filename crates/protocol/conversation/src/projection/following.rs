@@ -19,7 +19,9 @@ impl RowBuilder {
         let root = message.draft.thread.unwrap_or(message.seq);
         // The replies to an announcement do not concern everyone.
         let users = users.filter(|user| message.draft.thread.is_some() || !user.is_everyone());
-        for user in users.filter(|user| !user.is_erased() && !user.is_hook()).cloned() {
+        for user in
+            users.filter(|user| !user.is_erased() && !user.is_hook() && !user.is_app()).cloned()
+        {
             let is_participant = user == message.sender;
             self.put(
                 &FollowerRow { conversation, root, user, seq: message.seq, is_participant, at },

@@ -91,7 +91,7 @@ fn read_signal(name: &str, seq: u64) -> SignalDelivery {
 fn seq(delivery: &SignalDelivery) -> u64 {
     match delivery.signal {
         Signal::Receipt { seq, .. } => seq,
-        Signal::Typing { .. } | Signal::Unknown(_) => panic!("a receipt"),
+        Signal::Typing { .. } | Signal::Draft { .. } | Signal::Unknown(_) => panic!("a receipt"),
     }
 }
 

@@ -54,6 +54,7 @@ actions! {
     RemoveAdmins: "remove admins and owners",
     RestrictAdmins: "change the bans and mutes of admins and owners",
     AssignRoles: "grant and revoke roles",
+    ChangeAppSettings: "change `meta` and `frozen`",
 
     CreateGroup: "create groups and channels",
     OpenDirect: "open direct conversations",
@@ -78,4 +79,5 @@ actions! {
     ViewErasures: "see erasures",
     ManageHolds: "manage legal holds and their takeouts",
     ReadAudit: "read the hash-chained audit log",
+    ManageApp: "list all conversations, and create groups with `external_id` or `meta`",
 }

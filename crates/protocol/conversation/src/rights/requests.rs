@@ -1,7 +1,7 @@
 //! The action that each command and query requires before it is handled. A handler checks further
 //! actions if they depend on its target, such as the author of a message.
 
-use wire::change::Setting;
+use wire::change::{Authority, Setting};
 use wire::command::{
     Administration, Amendment, Command, MeshCommand, MlsCommand, Permission, Query, UserCommand,
 };
@@ -14,6 +14,7 @@ impl Action {
         match command {
             Command::User(command) => Some(Self::of_user_command(command)),
             Command::Mesh(command) => Self::of_mesh_command(command),
+            Command::DryRun { command, .. } => Self::of_command(command),
             Command::Unknown(_) => None,
         }
     }
@@ -26,9 +27,14 @@ impl Action {
             {
                 Self::AdministerGroups
             }
+            UserCommand::CreateGroup { settings, .. }
+                if settings.iter().any(Setting::belongs_to_app) =>
+            {
+                Self::ManageApp
+            }
             UserCommand::CreateGroup { .. } => Self::CreateGroup,
             UserCommand::OpenDirect { .. } => Self::OpenDirect,
-            UserCommand::Send(_) => Self::Post,
+            UserCommand::Send(_) | UserCommand::Stream { .. } => Self::Post,
             UserCommand::Amend { amendment, .. } => match amendment {
                 Amendment::Edit(_) => Self::Edit,
                 Amendment::Delete => Self::DeleteOwn,
@@ -58,7 +64,9 @@ impl Action {
     }
 
     fn of_settings(settings: &[Setting]) -> Self {
-        if settings.iter().all(Setting::concerns_joining) {
+        if settings.iter().any(Setting::belongs_to_app) {
+            Self::ChangeAppSettings
+        } else if settings.iter().all(Setting::concerns_joining) {
             Self::ChangeJoinPolicy
         } else {
             Self::ChangeSettings
@@ -91,8 +99,12 @@ impl Action {
             MeshCommand::Post(_) => Some(Self::Post),
             MeshCommand::Remove { .. } => Some(Self::DeleteAny),
             MeshCommand::ResetText { .. } => Some(Self::Moderate),
-            MeshCommand::Administer { change, .. } => Some(match change {
+            MeshCommand::Administer { change, authority, .. } => Some(match change {
                 Administration::ChangeMembers { .. } => Self::AssignRoles,
+                // A restore also repeats the application's settings.
+                Administration::ChangeSettings(_) if *authority == Authority::Restore => {
+                    Self::ChangeSettings
+                }
                 Administration::ChangeSettings(settings) => Self::of_settings(settings),
                 Administration::Restrict { .. } => Self::RestrictMembers,
                 Administration::RevokeInvite(_) => Self::ManageInvites,

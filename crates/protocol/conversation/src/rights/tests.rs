@@ -17,6 +17,11 @@ fn tenant_admin() -> Standing {
     Standing { tenant_roles: TenantRoles::ADMIN, ..in_group(None) }
 }
 
+fn app() -> Standing {
+    let tenant_roles = TenantRoles::ADMIN.or(TenantRoles::MODERATOR);
+    Standing { is_app: true, tenant_roles, ..in_group(Some(Role::Owner)) }
+}
+
 fn allowed(standing: Standing) -> Vec<Action> {
     let actions = Action::ALL.iter().copied();
     actions.filter(|it| needs_conversation(*it) && check(&standing, *it).is_ok()).collect()
@@ -46,6 +51,9 @@ fn a_tenant_admin_manages_the_members_of_groups_and_reads_nothing() {
 }
 
 fn cell(standing: Standing, action: Action) -> &'static str {
+    if standing.is_app && action == Action::Join {
+        return "Finds, but never joins";
+    }
     let usual = Policy::default();
     let may = |policy| check(&Standing { policy, ..standing }, action).is_ok();
     let variants = [
@@ -55,6 +63,7 @@ fn cell(standing: Standing, action: Action) -> &'static str {
         (Policy { is_tenant_owned: true, ..usual }, "In the default group"),
         (Policy { is_large: true, ..usual }, "Not in channels and large groups"),
         (Policy { hides_members: true, ..usual }, "Not in channels"),
+        (Policy { is_encrypted: true, ..usual }, "Unless encrypted"),
     ];
     let condition = variants.into_iter().find(|(policy, _)| may(*policy) != may(usual));
     condition.map_or(if may(usual) { "Yes" } else { "No" }, |(_, text)| text)
@@ -79,6 +88,7 @@ fn the_permissions_reference_is_current() {
         ("Owner", in_group(Some(Role::Owner))),
         ("Muted, with any role", muted_owner()),
         ("Tenant admin who is not a member", tenant_admin()),
+        ("`app:`", app()),
     ];
     let holders = ["Any user", "`moderator`", "`tenant_admin`", "`compliance`"].map(|name| {
         let tenant_roles = TenantRoles::from_names(&[name.trim_matches('`')]);
@@ -87,7 +97,7 @@ fn the_permissions_reference_is_current() {
     let tables = format!(
         "\n\n## Actions in a conversation\n\n{}\n## Actions in a tenant\n\n{}\n",
         table(true, &members),
-        table(false, &holders)
+        table(false, &[&holders[..], &[("`app:`", app())]].concat())
     );
     let page = std::fs::read_to_string(PAGE).unwrap();
     let mut parts: Vec<&str> = page.split(MARKER).collect();

@@ -1,7 +1,7 @@
 //! Derives an actor's [`Standing`] from the conversation, and applies [`rights::check`] to it.
 
-use wire::change::{Authority, Role};
-use wire::command::{Actor, Command, MeshCommand, Query, Refusal};
+use wire::change::{Authority, Role, Setting};
+use wire::command::{Actor, Command, MeshCommand, Permission, Query, Refusal};
 use wire::limits::MENTION_ALL_MEMBERS;
 use wire::{ConversationId, ConversationKind, TenantId, UserId};
 
@@ -31,7 +31,12 @@ impl Conversation {
         let Some(action) = Action::of_query(query) else { return Ok(()) };
         let is_admin = matches!(query, Query::Details { .. } | Query::Listing { is_admin: true });
         let authority = if is_admin { Authority::TenantAdmin } else { Authority::Member };
-        self.check_access(actor, &self.standing_with(&actor.user, authority, now_ms), action)
+        let mut standing = self.standing_with(&actor.user, authority, now_ms);
+        // Some lists need the right to change them, but stay readable during a freeze.
+        if *query != Query::May(Permission::Post) {
+            standing = standing.ignoring_freeze();
+        }
+        self.check_access(actor, &standing, action)
     }
 
     /// Checks [`Action::Read`], which does not depend on the time. A user may read their own stream
@@ -52,8 +57,16 @@ impl Conversation {
     ) -> Result<(), Refusal> {
         if rights::needs_conversation(action) {
             self.check_exists_for(&actor.tenant, &actor.user)?;
+        } else if standing.is_app {
+            // The backends of all tenants have the same id, and need no membership.
+            self.check_tenant(actor)?;
         }
         rights::check(standing, action)
+    }
+
+    /// Returns whether the actor was rejected only because they are not a member of this group.
+    pub(super) fn rejects_as_non_member(&self, actor: &Actor, refusal: &Refusal) -> bool {
+        refusal.code == self.id.non_member_code() && self.facts_for(&actor.tenant).is_ok()
     }
 
     fn check_exists_for(&self, tenant: &TenantId, user: &UserId) -> Result<(), Refusal> {
@@ -67,13 +80,18 @@ impl Conversation {
     /// Returns the standing of a user for whom the conversation [exists](Self::check_exists_for).
     pub(super) fn standing(&self, user: &UserId, now_ms: u64) -> Standing {
         let kind = self.id.kind;
-        let role = self.members.get(user).map(|member| member.role);
+        let role = self.role_of(user);
         Standing {
             kind: Some(kind),
             policy: Policy {
                 post: self.settings.post_policy(),
                 join: self.settings.join_policy(),
                 is_tenant_owned: self.is_tenant_owned(),
+                // Erasures and restores act under reserved ids, and a freeze does not stop them.
+                is_frozen: self.settings.has_value(&Setting::Frozen(true))
+                    && !user.as_str().starts_with(UserId::ERASED),
+                is_unlisted: self.id.has_external_id(),
+                is_encrypted: self.id.is_encrypted(),
                 hides_members: kind == ConversationKind::Channel,
                 is_large: kind == ConversationKind::Channel
                     || self.members.len() > MENTION_ALL_MEMBERS,
@@ -82,8 +100,17 @@ impl Conversation {
             restriction: self.restrictions.in_force(user, now_ms.max(self.last_ts_ms)),
             counterpart: self.counterpart_of(user),
             tenant_roles: TenantRoles::NONE,
+            is_app: user.is_app(),
             authority: Authority::Member,
         }
+    }
+
+    /// Returns the role of a member, or that of the tenant's backend.
+    pub(super) fn role_of(&self, user: &UserId) -> Option<Role> {
+        if user.is_app() && self.id.kind.is_chat() {
+            return Some(Role::Owner);
+        }
+        self.members.get(user).map(|member| member.role)
     }
 
     pub(super) fn standing_with(
@@ -119,7 +146,10 @@ impl Conversation {
     }
 
     pub(super) fn counterpart_of(&self, user: &UserId) -> Counterpart {
-        if self.id.kind == ConversationKind::Direct && self.members.len() == 1 {
+        if self.id.kind == ConversationKind::Direct
+            && self.facts.is_some()
+            && self.members.len() < 2
+        {
             Counterpart::Erased
         } else if self.is_blocked(user) {
             Counterpart::Blocking

@@ -37,6 +37,7 @@ impl Conversation {
     pub fn needs_message(&self, actor: &Actor, command: &Command) -> Option<RequiredMessage> {
         let command = match command {
             Command::User(command) => command,
+            Command::DryRun { command, .. } => return self.needs_message(actor, command),
             Command::Mesh(MeshCommand::Post(draft)) => {
                 return self.missing_root(draft.thread?);
             }
@@ -48,7 +49,7 @@ impl Conversation {
         let (seq, user) = match command {
             UserCommand::Send(draft) => {
                 let root = draft.thread?;
-                self.members.get(&actor.user)?;
+                self.role_of(&actor.user)?;
                 return self.missing_root(root);
             }
             UserCommand::Amend { seq, amendment, .. } => match amendment {
@@ -77,10 +78,11 @@ impl Conversation {
             | UserCommand::Block { .. }
             | UserCommand::Mls(_)
             | UserCommand::Follow { .. }
+            | UserCommand::Stream { .. }
             | UserCommand::Configure { .. }
             | UserCommand::ChangeThread { .. } => return None,
         };
-        self.members.get(&actor.user)?;
+        self.role_of(&actor.user)?;
         self.missing_message(seq, user)
     }
 

@@ -7,6 +7,7 @@ use wire::{ConversationKind, ErrorCode, UserId};
 use super::{Conversation, Decision, Outcome, not_found};
 use crate::moving::DecisionContext;
 use crate::people::Person;
+use crate::rights::check_not_app;
 
 impl Conversation {
     /// Returns whether this conversation was erased, by itself or with its user or tenant.
@@ -108,5 +109,5 @@ pub(super) fn check_not_reserved(users: &[UserId]) -> Result<(), Refusal> {
             format!("the user id \"{user}\" is reserved"),
         ));
     }
-    Ok(())
+    users.iter().try_for_each(check_not_app)
 }

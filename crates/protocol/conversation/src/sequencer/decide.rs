@@ -31,11 +31,11 @@ impl Conversation {
         self.facts_for(&actor.tenant).is_ok() && self.needs_store_lookup(&actor.user, client_msg_id)
     }
 
-    /// See [`Dedupe::wants_preload`](crate::dedupe::Dedupe::wants_preload). Only members are
-    /// preloaded.
+    /// See [`Dedupe::wants_preload`](crate::dedupe::Dedupe::wants_preload). Only members and
+    /// `app:` are preloaded.
     #[must_use]
     pub fn wants_preload(&self, sender: &UserId) -> Option<Preload> {
-        self.dedupe.wants_preload(sender).filter(|_| self.members.contains_key(sender))
+        self.dedupe.wants_preload(sender).filter(|_| self.role_of(sender).is_some())
     }
 
     /// See [`Dedupe::preload`](crate::dedupe::Dedupe::preload).
@@ -63,6 +63,11 @@ impl Conversation {
         stored: Option<&DedupeEntry>,
     ) -> Decision {
         let command = command.into();
+        if let Command::DryRun { command, .. } = command {
+            let decision = self.decide(context, actor, *command, stored);
+            let would_commit = matches!(decision, Decision::Commit(_));
+            return if would_commit { Decision::AlreadyApplied(Outcome::Noted) } else { decision };
+        }
         let is_transfer = matches!(command, Command::Mesh(MeshCommand::AcceptTransfer { .. }));
         if !is_transfer && let Err(home) = self.check_served_by(context.shard) {
             return Decision::Moved(home);
@@ -77,7 +82,9 @@ impl Conversation {
             Ok(()) => self.decide_authorized(context, caller, command, stored),
             // A sender who has since been removed or muted still gets the result of their request.
             Err(refusal)
-                if command.client_msg_id().is_some() && refusal.code != ErrorCode::NotFound =>
+                if command.client_msg_id().is_some()
+                    && (refusal.code != ErrorCode::NotFound
+                        || self.rejects_as_non_member(actor, &refusal)) =>
             {
                 let decision = self.decide_authorized(context, caller, command, stored);
                 if answers_retry(&decision) { decision } else { Decision::Reject(refusal) }
@@ -96,7 +103,7 @@ impl Conversation {
         let decided = match command {
             Command::User(command) => self.decide_for_user(context, caller, command, stored),
             Command::Mesh(command) => self.decide_for_mesh(context, caller, command, stored),
-            Command::Unknown(_) => Err(Refusal::new(
+            Command::DryRun { .. } | Command::Unknown(_) => Err(Refusal::new(
                 ErrorCode::UnknownType,
                 "this node does not support this kind of command",
             )),
@@ -126,6 +133,10 @@ impl Conversation {
             ),
             UserCommand::Amend { client_msg_id, seq, amendment } => {
                 self.decide_amend(context, caller, client_msg_id, seq, amendment, stored)
+            }
+            UserCommand::Stream { draft, .. } => {
+                super::check_stream(&actor.user, &self.id, draft.as_ref())?;
+                Ok(Decision::AlreadyApplied(Outcome::Noted))
             }
             UserCommand::Register => self.decide_register(context, actor),
             UserCommand::SignIn => self.decide_sign_in(context, actor),
@@ -322,6 +333,26 @@ impl Conversation {
         ))
     }
 
+    /// Validates a request to create this group, which must not exist yet.
+    ///
+    /// # Errors
+    /// Returns `bad_request`, `too_large` or `unsupported`.
+    pub fn check_group(
+        &self,
+        actor: &Actor,
+        name: &str,
+        members: &[UserId],
+        settings: &[Setting],
+    ) -> Result<(), Refusal> {
+        check_name(name)?;
+        check_not_reserved(members)?;
+        if members.len() > MEMBERS_PER_CHANGE {
+            let message = format!("members: more than {MEMBERS_PER_CHANGE} users");
+            return Err(Refusal::new(ErrorCode::TooLarge, message));
+        }
+        self.initial_settings(actor, settings.to_vec()).map(drop)
+    }
+
     fn decide_group(
         &self,
         context: DecisionContext<'_>,
@@ -337,24 +368,21 @@ impl Conversation {
             // The id was generated for a single creation, so a request with the same id is a retry.
             if facts.tenant == actor.tenant
                 && facts.by == actor.user
-                && self.members.contains_key(&actor.user)
+                && self.role_of(&actor.user).is_some()
             {
                 return Ok(Decision::AlreadyApplied(Outcome::View { created: true }));
             }
             return Err(not_found());
         }
-        check_name(&name)?;
-        check_not_reserved(&members)?;
-        if members.len() > MEMBERS_PER_CHANGE {
-            let message = format!("members: more than {MEMBERS_PER_CHANGE} users");
-            return Err(Refusal::new(ErrorCode::TooLarge, message));
-        }
+        self.check_group(actor, &name, &members, &settings)?;
         let others: BTreeSet<UserId> =
             members.into_iter().filter(|user| *user != actor.user).collect();
         let mut members: Vec<(UserId, Role)> =
             others.into_iter().map(|user| (user, Role::Member)).collect();
-        let index = members.partition_point(|(user, _)| *user < actor.user);
-        members.insert(index, (actor.user.clone(), Created::creator_role(self.id.kind)));
+        if !actor.is_app() {
+            let index = members.partition_point(|(user, _)| *user < actor.user);
+            members.insert(index, (actor.user.clone(), Created::creator_role(self.id.kind)));
+        }
         let name = wire::person::without_padding(&name);
         let by = actor.user.clone();
         let created = Created { tenant: actor.tenant.clone(), name: Some(name), by, members };
@@ -377,6 +405,7 @@ impl Conversation {
             ));
         }
         check_not_reserved(std::slice::from_ref(&with))?;
+        rights::check_not_app(&actor.user)?;
         if !self.id.is_direct_of(&actor.tenant, &actor.user, &with) {
             return Err(Refusal::new(
                 ErrorCode::BadRequest,

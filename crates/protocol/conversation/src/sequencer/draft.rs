@@ -1,9 +1,10 @@
 //! Validation of drafts that does not depend on the conversation's state.
 
-use wire::ErrorCode;
 use wire::command::{Draft, Refusal};
 use wire::limits::{BODY_BYTES, CIPHERTEXT_BYTES, MENTIONS, META_BYTES};
 use wire::message::{Attachment, Body};
+use wire::signal::TypingDraft;
+use wire::{ConversationId, ErrorCode, UserId};
 
 /// Checks a draft's sizes and counts. An edge may call this to avoid a round trip to the home
 /// region. The sequencer always calls it.
@@ -45,4 +46,30 @@ pub fn check_draft(draft: &Draft) -> Result<(), Refusal> {
         return bad("thread: the first seq is 1");
     }
     Attachment::check_all(&draft.attachments).map_err(|(code, message)| Refusal::new(code, message))
+}
+
+/// Checks a part of a streamed reply. Its sender also needs the right to post.
+///
+/// # Errors
+/// Returns `forbidden`, `unsupported` or `too_large`.
+pub fn check_stream(
+    sender: &UserId,
+    conversation: &ConversationId,
+    draft: Option<&TypingDraft>,
+) -> Result<(), Refusal> {
+    if !sender.is_bot() && !sender.is_app() {
+        let message = "only bots and the application can send drafts";
+        return Err(Refusal::new(ErrorCode::Forbidden, message));
+    }
+    if conversation.is_encrypted() {
+        let message = "drafts are not available in an encrypted conversation";
+        return Err(Refusal::new(ErrorCode::Unsupported, message));
+    }
+    let Some(TypingDraft { offset, text, .. }) = draft else { return Ok(()) };
+    // A code unit takes at least one byte, so every valid body passes.
+    if offset.saturating_add(text.len() as u64) > BODY_BYTES as u64 {
+        let message = format!("draft: more than {BODY_BYTES} bytes");
+        return Err(Refusal::new(ErrorCode::TooLarge, message));
+    }
+    Ok(())
 }

@@ -19,6 +19,7 @@ impl Conversation {
             + self.members.len() * MEMBER_BYTES
             + self.inbox.joins().len() * JOIN_BYTES
             + self.person.block_count() * BLOCK_BYTES
+            + self.person.profile().meta.len()
             + self.directory.estimated_bytes()
             + self.inbox.configured_count() * CONFIGURED_BYTES
             + self.inbox.thread_and_mention_count() * THREAD_BYTES

@@ -157,7 +157,7 @@ impl Conversation {
     }
 
     fn may_invite(&self, user: &UserId, now_ms: u64) -> bool {
-        rights::check(&self.standing(user, now_ms), Action::Invite).is_ok()
+        rights::check(&self.standing(user, now_ms).ignoring_freeze(), Action::Invite).is_ok()
     }
 
     /// Returns the invite with this key if the actor can join with it or is already a member.
@@ -203,9 +203,11 @@ impl Conversation {
         key: &InviteKey,
     ) -> Result<Decision, Refusal> {
         let invite = self.usable_invite(actor, key, self.ts_ms(context))?;
+        rights::check_not_app(&actor.user)?;
         if self.members.contains_key(&actor.user) {
             return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
         }
+        self.standing(&actor.user, context.now_ms).check_unfrozen()?;
         roles::check_size(self.id.kind, self.members.len() + 1)?;
         Ok(self.commit(context, Event::MembersChanged(self.joined_by(&actor.user, invite))))
     }

@@ -78,7 +78,10 @@ impl Conversation {
         barred: &[UserId],
         now_ms: u64,
     ) -> Result<(), Refusal> {
-        if appointees(changed).next().is_none() || self.appoints_unmuted(changed, now_ms) {
+        if self.is_tenant_owned()
+            || appointees(changed).next().is_none()
+            || self.appoints_unmuted(changed, now_ms)
+        {
             return Ok(());
         }
         let assigned = changed.roles.iter().map(|(user, _)| user);
@@ -175,7 +178,9 @@ impl Conversation {
         now_ms: u64,
     ) -> Result<Answer, Refusal> {
         self.facts_for(&actor.tenant)?;
-        if if_owner && !self.is_owner(&actor.user) {
+        let may_cause_succession =
+            self.role_of(&actor.user) == Some(Role::Owner) && !self.is_tenant_owned();
+        if if_owner && !may_cause_succession {
             return Ok(Answer::Successors(Vec::new()));
         }
         Ok(Answer::Successors(self.successors(now_ms.max(self.last_ts_ms))))

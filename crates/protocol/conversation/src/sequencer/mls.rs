@@ -231,7 +231,7 @@ impl Conversation {
         let authorized = self.authorize(actor, Action::of_mls_command(command), context.now_ms);
         // `decide_once` answers the retry of a removed member.
         let may_be_retry = command.client_msg_id().is_some()
-            && authorized.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotAMember);
+            && authorized.as_ref().is_err_and(|refusal| self.rejects_as_non_member(actor, refusal));
         if may_be_retry { Ok(()) } else { authorized }
     }
 

@@ -10,14 +10,13 @@ use wire::{ErrorCode, UserId};
 use super::settings::check_name;
 use super::{Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
-use crate::people::APP_PREFIX;
 use crate::rights::{self, Action};
 use crate::roles;
 
 impl Conversation {
     /// Returns whether the tenant itself created this group. No member inherits such a group.
     pub(super) fn is_tenant_owned(&self) -> bool {
-        self.facts.as_ref().is_some_and(|facts| facts.by.as_str() == APP_PREFIX)
+        self.facts.as_ref().is_some_and(|facts| facts.by.is_app())
     }
 
     pub(super) fn decide_default_group(
@@ -68,6 +67,7 @@ impl Conversation {
         user: &UserId,
         is_automatic: bool,
     ) -> Result<Decision, Refusal> {
+        rights::check_not_app(user)?;
         if self.members.contains_key(user) {
             return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
         }
@@ -79,7 +79,7 @@ impl Conversation {
 
     /// Re-adds a user who joined in a lost region, if they could still join (R7).
     pub(super) fn recover_open_join(&self, user: &UserId, now_ms: u64) -> Option<MembersChanged> {
-        rights::check(&self.standing(user, now_ms), Action::Join).ok()?;
+        rights::check(&self.standing(user, now_ms).ignoring_freeze(), Action::Join).ok()?;
         self.open_join(user).ok().filter(|_| !self.members.contains_key(user))
     }
 

@@ -11,13 +11,13 @@ use wire::person::{ConversationSettingsChange, ProfileChange};
 use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
 
 use super::decide::stream_created;
-use super::settings::{check_media_id, check_text, check_visible};
+use super::settings::{check_media_id, check_meta, check_text, check_visible};
 use super::{Conversation, Decision, Outcome};
 use crate::consent;
 use crate::moving::DecisionContext;
 use crate::people::{Block, Person};
 use crate::projection::{BlockRow, ProfileRow};
-use crate::rights::Counterpart;
+use crate::rights::{Counterpart, check_not_app};
 
 /// Runs the checks that do not depend on the current profile.
 ///
@@ -36,6 +36,7 @@ pub fn check_profile(change: &ProfileChange) -> Result<(), Refusal> {
     if let Some(name) = change.display_name.as_ref().filter(|name| !name.is_empty()) {
         check_visible("display_name", name)?;
     }
+    change.meta.as_deref().filter(|meta| !meta.is_empty()).map_or(Ok(()), check_meta)?;
     change.avatar_media_id.as_ref().map_or(Ok(()), |id| check_media_id(id))
 }
 
@@ -157,6 +158,8 @@ impl Conversation {
         (user, active): (UserId, bool),
         since: Option<StreamPosition>,
     ) -> Result<Decision, Refusal> {
+        check_not_app(&actor.user)?;
+        check_not_app(&user)?;
         let by = actor.user.clone();
         if user == by {
             return Err(Refusal::new(ErrorCode::BadRequest, "you cannot block yourself"));

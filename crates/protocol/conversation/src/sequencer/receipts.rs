@@ -42,6 +42,7 @@ impl Conversation {
         // badge needs.
         let keeps_delivered = conversation.kind != ConversationKind::Channel && !self.has_block();
         let is_allowed = conversation.kind != ConversationKind::User
+            && !actor.is_app()
             && (reported.read || keeps_delivered)
             && self.readable_by(&actor.tenant, &actor.user).is_ok();
         let reported = ReportedReceipt {

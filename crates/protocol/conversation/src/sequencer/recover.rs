@@ -283,20 +283,21 @@ impl Conversation {
         let mut roles: Vec<(UserId, Role)> =
             promoted.chain(&stranded.roles).filter(|(user, _)| applies(user)).cloned().collect();
         roles.retain(|(user, role)| match stranded.authority {
-            Authority::Member => true,
+            Authority::Member if !stranded.by.is_app() => true,
             Authority::Succession if *role == Role::Owner => {
                 self.members.contains_key(user) && self.may_inherit(user, now_ms)
             }
-            Authority::Succession | Authority::TenantAdmin | Authority::Restore => {
-                self.members.contains_key(user) || add.contains(user)
-            }
+            Authority::Member
+            | Authority::Succession
+            | Authority::TenantAdmin
+            | Authority::Restore => self.members.contains_key(user) || add.contains(user),
         });
         let request = MembershipRequest { add: &add, remove: &remove, roles: &roles };
         let changed = roles::change_members(
             &self.members,
             |member| member.role,
             &stranded.by,
-            &self.standing_with(&stranded.by, stranded.authority, now_ms),
+            &self.standing_with(&stranded.by, stranded.authority, now_ms).ignoring_freeze(),
             request,
             self.head_seq,
         );
@@ -333,7 +334,11 @@ impl Conversation {
             // Even the last owner may be removed, because a successor is appointed afterwards.
             |member| member.role.min(Role::Admin),
             by,
-            &Standing { role: Some(Role::Owner), restriction: None, ..self.standing(by, now_ms) },
+            &Standing {
+                role: Some(Role::Owner),
+                restriction: None,
+                ..self.standing(by, now_ms).ignoring_freeze()
+            },
             MembershipRequest { add, remove: request.remove, roles: &roles },
             self.head_seq,
         );

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use wire::change::{MembersChanged, Restriction, RestrictionKind, Role, StreamPosition};
+use wire::change::{Authority, MembersChanged, Restriction, RestrictionKind, Role, StreamPosition};
 use wire::command::{Answer, Refusal};
 use wire::limits::{RESTRICTIONS, USERS_PAGE_MAX};
 use wire::{ErrorCode, UserId};
@@ -97,6 +97,7 @@ impl Conversation {
         kind: Option<RestrictionKind>,
         until_ms: Option<u64>,
     ) -> Result<Decision, Refusal> {
+        rights::check_not_app(&user)?;
         if user == actor.user && kind.is_some() {
             return Err(Refusal::new(ErrorCode::BadRequest, "you cannot ban or mute yourself"));
         }
@@ -124,7 +125,12 @@ impl Conversation {
         let since = StreamPosition { epoch: self.visible_epoch(context), ver: self.head_ver + 1 };
         let restriction =
             Restriction { number, user, kind, until_ms, by: actor.user.clone(), since };
-        Ok(self.commit_members(context, self.restricted(restriction)))
+        let mut changed = self.restricted(restriction);
+        // Anyone else who bans an owner is an owner too.
+        if standing.is_app && standing.authority != Authority::Restore {
+            changed = self.with_successor(changed, &[], now_ms);
+        }
+        Ok(self.commit_members(context, changed))
     }
 
     /// Builds the change that records a restriction and removes a banned member.

@@ -8,9 +8,10 @@ use smol_str::SmolStr;
 use wire::change::{
     Change, Event, HistoryVisibility, JoinPolicy, PostPolicy, Setting, SettingsChanged,
 };
+use wire::client::Meta;
 use wire::command::{Actor, Refusal};
 use wire::ids::is_unprintable;
-use wire::limits::{GROUP_NAME_BYTES, MEDIA_ID_CHARS, TOPIC_BYTES};
+use wire::limits::{EXTERNAL_ID_BYTES, GROUP_NAME_BYTES, MEDIA_ID_CHARS, META_BYTES, TOPIC_BYTES};
 use wire::{ConversationKind, Epoch, ErrorCode};
 
 use super::{Conversation, Decision, Outcome};
@@ -66,7 +67,9 @@ impl Settings {
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {
+        let has_meta = self.0.values().any(|(setting, _)| matches!(setting, Setting::Meta(_)));
         self.0.len() * (GROUP_NAME_BYTES + size_of::<(Setting, Epoch)>())
+            + usize::from(has_meta) * META_BYTES
     }
 
     /// Returns whether the setting already has this value.
@@ -103,6 +106,10 @@ pub(super) fn check_text(field: &str, text: &str, max_bytes: usize) -> Result<()
         let message = format!("{field}: has a control character or a text direction override");
         return Err(Refusal::new(ErrorCode::BadRequest, message));
     }
+    check_length(field, text, max_bytes)
+}
+
+fn check_length(field: &str, text: &str, max_bytes: usize) -> Result<(), Refusal> {
     if text.len() > max_bytes {
         return Err(Refusal::new(
             ErrorCode::TooLarge,
@@ -122,14 +129,37 @@ pub(super) fn check_media_id(id: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
+/// Validates an external id.
+///
+/// # Errors
+/// Returns `bad_request` or `too_large`.
+pub fn check_external_id(text: &str) -> Result<(), Refusal> {
+    if text.is_empty() {
+        return Err(Refusal::new(ErrorCode::BadRequest, "external_id: empty"));
+    }
+    check_length("external_id", text, EXTERNAL_ID_BYTES)
+}
+
+/// Validates the `meta` of a group or profile.
+pub(super) fn check_meta(text: &str) -> Result<(), Refusal> {
+    check_length("meta", text, META_BYTES)?;
+    if !text.starts_with('{') || Meta::new(text.to_owned()).is_none() {
+        return Err(Refusal::new(ErrorCode::BadRequest, "meta: must be a JSON object"));
+    }
+    Ok(())
+}
+
 fn check(setting: &Setting) -> Result<(), Refusal> {
     match setting {
         Setting::Name(name) => check_name(name),
         Setting::Topic(topic) => check_text("topic", topic, TOPIC_BYTES),
         Setting::AvatarMediaId(id) => check_media_id(id),
+        Setting::ExternalId { text, .. } => check_external_id(text),
+        Setting::Meta(text) => check_meta(text),
         Setting::PostPolicy(_)
         | Setting::JoinPolicy(_)
         | Setting::AutoJoin(_)
+        | Setting::Frozen(_)
         | Setting::HistoryVisibility(_) => Ok(()),
         Setting::Unknown(_) => {
             let message = "this node does not support this setting or value";
@@ -167,6 +197,9 @@ impl Conversation {
     ) -> Result<Decision, Refusal> {
         if requested.is_empty() {
             return Err(Refusal::new(ErrorCode::BadRequest, "the request contains no changes"));
+        }
+        if requested.iter().any(|setting| setting.external_id().is_some()) {
+            return Err(Refusal::new(ErrorCode::BadRequest, "external_id: cannot be changed"));
         }
         requested.iter().try_for_each(check)?;
         self.check_joining(&mut requested)?;

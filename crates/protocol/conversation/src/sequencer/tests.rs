@@ -1,6 +1,7 @@
 mod amend;
 mod channel;
 mod conflicts;
+mod freeze;
 mod invites;
 mod open;
 mod outsiders;

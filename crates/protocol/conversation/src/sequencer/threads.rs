@@ -7,6 +7,7 @@ use wire::command::{Actor, MessageNote, MessagePosition, Refusal, ThreadChange};
 use super::decide::stream_created;
 use super::{Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
+use crate::rights::check_not_app;
 
 impl Conversation {
     pub(super) fn decide_follow(
@@ -15,6 +16,7 @@ impl Conversation {
         actor: &Actor,
         root: u64,
     ) -> Result<Decision, Refusal> {
+        check_not_app(&actor.user)?;
         if !(1..=self.head_seq).contains(&root) {
             return Err(Refusal::new(ErrorCode::NotFound, "no such message"));
         }
@@ -35,6 +37,7 @@ impl Conversation {
         change: ThreadChange,
     ) -> Result<Decision, Refusal> {
         self.check_own_stream(actor)?;
+        check_not_app(&actor.user)?;
         let changed = self.inbox.change_thread(&actor.user, last, change);
         Ok(self.commit_all_own(
             context,

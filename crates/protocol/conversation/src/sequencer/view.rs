@@ -29,7 +29,8 @@ impl Conversation {
         self.with_members(outline, members_after, |_, _| true)
     }
 
-    /// Like [`Conversation::view`], for a tenant admin. A channel also lists its owners and admins.
+    /// Like [`Conversation::view`], for a tenant admin. A channel also lists its owners and admins,
+    /// and for `app:` all its members.
     #[must_use]
     pub fn details(
         &self,
@@ -38,14 +39,14 @@ impl Conversation {
         members_after: Option<&UserId>,
     ) -> View {
         let mut view = self.view(acting, Some(reader), members_after);
-        if !self.members.contains_key(reader) {
+        if self.role_of(reader).is_none() {
             view.pins.clear();
         }
         if self.id.kind != ConversationKind::Channel {
             return view;
         }
         self.with_members(view, members_after, |user, member| {
-            member.role != Role::Member || user == reader
+            member.role != Role::Member || user == reader || reader.is_app()
         })
     }
 

@@ -1,4 +1,4 @@
-//! Group settings: name, topic, avatar, the post and join policies, and history visibility.
+//! Group settings: name, topic, avatar, policies, and the settings of a tenant's application.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -80,6 +80,17 @@ pub enum Setting {
     HistoryVisibility(HistoryVisibility),
     /// Whether users join this open group at their first sign-in.
     AutoJoin(bool),
+    /// The application's own id for the group. It is set at the creation and never changes.
+    ExternalId {
+        /// The id.
+        text: SmolStr,
+        /// A random number by which a request recognises the group that it has created.
+        nonce: u64,
+    },
+    /// The application's data, as the text of a JSON object.
+    Meta(SmolStr),
+    /// Whether only the application can change the group.
+    Frozen(bool),
     /// A setting or value from a newer version.
     Unknown(Unknown),
 }
@@ -89,11 +100,16 @@ impl Setting {
     #[must_use]
     pub fn is_content(&self) -> bool {
         match self {
-            Self::Name(_) | Self::Topic(_) | Self::AvatarMediaId(_) => true,
+            Self::Name(_)
+            | Self::Topic(_)
+            | Self::AvatarMediaId(_)
+            | Self::ExternalId { .. }
+            | Self::Meta(_) => true,
             Self::PostPolicy(_)
             | Self::JoinPolicy(_)
             | Self::HistoryVisibility(_)
             | Self::AutoJoin(_)
+            | Self::Frozen(_)
             | Self::Unknown(_) => false,
         }
     }
@@ -104,6 +120,19 @@ impl Setting {
         matches!(self, Self::JoinPolicy(_) | Self::AutoJoin(_))
     }
 
+    /// Returns whether only the tenant's application may write the setting.
+    #[must_use]
+    pub fn belongs_to_app(&self) -> bool {
+        matches!(self, Self::ExternalId { .. } | Self::Meta(_) | Self::Frozen(_))
+    }
+
+    /// Returns the text if this is an external id.
+    #[must_use]
+    pub fn external_id(&self) -> Option<&SmolStr> {
+        let Self::ExternalId { text, .. } = self else { return None };
+        Some(text)
+    }
+
     /// Returns whether a new group has this value. A new channel differs in its post policy.
     #[must_use]
     pub fn is_default(&self) -> bool {
@@ -112,8 +141,8 @@ impl Setting {
             Self::PostPolicy(policy) => *policy == PostPolicy::default(),
             Self::JoinPolicy(policy) => *policy == JoinPolicy::default(),
             Self::HistoryVisibility(visibility) => *visibility == HistoryVisibility::default(),
-            Self::AutoJoin(is_on) => !is_on,
-            Self::Name(_) | Self::Unknown(_) => false,
+            Self::AutoJoin(is_on) | Self::Frozen(is_on) => !is_on,
+            Self::Name(_) | Self::ExternalId { .. } | Self::Meta(_) | Self::Unknown(_) => false,
         }
     }
 
@@ -128,6 +157,9 @@ impl Setting {
             Self::JoinPolicy(_) => 5,
             Self::HistoryVisibility(_) => 6,
             Self::AutoJoin(_) => 7,
+            Self::ExternalId { .. } => 8,
+            Self::Meta(_) => 9,
+            Self::Frozen(_) => 10,
             Self::Unknown(unknown) => unknown.kind,
         }
     }
@@ -137,13 +169,14 @@ impl Numbered for Setting {
     fn pack(&self, out: &mut Vec<u8>) -> Head {
         let kind = self.kind();
         match self {
-            Self::Name(text) | Self::Topic(text) | Self::AvatarMediaId(text) => {
+            Self::Name(text) | Self::Topic(text) | Self::AvatarMediaId(text) | Self::Meta(text) => {
                 pack(kind, text, out)
             }
             Self::PostPolicy(policy) => pack(kind, &(*policy as u8), out),
             Self::JoinPolicy(policy) => pack(kind, &(*policy as u8), out),
             Self::HistoryVisibility(visibility) => pack(kind, &(*visibility as u8), out),
-            Self::AutoJoin(is_on) => pack(kind, is_on, out),
+            Self::AutoJoin(is_on) | Self::Frozen(is_on) => pack(kind, is_on, out),
+            Self::ExternalId { text, nonce } => pack(kind, &(text, nonce), out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -170,6 +203,9 @@ impl Numbered for Setting {
                 _ => return Ok(None),
             }),
             7 => Self::AutoJoin(fields.fields()?),
+            8 => Self::ExternalId { text: fields.fields()?, nonce: fields.fields()? },
+            9 => Self::Meta(fields.fields()?),
+            10 => Self::Frozen(fields.fields()?),
             _ => return Ok(None),
         }))
     }

@@ -1,4 +1,4 @@
-//! The list of a tenant's groups.
+//! The lists of a tenant's groups and conversations.
 
 use serde::{Deserialize, Serialize};
 
@@ -55,4 +55,29 @@ impl GroupEntry {
             auto_join: settings.auto_join,
         }
     }
+}
+
+/// Response to `GET /v1/conversations`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ConversationsResponse {
+    /// One page, in no particular order. It can be short or empty even if more follow.
+    pub conversations: Vec<ConversationEntry>,
+    /// The `cursor` for the next page, or null on the last page.
+    pub next: Option<String>,
+}
+
+/// A group, channel or direct conversation of the tenant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ConversationEntry {
+    /// The conversation id.
+    pub conversation_id: ConversationId,
+    /// The kind of conversation.
+    pub kind: ConversationKind,
+    /// The group name, or null for a direct conversation.
+    pub name: Option<String>,
+    /// The application's own id for the group. Absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_id: Option<String>,
 }

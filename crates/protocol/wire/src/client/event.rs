@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 use crate::change::Change;
 use crate::code::ErrorCode;
 use crate::ids::ConversationId;
+pub use crate::signal::TypingDraft;
 
 pub use super::group::{
     AddedPayload, GroupPayload, JoinedPayload, LeftPayload, MemberPayload, SettingsPayload,
@@ -142,6 +143,9 @@ pub struct TypingPayload {
     /// Treat the user as having stopped if no further `typing` frame arrives within this many
     /// milliseconds.
     pub expires_ms: u64,
+    /// Part of a streamed reply. Only bots and `app:` send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub draft: Option<TypingDraft>,
 }
 
 /// The kind of receipt.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use super::content::Meta;
 use super::mls::Encryption;
 use crate::change::{
     Change, Event, HistoryVisibility, JoinPolicy, MembersChanged, PostPolicy, Role, Setting,
@@ -43,6 +44,10 @@ pub struct GroupPayload {
     /// Pass this as `members_after` to get the next page. Absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub members_next: Option<String>,
+    /// The application's data, exactly as it was written. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::schema::Object>"))]
+    pub meta: Option<Meta>,
     /// Present if the conversation is end-to-end encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
@@ -77,6 +82,12 @@ pub struct SettingsPayload {
     /// Whether members can see the messages from before they joined.
     #[serde(default)]
     pub history_visibility: HistoryVisibility,
+    /// The application's own id for the group. Absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_id: Option<String>,
+    /// Whether only `app:` can change the conversation.
+    #[serde(default)]
+    pub frozen: bool,
     /// The `seq` of each pinned message, in the order in which they were pinned.
     #[serde(default)]
     pub pins: Vec<u64>,
@@ -96,12 +107,25 @@ impl SettingsPayload {
                 Setting::JoinPolicy(policy) => payload.join_policy = *policy,
                 Setting::AutoJoin(is_on) => payload.auto_join = *is_on,
                 Setting::HistoryVisibility(visibility) => payload.history_visibility = *visibility,
-                // The name is a separate field of the enclosing payload.
-                Setting::Name(_) => {}
+                Setting::ExternalId { text, .. } => payload.external_id = non_empty(text),
+                Setting::Frozen(is_on) => payload.frozen = *is_on,
+                // These are fields of the enclosing payload. A flattened `meta` would lose its text.
+                Setting::Name(_) | Setting::Meta(_) => {}
                 Setting::Unknown(_) => {}
             }
         }
         payload
+    }
+}
+
+impl Meta {
+    /// Returns the `meta` among a group's settings, if any.
+    #[must_use]
+    pub fn of_group(settings: &[Setting]) -> Option<Self> {
+        settings.iter().find_map(|setting| {
+            let Setting::Meta(text) = setting else { return None };
+            Self::new(text.to_string())
+        })
     }
 }
 
@@ -148,6 +172,10 @@ pub struct JoinedPayload {
     pub role: Role,
     /// The first `seq` that can count as unread for the member.
     pub joined_seq: u64,
+    /// The application's data, exactly as it was written. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::schema::Object>"))]
+    pub meta: Option<Meta>,
     /// Present if the conversation is end-to-end encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
@@ -220,6 +248,16 @@ pub struct UpdatedPayload {
     /// The new history visibility.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_visibility: Option<HistoryVisibility>,
+    /// The application's own id for the group. Only the change after its creation has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_id: Option<String>,
+    /// The application's new data, which replaces all earlier data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::schema::Object>"))]
+    pub meta: Option<Meta>,
+    /// Whether only `app:` can now change the conversation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub frozen: Option<bool>,
     /// The new list of pinned messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pins: Option<Vec<u64>>,
@@ -282,6 +320,9 @@ impl UpdatedPayload {
                 Setting::PostPolicy(policy) => self.post_policy = Some(*policy),
                 Setting::JoinPolicy(policy) => self.join_policy = Some(*policy),
                 Setting::AutoJoin(is_on) => self.auto_join = Some(*is_on),
+                Setting::ExternalId { text, .. } => self.external_id = Some(text.to_string()),
+                Setting::Meta(text) => self.meta = Meta::new(text.to_string()),
+                Setting::Frozen(is_on) => self.frozen = Some(*is_on),
                 Setting::HistoryVisibility(visibility) => {
                     self.history_visibility = Some(*visibility)
                 }
@@ -330,6 +371,9 @@ impl UpdatedPayload {
             join_policy: new.join_policy.or(old.join_policy),
             auto_join: new.auto_join.or(old.auto_join),
             history_visibility: new.history_visibility.or(old.history_visibility),
+            external_id: new.external_id.or(old.external_id),
+            meta: new.meta.or(old.meta),
+            frozen: new.frozen.or(old.frozen),
             pins: new.pins.or(old.pins),
             first_seq: new.first_seq.max(old.first_seq),
             rewritten: new.rewritten || old.rewritten,

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 pub use super::backups::BackupsResponse;
 pub use super::config::{ConfigResponse, EdgeEntry, IssuerEntry};
-use super::content::{MessageContent, with_content};
+use super::content::{MessageContent, Meta, with_content};
 pub use super::edit::EditMessage;
 use super::event::MessagePayload;
 use super::mls::{E2ee, Encryption};
@@ -96,15 +96,26 @@ pub struct CreateGroup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<crate::ClientMsgId>"))]
     pub client_group_id: Option<String>,
+    /// The application's own id for the group: 1 to 256 bytes, unique in the tenant. Every later
+    /// request with it returns the existing group. Only for `app:`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::EXTERNAL_ID_BYTES)))]
+    pub external_id: Option<String>,
+    /// A JSON object of up to 4096 bytes, which all members can read. Only for `app:`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::schema::Object>"))]
+    pub meta: Option<Meta>,
 }
 
 impl CreateGroup {
-    /// Returns the requested settings that differ from their defaults, except the name.
+    /// Returns the requested settings that differ from their defaults, except the name and the
+    /// external id.
     #[must_use]
     pub fn settings(&self) -> Vec<Setting> {
         let requested = [
             self.join_policy.map(Setting::JoinPolicy),
             self.history_visibility.map(Setting::HistoryVisibility),
+            self.meta.as_ref().map(|meta| Setting::Meta(meta.text().into())),
         ];
         requested.into_iter().flatten().filter(|setting| !setting.is_default()).collect()
     }
@@ -159,6 +170,13 @@ pub struct ChangeSettings {
     /// too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_visibility: Option<HistoryVisibility>,
+    /// A JSON object of up to 4096 bytes, which replaces the previous one. Only for `app:`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::schema::Object>"))]
+    pub meta: Option<Meta>,
+    /// While true, nobody but `app:` can change the conversation. Only for `app:`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub frozen: Option<bool>,
 }
 
 impl ChangeSettings {
@@ -173,6 +191,8 @@ impl ChangeSettings {
             join_policy,
             auto_join,
             history_visibility,
+            meta,
+            frozen,
         } = self;
         let present = [
             name.map(|name| Setting::Name(name.into())),
@@ -182,6 +202,8 @@ impl ChangeSettings {
             join_policy.map(Setting::JoinPolicy),
             auto_join.map(Setting::AutoJoin),
             history_visibility.map(Setting::HistoryVisibility),
+            meta.map(|meta| Setting::Meta(meta.text().into())),
+            frozen.map(Setting::Frozen),
         ];
         present.into_iter().flatten().collect()
     }
@@ -346,6 +368,16 @@ pub struct InboxEntry {
     /// Present if the conversation is end-to-end encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
+    /// The application's own id for the group. Absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_id: Option<String>,
+    /// The application's data, exactly as it was written. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::schema::Object>"))]
+    pub meta: Option<Meta>,
+    /// Whether only `app:` can change the conversation.
+    #[serde(default)]
+    pub frozen: bool,
 }
 
 /// A preview of a conversation's latest message.
@@ -413,6 +445,9 @@ pub struct LimitsResponse {
     /// Whether new conversations can or must be end-to-end encrypted.
     #[serde(default)]
     pub e2ee: E2ee,
+    /// The actions allowed to the caller: any of `create_direct`, `create_group`, `invite`,
+    /// `leave`, `edit`, `delete`, `edit_profile`, `integrate` and `lookup`.
+    pub users_may: Vec<String>,
 }
 
 /// Request body of `POST /v1/dev/token`.

@@ -141,7 +141,7 @@ impl MessagePayload {
             ver: *ver,
             epoch: epoch.0,
             sender: sender.to_string(),
-            bot: sender.is_bot(),
+            bot: sender.is_program(),
             username: message.username().map(str::to_owned),
             device_id: (!sender.is_erased()).then_some(device_id),
             ts_ms: *ts_ms,

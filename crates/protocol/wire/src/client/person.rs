@@ -4,6 +4,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 use smol_str::SmolStr;
 
+use super::content::Meta;
 use crate::command::{PersonView, PrivateData};
 use crate::ids::UserId;
 use crate::person::{
@@ -29,6 +30,10 @@ pub struct UserPayload {
     pub avatar_media_id: Option<String>,
     /// The user's status text.
     pub status_text: Option<String>,
+    /// The application's data, exactly as it was written. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::schema::Object>"))]
+    pub meta: Option<Meta>,
     /// True if the user is a bot or an incoming webhook.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bot: bool,
@@ -50,6 +55,10 @@ pub struct MePayload {
     pub avatar_media_id: Option<String>,
     /// The user's status text.
     pub status_text: Option<String>,
+    /// The application's data, exactly as it was written. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::schema::Object>"))]
+    pub meta: Option<Meta>,
     /// True if the user is a bot or an incoming webhook.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bot: bool,
@@ -102,6 +111,11 @@ pub struct PatchMe {
     #[cfg_attr(feature = "schema", schemars(length(max = limits::STATUS_TEXT_BYTES)))]
     #[cfg_attr(feature = "schema", schemars(regex(pattern = schema::printable('*'))))]
     pub status_text: Option<Option<String>>,
+    /// A JSON object of up to 4096 bytes, which replaces the previous one. Only for `app:` with
+    /// the header `Hearth-User`.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<crate::schema::Object>"))]
+    pub meta: Option<Option<Meta>>,
     /// The settings to change.
     #[serde(default, deserialize_with = "object", skip_serializing_if = "Option::is_none")]
     pub settings: Option<PatchUserSettings>,
@@ -233,7 +247,8 @@ impl UserPayload {
             username: non_empty(&profile.username),
             avatar_media_id: non_empty(&profile.avatar_media_id),
             status_text: non_empty(&profile.status_text),
-            bot: user.is_bot(),
+            meta: non_empty(&profile.meta).and_then(Meta::new),
+            bot: user.is_program(),
         }
     }
 }
@@ -242,8 +257,15 @@ impl MePayload {
     /// Builds the payload for a user.
     #[must_use]
     pub fn new(user: &UserId, profile: &Profile, settings: &UserSettings) -> Self {
-        let UserPayload { user_id, display_name, username, avatar_media_id, status_text, bot } =
-            UserPayload::new(user, profile);
+        let UserPayload {
+            user_id,
+            display_name,
+            username,
+            avatar_media_id,
+            status_text,
+            meta,
+            bot,
+        } = UserPayload::new(user, profile);
         let UserSettings {
             read_receipts,
             show_last_seen,
@@ -266,6 +288,7 @@ impl MePayload {
             username,
             avatar_media_id,
             status_text,
+            meta,
             bot,
             settings,
             roles: Vec::new(),
@@ -283,7 +306,7 @@ impl MePayload {
 
 impl From<PatchMe> for ProfileChange {
     fn from(patch: PatchMe) -> Self {
-        let PatchMe { display_name, avatar_media_id, status_text, settings } = patch;
+        let PatchMe { display_name, avatar_media_id, status_text, meta, settings } = patch;
         let text = |text: Option<Option<String>>| text.map(|text| text.unwrap_or_default().into());
         let settings = settings.unwrap_or_default();
         let PatchUserSettings {
@@ -299,6 +322,7 @@ impl From<PatchMe> for ProfileChange {
             username: None,
             avatar_media_id: text(avatar_media_id),
             status_text: text(status_text),
+            meta: meta.map(|meta| meta.as_ref().map_or("", Meta::text).into()),
             read_receipts,
             show_last_seen,
             push_preview,

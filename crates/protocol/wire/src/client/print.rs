@@ -52,12 +52,15 @@ impl Request {
                     }),
                 }
             }
-            RequestBody::Typing { conversation, active } => print(&OutgoingFrame {
+            RequestBody::Typing { conversation, active, draft } => print(&OutgoingFrame {
                 id,
                 r#type: "typing.send",
                 conversation_id: Some(*conversation),
                 client_msg_id: None,
-                payload: TypingSendPayload { state: TypingState::from_active(*active) },
+                payload: TypingSendPayload {
+                    state: TypingState::from_active(*active),
+                    draft: draft.clone(),
+                },
             }),
             RequestBody::Receipt { conversation, kind, seq, thread } => print(&OutgoingFrame {
                 id,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::event::{ReceiptKind, TypingState};
+use super::event::{ReceiptKind, TypingDraft, TypingState};
 
 /// Request body of `POST /v1/conversations/{id}/receipts`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,12 +19,15 @@ pub struct PostReceipt {
 }
 
 /// Request body of `POST /v1/conversations/{id}/typing`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PostTyping {
     /// Whether the user is typing.
     pub state: TypingState,
+    /// Part of a streamed reply. Only bots and `app:` send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub draft: Option<TypingDraft>,
 }
 
 /// Response to `GET /v1/unread`: totals over the conversations that the user has not muted.

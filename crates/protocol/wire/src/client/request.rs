@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 
 use super::content::{MessageContent, Meta};
 use super::edit::into_edit;
-use super::event::{ReceiptKind, TypingState};
+use super::event::{ReceiptKind, TypingDraft, TypingState};
 use super::json::check_unique_fields;
 use super::mls::Base64;
 pub use super::presence::{PresenceChoice, PresenceSetPayload, PresenceWatchPayload};
@@ -63,6 +63,8 @@ pub enum RequestBody {
         conversation: ConversationId,
         /// `false` if the user stopped typing.
         active: bool,
+        /// Part of a streamed reply.
+        draft: Option<TypingDraft>,
     },
     /// `receipt.send`
     Receipt {
@@ -216,11 +218,14 @@ pub struct RenewTokenPayload {
 }
 
 /// Payload of `typing.send`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TypingSendPayload {
     /// Whether the user is typing.
     pub state: TypingState,
+    /// Part of a streamed reply. Only bots and `app:` send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub draft: Option<TypingDraft>,
 }
 
 /// Payload of `receipt.send`.
@@ -406,9 +411,9 @@ impl RawEnvelope<'_> {
                 self.amend(seq, Amendment::React { emoji: emoji.into(), active })
             }
             "typing.send" => {
-                let TypingSendPayload { state } = self.payload()?;
+                let TypingSendPayload { state, draft } = self.payload()?;
                 let active = state == TypingState::Start;
-                Ok(RequestBody::Typing { conversation: self.conversation()?, active })
+                Ok(RequestBody::Typing { conversation: self.conversation()?, active, draft })
             }
             "receipt.send" => {
                 let ReceiptSendPayload { kind, seq, thread } = self.payload()?;

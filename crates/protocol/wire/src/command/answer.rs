@@ -67,6 +67,14 @@ pub struct View {
     pub first_seq: u64,
 }
 
+impl View {
+    /// Returns the application's own id for the group, if it has one.
+    #[must_use]
+    pub fn external_id(&self) -> Option<&SmolStr> {
+        self.settings.iter().find_map(Setting::external_id)
+    }
+}
+
 /// A member of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
@@ -139,6 +147,9 @@ pub struct InboxPreview {
     /// counts them.
     #[serde(default)]
     pub replies: u32,
+    /// The settings that [belong to the application](Setting::belongs_to_app).
+    #[serde(default)]
+    pub app_settings: Vec<Setting>,
 }
 
 /// A preview of a conversation's latest message.

@@ -7,6 +7,7 @@ use crate::codec::{CodecError, Head, Reader, pack, pack_record};
 use crate::ids::{ClientMsgId, ConversationId, InviteKey, UserId};
 use crate::message::Draft;
 use crate::person::{ConversationSettingsChange, ProfileChange};
+use crate::signal::TypingDraft;
 
 /// A change requested by a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,6 +144,14 @@ pub enum UserCommand {
         /// The change.
         change: super::ThreadChange,
     },
+    /// Forwards part of a streamed reply to the watchers, and commits nothing. Unlike a signal, a
+    /// command loads the conversation, follows takeovers and moves in order, and gets a response.
+    Stream {
+        /// `false` withdraws the reply.
+        active: bool,
+        /// The new text.
+        draft: Option<TypingDraft>,
+    },
     /// Changes an MLS group or a user's key packages.
     Mls(super::MlsCommand),
 }
@@ -238,6 +247,7 @@ impl UserCommand {
             Self::Follow { root } => pack(180, root, out),
             Self::ChangeThread { last, change } => pack(181, &(last, change), out),
             Self::Mls(command) => pack(230, command, out),
+            Self::Stream { active, draft } => pack(251, &(active, draft), out),
         }
     }
 
@@ -307,6 +317,7 @@ impl UserCommand {
             180 => Self::Follow { root: fields.fields()? },
             181 => Self::ChangeThread { last: fields.fields()?, change: fields.fields()? },
             230 => Self::Mls(fields.fields()?),
+            251 => Self::Stream { active: fields.fields()?, draft: fields.fields()? },
             _ => return Ok(None),
         }))
     }

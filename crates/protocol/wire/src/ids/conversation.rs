@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
 
 use super::{BASE32, Durability, IdError, RegionId, ShardId, TenantId, UserId, ZoneId};
+use crate::code::ErrorCode;
 
 /// The kind of a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -60,6 +61,8 @@ const CONVERSATION_BYTES: usize = 23;
 const CONVERSATION_PREFIX: &str = "cnv_";
 /// Bytes 1 to 6 of [`ConversationId::unique`] in an end-to-end encrypted conversation.
 const ENCRYPTED_MARKER: [u8; 6] = *b"\xe2MLS\x00\x01";
+/// Bytes 7 and 8 of [`ConversationId::unique`] in a group or channel that has an external id.
+const EXTERNAL_MARKER: [u8; 2] = *b"\xe7X";
 
 impl ConversationId {
     /// Derives the unique part of a direct conversation's id. The order of the users does not
@@ -99,6 +102,36 @@ impl ConversationId {
     #[must_use]
     pub fn table_key(tenant: &TenantId, table: &str) -> [u8; 16] {
         derive(&["table", tenant.as_str(), table])
+    }
+
+    /// Derives the hash under which a tenant's external id is reserved.
+    #[must_use]
+    pub fn external_key(tenant: &TenantId, external_id: &str) -> [u8; 16] {
+        derive(&["external id", tenant.as_str(), external_id])
+    }
+
+    /// Sets or clears the marker of a group with an external id. It is short enough to occur by
+    /// chance, so the id of every new group must pass through this function.
+    #[must_use]
+    pub fn with_external_marker(mut self, is_set: bool) -> Self {
+        if is_set {
+            self.unique[7..9].copy_from_slice(&EXTERNAL_MARKER);
+        } else if self.has_external_id() {
+            self.unique[7] ^= 1;
+        }
+        self
+    }
+
+    /// Returns whether this group or channel was created with an external id.
+    #[must_use]
+    pub fn has_external_id(&self) -> bool {
+        self.kind.has_roles() && self.unique[7..9] == EXTERNAL_MARKER
+    }
+
+    /// Returns the code with which this group rejects a user who is not a member.
+    #[must_use]
+    pub fn non_member_code(&self) -> ErrorCode {
+        if self.has_external_id() { ErrorCode::NotFound } else { ErrorCode::NotAMember }
     }
 
     /// Returns the id of the end-to-end encrypted counterpart of this group or direct conversation.

@@ -36,6 +36,20 @@ impl Subject {
     }
 }
 
+impl DeviceId {
+    /// Returns the device with which the tenant's backend acts as a user.
+    #[must_use]
+    pub fn app() -> Self {
+        Self(smol_str::SmolStr::new_static(UserId::APP))
+    }
+
+    /// Returns whether no client may use this id.
+    #[must_use]
+    pub fn is_reserved(&self) -> bool {
+        self.0.starts_with(UserId::APP)
+    }
+}
+
 impl UserId {
     /// Prefix of bot ids. Tokens from identity providers may not use it.
     pub const BOT_PREFIX: &str = "bot:";
@@ -45,6 +59,41 @@ impl UserId {
     pub const ERASED: &str = "erased:";
     /// The id in `mentions` that addresses every member (`@all`). No token may use it.
     pub const EVERYONE: &str = "all:";
+    /// The id of a tenant's own backend. No other user or device may use it as a prefix.
+    pub const APP: &str = "app:";
+
+    /// Returns the id of the tenant's backend.
+    #[must_use]
+    pub fn app() -> Self {
+        Self(smol_str::SmolStr::new_static(Self::APP))
+    }
+
+    /// Returns whether this is [`UserId::app`].
+    #[must_use]
+    pub fn is_app(&self) -> bool {
+        self.0 == Self::APP
+    }
+
+    /// Returns whether this starts with [`UserId::APP`]. Such an id is never a member.
+    #[must_use]
+    pub fn has_app_prefix(&self) -> bool {
+        self.0.starts_with(Self::APP)
+    }
+
+    /// Returns whether this is a bot, an incoming webhook or the tenant's backend.
+    #[must_use]
+    pub fn is_program(&self) -> bool {
+        self.is_bot() || self.is_app()
+    }
+
+    /// Returns whether no person can have this id.
+    #[must_use]
+    pub fn is_reserved(&self) -> bool {
+        self.is_bot()
+            || self.has_app_prefix()
+            || self.is_everyone()
+            || self.0.starts_with(Self::ERASED)
+    }
 
     /// Returns the id that mentions every member.
     #[must_use]

@@ -24,7 +24,7 @@ use crate::person::{
     UserSettings,
 };
 use crate::receipt::{MemberReceipts, Receipt};
-use crate::signal::{Signal, SignalDelivery};
+use crate::signal::{Signal, SignalDelivery, TypingDraft};
 use crate::stream::{FromOwner, NodeReply, NodeRequest, StreamEnd, ToOwner};
 use crate::{ErrorCode, command::Command};
 
@@ -383,6 +383,8 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("delete", amend(Amendment::Delete)),
         ("react", amend(react)),
         ("post", MeshCommand::Post(draft()).into()),
+        ("dry-run", dry_run()),
+        ("stream", UserCommand::Stream { active: true, draft: Some(typing_draft()) }.into()),
         (
             "reset-text",
             MeshCommand::ResetText { field: crate::command::TextField::Topic, text: "tea".into() }
@@ -538,6 +540,7 @@ pub(super) fn inbox_preview() -> InboxPreview {
         counterpart,
         uncounted: 0,
         avatar: None,
+        app_settings: Vec::new(),
         replies: 0,
     }
 }
@@ -676,6 +679,14 @@ pub(super) fn to_owner() -> Vec<(String, ToOwner)> {
     ];
     let others = others.map(|(name, frame)| (name.to_owned(), frame));
     commands.chain(queries).chain(others).collect()
+}
+
+fn dry_run() -> Command {
+    Command::DryRun { command: Box::new(UserCommand::Send(draft()).into()), is_confirmed: true }
+}
+
+fn typing_draft() -> TypingDraft {
+    TypingDraft { client_msg_id: draft().client_msg_id, offset: 3, text: "lo".into() }
 }
 
 fn typing() -> Signal {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod accounts;
+mod app;
 mod bots;
 mod common;
 mod identity;

@@ -4,19 +4,22 @@
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use http::Uri;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use ipnet::IpNet;
+use lru::LruCache;
 use net::Net;
-use tokio::time::timeout;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
 use wire::ErrorCode;
 use wire::command::Refusal;
 
@@ -24,21 +27,51 @@ use super::rules;
 
 /// Timeout for the DNS lookup and for each connection attempt.
 const STEP_TIMEOUT: Duration = Duration::from_secs(4);
+const LOOKUPS_MAX: NonZeroUsize = NonZeroUsize::new(256).expect("the value is non-zero");
+
+/// The unfinished DNS lookups by host and port, each with its start.
+type Lookups = LruCache<(String, u16), (Instant, Shared<BoxFuture<'static, Vec<SocketAddr>>>)>;
 
 #[derive(Clone)]
 pub(super) struct Connector {
-    pub(super) net: Arc<dyn Net>,
+    net: Arc<dyn Net>,
     /// The private networks that the connector may reach. `None` allows all addresses.
-    pub(super) allow: Option<Arc<[IpNet]>>,
+    allow: Option<Arc<[IpNet]>>,
+    lookups: Arc<Mutex<Lookups>>,
 }
 
 impl Connector {
+    pub(super) fn new(net: Arc<dyn Net>, allow: Option<Arc<[IpNet]>>) -> Self {
+        Self { net, allow, lookups: Arc::new(Mutex::new(LruCache::sparse(LOOKUPS_MAX))) }
+    }
+
+    /// Concurrent connections share one lookup. Each occupies a blocking thread even after a timeout,
+    /// so one unresponsive name server could otherwise take all of them.
+    async fn lookup(&self, host: &str, port: u16) -> Vec<SocketAddr> {
+        let key = (host.to_owned(), port);
+        let start = || {
+            let (net, host) = (self.net.clone(), host.to_owned());
+            let lookup = async move { net.lookup(&host, port).await.unwrap_or_default() };
+            (Instant::now(), lookup.boxed().shared())
+        };
+        let lookup = {
+            let mut lookups = self.lookups.lock();
+            let entry = lookups.get_or_insert_mut(key.clone(), start);
+            if entry.0.elapsed() >= STEP_TIMEOUT {
+                *entry = start();
+            }
+            entry.1.clone()
+        };
+        let Ok(addresses) = timeout(STEP_TIMEOUT, lookup).await else { return Vec::new() };
+        self.lookups.lock().pop(&key);
+        addresses
+    }
+
     /// Resolves the URL's host and checks its addresses. The list is empty if the name does not
     /// resolve.
     pub(super) async fn resolve(&self, url: &Uri) -> Result<Vec<SocketAddr>, Refusal> {
         let (host, port) = rules::target(url)?;
-        let found = timeout(STEP_TIMEOUT, self.net.lookup(host, port)).await;
-        let addresses = found.ok().and_then(Result::ok).unwrap_or_default();
+        let addresses = self.lookup(host, port).await;
         let has_tls = url.scheme_str() == Some("https");
         let is_permitted = self.allow.as_ref().is_none_or(|allow| {
             (has_tls || !addresses.is_empty())

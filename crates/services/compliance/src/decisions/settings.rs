@@ -13,8 +13,14 @@ pub(super) fn of_group(setting: &Setting) -> Option<GroupSetting> {
         Setting::JoinPolicy(it) => Some(GroupSetting::JoinPolicy(*it)),
         Setting::AutoJoin(it) => Some(GroupSetting::AutoJoin(*it)),
         Setting::HistoryVisibility(it) => Some(GroupSetting::HistoryVisibility(*it)),
-        Setting::Name(_) | Setting::Unknown(_) => None,
+        Setting::Meta(text) => is_empty_meta(text).then_some(GroupSetting::NoMeta),
+        Setting::Frozen(it) => Some(GroupSetting::Frozen(*it)),
+        Setting::Name(_) | Setting::ExternalId { .. } | Setting::Unknown(_) => None,
     }
+}
+
+fn is_empty_meta(text: &str) -> bool {
+    text.trim_matches(['{', '}']).trim().is_empty()
 }
 
 pub(super) fn of_user(change: &ProfileChange) -> Vec<UserSetting> {
@@ -23,6 +29,7 @@ pub(super) fn of_user(change: &ProfileChange) -> Vec<UserSetting> {
         (change.username.as_deref() == Some("")).then_some(UserSetting::NoUsername),
         (change.avatar_media_id.as_deref() == Some("")).then_some(UserSetting::NoAvatar),
         (change.status_text.as_deref() == Some("")).then_some(UserSetting::NoStatus),
+        change.meta.as_deref().is_some_and(is_empty_meta).then_some(UserSetting::NoMeta),
         change.read_receipts.map(UserSetting::ReadReceipts),
         change.show_last_seen.map(UserSetting::ShowLastSeen),
         change.push_preview.map(UserSetting::PushPreview),
@@ -40,6 +47,8 @@ pub(crate) fn group_command(setting: GroupSetting) -> Administration {
         GroupSetting::JoinPolicy(it) => Setting::JoinPolicy(it),
         GroupSetting::AutoJoin(it) => Setting::AutoJoin(it),
         GroupSetting::HistoryVisibility(it) => Setting::HistoryVisibility(it),
+        GroupSetting::NoMeta => Setting::Meta("{}".into()),
+        GroupSetting::Frozen(it) => Setting::Frozen(it),
     }])
 }
 
@@ -50,6 +59,7 @@ pub(crate) fn user_command(setting: UserSetting) -> UserCommand {
         UserSetting::NoUsername => change.username = Some("".into()),
         UserSetting::NoAvatar => change.avatar_media_id = Some("".into()),
         UserSetting::NoStatus => change.status_text = Some("".into()),
+        UserSetting::NoMeta => change.meta = Some("".into()),
         UserSetting::ReadReceipts(it) => change.read_receipts = Some(it),
         UserSetting::ShowLastSeen(it) => change.show_last_seen = Some(it),
         UserSetting::PushPreview(it) => change.push_preview = Some(it),

@@ -177,7 +177,8 @@ impl Api<'_> {
     }
 
     fn user_job(&self, user: UserId) -> Result<Job, Refusal> {
-        if user.is_everyone() || user.as_str().starts_with(UserId::ERASED) {
+        if user.is_everyone() || user.has_app_prefix() || user.as_str().starts_with(UserId::ERASED)
+        {
             return Err(bad_request("user_id: this id is reserved"));
         }
         let world = &self.shared.context.world;

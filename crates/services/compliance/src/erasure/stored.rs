@@ -20,6 +20,7 @@ use service::{
 };
 use tokio::time::timeout;
 use wire::command::Refusal;
+use wire::service::REPORT_APP_ACCESSES;
 use wire::{Era, TenantId, ZoneId};
 
 use super::no_tenant;
@@ -73,6 +74,8 @@ impl Handler for StoredLists {
         let reply = match call.operation() {
             "erasure.poll" => self.erasures(&tenant, cursor).boxed(),
             "poll_suspensions" => self.suspensions(&tenant).boxed(),
+            REPORT_APP_ACCESSES => return service::audit::record_app_accesses(&self.0, call).await,
+            "conversations" => return service::listing::serve(&self.0, call).await,
             "administer" => return administration::administer(&self.0, call).await,
             "administer_settings" => return administration::change_settings(&self.0, call).await,
             _ => return self.serve_revocations(call).await,

@@ -23,7 +23,7 @@ const NAME_BYTES_MAX: usize = 255;
 const HOLDS_MAX: usize = 100;
 const LOST_OBJECTS_MAX: u16 = 20;
 
-/// Body of `POST /v1/legal-holds`. It must name at least one user or conversation.
+/// Body of `POST /v1/legal-holds`. It needs either `tenant`, or at least one user or conversation.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -36,6 +36,9 @@ pub(crate) struct PlaceLegalHold {
     /// Up to 1,000 conversations.
     #[serde(default)]
     conversation_ids: Vec<String>,
+    /// Whether to copy every present and future conversation of the tenant.
+    #[serde(default)]
+    tenant: bool,
     /// Whether the status of an erasure mentions this hold only to the role `compliance`.
     #[serde(default)]
     confidential: bool,
@@ -51,6 +54,8 @@ pub(crate) struct LegalHold {
     confidential: bool,
     /// When the hold was requested, in Unix milliseconds.
     placed_ms: u64,
+    /// Whether the hold covers the whole tenant.
+    tenant: bool,
     /// The subjects of the named users. Their ids are not stored.
     subjects: Vec<String>,
     /// The named conversations.
@@ -126,6 +131,7 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
         id,
         name: request.name,
         is_confidential: request.confidential,
+        is_whole_tenant: scope.is_whole_tenant,
         placed_ms: ts_ms,
         phase: Phase::Listing,
         index_version: 0,
@@ -172,6 +178,7 @@ impl LegalHold {
             name: hold.name,
             confidential: hold.is_confidential,
             placed_ms: hold.placed_ms,
+            tenant: hold.is_whole_tenant,
             subjects: scope.users.keys().map(ToString::to_string).collect(),
             conversation_ids: scope.conversations.iter().map(ToString::to_string).collect(),
             lost_objects: None,
@@ -187,8 +194,16 @@ impl PlaceLegalHold {
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(is_unprintable) {
             return Err(bad_request("name: 1..255 bytes, without control characters"));
         }
-        if user_ids.is_empty() && conversation_ids.is_empty() {
-            return Err(bad_request("user_ids or conversation_ids: at least one id is required"));
+        let has_ids = !user_ids.is_empty() || !conversation_ids.is_empty();
+        if self.tenant && has_ids {
+            return Err(bad_request(
+                "tenant: cannot be combined with user_ids or conversation_ids",
+            ));
+        }
+        if !self.tenant && !has_ids {
+            return Err(bad_request(
+                "user_ids, conversation_ids or tenant: one of them is required",
+            ));
         }
         let user = |text: &String| {
             let user = UserId::new(text).ok().filter(|user| !user.is_erased())?;
@@ -211,6 +226,7 @@ impl PlaceLegalHold {
             conversations: conversations
                 .filter(|_| conversation_ids.len() <= IDS_MAX)
                 .ok_or_else(|| invalid("conversation_ids"))?,
+            is_whole_tenant: self.tenant,
         })
     }
 }
@@ -229,6 +245,7 @@ mod tests {
                 name: "matter".into(),
                 user_ids: (1..=users).map(|n| user(n).to_string()).collect(),
                 conversation_ids: (1..=conversations).map(direct).collect(),
+                tenant: false,
                 confidential: false,
             };
             request.scope(&world, &tenant).map(|scope| serde_json::to_string(&scope).unwrap())

@@ -13,12 +13,12 @@ use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::Backoff;
 use wire::change::{Change, Event, Role, StreamPosition};
 use wire::command::Refusal;
-use wire::{ConversationId, ShardId, TenantId, UserId};
+use wire::{ConversationId, Position, ShardId, TenantId, UserId};
 
 use super::index::{Entry, Index};
 use super::segment::{Batch, Source};
 use super::vault::Vault;
-use super::{Hold, Scope, cached, ledger, snapshot};
+use super::{Hold, Scope, cached, ledger, snapshot, whole_tenant};
 use crate::Shared;
 
 /// The consumer stops reading the log while this many bytes are waiting to be written.
@@ -85,9 +85,7 @@ impl Copier {
             }
             let (tenant, holds) = self.holds_of(change).await;
             for hold in holds.iter() {
-                let entry = Box::pin(self.entry(&tenant, hold, change, context.shard())).await?;
-                let at = StreamPosition { epoch: change.epoch, ver: change.ver };
-                if entry.is_none_or(|entry| at <= entry.since) {
+                if !self.is_held(&tenant, hold, change, context.shard(), frame).await? {
                     continue;
                 }
                 let mut pending = self.queue.pending.lock();
@@ -126,6 +124,23 @@ impl Copier {
             }
             backoff.pause().await;
         }
+    }
+
+    async fn is_held(
+        &self,
+        tenant: &TenantId,
+        hold: &Hold,
+        change: &Change,
+        shard: ShardId,
+        frame: &LogFrame,
+    ) -> Result<bool, Refusal> {
+        if hold.is_whole_tenant {
+            let at = Position { epoch: frame.epoch, slot: frame.slot };
+            return whole_tenant::follow(&self.shared, tenant, hold, change, shard, at).await;
+        }
+        let entry = Box::pin(self.entry(tenant, hold, change, shard)).await?;
+        let at = StreamPosition { epoch: change.epoch, ver: change.ver };
+        Ok(entry.is_some_and(|entry| at > entry.since))
     }
 
     /// Returns the conversation's entry in the hold, after adding it if this change requires that.

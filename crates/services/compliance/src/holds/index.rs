@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use service::Cache;
 use wire::change::StreamPosition;
 use wire::command::Refusal;
-use wire::{ConversationId, ShardId, TenantId};
+use wire::{ConversationId, ErrorCode, ShardId, TenantId};
 
 use super::{Hold, Phase, TABLE};
 use crate::Shared;
@@ -107,7 +107,11 @@ pub(super) async fn write(
         Ok(Some(Entry { snapshot_after, ..earlier }))
     };
     let table = shared.context.table(tenant, &table_name(hold, id));
-    Box::pin(table.update(&id.to_string(), merge)).await.map(drop)
+    match Box::pin(table.update(&id.to_string(), merge)).await {
+        // Such a hold uses the entry only to avoid repeating a snapshot after an interruption.
+        Err(refusal) if hold.is_whole_tenant && refusal.code == ErrorCode::QuotaExceeded => Ok(()),
+        result => result.map(drop),
+    }
 }
 
 fn table_name(hold: &Hold, id: ConversationId) -> String {

@@ -13,14 +13,15 @@ use wire::{ConversationId, TenantId};
 use super::catalogue::Catalogue;
 use super::index::{self, Index};
 use super::{
-    Action, Hold, LIST_TTL, Phase, RELEASED_PREFIX, Scope, TABLE, all, key, ledger, snapshot, table,
+    Action, Hold, LIST_TTL, Phase, RELEASED_PREFIX, Scope, TABLE, all, key, ledger, snapshot,
+    table, whole_tenant,
 };
 use crate::archive::found;
 use crate::jobs::Outcome;
 use crate::steps::{Steps, call_everywhere};
 use crate::{Shared, history};
 
-const CONCURRENCY: usize = 8;
+pub(super) const CONCURRENCY: usize = 8;
 
 pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     let mut steps = Steps::new(TABLE, |shared, tenant, (id, phase): &(String, Phase)| {
@@ -80,6 +81,7 @@ async fn write_audit(
         "legal_hold_id": id,
         "users": scope.users.len(),
         "conversations": scope.conversations.len(),
+        "tenant": scope.is_whole_tenant,
     });
     let Action { name, by, ts_ms } = action.clone();
     let entry = audit::Entry { ts_ms, by: Some(by), action: name, detail };
@@ -92,6 +94,9 @@ async fn write_audit(
 }
 
 async fn list(shared: &Shared, tenant: &TenantId, hold: &Hold) -> Result<(), Refusal> {
+    if hold.is_whole_tenant {
+        return whole_tenant::start(shared, tenant, hold).await;
+    }
     let scope = Scope::of(shared, tenant, &hold.id).await?;
     if !scope.users.is_empty() {
         // The consumers see all joins from now on. Earlier ones must have reached the user streams.
@@ -114,6 +119,9 @@ async fn list(shared: &Shared, tenant: &TenantId, hold: &Hold) -> Result<(), Ref
 }
 
 async fn copy(shared: &Shared, tenant: &TenantId, hold: &Hold) -> Result<(), Refusal> {
+    if hold.is_whole_tenant {
+        return whole_tenant::copy(shared, tenant, hold).await;
+    }
     let (scope, index) = (Scope::of(shared, tenant, &hold.id).await?, &Index::default());
     let copy = |id| async move {
         let entry = index.entry(shared, tenant, hold, id).await?;

@@ -71,9 +71,18 @@ pub(crate) async fn repeat_placement(
     {
         return Ok(());
     }
+    let scope: Scope = serde_json::from_value(scope).map_err(service::bad_request)?;
     Scope::table(shared, tenant, &id).put(Scope::KEY, &scope).await?;
-    let (phase, unaudited) = (Phase::Listing, Vec::new());
-    let hold = Hold { id, name, is_confidential, placed_ms, phase, index_version: 0, unaudited };
+    let hold = Hold {
+        id,
+        name,
+        is_confidential,
+        is_whole_tenant: scope.is_whole_tenant,
+        placed_ms,
+        phase: Phase::Listing,
+        index_version: 0,
+        unaudited: Vec::new(),
+    };
     table.put(&key(&hold.id), &hold).await
 }
 

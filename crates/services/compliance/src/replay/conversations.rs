@@ -107,9 +107,15 @@ impl Replay<'_> {
             return Ok(());
         }
         let by = if self.is_erased(by).await? { None } else { self.resolve(by).await? };
-        let actor = self.actor(by.unwrap_or_else(UserId::erased));
-        let command = MeshCommand::Remove { client_msg_id: request_id(), seq };
-        self.shared.context.command(id, actor, command).await.map(drop)
+        let remove = |by| {
+            let command = MeshCommand::Remove { client_msg_id: request_id(), seq };
+            self.shared.context.command(id, self.actor(by), command)
+        };
+        match remove(by.unwrap_or_else(UserId::erased)).await {
+            // A salvaged deletion can follow a freeze.
+            Err(it) if it.code == ErrorCode::Forbidden => remove(UserId::erased()).await.map(drop),
+            answer => answer.map(drop),
+        }
     }
 
     async fn remove(
@@ -133,7 +139,7 @@ impl Replay<'_> {
         change: Administration,
     ) -> Result<(), Refusal> {
         if let Some(by) = self.resolve(by).await?
-            && self.is_member(id, by.clone()).await?
+            && (by.is_app() || self.is_member(id, by.clone()).await?)
         {
             return self.repeat_as(id, by, change).await;
         }

@@ -105,7 +105,8 @@ fn topic_of(setting: UserSetting) -> Option<&'static str> {
         UserSetting::NoName
         | UserSetting::NoUsername
         | UserSetting::NoAvatar
-        | UserSetting::NoStatus => None,
+        | UserSetting::NoStatus
+        | UserSetting::NoMeta => None,
         UserSetting::ReadReceipts(_) => Some("read_receipts"),
         UserSetting::ShowLastSeen(_) => Some("show_last_seen"),
         UserSetting::PushPreview(_) => Some("push_preview"),

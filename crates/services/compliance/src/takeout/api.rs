@@ -100,7 +100,9 @@ async fn create(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
     let named = request.user_id.iter().filter_map(|id| UserId::new(id).ok()).collect();
     let input = match (request.user_id, request.legal_hold_id) {
         (None, None) => {
-            claim_day(shared, tenant, &requester, &id).await?;
+            if !actor.is_backend() {
+                claim_day(shared, tenant, &requester, &id).await?;
+            }
             Input::User { user: actor.user.clone(), devices }
         }
         (Some(user), None) => {

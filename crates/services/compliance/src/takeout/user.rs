@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde::Serialize;
 use serde_json::{Value, json};
 use service::{Body, ServiceContext};
+use wire::change::Setting;
+use wire::client::Meta;
 use wire::client::person::{ConversationSettingsPayload, MePayload, UserPayload};
 use wire::client::thread::ThreadPayload;
 use wire::command::{Actor, Answer, InboxItem, Query, Refusal};
@@ -21,6 +24,25 @@ use crate::erasure_queue::is_erased;
 use crate::history::{self, Erasing, File, History};
 
 const CONCURRENCY: usize = 4;
+
+/// The content of `user.json`. A `meta` must not pass through a [`Value`], which would alter it.
+#[derive(Serialize)]
+struct UserFile {
+    profile: UserPayload,
+    conversations: Vec<Membership>,
+    #[serde(flatten)]
+    about: Value,
+}
+
+#[derive(Serialize)]
+struct Membership {
+    #[serde(flatten)]
+    fields: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    external_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    meta: Option<Meta>,
+}
 
 pub(super) async fn write(
     build: &Build<'_>,
@@ -41,7 +63,7 @@ pub(super) async fn write(
     let keys = gather(build, &actor, &ids).await?;
 
     let inbox = inbox(context, &actor, stream).await?;
-    let mut about = person(context, &actor, stream).await?;
+    let (profile, mut about) = person(context, &actor, stream).await?;
     about["devices"] = devices.clone();
     if user.is_account() {
         let head = CallHead::new(ACCOUNTS, "export.admin", tenant.clone());
@@ -55,17 +77,18 @@ pub(super) async fn write(
         let counterpart = Box::pin(counterpart(build, &actor, item)).await?;
         titles.insert(id.to_string(), title(id, item, counterpart.as_ref()));
         let mut membership = membership(id, item, counterpart.as_ref());
-        membership["threads"] = json!(Box::pin(threads(context, &actor, stream, id)).await?);
+        membership.fields["threads"] = json!(Box::pin(threads(context, &actor, stream, id)).await?);
         memberships.push(membership);
     }
-    about["conversations"] = memberships.into();
-    zip.add("user.json", service::body(format!("{about:#}\n"))).await?;
+    let file = UserFile { profile, conversations: memberships, about };
+    let text = serde_json::to_string_pretty(&file).map_err(failed)?;
+    zip.add("user.json", service::body(text + "\n")).await?;
 
     let page = Page::new(titles);
     let attachments = build.add_records(zip, keys, USER_INTRO, page).await?;
     // A profile can name any media id, so the avatar is read with the user's own permissions.
-    let avatar = about["profile"]["avatar_media_id"].as_str();
-    let mut files = BTreeMap::from_iter(avatar.map(|id| (id.to_owned(), Some(actor))));
+    let avatar = file.profile.avatar_media_id;
+    let mut files = BTreeMap::from_iter(avatar.map(|id| (id, Some(actor))));
     files.extend(attachments.into_iter().chain(unposted.into_keys()).map(|id| (id, None)));
     let mut missing = Vec::new();
     for (id, reader) in files {
@@ -143,19 +166,19 @@ async fn person(
     context: &ServiceContext,
     actor: &Actor,
     stream: ConversationId,
-) -> Result<Value, Refusal> {
+) -> Result<(UserPayload, Value), Refusal> {
     let query = Query::Person { user: actor.user.clone() };
     let Answer::Person(person) = context.query(stream, Some(actor.clone()), query).await? else {
         return Err(failed("unexpected response"));
     };
     let table = context.user_table(&actor.tenant, &actor.user);
     let email: Value = table.get(wire::service::EmailClaim::KEY).await?.unwrap_or_default();
-    Ok(json!({
+    let about = json!({
         "email": email["claim"]["address"],
-        "profile": UserPayload::new(&actor.user, &person.profile),
         "settings": MePayload::from_view(&actor.user, &person).map(|me| me.settings),
         "blocks": person.private.map(|private| private.blocked).unwrap_or_default(),
-    }))
+    });
+    Ok((UserPayload::new(&actor.user, &person.profile), about))
 }
 
 async fn inbox(
@@ -225,8 +248,12 @@ fn title(id: ConversationId, item: Option<&InboxItem>, other: Option<&Counterpar
 }
 
 /// A former member must not learn a conversation's present name.
-fn membership(id: ConversationId, item: Option<&InboxItem>, other: Option<&Counterpart>) -> Value {
-    json!({
+fn membership(
+    id: ConversationId,
+    item: Option<&InboxItem>,
+    other: Option<&Counterpart>,
+) -> Membership {
+    let fields = json!({
         "conversation_id": id,
         "kind": id.kind,
         "left": item.is_none(),
@@ -235,5 +262,8 @@ fn membership(id: ConversationId, item: Option<&InboxItem>, other: Option<&Count
         "counterpart_name": other.and_then(|other| other.display_name.as_ref()),
         "read_seq": item.map(|item| item.read_seq),
         "settings": item.map(|item| ConversationSettingsPayload::from(item.settings)),
-    })
+    });
+    let settings = item.map_or(&[][..], |item| &item.preview.app_settings);
+    let external_id = settings.iter().find_map(Setting::external_id).map(ToString::to_string);
+    Membership { fields, external_id, meta: Meta::of_group(settings) }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use conversation::rights::Action;
+use conversation::rights::{Action, users_may};
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -14,6 +14,7 @@ use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::client::Envelope;
 use wire::command::{Permission, Query, Refusal};
+use wire::users_may::Ability;
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
 
 use super::Outgoing;
@@ -63,7 +64,7 @@ pub(crate) struct SubscriptionView {
     /// The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.
     lag_ms: u64,
     /// When a tenant-wide subscription stops, in Unix milliseconds: 30 days after its creator last
-    /// presented the `tenant_admin` role.
+    /// presented the `tenant_admin` role. Those of `app:` do not expire.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at_ms: Option<u64>,
     /// Present if events were neither delivered nor kept as dead letters, because the subscription had
@@ -123,6 +124,7 @@ impl Outgoing {
         if let Some(conversation) = conversation {
             let query = Query::May(Permission::Subscribe);
             self.context.query(conversation, Some(actor.clone()), query).await?;
+            users_may::check(self.context.world.users_may(&actor), Ability::Integrate)?;
         } else {
             call.require(Action::ManageSubscriptions)?;
         }
@@ -141,7 +143,8 @@ impl Outgoing {
             grant,
             skips: 0,
             woken_ms: 0,
-            expires_at_ms: conversation.is_none().then(|| unix_ms() + self.ttl_ms),
+            expires_at_ms: (conversation.is_none() && !actor.is_app())
+                .then(|| unix_ms() + self.ttl_ms),
             missed_since_ms: None,
         };
         let add = |list: &mut Vec<Subscription>| {

@@ -337,6 +337,8 @@ impl Delivery {
         let Ok(slot) = self.outgoing.deliveries.try_acquire(tenant, owner, 1) else {
             return Ok(Next::Retry(SLOT_PAUSE));
         };
+        let external_id =
+            self.outgoing.context.external_id(&self.tenant, self.cursor.conversation).await?;
         let Page { changes, head_ver } = match Box::pin(self.read(subscription)).await {
             Ok(Read::Page(page)) => page,
             Ok(Read::Searching) => return Ok(Next::Read),
@@ -363,7 +365,9 @@ impl Delivery {
                 if let Some(next) = self.check_owner(&current.subscription).await? {
                     return Ok(next);
                 }
-                match Box::pin(self.post(&current.subscription, change, &slot)).await {
+                let body =
+                    event::body(&current.subscription.viewer(), change, external_id.as_deref());
+                match Box::pin(self.post(&current.subscription, change, body, &slot)).await {
                     Verdict::Delivered | Verdict::DeadLetter => self.backoff.reset(),
                     Verdict::Retry(pause) => return Ok(Next::Retry(pause)),
                     Verdict::Gone => return self.disable(subscription, State::Gone).await,
@@ -476,10 +480,10 @@ impl Delivery {
         &mut self,
         subscription: &Subscription,
         change: &Change,
+        body: String,
         slot: &UserPermit,
     ) -> Verdict {
-        let (id, body) =
-            (event::id(&subscription.id, change), event::body(&subscription.viewer(), change));
+        let id = event::id(&subscription.id, change);
         let zone = self.cursor.shard.zone;
         let queued_ms = self.cursor.resent_ms().unwrap_or(change.ts_ms);
         self.cursor.pending_ms = Some(queued_ms);

@@ -72,25 +72,49 @@ pub(super) fn id(subscription: &str, change: &Change) -> String {
 }
 
 /// Returns the request body for a change that has an [`EventType`].
-pub(super) fn body(viewer: &Viewer<'_>, change: &Change) -> String {
+pub(super) fn body(viewer: &Viewer<'_>, change: &Change, external_id: Option<&str>) -> String {
     if let Event::Message(message) = &change.event {
-        envelope(change, "message.new", MessagePayload::new(change, message))
+        envelope(change, external_id, "message.new", MessagePayload::new(change, message))
     } else if let Event::Revised(revised) = &change.event {
         match revised.message.revision.as_ref().filter(|revision| revision.deleted) {
-            Some(it) => {
-                envelope(change, "message.deleted", DeletedPayload::new(change, revised, it))
+            Some(it) => envelope(
+                change,
+                external_id,
+                "message.deleted",
+                DeletedPayload::new(change, revised, it),
+            ),
+            None => {
+                envelope(change, external_id, "message.edited", EditedPayload::new(change, revised))
             }
-            None => envelope(change, "message.edited", EditedPayload::new(change, revised)),
         }
     } else if let Event::Reacted(reacted) = &change.event {
         let payload = ReactionPayload::new(change, reacted);
         let is_named = sight(viewer, change) == Sight::Whole;
-        envelope(change, "reaction", if is_named { payload } else { payload.anonymous() })
+        envelope(
+            change,
+            external_id,
+            "reaction",
+            if is_named { payload } else { payload.anonymous() },
+        )
     } else {
-        envelope(change, "conversation.updated", UpdatedPayload::new(change))
+        envelope(change, external_id, "conversation.updated", UpdatedPayload::new(change))
     }
 }
 
-fn envelope(change: &Change, kind: &str, payload: impl Serialize) -> String {
-    Envelope::for_change(change, kind, payload).to_json()
+#[derive(Serialize)]
+struct Body<'a, P> {
+    #[serde(flatten)]
+    envelope: Envelope<P>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    external_id: Option<&'a str>,
+}
+
+fn envelope(
+    change: &Change,
+    external_id: Option<&str>,
+    kind: &str,
+    payload: impl Serialize,
+) -> String {
+    let body = Body { envelope: Envelope::for_change(change, kind, payload), external_id };
+    serde_json::to_string(&body).expect("plain data in memory always serializes")
 }

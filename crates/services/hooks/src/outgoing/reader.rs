@@ -69,7 +69,9 @@ impl Reader {
         let as_member = match self.page(Some(user), cursor.ver, limit).await {
             Ok(page) if page.changes.iter().any(|it| it.change.event.is_hidden()) => Some(page),
             Ok(page) => return Ok(Read::Page(page)),
-            Err(refusal) if refusal.code != ErrorCode::NotAMember => return Err(refusal),
+            Err(refusal) if refusal.code != self.conversation.non_member_code() => {
+                return Err(refusal);
+            }
             Err(_) if cursor.resent_ms().is_some() => return Ok(Read::Left),
             Err(_) => None,
         };

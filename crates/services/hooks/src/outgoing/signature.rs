@@ -4,13 +4,19 @@ use data_encoding::BASE64;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
-/// The signing key of one subscription. It does not implement `Debug`, so that it cannot be logged.
+/// The signing key of a subscription or a send check. It lacks `Debug`, so that it cannot be logged.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Secret(Vec<u8>);
+pub(crate) struct Secret(Vec<u8>);
 
 impl Secret {
     pub(super) fn random() -> Self {
         Self(rand::random::<[u8; 32]>().into())
+    }
+
+    /// Parses the format of [`Self::reveal`], with or without its prefix. A key needs 128 bits.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let key = BASE64.decode(text.trim_start_matches("whsec_").as_bytes()).ok()?;
+        (key.len() >= 16).then_some(Self(key))
     }
 
     /// Returns the key in the format that Standard Webhooks libraries expect.
@@ -19,7 +25,7 @@ impl Secret {
     }
 
     /// Returns the value of the `webhook-signature` header.
-    pub(super) fn sign(&self, id: &str, timestamp_s: u64, body: &str) -> String {
+    pub(crate) fn sign(&self, id: &str, timestamp_s: u64, body: &str) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0);
         let tag = hmac::sign(&key, format!("{id}.{timestamp_s}.{body}").as_bytes());
         format!("v1,{}", BASE64.encode(tag.as_ref()))

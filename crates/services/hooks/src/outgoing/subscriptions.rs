@@ -64,7 +64,7 @@ pub(super) struct Subscription {
     /// When a test or a `resend` last ended the backoff of the deliveries.
     #[serde(default)]
     pub(super) woken_ms: u64,
-    /// Present if the subscription is tenant-wide.
+    /// Present if the subscription is tenant-wide and belongs to a person.
     pub(super) expires_at_ms: Option<u64>,
     /// The earliest time from which events may be neither delivered nor dead letters.
     pub(super) missed_since_ms: Option<u64>,

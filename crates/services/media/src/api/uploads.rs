@@ -34,6 +34,10 @@ pub(super) async fn create(shared: &Arc<Shared>, mut call: Call) -> Result<Reply
     check_declared(&declared, bytes_max)?;
     let record = Record::new(owner, declared, random_hex(), unix_ms());
     let response = links.upload(&record, &BTreeMap::new()).await?;
+    if call.actor()?.is_backend() {
+        register(&file, &record).await?;
+        return Ok(Reply::json(201, &response));
+    }
     let allowances = || file.limiters.allowances.lock();
     let (owner, bytes) = (&record.owner, record.declared.bytes);
     allowances().charge(owner, bytes, &shared.config, unix_ms())?;

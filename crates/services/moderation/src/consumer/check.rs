@@ -53,6 +53,8 @@ impl Check {
             Shown::Label(label) => (&label.author, label.seq, Some(label.field)),
         };
         let texts = shown.texts();
+        // Rules about a sender's rate do not apply to the tenant's backend.
+        let earlier_ms: &[u64] = if sender.is_app() { &[] } else { earlier_ms };
         let violated = rules.violated_by(&Subject { texts: &texts, ts_ms: *ts_ms, earlier_ms });
         let Some((rule, classifier)) = rules.classifier(*ts_ms) else { return violated };
         let text = texts.join("\n");

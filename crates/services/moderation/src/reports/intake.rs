@@ -73,6 +73,10 @@ pub(crate) async fn submit(
     let (name, mut ts_ms) = (format!("{conversation}/{seq}/{edited_ms}"), 0);
     let count = |recent: Option<RecentReports>| {
         let mut recent = recent.unwrap_or_default();
+        // The backend has no daily limit, so the list only recognises its retries.
+        if reporter.is_backend() && !recent.0.is_empty() && recent.0.len() >= per_day.into() {
+            recent.0.remove(0);
+        }
         ts_ms = recent.admit(&name, unix_ms(), per_day)?;
         Ok(Some(recent))
     };

@@ -49,6 +49,8 @@ pub struct InboxLine {
     pub created_name: Option<SmolStr>,
     /// The media id of the group's avatar.
     pub avatar: Option<SmolStr>,
+    /// See [`InboxPreview::app_settings`].
+    pub app_settings: Vec<wire::change::Setting>,
     /// The first message of the user's membership.
     pub joined_seq: u64,
     /// The first message that the user can see.

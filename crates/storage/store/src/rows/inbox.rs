@@ -47,6 +47,9 @@ async fn line_rows(
         Setting::Name("".into()),
         Setting::AvatarMediaId("".into()),
         Setting::HistoryVisibility(HistoryVisibility::All),
+        Setting::ExternalId { text: "".into(), nonce: 0 },
+        Setting::Meta("".into()),
+        Setting::Frozen(false),
     ];
     let key = |setting: Setting| (Kind::Setting, ClusteringKey::Number(setting.kind().into()));
     let mut keys = Vec::from(settings.map(key));
@@ -106,7 +109,8 @@ pub(super) async fn line(
         }
     }
     let head_seq = loaded.last_message.map_or(0, |last| last.seq);
-    let visibility = HistoryVisibility::find(loaded.settings.iter().map(|row| &row.setting));
+    let settings = loaded.settings.iter().map(|row| &row.setting);
+    let visibility = HistoryVisibility::find(settings.clone());
     // A replica may not have the member's row yet.
     let joined_seq = member.as_ref().map_or(u64::MAX, |member| member.joined_seq);
     Ok(InboxLine {
@@ -117,6 +121,7 @@ pub(super) async fn line(
         is_closed: loaded.closed.is_some(),
         created_name: loaded.facts.as_ref().and_then(|facts| facts.name.clone()),
         avatar: loaded.avatar().cloned(),
+        app_settings: settings.filter(|it| it.belongs_to_app()).cloned().collect(),
         first_seq: visibility.unwrap_or_default().first_seq(joined_seq).max(loaded.first_seq()),
         preview_ver: last.as_ref().map_or(0, |row| row.ver),
         last: last.map(|row| row.message).filter(|last| last.seq == head_seq),
@@ -162,6 +167,7 @@ pub(super) async fn inbox_preview(
         uncounted,
         avatar: line.avatar.clone(),
         replies: 0,
+        app_settings: line.app_settings.clone(),
     })
 }
 

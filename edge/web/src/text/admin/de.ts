@@ -140,6 +140,7 @@ export const de = {
   exceptions: "Ausnahmen für einzelne Gruppen",
   retentionWarning: (time) =>
     `Nachrichten, die älter als ihre Frist sind, werden endgültig gelöscht, auch bestehende. Kürzeste Frist: ${time}.`,
+  holdEverything: "Alle jetzigen und künftigen Unterhaltungen",
   holdNeedsScope: "Wähle mindestens eine Person oder Gruppe.",
   confidentialHint:
     "Nur Personen mit der Rolle Compliance erfahren, dass diese Kopie eine Löschung überdauert.",

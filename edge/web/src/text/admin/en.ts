@@ -139,6 +139,7 @@ export const en = {
   exceptions: "Exceptions for single groups",
   retentionWarning: (time: string) =>
     `Messages older than their period will be deleted permanently, including existing ones. The shortest period is ${time}.`,
+  holdEverything: "All present and future conversations",
   holdNeedsScope: "Choose at least one person or group.",
   confidentialHint:
     "Only people with the compliance role learn that an erasure has left this copy.",

@@ -39,6 +39,7 @@ export function Holds() {
             key={id}
             title={name}
             facts={[
+              ...(hold.tenant ? [ta.holdEverything] : []),
               ...firstNames(hold.subjects, subjectName),
               ...firstNames(hold.conversation_ids, groupName),
               formatDate(hold.placed_ms),
@@ -72,11 +73,12 @@ function Place({ onDone }: { onDone(): unknown }) {
   const people = useChosenPeople(false, { withMe: true });
   const [groups, setGroups] = useState<string[]>([]);
   const [confidential, setConfidential] = useState(false);
+  const [tenant, setTenant] = useState(false);
   const place = async ({ name = "", person, group }: Record<string, string>) => {
-    const user_ids = await people.all(person);
+    const user_ids = tenant ? [] : await people.all(person);
     if (group) throw new Error(t.chooseSuggestion);
-    if (user_ids.length + groups.length === 0) throw new Error(ta.holdNeedsScope);
-    const body = { name, confidential, user_ids, conversation_ids: groups };
+    if (!tenant && user_ids.length + groups.length === 0) throw new Error(ta.holdNeedsScope);
+    const body = { name, confidential, tenant, user_ids, conversation_ids: tenant ? [] : groups };
     const { unknown_user_ids } = await http.post("/v1/legal-holds", { body });
     await indexSubjects(user_ids);
     await onDone();
@@ -86,21 +88,26 @@ function Place({ onDone }: { onDone(): unknown }) {
     <Dialog title={ta.placeHold}>
       <Form action={ta.placeHold} onSubmit={place}>
         <Field label={ta.holdName} name="name" autoFocus required />
-        {people.picker}
-        <GroupPicker except={groups} onPick={(id) => setGroups([...groups, id])} />
-        <div class="chips">
-          {groups.map((id) => (
-            <button
-              key={id}
-              type="button"
-              class="chip"
-              onClick={() => setGroups(groups.filter((other) => other !== id))}
-            >
-              <bdi>{groupName(id)}</bdi>
-              <Icon name="close" label={t.remove} />
-            </button>
-          ))}
-        </div>
+        <Switch label={ta.holdEverything} on={tenant} onChange={setTenant} />
+        {!tenant && (
+          <>
+            {people.picker}
+            <GroupPicker except={groups} onPick={(id) => setGroups([...groups, id])} />
+            <div class="chips">
+              {groups.map((id) => (
+                <button
+                  key={id}
+                  type="button"
+                  class="chip"
+                  onClick={() => setGroups(groups.filter((other) => other !== id))}
+                >
+                  <bdi>{groupName(id)}</bdi>
+                  <Icon name="close" label={t.remove} />
+                </button>
+              ))}
+            </div>
+          </>
+        )}
         <div class="explained">
           <Switch label={ta.confidential} on={confidential} onChange={setConfidential} />
           <p class="hint">{ta.confidentialHint}</p>

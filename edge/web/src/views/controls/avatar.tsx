@@ -3,7 +3,7 @@
 import { me } from "../../connection/session.ts";
 import { avatarUrl } from "../../model/avatars.ts";
 import type { Row } from "../../model/inbox.ts";
-import { isBlocked, nameOf, ownPresence, presence, profile } from "../../model/people.ts";
+import { APP, isBlocked, nameOf, ownPresence, presence, profile } from "../../model/people.ts";
 import { t } from "../../text/language.ts";
 import { Icon } from "./icon.tsx";
 
@@ -25,8 +25,8 @@ export function Avatar({
 }) {
   const state = withPresence && (user === me ? ownPresence() : presence.value.get(user)?.state);
   return (
-    <span class="avatar" style={hueOf(user)}>
-      <Initial name={name ?? nameOf(user)} />
+    <span class={user === APP ? "avatar official" : "avatar"} style={hueOf(user)}>
+      {user === APP ? <Icon name="shield" /> : <Initial name={name ?? nameOf(user)} />}
       {!name && !isBlocked(user) && <Picture id={profile(user)?.avatar_media_id} />}
       {state && state !== "offline" && (
         <span class={`dot ${state}`} role="img" aria-label={t.presence[state]} />

@@ -3,10 +3,13 @@
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { autoFocus } from "../../model/focus.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { entries } from "../../model/outbox.ts";
+import { may } from "../../model/rights.ts";
 import { rowsOf } from "../../model/rows.ts";
 import { inBackground } from "../../model/schedule.ts";
+import { draftsIn } from "../../model/typing.ts";
 import { t } from "../../text/language.ts";
 import { endsInFence } from "../../text/markdown/blocks.ts";
 import { IconButton } from "../controls/icon.tsx";
@@ -118,7 +121,7 @@ function ReplyOrEditBanner({ pane: { conversation, timeline, draft } }: { pane: 
 function useField(text: string, targetSeq?: number) {
   const field = useRef<HTMLTextAreaElement>(null);
   useLayoutEffect(() => {
-    if (targetSeq || !touch.matches) field.current?.focus();
+    if (targetSeq || !touch.matches) autoFocus(field.current);
   }, [targetSeq]);
   useLayoutEffect(() => {
     if (!field.current || CSS.supports("field-sizing", "content")) return;
@@ -144,7 +147,7 @@ function submit(pane: PaneState): void {
 /** Does nothing if the last message is unsent or not loaded, so that no earlier one is edited. */
 function editLast(pane: PaneState): void {
   const { timeline, draft } = pane;
-  if (timeline.window.value?.hasNewer || draft.pending.value.length > 0) return;
+  if (!may("edit") || timeline.window.value?.hasNewer || draft.pending.value.length > 0) return;
   const last = shownRows(pane).findLast(
     ({ message: { sender, deleted, body_kind } }) => sender === me && !deleted && !body_kind,
   );
@@ -155,5 +158,5 @@ function editLast(pane: PaneState): void {
 /** Returns the pane's messages with the unsent changes applied. */
 export function shownRows({ conversation, timeline }: PaneState) {
   const outbox = entries.value.filter((entry) => entry.conversation === conversation.id);
-  return rowsOf(timeline, outbox, me);
+  return rowsOf(timeline, outbox, me, draftsIn(conversation.id));
 }

@@ -4,6 +4,7 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Virtualizer } from "virtua";
 import { isCompact } from "../../model/appearance.ts";
+import { mayTakeFocus } from "../../model/focus.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import type { Row } from "../../model/rows.ts";
@@ -34,6 +35,7 @@ export function Feed({ pane, rows }: { pane: PaneState; rows: Row[] }) {
   // A new row is hidden until the list has measured it, and cannot be focused before then.
   const wantsFocus = useRef(Boolean(target.focus));
   const focusCurrent = () => {
+    wantsFocus.current &&= mayTakeFocus();
     if (!wantsFocus.current) return;
     const article = viewport.current?.querySelector<HTMLElement>("article[tabindex='0']");
     article?.focus({ preventScroll: true });

@@ -100,18 +100,23 @@ function Messages({ pane }: { pane: PaneState }) {
   );
 }
 
+/** Returns the reason why the user cannot post, if there is one. */
+function restrictionOf({ id, frozen, muted, mayPost }: Conversation): string | undefined {
+  if (suspension.value) return t.suspended(isolate(suspension.value));
+  if (inbox.row(id)?.counterpart === ERASED) return t.signInNotices.erased;
+  if (frozen.value) return t.frozen;
+  if (muted.value) return t.youAreMuted;
+  return mayPost.value ? undefined : t.adminsOnly;
+}
+
 function Footer({ pane }: { pane: PaneState }) {
   const {
-    conversation: { id, mayPost, muted },
+    conversation: { id },
     timeline: { thread },
   } = pane;
   const other = inbox.row(id)?.counterpart;
   const failed = failures(id).filter((entry) => !thread || threadOf(entry) === thread);
-  const restriction = suspension.value
-    ? t.suspended(isolate(suspension.value))
-    : other === ERASED
-      ? t.signInNotices.erased
-      : !mayPost.value && (muted.value ? t.youAreMuted : t.adminsOnly);
+  const restriction = restrictionOf(pane.conversation);
   const composer = restriction ? <p class="note">{restriction}</p> : <Composer pane={pane} />;
   return (
     <footer>
@@ -171,6 +176,7 @@ function Failure({
   entry: OutboxEntry;
 }) {
   const body = "body" in entry.payload ? summaryOf(entry.payload) : "";
+  const text = "body" in entry.payload && entry.payload.body;
   const editable =
     body &&
     !("attachments" in entry.payload) &&
@@ -200,6 +206,15 @@ function Failure({
       {editable && (
         <button type="button" class="chip" onClick={edit}>
           {t.edit}
+        </button>
+      )}
+      {!editable && text && (
+        <button
+          type="button"
+          class="chip"
+          onClick={() => toastOnError(navigator.clipboard.writeText(text))}
+        >
+          {t.copy}
         </button>
       )}
       <button type="button" class="chip" onClick={discard}>

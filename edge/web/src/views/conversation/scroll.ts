@@ -5,9 +5,8 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { VirtualizerHandle } from "virtua";
 import { online } from "../../connection/session.ts";
-import { focused } from "../../model/focus.ts";
+import { focused, ifAttended, visible } from "../../model/focus.ts";
 import * as inbox from "../../model/inbox.ts";
-import { visible } from "../../model/notices.ts";
 import type { Row } from "../../model/rows.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { route } from "../../route.ts";
@@ -135,8 +134,7 @@ function reportVisibleRange(
   if (top < PREFETCH_PX) inBackground(timeline.extend("older"));
   if (list.scrollSize - bottom < PREFETCH_PX) inBackground(timeline.extend("newer"));
   const lastVisible = rows.slice(0, lastInView(list) + 1).findLast(({ message }) => message.seq);
-  if (lastVisible && visible.value && focused.value && document.hasFocus())
-    conversation.markRead(timeline, lastVisible.message.seq);
+  if (lastVisible) ifAttended(() => conversation.markRead(timeline, lastVisible.message.seq));
 }
 
 function activityOf(viewport: HTMLElement | null, isScrolling: boolean) {

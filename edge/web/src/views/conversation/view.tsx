@@ -3,9 +3,11 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { me, online } from "../../connection/session.ts";
+import { onlyConversation } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { type Conversation, open } from "../../model/conversation.ts";
 import { isEncrypted } from "../../model/encryption.ts";
+import { autoFocus } from "../../model/focus.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { ERASED, presenceText, profile, watch } from "../../model/people.ts";
@@ -45,15 +47,7 @@ export function ConversationView({
     navigate(paths.conversation(id), { replace: true });
     toastOnError(conversation.reveal(message, { replace: true }));
   }, [message]);
-  if (conversation.unavailable.value) {
-    return (
-      <div class="empty">
-        <Fireplace />
-        <p class="lead">{t.errors.not_a_member}</p>
-        <a href={paths.home}>{t.back}</a>
-      </div>
-    );
-  }
+  if (conversation.unavailable.value) return <Unavailable reason={t.errors.not_a_member} />;
   return (
     <>
       <section class="pane conversation">
@@ -67,6 +61,16 @@ export function ConversationView({
         </Panel>
       )}
     </>
+  );
+}
+
+export function Unavailable({ reason }: { reason: string }) {
+  return (
+    <div class="empty">
+      <Fireplace />
+      <p class="lead">{reason}</p>
+      {!onlyConversation.value && <a href={paths.home}>{t.back}</a>}
+    </div>
   );
 }
 
@@ -85,12 +89,14 @@ function Header({ conversation, details }: { conversation: Conversation; details
     : [group && t.memberCount(group.member_count), group?.topic];
   return (
     <header>
-      <IconButton
-        icon="back"
-        class="narrow-only"
-        label={t.back}
-        onClick={() => navigate(paths.home)}
-      />
+      {!onlyConversation.value && (
+        <IconButton
+          icon="back"
+          class="narrow-only"
+          label={t.back}
+          onClick={() => navigate(paths.home)}
+        />
+      )}
       {row && <ConversationAvatar row={row} />}
       <div class="lines">
         <h2 class="clip">
@@ -120,7 +126,7 @@ function Header({ conversation, details }: { conversation: Conversation; details
         </button>
       )}
       <HistoryButtons conversation={conversation} />
-      {(hasFeature("search") || isEncrypted(id)) && (
+      {(hasFeature("search") || isEncrypted(id)) && !onlyConversation.value && (
         <IconButton
           icon="search"
           class="narrow-only"
@@ -215,7 +221,7 @@ function Panel({
 }) {
   const ref = useRef<HTMLElement>(null);
   useLayoutEffect(() => {
-    if (!ref.current?.contains(document.activeElement)) ref.current?.focus();
+    if (!ref.current?.contains(document.activeElement)) autoFocus(ref.current);
   }, []);
   return (
     <aside ref={ref} class="pane panel" aria-label={title} tabIndex={-1}>

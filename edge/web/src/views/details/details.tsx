@@ -3,12 +3,14 @@
 
 import type { ChangeSettings, GroupPayload, PatchConversationSettings } from "@hearth/client";
 import { http } from "../../connection/session.ts";
+import { isEmbedded } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { blocked, hasDirectory, ownProfile, setBlocked } from "../../model/people.ts";
+import { may } from "../../model/rights.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { isOpaque } from "../../text/names.ts";
@@ -50,8 +52,10 @@ export function Details({ conversation }: { conversation: Conversation }) {
       {group.kind !== "direct" && <Members conversation={conversation} group={group} />}
       <OwnSettings row={row} />
       {conversation.canModerate.value && <Rules group={group} />}
-      <Placement group={group} />
-      {other ? hasFeature("blocks") && <Block user={other} /> : <Leave group={group} />}
+      {!isEmbedded && <Placement group={group} />}
+      {other
+        ? hasFeature("blocks") && <Block user={other} />
+        : may("leave") && !group.frozen && <Leave group={group} />}
     </div>
   );
 }
@@ -117,10 +121,10 @@ function Rules({ group }: { group: GroupPayload }) {
         on={group.post_policy === "all"}
         onChange={(on) => toastOnError(set({ post_policy: on ? "all" : "admins" }))}
       />
-      {(isOpen || (hasDirectory.value && !group.encryption)) && (
+      {(isOpen || (may("invite") && hasDirectory.value && !group.encryption)) && (
         <Switch label={t.openToAll} on={isOpen} onChange={setOpen} />
       )}
-      {!isOpen && (
+      {!isOpen && may("invite") && (
         <Switch
           label={t.membersInvite}
           on={group.join_policy === "link"}
@@ -144,7 +148,7 @@ function Rules({ group }: { group: GroupPayload }) {
         {t.bansAndMutes}
         <Icon name="block" />
       </button>
-      {hasFeature("hooks") && !group.encryption && (
+      {hasFeature("hooks") && may("integrate") && !group.encryption && (
         <button type="button" class="setting" onClick={() => showHooks(group.conversation_id)}>
           {t.hooks}
           <Icon name="link" />

@@ -3,10 +3,12 @@
 import type { ChangeMembers, GroupPayload, MemberPayload, Role } from "@hearth/client";
 import { useEffect, useState } from "preact/hooks";
 import { http, me } from "../../connection/session.ts";
+import { isEmbedded } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { matches, nameOf, profile, watch } from "../../model/people.ts";
+import { may, mayWriteTo } from "../../model/rights.ts";
 import { t } from "../../text/language.ts";
 import { Avatar } from "../controls/avatar.tsx";
 import { type Action, close, Dialog, show, showMenu } from "../controls/dialog.tsx";
@@ -30,14 +32,15 @@ interface Props {
 
 export function Members({ conversation, group }: Props) {
   const canModerate = conversation.canModerate.value;
-  const mayInvite = canModerate || (group.join_policy !== "invite" && !conversation.muted.value);
+  const mayInvite =
+    canModerate || (group.join_policy !== "invite" && !conversation.isReadOnly.value);
   const channel = group.kind === "channel";
   return (
     <section>
       <h3>{t.memberCount(group.member_count)}</h3>
       {!channel && <List conversation={conversation} group={group} />}
       <div class="chips">
-        {canModerate && (
+        {canModerate && (channel || may("invite")) && (
           <button
             type="button"
             class="chip"
@@ -47,7 +50,8 @@ export function Members({ conversation, group }: Props) {
             {channel ? t.managePeople : t.addPeople}
           </button>
         )}
-        {hasFeature("invites") && mayInvite && (
+        {/* A link leads to the edge's own page, where a host's users cannot sign in. */}
+        {hasFeature("invites") && !isEmbedded && may("invite") && mayInvite && (
           <button
             type="button"
             class="chip"
@@ -116,8 +120,13 @@ function actionsOn(conversation: Conversation, { user_id: user, role }: MemberPa
   const { id, role: ownRole } = conversation;
   const actions: Action[] = [
     { icon: "info", label: t.profile, run: () => showProfile(user, conversation) },
-    { icon: "thread", label: t.writeMessage, run: () => toastOnError(openDirect(user)) },
   ];
+  if (mayWriteTo(user))
+    actions.push({
+      icon: "thread",
+      label: t.writeMessage,
+      run: () => toastOnError(openDirect(user)),
+    });
   const assignsRoles = ownRole.value === "owner" && conversation.canModerate.value;
   for (const next of assignsRoles ? ROLES.filter((other) => other !== role) : []) {
     actions.push({
@@ -163,7 +172,7 @@ function ChangePeople({ conversation, group }: Props) {
   const people = useChosenPeople(true);
   const channel = group.kind === "channel";
   const options: Record<string, string> = {
-    add: t.addPeople,
+    ...(may("invite") && { add: t.addPeople }),
     remove: t.remove,
     ...(conversation.role.value === "owner" && t.makeRole),
   };

@@ -4,7 +4,7 @@
 import { type MessagePayload as Message, newMessageId } from "@hearth/client";
 import { useRef, useState } from "preact/hooks";
 import { tabs } from "../../connection/session.ts";
-import { isEncrypted } from "../../model/encryption.ts";
+import { isEncrypted, isUnreadable } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { excerpt, withNames } from "../../model/mentions.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
@@ -20,8 +20,10 @@ const SHOWN_MAX = 20;
 
 export function Forward({ from, message }: { from: string; message: Message }) {
   // Encrypted content stays in encrypted conversations, and plain files cannot enter them.
-  const mayReceive = ({ conversation_id: id, counterpart }: inbox.Row) =>
+  const mayReceive = ({ conversation_id: id, counterpart, frozen }: inbox.Row) =>
     counterpart !== ERASED &&
+    !frozen &&
+    !isUnreadable(id) &&
     (isEncrypted(id) === isEncrypted(from) || (isEncrypted(id) && !message.attachments));
   const [query, setQuery] = useState("");
   // The order is frozen, so that a new message cannot move another recipient under the pointer.

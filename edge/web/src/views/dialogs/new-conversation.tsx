@@ -3,11 +3,13 @@
 import type { Durability, Failure, GroupPayload } from "@hearth/client";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
+import { isEmbedded } from "../../embed/host.ts";
 import { config, hasFeature } from "../../identity/config.ts";
 import { bindDirect, isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { hasDirectory } from "../../model/people.ts";
+import { may } from "../../model/rights.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { useFetch } from "../controls/answer.tsx";
@@ -19,17 +21,19 @@ const KINDS = ["direct", "group", "channel"] as const;
 
 /** With `open`, the dialog starts with an open group. */
 export function NewConversation({ open = false }) {
-  const [kind, setKind] = useState<(typeof KINDS)[number]>(open ? "group" : "direct");
+  const [kind, setKind] = useState<(typeof KINDS)[number]>(
+    open || !may("create_direct") ? "group" : "direct",
+  );
   const [wanted, setWanted] = useState(false);
   const policy = useFetch(() => http.get("/v1/limits")).data?.e2ee;
   // A late answer must not turn off what the user has turned on.
-  const mayEncrypt = kind !== "channel" && (policy !== "off" || wanted);
+  const mayEncrypt = !isEmbedded && kind !== "channel" && (policy !== "off" || wanted);
   const encrypted = mayEncrypt && (wanted || policy === "required");
   const encryption = encrypted ? "mls" : undefined;
   return (
     <Dialog title={t.newConversation}>
       <div class="segments">
-        {KINDS.filter((name) => name !== "channel" || hasFeature("channels")).map((name) => (
+        {KINDS.filter(isOffered).map((name) => (
           <button
             key={name}
             type="button"
@@ -52,6 +56,11 @@ export function NewConversation({ open = false }) {
   );
 }
 
+function isOffered(kind: (typeof KINDS)[number]): boolean {
+  if (kind === "direct") return may("create_direct");
+  return may("create_group") && (kind === "group" || hasFeature("channels"));
+}
+
 interface GroupProps {
   kind: "group" | "channel";
   encryption?: "mls";
@@ -60,7 +69,7 @@ interface GroupProps {
 
 function NewGroup({ kind, encryption, open }: GroupProps) {
   const [isOpen, setOpen] = useState(open);
-  const mayOpen = hasDirectory.value && !encryption;
+  const mayOpen = hasDirectory.value && !encryption && may("invite");
   const people = useChosenPeople();
   const regions = Object.fromEntries(
     config.value?.edges.map(({ region }) => [region, region]) ?? [],

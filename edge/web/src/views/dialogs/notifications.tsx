@@ -1,5 +1,6 @@
 // The notification settings. The level belongs to the account, and the rest to this browser.
 
+import { isEmbedded } from "../../embed/host.ts";
 import { chime, quietHours, sound } from "../../model/alerts.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { ownProfile, update } from "../../model/people.ts";
@@ -10,13 +11,6 @@ import { Select, Switch } from "../controls/form.tsx";
 const NIGHT = { from: "22:00", to: "07:00" };
 
 export function NotificationSettings() {
-  const setSound = (on: boolean) => {
-    sound.value = on;
-    chime("urgent");
-  };
-  const setQuiet = (on: boolean) => {
-    quietHours.value = on ? NIGHT : undefined;
-  };
   return (
     <section>
       <h3>{t.notifications}</h3>
@@ -28,6 +22,21 @@ export function NotificationSettings() {
           onChange={(notify) => toastOnError(update({ settings: { notify } }))}
         />
       )}
+      {!isEmbedded && <BrowserAlerts />}
+    </section>
+  );
+}
+
+function BrowserAlerts() {
+  const setSound = (on: boolean) => {
+    sound.value = on;
+    chime("urgent");
+  };
+  const setQuiet = (on: boolean) => {
+    quietHours.value = on ? NIGHT : undefined;
+  };
+  return (
+    <>
       {canNotify && (
         <Switch
           label={t.systemNotifications}
@@ -48,7 +57,7 @@ export function NotificationSettings() {
           {t.quietTimesEqual}
         </p>
       )}
-    </section>
+    </>
   );
 }
 

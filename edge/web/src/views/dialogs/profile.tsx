@@ -6,6 +6,7 @@ import { hasFeature } from "../../identity/config.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { toastOnError } from "../../model/notices.ts";
 import {
+  APP,
   distinguishingHandle,
   ERASED,
   nameOf,
@@ -13,6 +14,7 @@ import {
   profile,
   watch,
 } from "../../model/people.ts";
+import { mayWriteTo } from "../../model/rights.ts";
 import { t } from "../../text/language.ts";
 import { ActionChips } from "../controls/action-chips.tsx";
 import { Avatar } from "../controls/avatar.tsx";
@@ -23,12 +25,12 @@ import { restrictionsOn } from "../details/members.tsx";
 import { openDirect } from "./new-conversation.tsx";
 
 export function Profile({ user, conversation }: { user: string; conversation?: Conversation }) {
-  const isOther = user !== me && user !== ERASED && !user.startsWith("hook:");
+  const isOther = ![me, ERASED, APP].includes(user) && !user.startsWith("hook:");
   useEffect(() => watch(isOther ? [user] : []), [user]);
   const group = conversation?.group.value;
   const member = group?.members.find(({ user_id }) => user_id === user);
   const facts = [
-    profile(user)?.bot && t.bot,
+    user === APP ? t.app.hint : profile(user)?.bot && t.bot,
     member && group?.kind !== "direct" && t.roles[member.role],
     isOther && presenceText(user),
   ];
@@ -52,7 +54,7 @@ export function Profile({ user, conversation }: { user: string; conversation?: C
           <bdi>{user}</bdi>
         </details>
       )}
-      {isOther && (
+      {isOther && mayWriteTo(user) && (
         <button type="button" class="button primary" onClick={() => toastOnError(openDirect(user))}>
           {t.writeMessage}
         </button>

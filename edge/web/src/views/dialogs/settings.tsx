@@ -3,6 +3,7 @@
 import type { MePayload, PatchUserSettings } from "@hearth/client";
 import type { Signal } from "@preact/signals";
 import { account, signOut } from "../../connection/session.ts";
+import { isEmbedded } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { layout } from "../../model/appearance.ts";
 import { usesEncryption } from "../../model/inbox.ts";
@@ -16,6 +17,7 @@ import {
   update,
 } from "../../model/people.ts";
 import { disablePush } from "../../model/push.ts";
+import { may } from "../../model/rights.ts";
 import { readRoles } from "../../model/roles.ts";
 import { navigate, paths } from "../../route.ts";
 import { storedSignal } from "../../storage/local.ts";
@@ -39,35 +41,50 @@ const theme = storedSignal<keyof typeof t.themes>("theme", "system");
 theme.subscribe((name) => document.documentElement.setAttribute("data-theme", name));
 
 export function Settings() {
-  const { offline: _, ...choices } = t.presence;
   const profile = ownProfile.value;
   return (
     <Dialog title={t.settings}>
-      {profile && hasFeature("media") && (
+      {profile && may("edit_profile") && hasFeature("media") && (
         <div class="portrait">
           <Avatar user={profile.user_id} />
           <AvatarEditor current={profile.avatar_media_id} save={update} />
         </div>
       )}
-      {profile && (
+      {profile && may("edit_profile") && (
         <Form action={t.saveProfile} onSubmit={(values) => update(values).then(close)}>
           <Field label={t.displayName} name="display_name" initial={profile.display_name} />
           <Field label={t.statusText} name="status_text" initial={profile.status_text} />
         </Form>
       )}
       <NotificationSettings />
-      <section>
-        <h3>{t.thisDevice}</h3>
-        <Select label={t.showMeAs} options={choices} {...bindSignal(availability)} />
-        <Select label={t.theme} options={t.themes} {...bindSignal(theme)} />
-        <Select label={t.layout} options={t.layouts} {...bindSignal(layout)} />
-        <LanguageSelect />
-        <button type="button" class="setting" onClick={() => show(<EncryptionSettings />)}>
-          {t.e2ee.title}
-          <Icon name="lock" />
-        </button>
-      </section>
+      {!isEmbedded && <ThisDevice />}
       {profile && <Privacy profile={profile} />}
+      {!isEmbedded && <OwnAccount />}
+    </Dialog>
+  );
+}
+
+function ThisDevice() {
+  const { offline: _, ...choices } = t.presence;
+  return (
+    <section>
+      <h3>{t.thisDevice}</h3>
+      <Select label={t.showMeAs} options={choices} {...bindSignal(availability)} />
+      <Select label={t.theme} options={t.themes} {...bindSignal(theme)} />
+      <Select label={t.layout} options={t.layouts} {...bindSignal(layout)} />
+      <LanguageSelect />
+      <button type="button" class="setting" onClick={() => show(<EncryptionSettings />)}>
+        {t.e2ee.title}
+        <Icon name="lock" />
+      </button>
+    </section>
+  );
+}
+
+function OwnAccount() {
+  return (
+    <>
+      {" "}
       {account.username && (
         <section>
           <h3>{t.account.signedInAs(isolate(account.username))}</h3>
@@ -100,7 +117,7 @@ export function Settings() {
       >
         {t.signOut}
       </button>
-    </Dialog>
+    </>
   );
 }
 

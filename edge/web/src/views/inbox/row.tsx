@@ -4,10 +4,11 @@ import { isEncrypted } from "../../model/encryption.ts";
 import { isMuted, isUnread, type Row, title, unread } from "../../model/inbox.ts";
 import { excerpt, privateMentions } from "../../model/mentions.ts";
 import { failures } from "../../model/outbox.ts";
-import { distinguishingHandle, isBlocked, nameOf } from "../../model/people.ts";
+import { APP, distinguishingHandle, isBlocked, nameOf } from "../../model/people.ts";
 import { typingUsers } from "../../model/typing.ts";
 import { openId, paths } from "../../route.ts";
 import { isolate, t } from "../../text/language.ts";
+import { foldName } from "../../text/names.ts";
 import { formatShort } from "../../text/time.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
 import { Badge } from "../controls/badge.tsx";
@@ -88,5 +89,7 @@ function withoutText(id: string, { deleted, attachment_count }: NonNullable<Row[
 }
 
 function shortName(user: string) {
-  return distinguishingHandle(user) ? nameOf(user) : nameOf(user).split(" ")[0];
+  const [first = ""] = nameOf(user).split(" ");
+  const isAmbiguous = distinguishingHandle(user) || foldName(first) === foldName(nameOf(APP));
+  return user === APP || isAmbiguous ? nameOf(user) : first;
 }

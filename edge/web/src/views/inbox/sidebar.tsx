@@ -2,10 +2,12 @@
 
 import { useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
+import { isEmbedded } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import * as inbox from "../../model/inbox.ts";
 import { nameOf, ownPresence, ownProfile } from "../../model/people.ts";
+import { mayCreate } from "../../model/rights.ts";
 import { isAdmin } from "../../model/roles.ts";
 import { navigate, openId, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
@@ -31,18 +33,18 @@ export function Sidebar() {
   return (
     <nav class="sidebar" aria-label={t.conversations}>
       <header>
-        <h1>
-          <a href={paths.home}>Hearth</a>
-        </h1>
+        <h1>{isEmbedded ? t.conversations : <a href={paths.home}>Hearth</a>}</h1>
         {hasFeature("search") && (
           <IconButton icon="search" label={t.searchMessages} onClick={showSearch} />
         )}
-        <IconButton
-          icon="plus"
-          class="primary"
-          label={t.newConversation}
-          onClick={() => show(<NewConversation />)}
-        />
+        {mayCreate() && (
+          <IconButton
+            icon="plus"
+            class="primary"
+            label={t.newConversation}
+            onClick={() => show(<NewConversation />)}
+          />
+        )}
       </header>
       {inbox.usesEncryption() && !isEncrypted(openId() ?? "") && <SetUpNotice />}
       <Inbox />

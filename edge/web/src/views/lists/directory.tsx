@@ -13,6 +13,7 @@ import {
   readDirectory,
   watch,
 } from "../../model/people.ts";
+import { may, mayWriteTo } from "../../model/rights.ts";
 import { paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { Avatar, ConversationAvatar } from "../controls/avatar.tsx";
@@ -42,7 +43,7 @@ export function Groups() {
     </button>
   );
   return (
-    <Frame name="groups" action={create}>
+    <Frame name="groups" action={may("create_group") && create}>
       {field}
       <Items pages={pages} empty={query ? t.noHits : t.noGroups}>
         {(group) => <Group key={group.conversation_id} {...group} />}
@@ -131,7 +132,7 @@ function Person({ user }: { user: string }) {
           <bdi class="hint clip">{facts.filter(Boolean).join(" · ")}</bdi>
         </span>
       </button>
-      {user !== me && (
+      {user !== me && mayWriteTo(user) && (
         <button
           type="button"
           class="chip"

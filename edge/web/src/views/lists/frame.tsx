@@ -3,6 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { online } from "../../connection/session.ts";
+import { autoFocus } from "../../model/focus.ts";
 import { errorText } from "../../model/notices.ts";
 import { Pages, type ReadPage } from "../../model/pages.ts";
 import { type ListName, navigate, paths } from "../../route.ts";
@@ -24,7 +25,7 @@ export function Frame({ name, action, children }: FrameProps) {
   useLayoutEffect(() => {
     // On a touch screen, the keyboard would cover the list.
     const field = !matchMedia("(pointer: coarse)").matches && ref.current?.querySelector("input");
-    (field || ref.current)?.focus();
+    autoFocus(field || ref.current);
   }, []);
   return (
     <section ref={ref} class="pane listing" aria-label={t.lists[name]} tabIndex={-1}>

@@ -2,11 +2,14 @@
 
 import type { MessagePayload as Message } from "@hearth/client";
 import { http, me, state } from "../../connection/session.ts";
+import { isEmbedded, onlyConversation } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { reaction } from "../../model/changes.ts";
 import { withNames } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { enqueue } from "../../model/outbox.ts";
+import { APP } from "../../model/people.ts";
+import { may } from "../../model/rights.ts";
 import { navigate, paths } from "../../route.ts";
 import { isUndecrypted } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
@@ -49,21 +52,27 @@ export function actionsOf(
   const reactors = () => showReactors(conversation, message);
   const report = () => show(<Report id={id} message={message} />);
   const mayThread = hasFeature("threads") && mayPost && !timeline.thread;
-  const mayEdit = hasFeature("edits") && mayPost && own && !message.body_kind;
-  const mayReport = hasFeature("moderation") && !own && !isUndecrypted(message);
-  const mayDelete = hasFeature("edits") && (own || conversation.canModerate.value);
+  const mayEdit = hasFeature("edits") && may("edit") && mayPost && own && !message.body_kind;
+  const mayReport =
+    hasFeature("moderation") && !own && message.sender !== APP && !isUndecrypted(message);
+  const mayDelete =
+    hasFeature("edits") &&
+    may("delete") &&
+    !conversation.frozen.value &&
+    (own || conversation.canModerate.value);
+  const hasInbox = !onlyConversation.value;
   const all: (Action | false)[] = [
     hasFeature("reactions") &&
-      !conversation.muted.value && { key: "A", icon: "smile", label: t.react, run: react },
+      !conversation.isReadOnly.value && { key: "A", icon: "smile", label: t.react, run: react },
     mayPost && { key: "R", icon: "reply", label: t.reply, run: () => draft.reply(seq) },
     mayThread && { key: "T", icon: "thread", label: t.replyInThread, run: thread },
     mayEdit && { key: "E", icon: "edit", label: t.edit, run: () => draft.edit(message) },
     hasFeature("pins") &&
       mayPost && { key: "P", icon: "pin", label: pinned ? t.unpin : t.pin, run: pin },
     { key: "C", icon: "copy", label: t.copy, run: copy },
-    { key: "L", icon: "link", label: t.copyLink, run: copyLink },
-    !message.body_kind && { key: "S", icon: "forward", label: t.forward, run: forward },
-    { key: "U", icon: "unread", label: t.markUnread, run: markUnread },
+    !isEmbedded && { key: "L", icon: "link", label: t.copyLink, run: copyLink },
+    !message.body_kind && hasInbox && { key: "S", icon: "forward", label: t.forward, run: forward },
+    hasInbox && { key: "U", icon: "unread", label: t.markUnread, run: markUnread },
     Boolean(message.reactions?.length) && { icon: "group", label: t.whoReacted, run: reactors },
     mayReport && { key: "F", icon: "flag", label: t.report, run: report },
     mayDelete && { key: "D", icon: "trash", label: t.delete, run: remove },

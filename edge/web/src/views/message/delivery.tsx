@@ -34,8 +34,15 @@ export function DeliveryLine(props: Props) {
   );
 }
 
-/** Explains why an encrypted message waits, or names the members who cannot read it. */
+/** Explains why a message waits, or names the members who cannot decrypt it. */
 export function DeliveryWarning({ conversation: { id, recipients }, message, entry }: Props) {
+  if (entry?.error?.code === "check_unavailable")
+    return (
+      <p class="delivery-warning">
+        {t.errors.check_unavailable}
+        <Discard entry={entry} />
+      </p>
+    );
   // Only the first entry has the reason, which holds up those after it too.
   const wait =
     entry?.status === "queued" &&
@@ -46,9 +53,7 @@ export function DeliveryWarning({ conversation: { id, recipients }, message, ent
         {wait.reason === "approval"
           ? t.e2ee.waiting.approval
           : t.e2ee.waiting[wait.reason](listNames(wait.users))}
-        <button type="button" class="chip" onClick={() => tabs.call("discard", entry.id)}>
-          {t.discard}
-        </button>
+        <Discard entry={entry} />
       </p>
     );
   const users = (recipients?.excludedFrom(message.seq) ?? [])
@@ -56,6 +61,20 @@ export function DeliveryWarning({ conversation: { id, recipients }, message, ent
     .map(({ user }) => user);
   if (users.length === 0 || message.deleted) return null;
   return <p class="delivery-warning">{t.e2ee.cannotRead(listNames(users))}</p>;
+}
+
+/** An entry that is in flight cannot be discarded. */
+function Discard({ entry: { id, status } }: { entry: OutboxEntry }) {
+  return (
+    <button
+      type="button"
+      class="chip"
+      disabled={status === "sending"}
+      onClick={() => tabs.call("discard", id)}
+    >
+      {t.discard}
+    </button>
+  );
 }
 
 function deliveryStatus({ conversation, message: { seq, thread, body_kind }, entry }: Props): {

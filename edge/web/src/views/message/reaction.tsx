@@ -40,10 +40,11 @@ export function Reaction({ conversation, message, emoji, count, me }: Props) {
       type="button"
       class="chip"
       aria-pressed={me}
+      aria-disabled={conversation.frozen.value || undefined}
       title={names && (count > users.length ? `${names} +${count - users.length}` : names)}
       onMouseEnter={() => setHovered(true)}
       onMouseLeave={() => setHovered(false)}
-      onClick={() => toggleReaction(conversation.id, message, emoji)}
+      onClick={() => conversation.frozen.value || toggleReaction(conversation.id, message, emoji)}
       onContextMenu={(event) => {
         event.preventDefault();
         showReactors(conversation, message, emoji);

@@ -9,7 +9,7 @@ import { isCompact } from "../../model/appearance.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import { mentionsMe } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { isBlocked, nameOf } from "../../model/people.ts";
+import { APP, isBlocked, nameOf } from "../../model/people.ts";
 import type { Row } from "../../model/rows.ts";
 import { unreadThread } from "../../model/threads.ts";
 import { paths } from "../../route.ts";
@@ -68,6 +68,7 @@ export const MessageRow = memo((props: Props) => {
       aria-labelledby={id}
       aria-posinset={(!inThread && message.seq) || undefined}
       aria-setsize={-1}
+      aria-busy={props.isStreaming}
       data-found={highlight && seq === message.seq}
       onFocusIn={() => {
         setFocused(true);
@@ -181,7 +182,11 @@ function Byline({ pane, message: { sender, username, bot } }: Props) {
       onClick={() => showProfile(sender, pane.conversation)}
     >
       {username ? <bdi class="clip">{username}</bdi> : <Name user={sender} />}
-      {bot && <span class="tag">{t.bot}</span>}
+      {sender === APP ? (
+        <span class="tag official">{t.app.badge}</span>
+      ) : (
+        bot && <span class="tag">{t.bot}</span>
+      )}
     </button>
   );
 }

@@ -28,6 +28,8 @@ export class Inbound {
       const earlier = Promise.all(this.#tails.values());
       this.#enqueue("", [frame], () => earlier.then(() => [frame]));
     } else if (frame && isEncrypted(id)) {
+      // Drafts are never encrypted, so this one is forged.
+      if (frame.type === "typing") delete frame.payload.draft;
       this.#addToBatch(id, frame);
     } else {
       this.#emit(frame);

@@ -1,12 +1,14 @@
-//! `hearth admin keys`: manages the signing keys shared by all edges of a mesh.
+//! `hearth admin keys`: creates the signing keys of edges and applications.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use auth::{DevIssuer, StreamKey};
+use auth::{AppKey, DevIssuer, StreamKey};
 use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
 use control_api::out;
+use wire::TenantId;
 
-/// Manage the token signing keys shared by all edges
+/// Manage the token signing keys of edges and applications
 #[derive(Subcommand, Debug)]
 #[command(after_help = "Example:\n  hearth admin keys init --dir keys")]
 pub(crate) enum Command {
@@ -27,6 +29,25 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// Create app.pem and app.jwks for an application's backend, and print the entry for the world
+    /// file. Existing files are kept
+    #[command(
+        after_help = "Example:\n  hearth admin keys app --out shop-keys --tenant shop --issuer https://shop.example >> world.toml\nOnly the backend needs app.pem, and edges need only app.jwks."
+    )]
+    App {
+        /// Directory in which to create the files
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// The application's tenant
+        #[arg(long, value_name = "TENANT")]
+        tenant: TenantId,
+        /// The iss claim of the application's tokens. Hearth never requests this URL
+        #[arg(long, value_name = "URL", value_parser = NonEmptyStringValueParser::new())]
+        issuer: String,
+        /// Print the entry and the path of the private key as JSON
+        #[arg(long)]
+        json: bool,
+    },
 }
 
 /// Runs `hearth admin keys`.
@@ -34,10 +55,39 @@ pub(crate) enum Command {
 /// # Errors
 /// Fails if the directory is not writable or contains an invalid key file.
 pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
-    let Command::Init { dir, dev, json } = command;
+    match command {
+        Command::Init { dir, dev, json } => init(dir, *dev, *json),
+        Command::App { out, tenant, issuer, json } => app(out, tenant, issuer, *json),
+    }
+}
+
+fn app(dir: &Path, tenant: &TenantId, issuer: &str, json: bool) -> anyhow::Result<()> {
+    let dir = std::path::absolute(dir)?;
+    let key_file = dir.join(AppKey::PEM_FILE).display().to_string();
+    let jwks_file = dir.join(AppKey::JWKS_FILE).display().to_string();
+    let has_existed = Path::new(&key_file).exists();
+    AppKey::load_or_create(&dir)?;
+    if has_existed {
+        out::note(format_args!("kept the existing {key_file}; a new key needs another --out"));
+    }
+    let entry = serde_json::json!({
+        "url": issuer, "tenant": tenant, "jwks_file": jwks_file, "app": true, "key_file": key_file,
+    });
+    if json {
+        return Ok(out::json(&entry)?);
+    }
+    out::line("\n[[issuer]]")?;
+    // These JSON values are valid TOML too.
+    for key in ["url", "tenant", "jwks_file", "app"] {
+        out::line(format_args!("{key} = {}", entry[key]))?;
+    }
+    Ok(())
+}
+
+fn init(dir: &Path, dev: bool, json: bool) -> anyhow::Result<()> {
     let stream = StreamKey::load_or_create(dir)?.public_key().kid();
-    let dev = if *dev { Some(DevIssuer::load_or_create(dir)?.public_key().kid()) } else { None };
-    if *json {
+    let dev = if dev { Some(DevIssuer::load_or_create(dir)?.public_key().kid()) } else { None };
+    if json {
         return Ok(out::json(&serde_json::json!({ "stream": stream, "dev": dev }))?);
     }
     let dir = dir.display();

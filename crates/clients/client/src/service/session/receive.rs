@@ -280,6 +280,9 @@ impl Service {
                 RejectOutcome::Retrying if error.code == ErrorCode::RateLimited => {
                     self.emit(Event::RateLimited { retry_after: retry_after.unwrap_or_default() });
                 }
+                RejectOutcome::Retrying if error.code == ErrorCode::CheckUnavailable => {
+                    self.emit(Event::Error(error));
+                }
                 RejectOutcome::Retrying | RejectOutcome::Unknown => {}
             }
         } else if let Some(id) = request_number(envelope, 's') {

@@ -277,8 +277,9 @@ impl Service {
         let failed_id = envelope.conversation_id.as_deref().and_then(|text| text.parse().ok());
         // A rejected `resume` immediately falls back to a `sync`.
         let is_resume = state.syncs.resume == Some(id) && failed_id.is_none();
-        let is_former = error.code == ErrorCode::NotAMember
-            && failed_id.is_some_and(|conversation| self.retry_as_former(conversation, id));
+        let is_former = failed_id.is_some_and(|conversation: ConversationId| {
+            error.code == conversation.non_member_code() && self.retry_as_former(conversation, id)
+        });
         let retry = is_resume
             || error.code.is_retryable()
             || error.code == ErrorCode::Internal

@@ -5,6 +5,7 @@
 use wire::change::{JoinPolicy, RestrictionKind, Setting};
 
 use super::amend::{delete, edit, react, read};
+use super::freeze::freeze;
 use super::open::{JOIN, set_policy};
 use super::reactions::remove;
 use super::restrictions::restrict;
@@ -163,6 +164,52 @@ fn a_successor_that_does_not_commit_requests_without_effect_is_caught() {
     let caught = REQUESTS.map(|it| violations(it, |side| side.has_forks = false) > 0);
     // Edits and reactions are always committed.
     assert_eq!(caught, [true, true, false, false, false, false, true, true, true, true]);
+}
+
+/// Returns whether a freeze after the fork loses a request from before it. `recover` gets the frozen
+/// survivor and the stranded changes.
+fn is_lost_by_freeze(
+    by: &str,
+    request: &Command,
+    recover: impl Fn(&mut Side, &[Recorded]),
+) -> bool {
+    let mut lost = Side::new();
+    lost.run("ann", set_policy(JoinPolicy::Open));
+    let (mut survivor, fork) = (lost.successor(), lost.log.len());
+    lost.run(by, request.clone());
+    survivor.run("app:", freeze(true));
+    recover(&mut survivor, &lost.log[fork..]);
+    lost.run("app:", freeze(true));
+    (survivor.visible(), survivor.state.head_seq) != (lost.visible(), lost.state.head_seq)
+}
+
+#[test]
+fn a_freeze_does_not_stop_the_salvage_of_earlier_changes() {
+    let mut requests = Vec::from(REQUESTS.map(|request| ("ann", request("l", true))));
+    let leave = UserCommand::Leave { barred: Vec::new() };
+    requests.extend([("bob", send("l", "promise")), ("eve", JOIN.into()), ("ann", leave.into())]);
+    for (by, request) in requests {
+        assert!(!is_lost_by_freeze(by, &request, Side::salvage), "{request:?}");
+        // The mutant authorizes the request again.
+        assert!(
+            is_lost_by_freeze(by, &request, |side, _| side.run(by, request.clone())),
+            "{request:?}"
+        );
+    }
+}
+
+#[test]
+fn a_stranded_freeze_applies_unless_it_was_lifted_since() {
+    for is_lifted in [false, true] {
+        let mut lost = Side::new();
+        let mut survivor = lost.successor();
+        lost.run("app:", freeze(true));
+        if is_lifted {
+            survivor.run("app:", freeze(false));
+        }
+        survivor.salvage(&lost.log[1..]);
+        assert!(survivor.state.settings.has_value(&Setting::Frozen(!is_lifted)));
+    }
 }
 
 #[test]

@@ -70,3 +70,19 @@ fn another_tenant_can_neither_post_nor_remove() {
         assert_eq!(code(decision), ErrorCode::NotFound);
     }
 }
+
+#[test]
+fn the_backend_of_another_tenant_may_do_nothing() {
+    let foreign = Actor::app(TenantId::new("other").unwrap());
+    for action in crate::rights::Action::ALL {
+        let refusal = group().authorize(&foreign, *action, NOW).unwrap_err();
+        assert_eq!(refusal.code, ErrorCode::NotFound, "{action:?}");
+    }
+}
+
+#[test]
+fn the_backend_cannot_freeze_a_group_that_does_not_exist() {
+    let mut empty = Conversation::empty(id(ConversationKind::Group, [7; 16]));
+    let freeze = UserCommand::ChangeSettings(vec![wire::change::Setting::Frozen(true)]);
+    assert_eq!(code(run(&mut empty, "app:", freeze)), ErrorCode::NotFound);
+}

@@ -136,3 +136,23 @@ fn a_group_created_in_the_lost_region_is_recovered_with_its_messages() {
     assert_eq!(recover(&mut away, created, 1), []);
     assert_eq!(away.head_seq(), 1);
 }
+
+#[test]
+fn the_stranded_changes_of_the_backend_are_recovered_without_a_membership() {
+    let (mut home, mut away) = forked();
+    let roles = vec![(user("bob"), Role::Admin)];
+    let change = UserCommand::ChangeMembers {
+        add: vec![user("cid")],
+        remove: vec![],
+        roles,
+        barred: vec![],
+    };
+    let stranded = [run(&mut home, "app:", send("m1", "paid")), run(&mut home, "app:", change)];
+    for name in ["bob", "ann"] {
+        run(&mut away, name, UserCommand::Leave { barred: vec![] });
+    }
+    for decision in stranded {
+        assert_eq!(recover(&mut away, decision, 2).len(), 1);
+    }
+    assert_eq!(Vec::from_iter(away.members().keys()), [&user("cid")]);
+}

@@ -1,0 +1,66 @@
+//! The tokens of an application's backend.
+
+use hearth_auth::{
+    AuthError, ClaimMapping, Claims, Jwks, StreamKey, TenantIssuer, Verifier, VerifierOptions,
+};
+use jsonwebtoken::{Algorithm, Header};
+use serde_json::{Value, json};
+
+use crate::common::{ACME, NOW_MS, claims_with, ed25519, mesh, public_ed25519, sign, tenant, user};
+
+fn app_mapping(user_prefix: &str) -> ClaimMapping {
+    ClaimMapping { app: true, user_prefix: user_prefix.into(), ..ClaimMapping::default() }
+}
+
+/// Verifies a token without a `kid`, signed with key 1, against the keys with these seeds.
+fn verify(mapping: ClaimMapping, seeds: &[u8], claims: &Value) -> Result<Claims, AuthError> {
+    let keys: Vec<Value> = seeds.iter().map(|it| public_ed25519(*it, &it.to_string())).collect();
+    let jwks = Jwks::parse(&json!({"keys": keys}).to_string()).ok();
+    let verifier = Verifier::new(VerifierOptions {
+        tenants: vec![tenant("acme")],
+        issuers: vec![TenantIssuer { tenant: tenant("acme"), issuer: ACME.into(), jwks, mapping }],
+        dev: None,
+        stream: StreamKey::from_seed([2; 32]),
+    });
+    verifier
+        .unwrap()
+        .verify_identity(&sign(&Header::new(Algorithm::EdDSA), claims, &ed25519(1)), NOW_MS)
+}
+
+#[test]
+fn only_an_app_issuer_signs_for_the_backend_and_its_roles_are_fixed() {
+    let mut claims = claims_with("sub", json!("app:"));
+    claims["roles"] = json!(["compliance"]);
+    let mapping = ClaimMapping {
+        roles_claim: Some("/roles".into()),
+        roles: vec!["compliance".into()],
+        ..app_mapping("x-")
+    };
+    let verified = verify(mapping, &[1], &claims).unwrap();
+    assert!(verified.user.is_app());
+    assert_eq!(verified.roles, ["tenant_admin", "moderator"]);
+
+    assert_eq!(
+        verify(ClaimMapping::default(), &[1], &claims).unwrap_err(),
+        AuthError::Claim("sub")
+    );
+    let dev_token = mesh().dev.issue(&tenant("demo"), &user("app:"), None, 60, NOW_MS);
+    assert_eq!(mesh().check(&dev_token).unwrap_err(), AuthError::Claim("sub"));
+}
+
+#[test]
+fn no_other_user_or_device_has_the_prefix_of_the_backend() {
+    for (prefix, claim, value) in
+        [("", "sub", "app:x"), ("app", "sub", ":"), ("", "device", "app:"), ("", "device", "app:x")]
+    {
+        let verified = verify(app_mapping(prefix), &[1], &claims_with(claim, json!(value)));
+        assert_eq!(verified.unwrap_err(), AuthError::Claim(claim));
+    }
+}
+
+#[test]
+fn an_app_key_rotates_without_a_kid() {
+    let claims = claims_with("sub", json!("app:"));
+    let is_valid = |seeds| verify(app_mapping(""), seeds, &claims).is_ok();
+    assert_eq!([&[1, 2][..], &[2, 1], &[2], &[2, 3]].map(is_valid), [true, true, false, false]);
+}

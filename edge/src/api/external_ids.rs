@@ -1,0 +1,186 @@
+//! Finds and creates groups by their [external id](conversation::external_ids).
+//!
+//! A creation has two commits. The first reserves a conversation ID, and the second creates that
+//! group. Each takes effect once, and a later request completes a creation that was interrupted.
+
+use std::time::Duration;
+
+use axum::Json as JsonResponse;
+use conversation::external_ids;
+use conversation::rights;
+use conversation::sequencer::{Conversation, check_external_id};
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use tasks::Backoff;
+use tasks::clock::unix_ms;
+use tokio::time::Instant;
+use wire::change::Setting;
+use wire::client::event::GroupPayload;
+use wire::client::http::CreateGroup;
+use wire::command::{Actor, Answer, Query, Refusal, TableWrite, UserCommand, View};
+use wire::{ConversationId, Durability, ErrorCode};
+
+use super::conversations::{VIEW, new_group};
+use super::group_ids::NewGroup;
+use crate::client::mqtt::table_write;
+use crate::extract::{User, user_ids};
+use crate::known_users;
+use crate::problem::{Refused, internal};
+use crate::route::OwnerRequest;
+use crate::shared::Shared;
+
+/// For this long after a reservation, a request for a different group waits for the reserved one.
+const CREATION_WAIT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Reservation {
+    id: ConversationId,
+    ts_ms: u64,
+}
+
+/// The table entry of one external id.
+pub(super) struct IndexEntry<'a> {
+    shared: &'a Shared,
+    app: &'a Actor,
+    table_id: ConversationId,
+    table: String,
+    key: String,
+}
+
+/// Handles a `POST /v1/groups` that has an external id.
+pub(super) async fn create(
+    shared: &Shared,
+    user: &User,
+    external_id: &str,
+    request: &CreateGroup,
+) -> Result<(StatusCode, JsonResponse<GroupPayload>), Refused> {
+    rights::check_app(&user.actor)?;
+    let entry = IndexEntry::new(shared, &user.actor, external_id)?;
+    let own = Setting::ExternalId { text: external_id.into(), nonce: rand::random() };
+    let view = match entry.find().await? {
+        Some(view) => view,
+        None => Box::pin(entry.create(user, request, own.clone())).await?,
+    };
+    // The owner's response cannot decide this, because a command is resent after a takeover.
+    let status = if view.settings.contains(&own) { StatusCode::CREATED } else { StatusCode::OK };
+    Ok((status, JsonResponse(shared.dispatcher.encoder.group(&view))))
+}
+
+impl<'a> IndexEntry<'a> {
+    pub(super) fn new(
+        shared: &'a Shared,
+        app: &'a Actor,
+        external_id: &str,
+    ) -> Result<Self, Refusal> {
+        check_external_id(external_id)?;
+        let key = external_ids::key(&app.tenant, external_id);
+        let table = external_ids::table(&key).ok_or_else(internal)?;
+        let table_id = shared.env.world.table_id(&app.tenant, &table);
+        let table_id =
+            table_id.ok_or_else(|| Refusal::new(ErrorCode::Forbidden, "tenant not served here"))?;
+        Ok(Self { shared, app, table_id, table, key })
+    }
+
+    /// Returns the group, unless it is erased or has not been created.
+    pub(super) async fn find(&self) -> Result<Option<Box<View>>, Refusal> {
+        let Some(reservation) = self.read().await? else { return Ok(None) };
+        self.view(reservation.id).await
+    }
+
+    /// Returns the group that this request or a concurrent one has created.
+    async fn create(
+        &self,
+        user: &User,
+        request: &CreateGroup,
+        external_id: Setting,
+    ) -> Result<Box<View>, Refused> {
+        let Self { shared, app, .. } = *self;
+        let (group, home) = new_group(shared, user, request)?;
+        let group = NewGroup { key: None, ..group };
+        let wanted = group.id_in(&shared.env.world, home).ok_or_else(|| group.not_offered())?;
+        let wanted = wanted.with_external_marker(true);
+        let members = user_ids(&request.members)?;
+        let mut settings = request.settings();
+        settings.push(external_id);
+
+        // A reservation is permanent, so an invalid request or a lost home must fail before it.
+        Conversation::empty(wanted).check_group(app, &request.name, &members, &settings)?;
+        known_users::check(&shared.admission, &shared.route, app, &members).await?;
+        if wanted.shard.durability == Durability::Region {
+            self.view(wanted).await?;
+        }
+        user.reauthenticate(shared).await?;
+
+        let reservation = self.reserve(wanted).await?;
+        let id = reservation.id;
+        let is_same_kind = id.kind == wanted.kind && id.is_encrypted() == wanted.is_encrypted();
+        let is_as_requested = is_same_kind
+            && (request.home_region.is_none() || id.shard.home == home)
+            && (request.durability.is_none() || id.shard.durability == wanted.shard.durability);
+        if !is_as_requested && let Some(view) = self.wait_for(reservation).await? {
+            return Ok(view);
+        }
+        if !is_same_kind {
+            return Err(conflict(
+                "was erased, or was first requested with another kind or encryption",
+            ));
+        }
+        let command =
+            UserCommand::CreateGroup { name: request.name.as_str().into(), members, settings };
+        let answer = shared.route.command(id, app.clone(), command).await;
+        found(answer)?.ok_or_else(|| conflict("was erased"))
+    }
+
+    async fn read(&self) -> Result<Option<Reservation>, Refusal> {
+        let query = Query::Entries { prefix: self.key.as_str().into(), after: None, limit: 1 };
+        let answer = self.shared.route.query(self.table_id, Some(self.app.clone()), query).await?;
+        let Answer::Entries { mut entries, .. } = answer else { return Err(internal()) };
+        let value = entries.pop().and_then(|entry| entry.value);
+        value.map(|value| serde_json::from_slice(&value).map_err(|_| internal())).transpose()
+    }
+
+    /// Reserves `id` unless the entry exists, and returns the reservation that it then has.
+    async fn reserve(&self, id: ConversationId) -> Result<Reservation, Refusal> {
+        let reservation = Reservation { id, ts_ms: unix_ms() };
+        let value = serde_json::to_vec(&reservation).map_err(|_| internal())?;
+        let write = table_write(&self.key, Some(value.into()), Some(0));
+        let write = TableWrite { table: self.table.as_str().into(), ..write };
+        let request = OwnerRequest::Write(self.app.clone(), write);
+        match self.shared.route.call(self.table_id, request).await {
+            Err(refusal) if refusal.code == ErrorCode::Conflict => {
+                self.read().await?.ok_or_else(internal)
+            }
+            written => written.map(|_| reservation),
+        }
+    }
+
+    /// Waits for the request that made a reservation to create its group.
+    async fn wait_for(&self, reservation: Reservation) -> Result<Option<Box<View>>, Refusal> {
+        let age = Duration::from_millis(unix_ms().saturating_sub(reservation.ts_ms));
+        let deadline = Instant::now() + CREATION_WAIT.saturating_sub(age);
+        let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
+        loop {
+            let view = self.view(reservation.id).await?;
+            if view.is_some() || Instant::now() >= deadline {
+                return Ok(view);
+            }
+            backoff.pause().await;
+        }
+    }
+
+    async fn view(&self, id: ConversationId) -> Result<Option<Box<View>>, Refusal> {
+        found(self.shared.route.query(id, Some(self.app.clone()), VIEW).await)
+    }
+}
+
+fn found(answer: Result<Answer, Refusal>) -> Result<Option<Box<View>>, Refusal> {
+    if answer.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotFound) {
+        return Ok(None);
+    }
+    let Answer::View { view, .. } = answer? else { return Err(internal()) };
+    Ok(Some(view))
+}
+
+fn conflict(reason: &str) -> Refused {
+    Refused::new(ErrorCode::Conflict, format!("the group with this external_id {reason}"))
+}

@@ -1,0 +1,216 @@
+//! Reports to the audit log which conversations a tenant's backend reads, and as whom it acts.
+//!
+//! Each is reported once an hour. Reports are batched and retried in the background, so no request
+//! waits for them. While a tenant's backlog is full, an access that needs a report is rejected.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher as _, RandomState};
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Duration;
+
+use lru::LruCache;
+use parking_lot::Mutex;
+use serde_json::json;
+use shard_client::calls;
+use tasks::Backoff;
+use tasks::clock::unix_ms;
+use telemetry::queue;
+use tokio::time::{Instant, sleep};
+use wire::command::{Actor, Refusal};
+use wire::service::{
+    AppAccess, AppAccesses, CallHead, READ_HEADER, REPORT_APP_ACCESSES, STORED_LISTS,
+};
+use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
+
+use crate::env::Env;
+use crate::problem::internal;
+
+const INTERVAL_MS: u64 = 3_600_000;
+/// The accesses that are remembered for each tenant. An evicted one is reported again.
+const REPORTED_MAX: NonZeroUsize = NonZeroUsize::new(262_144).expect("the value is non-zero");
+/// Maximum number of a tenant's accesses that wait for a batch.
+const BACKLOG_MAX: usize = 65_536;
+const BATCH_MAX: usize = 256;
+const BATCH_DELAY: Duration = Duration::from_millis(50);
+
+pub(crate) struct AppAudit {
+    env: Arc<Env>,
+    hasher: RandomState,
+    tenants: Mutex<HashMap<TenantId, Accesses>>,
+}
+
+/// The accesses of one tenant's backend.
+struct Accesses {
+    /// The monotonic time of each report. Keyed by a hash, because an edge may not keep a user id
+    /// for an hour.
+    reported_ms: LruCache<u64, u64>,
+    backlog: VecDeque<(u64, AppAccess)>,
+    has_sender: bool,
+}
+
+impl AppAudit {
+    pub(crate) fn new(env: &Arc<Env>) -> Arc<Self> {
+        let audit = Arc::new(Self {
+            env: env.clone(),
+            hasher: RandomState::new(),
+            tenants: Mutex::default(),
+        });
+        queue::track("edge_app_audit", &audit, |audit| {
+            let longest = audit.tenants.lock().values().map(|it| it.backlog.len()).max();
+            (longest.unwrap_or(0), BACKLOG_MAX)
+        });
+        audit
+    }
+
+    /// Records a successful read, if the reader is `app:`.
+    pub(crate) fn record_read(
+        self: &Arc<Self>,
+        reader: &Actor,
+        id: ConversationId,
+    ) -> Result<(), Refusal> {
+        if !reader.is_app() {
+            return Ok(());
+        }
+        self.record(&reader.tenant, self.hasher.hash_one(("read", id)), || AppAccess::Read(id))
+    }
+
+    pub(crate) fn record_act(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+        user: &UserId,
+    ) -> Result<(), Refusal> {
+        let access = || AppAccess::Act(Subject::of(tenant, user));
+        self.record(tenant, self.hasher.hash_one(("act", user)), access)
+    }
+
+    /// Records and removes each [`READ_HEADER`] of a service's reply.
+    pub(crate) fn record_reply(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+        headers: &mut Vec<(String, String)>,
+    ) -> Result<(), Refusal> {
+        for (_, id) in headers.extract_if(.., |(name, _)| name == READ_HEADER) {
+            self.record_read(&Actor::app(tenant.clone()), id.parse().map_err(|_| internal())?)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the audit log has every recorded access.
+    pub(crate) async fn flush(&self, timeout: Duration) {
+        let deadline = Instant::now() + timeout;
+        while self.tenants.lock().values().any(|it| it.has_sender) {
+            if Instant::now() >= deadline {
+                return tracing::warn!("the latest accesses of app: are not in the audit log");
+            }
+            sleep(BATCH_DELAY).await;
+        }
+    }
+
+    fn record(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+        key: u64,
+        access: impl FnOnce() -> AppAccess,
+    ) -> Result<(), Refusal> {
+        let mut tenants = self.tenants.lock();
+        let accesses = tenants.entry(tenant.clone()).or_insert_with(Accesses::new);
+        accesses.push(key, self.env.now_ms(), access)?;
+        if !accesses.has_sender && !accesses.backlog.is_empty() {
+            accesses.has_sender = true;
+            self.env.tasks.spawn_until_stop("app audit", self.clone().send(tenant.clone()));
+        }
+        Ok(())
+    }
+
+    /// Sends a tenant's backlog until it is empty. The audit log stores a repeated entry only once.
+    async fn send(self: Arc<Self>, tenant: TenantId) {
+        let Env { world, mesh, .. } = &*self.env;
+        let head = CallHead::new(STORED_LISTS, REPORT_APP_ACCESSES, tenant.clone());
+        sleep(BATCH_DELAY).await;
+        while let Some(batch) = self.take_batch(&tenant) {
+            let body = json!(batch).to_string();
+            let call =
+                || Box::pin(calls::call(world, mesh, head.clone(), calls::body(body.clone())));
+            let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(3));
+            while let Err(refusal) = call().await.map(drop) {
+                tracing::warn!(%tenant, code = %refusal.code, "failed to audit the accesses of app:");
+                if self.env.lacks_stored_lists(&tenant) {
+                    break;
+                }
+                backoff.pause().await;
+            }
+        }
+    }
+
+    fn take_batch(&self, tenant: &TenantId) -> Option<AppAccesses> {
+        let mut tenants = self.tenants.lock();
+        let Accesses { backlog, has_sender, .. } = tenants.get_mut(tenant)?;
+        *has_sender = !backlog.is_empty();
+        let accesses = backlog.drain(..backlog.len().min(BATCH_MAX)).collect();
+        has_sender.then_some(AppAccesses { accesses })
+    }
+}
+
+impl Accesses {
+    fn new() -> Self {
+        Self {
+            reported_ms: LruCache::sparse(REPORTED_MAX),
+            backlog: VecDeque::new(),
+            has_sender: false,
+        }
+    }
+
+    /// Queues an access unless it was reported within the last hour.
+    fn push(
+        &mut self,
+        key: u64,
+        now_ms: u64,
+        access: impl FnOnce() -> AppAccess,
+    ) -> Result<(), Refusal> {
+        if self.reported_ms.get(&key).is_some_and(|ms| now_ms < ms + INTERVAL_MS) {
+            return Ok(());
+        }
+        if self.backlog.len() >= BACKLOG_MAX {
+            queue::dropped("edge_app_audit");
+            let refusal =
+                Refusal::new(ErrorCode::Overloaded, "the audit log is behind; retry later");
+            return Err(Refusal { retry_after_ms: Some(1_000), ..refusal });
+        }
+        self.reported_ms.put(key, now_ms);
+        self.backlog.push_back((unix_ms(), access()));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn access() -> AppAccess {
+        AppAccess::Act("0".repeat(32).parse().unwrap())
+    }
+
+    #[test]
+    fn an_access_is_reported_once_an_hour() {
+        let mut accesses = Accesses::new();
+        for (now_ms, reports) in
+            [(0, 1), (INTERVAL_MS - 1, 1), (INTERVAL_MS, 2), (INTERVAL_MS + 1, 2)]
+        {
+            accesses.push(1, now_ms, access).unwrap();
+            assert_eq!(accesses.backlog.len(), reports);
+        }
+    }
+
+    #[test]
+    fn a_full_backlog_rejects_only_unreported_accesses() {
+        let mut accesses = Accesses::new();
+        accesses.push(1, 0, access).unwrap();
+        accesses.backlog.resize(BACKLOG_MAX, (0, access()));
+        accesses.push(1, 0, access).unwrap();
+        assert_eq!(accesses.push(2, 0, access).unwrap_err().code, ErrorCode::Overloaded);
+        accesses.backlog.clear();
+        accesses.push(2, 0, access).unwrap();
+        assert_eq!(accesses.backlog.len(), 1);
+    }
+}

@@ -1,0 +1,98 @@
+//! Bounds the checks that a user and a tenant have in progress at an edge.
+
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use limits::{Capacity, Pool, PoolPermit};
+use telemetry::queue;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
+use wire::TenantId;
+
+/// The concurrent checks of one user. More could make the application time out, and so fail open.
+const CHECKS_PER_USER: usize = 8;
+/// A waiting check fails after a period in which none of the user's checks got a verdict.
+const PERIOD: Duration = Duration::from_secs(5);
+const PERIODS_MAX: usize = 6;
+/// The service's share of the channels of a link.
+const CHANNELS: usize = 768;
+
+/// The checks of one user. Their open requests and sessions bound those that wait.
+pub(super) struct Turns {
+    running: Semaphore,
+    verdicts: AtomicU64,
+}
+
+impl Turns {
+    pub(super) fn new() -> Self {
+        Self { running: Semaphore::new(CHECKS_PER_USER), verdicts: AtomicU64::new(0) }
+    }
+
+    /// Waits for a turn, in order of arrival.
+    pub(super) async fn take(&self) -> Option<SemaphorePermit<'_>> {
+        let mut turn = pin!(self.running.acquire());
+        for _ in 0..PERIODS_MAX {
+            let verdicts = self.verdicts.load(Ordering::Relaxed);
+            if let Ok(turn) = timeout(PERIOD, &mut turn).await {
+                return turn.ok();
+            }
+            if self.verdicts.load(Ordering::Relaxed) == verdicts {
+                break;
+            }
+        }
+        None
+    }
+
+    pub(super) fn record_verdict(&self) {
+        self.verdicts.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// The checks of all tenants. A tenant may hold half as many as remain free, which is less than a
+/// pool's usual share, because several applications can hang at once.
+pub(super) struct Channels(Pool<TenantId, ()>);
+
+impl Channels {
+    pub(super) fn new() -> Self {
+        Self(queue::pool("edge_send_checks", Pool::reserving(Capacity::new(CHANNELS))))
+    }
+
+    pub(super) fn take(&self, tenant: &TenantId) -> Option<PoolPermit<TenantId, ()>> {
+        let free = CHANNELS - self.0.usage().held;
+        self.0.try_acquire_within(tenant.clone(), (), 1, free.div_ceil(2)).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_waits_only_while_the_application_responds() {
+        for (is_healthy, expected) in [(true, 150), (false, 32)] {
+            let turns = Turns::new();
+            let check = async |_| {
+                let _turn = turns.take().await?;
+                tokio::time::sleep(Duration::from_millis(1_400)).await;
+                if is_healthy {
+                    turns.record_verdict();
+                }
+                Some(())
+            };
+            assert_eq!(join_all((0..150).map(&check)).await.iter().flatten().count(), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn four_hanging_tenants_leave_room_for_a_fifth() {
+        let channels = Channels::new();
+        let held = ["a", "b", "c", "d", "e"].map(|name| {
+            let tenant = TenantId::new(name).unwrap();
+            std::iter::from_fn(|| channels.take(&tenant)).collect::<Vec<_>>()
+        });
+        assert_eq!(held.map(|it| it.len()), [256, 171, 114, 76, 51]);
+    }
+}

@@ -1,0 +1,88 @@
+//! A tenant whose users may do nothing on their own, and have the lowest limits.
+
+use futures_util::future::join_all;
+use hearth_stories::eventually;
+use hearth_stories::mesh::Mesh;
+use serde_json::Value::Null;
+use serde_json::json;
+
+use super::{app, start, user};
+
+const SETTINGS: &str = "
+users_may = []
+sends_per_second = 1
+sends_burst = 1
+conversations_per_minute = 1
+conversations_burst = 1
+members_added_per_hour = 1
+open_requests_per_user = 2
+";
+
+#[tokio::test]
+async fn the_restrictions_of_users_do_not_bind_the_backend() {
+    let mesh = start("one-region", SETTINGS);
+    let (app, ann) = (app(&mesh), user(&mesh, "ann"));
+    let as_ann = app.acting_as("ann");
+    let groups =
+        join_all([&app, &as_ann].repeat(5).into_iter().map(|it| it.group(&["ann", "bob"]))).await;
+    join_all([&app, &as_ann].repeat(10).into_iter().map(|it| it.send(&groups[0], "hi"))).await;
+    assert_eq!(ann.try_send(&groups[0]).await, "ok", "her own budget is untouched");
+    assert_eq!(ann.get("/v1/limits").await["users_may"], json!([]));
+    assert_eq!(as_ann.get("/v1/limits").await["users_may"].as_array().unwrap().len(), 9);
+
+    let group = &groups[0];
+    assert_eq!(ann.try_change_members(group, json!({"remove": ["ann"]})).await, "forbidden");
+    for field in ["display_name", "status_text", "avatar_media_id"] {
+        assert_eq!(ann.code("PATCH", "/v1/users/me", json!({field: ""})).await, "forbidden");
+    }
+    let direct = as_ann.direct("bob").await;
+    assert_eq!(ann.direct("bob").await, direct);
+    let encrypted = json!({"kind": "direct", "user_id": "bob", "encryption": "mls"});
+    assert_eq!(ann.code("POST", "/v1/conversations", encrypted).await, "forbidden");
+    ann.request_ok("PATCH", "/v1/users/me", json!({"settings": {"read_receipts": false}})).await;
+    ann.request_ok(
+        "PATCH",
+        &format!("/v1/conversations/{group}/settings"),
+        json!({"pinned": true}),
+    )
+    .await;
+    ann.request_ok("PUT", "/v1/blocks/eve", Null).await;
+    Box::pin(without_lookup_only_introduced_users_are_visible(&mesh)).await;
+}
+
+#[tokio::test]
+#[ignore = "soak: app"]
+async fn the_rates_of_services_do_not_bind_the_backend() {
+    let mesh = &start("one-region", "");
+    let group = &app(mesh).group(&["bob"]).await;
+    let (app, as_bob) = (app(mesh), app(mesh).acting_as("bob"));
+    for caller in [&as_bob, &as_bob, &user(mesh, "bob")] {
+        assert_eq!(caller.status("POST", "/v1/takeouts", json!({})).await, 202);
+    }
+    // A user gets 60 previews a minute and 100 reports a day.
+    for n in 0..101 {
+        let seq = app.send(group, &format!("http://127.0.0.1:9/{n}")).await;
+        let preview = format!("/v1/conversations/{group}/messages/{seq}/preview");
+        assert_eq!(as_bob.status("GET", &preview, Null).await, 200);
+        let report = json!({"conversation_id": group, "seq": seq, "reason": "spam"});
+        assert_eq!(as_bob.code("POST", "/v1/reports", report).await, "ok");
+    }
+}
+
+async fn without_lookup_only_introduced_users_are_visible(mesh: &Mesh) {
+    let (app, ann) = (app(mesh), user(mesh, "ann"));
+    for (caller, name) in
+        [(&app, "Shop"), (&app.acting_as("bob"), "Bob"), (&app.acting_as("cid"), "Cid")]
+    {
+        caller.request_ok("PATCH", "/v1/users/me", json!({"display_name": name})).await;
+    }
+    let users = eventually("the profile of a member whom the backend added", || async {
+        let users = ann.list("/v1/users?ids=bob,app:,cid", "users").await;
+        Some(users).filter(|users| users[0]["display_name"] == "Bob")
+    })
+    .await;
+    assert_eq!(users[1]["display_name"], "Shop");
+    assert_eq!(users[2]["display_name"], Null);
+    assert_eq!(ann.code("GET", "/v1/users?query=c", Null).await, "forbidden");
+    assert_eq!(app.acting_as("ann").get("/v1/users/cid").await["display_name"], "Cid");
+}
