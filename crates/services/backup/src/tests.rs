@@ -407,7 +407,7 @@ async fn a_lost_object_of_a_hold_becomes_a_warning_once_no_backup_can_have_it() 
     let site = Site::used().await;
     let hold = json!({
         "id": "h", "name": "", "is_confidential": false, "placed_ms": 1, "phase": "active",
-        "unaudited": [],
+        "unaudited": [], "is_whole_tenant": false,
     });
     let object = json!({"key": "files/f", "checksums": objects::Checksums::of(b"f")});
     let steps = [
