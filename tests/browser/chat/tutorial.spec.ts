@@ -1,5 +1,5 @@
-// Follows docs/start/add-chat.md: runs its commands in one shell, compares their output and its
-// excerpts, and opens its links. Only the build and the port differ.
+// Follows docs/start/add-chat.md and its recipes: runs the commands in one shell, compares their
+// output and the excerpts, and opens the links. Only the build and the port differ.
 
 import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -61,6 +61,21 @@ async function send(chat: FrameLocator, text: string): Promise<void> {
   await chat.locator("textarea").press("Enter");
 }
 
+async function followRecipes(shell: Shell): Promise<void> {
+  const [setup = "", clinic = "", game = "", firm = ""] = read("docs/guides/app-recipes.md").split(
+    /^## /m,
+  );
+  const code = (text: string, language: string) => blocks(text, language).join("");
+  for (const [tenant, recipe] of Object.entries({ clinic, game })) {
+    await shell.run(`cat >>world.toml <<'END'\n${code(recipe, "toml")}END`);
+    await shell.run(code(setup, "sh").replace("TENANT=clinic", `TENANT=${tenant}`));
+    const script = `python - <<'END' && echo done\n${code(setup + recipe, "python")}END`;
+    expect(await shell.run(script), recipe).toBe("done\n");
+  }
+  expect(await shell.run(code(clinic, "sh"))).toContain("app.read");
+  expect(await shell.run(`${code(firm, "sh")}echo`)).toContain("legal_hold_id");
+}
+
 test("the tutorial quotes the example, whose first step has at most 30 lines", () => {
   const sources = ["minimal.py", "shop.py", "world.toml"].map(example).join("");
   for (const excerpt of blocks(tutorial, "(?:python|toml)")) expect(sources).toContain(excerpt);
@@ -95,5 +110,7 @@ test("the tutorial works when it is followed literally", async ({ browser }) => 
   await follow(6, 7, 8);
   for (const text of ["has been shipped", "within 14 days", "You get a refund."])
     await expect(bob.getByRole("article").filter({ hasText: text })).toHaveCount(1);
+  for (const context of browser.contexts()) await context.close();
+  await followRecipes(shell);
   await follow(9);
 });
