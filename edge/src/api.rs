@@ -30,6 +30,7 @@ mod page;
 mod people;
 mod presence;
 mod receipts;
+mod reservations;
 mod services;
 mod sign_out;
 mod signals;
@@ -48,6 +49,7 @@ use axum::{Extension, Router};
 use http::StatusCode;
 use wire::ErrorCode;
 
+use crate::app_audit::AuditsInBackground;
 use crate::extract::acting::NeedsDevice;
 use crate::problem::Refused;
 use crate::shared::Shared;
@@ -99,7 +101,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .route("/v1/mentions", get(threads::mentions))
         .route("/v1/conversations/{id}/changes", get(changes::changes))
         .route("/v1/groups/{id}/members", post(conversations::change_members))
-        .route("/v1/messages", post(messages::send))
+        .route("/v1/messages", post(messages::send).layer(Extension(AuditsInBackground)))
         .route("/v1/inbox", get(inbox::inbox))
         .route("/v1/unread", get(unread::unread))
         .route("/v1/conversations/{id}/settings", patch(people::configure))

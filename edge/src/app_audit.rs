@@ -1,7 +1,8 @@
 //! Reports to the audit log which conversations a tenant's backend reads, and as whom it acts.
 //!
-//! Each is reported once an hour. Reports are batched and retried in the background, so no request
-//! waits for them. While a tenant's backlog is full, an access that needs a report is rejected.
+//! Each is reported once an hour. Reports are batched and retried in the background, and a request
+//! waits until its report is durable. While a tenant's backlog is full, an access that needs a
+//! report is rejected.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
@@ -16,7 +17,8 @@ use shard_client::calls;
 use tasks::Backoff;
 use tasks::clock::unix_ms;
 use telemetry::queue;
-use tokio::time::{Instant, sleep};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
 use wire::command::{Actor, Refusal};
 use wire::service::{
     AppAccess, AppAccesses, CallHead, READ_HEADER, REPORT_APP_ACCESSES, STORED_LISTS,
@@ -32,7 +34,33 @@ const REPORTED_MAX: NonZeroUsize = NonZeroUsize::new(262_144).expect("the value 
 /// Maximum number of a tenant's accesses that wait for a batch.
 const BACKLOG_MAX: usize = 65_536;
 const BATCH_MAX: usize = 256;
-const BATCH_DELAY: Duration = Duration::from_millis(50);
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Maximum time for which a request waits for its report. It allows for a takeover.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Request extension: the route returns no stored data, and what it stores names the device `app:`.
+/// A request with `Hearth-User` therefore does not wait for its report.
+#[derive(Clone, Copy)]
+pub(crate) struct AuditsInBackground;
+
+/// The report of an access, which may not be durable yet.
+#[derive(Debug)]
+pub(crate) struct Report {
+    number: u64,
+    written: watch::Receiver<u64>,
+}
+
+impl Report {
+    /// Waits until the audit log has the report.
+    pub(crate) async fn durable(mut self) -> Result<(), Refusal> {
+        let written = self.written.wait_for(|written| *written >= self.number);
+        if Box::pin(timeout(WRITE_TIMEOUT, written)).await.is_ok_and(|it| it.is_ok()) {
+            return Ok(());
+        }
+        let refusal = Refusal::new(ErrorCode::HomeUnavailable, "the audit log is unavailable");
+        Err(Refusal { retry_after_ms: Some(1_000), ..refusal })
+    }
+}
 
 pub(crate) struct AppAudit {
     env: Arc<Env>,
@@ -42,9 +70,13 @@ pub(crate) struct AppAudit {
 
 /// The accesses of one tenant's backend.
 struct Accesses {
-    /// The monotonic time of each report. Keyed by a hash, because an edge may not keep a user id
-    /// for an hour.
-    reported_ms: LruCache<u64, u64>,
+    /// The monotonic time and the number of each report. Keyed by a hash, because an edge may not
+    /// keep a user id for an hour.
+    reported: LruCache<u64, (u64, u64)>,
+    /// The number of the last report that was queued.
+    queued: u64,
+    /// The number of the last durable report.
+    written: watch::Sender<u64>,
     backlog: VecDeque<(u64, AppAccess)>,
     has_sender: bool,
 }
@@ -63,8 +95,8 @@ impl AppAudit {
         audit
     }
 
-    /// Records a successful read, if the reader is `app:`.
-    pub(crate) fn record_read(
+    /// Durably records a successful read, if the reader is `app:`.
+    pub(crate) async fn record_read(
         self: &Arc<Self>,
         reader: &Actor,
         id: ConversationId,
@@ -72,28 +104,32 @@ impl AppAudit {
         if !reader.is_app() {
             return Ok(());
         }
-        self.record(&reader.tenant, self.hasher.hash_one(("read", id)), || AppAccess::Read(id))
+        self.queue_read(&reader.tenant, id)?.durable().await
     }
 
     pub(crate) fn record_act(
         self: &Arc<Self>,
         tenant: &TenantId,
         user: &UserId,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Report, Refusal> {
         let access = || AppAccess::Act(Subject::of(tenant, user));
         self.record(tenant, self.hasher.hash_one(("act", user)), access)
     }
 
-    /// Records and removes each [`READ_HEADER`] of a service's reply.
-    pub(crate) fn record_reply(
+    /// Durably records and removes each [`READ_HEADER`] of a service's reply.
+    pub(crate) async fn record_reply(
         self: &Arc<Self>,
         tenant: &TenantId,
         headers: &mut Vec<(String, String)>,
     ) -> Result<(), Refusal> {
+        let mut reports = Vec::new();
         for (_, id) in headers.extract_if(.., |(name, _)| name == READ_HEADER) {
-            self.record_read(&Actor::app(tenant.clone()), id.parse().map_err(|_| internal())?)?;
+            reports.push(self.queue_read(tenant, id.parse().map_err(|_| internal())?)?);
         }
-        Ok(())
+        match reports.into_iter().max_by_key(|report| report.number) {
+            Some(last) => last.durable().await,
+            None => Ok(()),
+        }
     }
 
     /// Waits until the audit log has every recorded access.
@@ -103,8 +139,16 @@ impl AppAudit {
             if Instant::now() >= deadline {
                 return tracing::warn!("the latest accesses of app: are not in the audit log");
             }
-            sleep(BATCH_DELAY).await;
+            sleep(FLUSH_POLL_INTERVAL).await;
         }
+    }
+
+    fn queue_read(
+        self: &Arc<Self>,
+        tenant: &TenantId,
+        id: ConversationId,
+    ) -> Result<Report, Refusal> {
+        self.record(tenant, self.hasher.hash_one(("read", id)), || AppAccess::Read(id))
     }
 
     fn record(
@@ -112,22 +156,21 @@ impl AppAudit {
         tenant: &TenantId,
         key: u64,
         access: impl FnOnce() -> AppAccess,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Report, Refusal> {
         let mut tenants = self.tenants.lock();
         let accesses = tenants.entry(tenant.clone()).or_insert_with(Accesses::new);
-        accesses.push(key, self.env.now_ms(), access)?;
+        let report = accesses.push(key, self.env.now_ms(), access)?;
         if !accesses.has_sender && !accesses.backlog.is_empty() {
             accesses.has_sender = true;
             self.env.tasks.spawn_until_stop("app audit", self.clone().send(tenant.clone()));
         }
-        Ok(())
+        Ok(report)
     }
 
     /// Sends a tenant's backlog until it is empty. The audit log stores a repeated entry only once.
     async fn send(self: Arc<Self>, tenant: TenantId) {
         let Env { world, mesh, .. } = &*self.env;
         let head = CallHead::new(STORED_LISTS, REPORT_APP_ACCESSES, tenant.clone());
-        sleep(BATCH_DELAY).await;
         while let Some(batch) = self.take_batch(&tenant) {
             let body = json!(batch).to_string();
             let call =
@@ -144,21 +187,27 @@ impl AppAudit {
     }
 
     fn take_batch(&self, tenant: &TenantId) -> Option<AppAccesses> {
-        let mut tenants = self.tenants.lock();
-        let Accesses { backlog, has_sender, .. } = tenants.get_mut(tenant)?;
-        *has_sender = !backlog.is_empty();
-        let accesses = backlog.drain(..backlog.len().min(BATCH_MAX)).collect();
-        has_sender.then_some(AppAccesses { accesses })
+        self.tenants.lock().get_mut(tenant)?.take_batch()
     }
 }
 
 impl Accesses {
     fn new() -> Self {
         Self {
-            reported_ms: LruCache::sparse(REPORTED_MAX),
+            reported: LruCache::sparse(REPORTED_MAX),
+            queued: 0,
+            written: watch::Sender::new(0),
             backlog: VecDeque::new(),
             has_sender: false,
         }
+    }
+
+    /// Marks the previous batch as durable, and returns the next one.
+    fn take_batch(&mut self) -> Option<AppAccesses> {
+        self.written.send_replace(self.queued - self.backlog.len() as u64);
+        self.has_sender = !self.backlog.is_empty();
+        let accesses = self.backlog.drain(..self.backlog.len().min(BATCH_MAX)).collect();
+        self.has_sender.then_some(AppAccesses { accesses })
     }
 
     /// Queues an access unless it was reported within the last hour.
@@ -167,9 +216,12 @@ impl Accesses {
         key: u64,
         now_ms: u64,
         access: impl FnOnce() -> AppAccess,
-    ) -> Result<(), Refusal> {
-        if self.reported_ms.get(&key).is_some_and(|ms| now_ms < ms + INTERVAL_MS) {
-            return Ok(());
+    ) -> Result<Report, Refusal> {
+        let written = self.written.subscribe();
+        if let Some(&(reported_ms, number)) = self.reported.get(&key)
+            && now_ms < reported_ms + INTERVAL_MS
+        {
+            return Ok(Report { number, written });
         }
         if self.backlog.len() >= BACKLOG_MAX {
             queue::dropped("edge_app_audit");
@@ -177,9 +229,10 @@ impl Accesses {
                 Refusal::new(ErrorCode::Overloaded, "the audit log is behind; retry later");
             return Err(Refusal { retry_after_ms: Some(1_000), ..refusal });
         }
-        self.reported_ms.put(key, now_ms);
+        self.queued += 1;
+        self.reported.put(key, (now_ms, self.queued));
         self.backlog.push_back((unix_ms(), access()));
-        Ok(())
+        Ok(Report { number: self.queued, written })
     }
 }
 
@@ -200,6 +253,20 @@ mod tests {
             accesses.push(1, now_ms, access).unwrap();
             assert_eq!(accesses.backlog.len(), reports);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn every_request_for_an_access_waits_until_its_batch_is_written() {
+        let mut accesses = Accesses::new();
+        let first = accesses.push(1, 0, access).unwrap();
+        accesses.take_batch().unwrap();
+        let [repeated, later] = [1, 2].map(|key| accesses.push(key, 0, access).unwrap());
+        assert_eq!(repeated.durable().await.unwrap_err().code, ErrorCode::HomeUnavailable);
+        accesses.take_batch().unwrap();
+        first.durable().await.unwrap();
+        later.durable().await.unwrap_err();
+        assert!(accesses.take_batch().is_none());
+        accesses.push(2, 0, access).unwrap().durable().await.unwrap();
     }
 
     #[test]

@@ -330,7 +330,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
     let invalid = |error: String| {
         // The position must not displace the list of expected fields that precedes it.
         let (reason, position) = error.split_at(error.rfind(" at line ").unwrap_or(error.len()));
-        let (reason, position) = (shorten(reason), truncate_middle(position));
+        let (reason, position) = (truncate_middle(reason), truncate_middle(position));
         Refused::bad_request(format!("invalid request body: {reason}{position}"))
     };
     check_unique_fields(body).map_err(|error| invalid(error.to_string()))?;
@@ -340,16 +340,6 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
 /// Returns whether web pages from this origin may use the edge.
 pub(crate) fn allows_origin(origins: &Origins, origin: &HeaderValue) -> bool {
     origin.to_str().is_ok_and(|origin| origins(origin))
-}
-
-/// Bounds a parser's error. It cuts a long unknown name instead of the list of known ones.
-fn shorten(reason: &str) -> String {
-    const CAUSE_CHARS_MAX: usize = 60;
-    let Some(at) = reason.rfind(", expected one of ") else { return truncate_middle(reason) };
-    let (cause, expected) = reason.split_at(at);
-    let start: String = cause.chars().take(CAUSE_CHARS_MAX).collect();
-    let ellipsis = if start.len() < cause.len() { "…" } else { "" };
-    format!("{start}{ellipsis}{}", truncate_middle(expected))
 }
 
 #[cfg(test)]

@@ -192,9 +192,17 @@ impl SendChecks {
         let body = serde_json::to_vec(&CheckPayload::new(actor, draft, seq))
             .expect("plain data in memory always serializes");
         let call = calls::call(world, mesh, head, calls::body(body));
+        let started = Instant::now();
         let result = timeout(check.timeout + CALL_MARGIN, call).await;
-        if matches!(result, Ok(Ok(_) | Err(Refusal { code: ErrorCode::MessageRefused, .. }))) {
+        let has_verdict =
+            matches!(result, Ok(Ok(_) | Err(Refusal { code: ErrorCode::MessageRefused, .. })));
+        if has_verdict {
             turns.record_verdict();
+        }
+        // Only the duration reveals a timeout that has failed open.
+        let is_late = started.elapsed() >= check.timeout;
+        if is_late || has_verdict {
+            self.channels.set_hanging(&actor.tenant, is_late);
         }
         match result {
             Ok(Ok(_)) => Ok(()),

@@ -80,7 +80,7 @@ impl Decider {
         duplicate: Option<&DedupeEntry>,
     ) {
         self.mark_fork(entry);
-        let command = maybe_drop_precondition(command);
+        let command = maybe_commit_dry_run(maybe_drop_precondition(command));
         let is_advisory = matches!(command, Command::DryRun { is_confirmed: false, .. });
         let outcome = if matches!(command, Command::Mesh(MeshCommand::Move { .. }))
             && self.progress.has_forks()
@@ -136,7 +136,7 @@ impl Decider {
     ) {
         self.mark_fork(entry);
         let recovered = entry.conversation.recover(self.context(), stranded, duplicate, first_seq);
-        let recovered = recovered.filter(|change| !spares_owner(entry, change));
+        let recovered = recovered.filter(|change| !is_dropped(entry, change));
         if let Some(change) = recovered.map(|change| maybe_replay_commit(change, stranded)) {
             metrics::counter!("hearth_changes_recovered_total").increment(1);
             self.apply(entry, vec![maybe_clear_recovered(change)]);
@@ -238,7 +238,24 @@ fn maybe_clear_recovered(change: Change) -> Change {
 }
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn spares_owner(_entry: &Entry, _change: &Change) -> bool {
+fn maybe_commit_dry_run(command: Command) -> Command {
+    fail::fail_point!("dry-run-commits", |_| {
+        let Command::DryRun { command: inner, .. } = &command else { return command.clone() };
+        Command::clone(inner)
+    });
+    command
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn is_dropped(_entry: &Entry, _change: &Change) -> bool {
+    fail::fail_point!("salvage-drops-freeze", |_| {
+        let wire::change::Event::SettingsChanged(changed) = &_change.event else { return false };
+        changed.settings.contains(&wire::change::Setting::Frozen(true))
+    });
+    fail::fail_point!("freeze-stops-salvage", |_| {
+        let view = _entry.conversation.outline(_change.conversation.shard.home);
+        view.settings.contains(&wire::change::Setting::Frozen(true))
+    });
     fail::fail_point!("salvage-spares-owner", |_| {
         let wire::change::Event::MembersChanged(changed) = &_change.event else { return false };
         let members = _entry.conversation.members();

@@ -46,7 +46,7 @@ pub(crate) async fn changes(
         return Err(internal().into());
     };
     page::check_ver(head_ver, at_least_ver)?;
-    shared.app_audit.record_read(&reader, id)?;
+    shared.app_audit.record_read(&reader, id).await?;
     // Some changes are invisible to clients, but the page's `ver` still covers them.
     let ver = changes.last().map_or(head_ver, |delivery| delivery.change.ver);
     let to_json = |delivery: Delivery| {

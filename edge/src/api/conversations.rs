@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use conversation::rights::users_may;
+use conversation::rights::{archive, users_may};
 use http::StatusCode;
 use serde::Deserialize;
 use wire::client::event::GroupPayload;
@@ -129,7 +129,7 @@ async fn is_blocked(shared: &Shared, actor: &Actor, by: &UserId) -> Result<bool,
 }
 
 /// Checks the encryption of a new conversation against its kind and the tenant's setting.
-fn check_encryption(
+pub(super) fn check_encryption(
     shared: &Shared,
     actor: &Actor,
     kind: ConversationKind,
@@ -156,7 +156,11 @@ pub(crate) async fn create_group(
     user: User,
     Json(request): Json<CreateGroup>,
 ) -> Result<(StatusCode, JsonResponse<GroupPayload>), Refused> {
-    users_may::check(shared.env.world.users_may(&user.actor), Ability::CreateGroup)?;
+    let is_archive = request.encryption.is_some()
+        && archive::is_archive(&request.name, request.members.len(), &request.settings());
+    if !is_archive {
+        users_may::check(shared.env.world.users_may(&user.actor), Ability::CreateGroup)?;
+    }
     if let Some(external_id) = &request.external_id {
         return Box::pin(external_ids::create(&shared, &user, external_id, &request)).await;
     }
@@ -298,7 +302,7 @@ pub(crate) async fn view(
     let query = administration::view_query(&user, members_after);
     let answer = shared.route.query(id, Some(user.actor.clone()), query).await;
     let (group, _) = group_payload(&shared, answer)?;
-    shared.app_audit.record_read(&user.actor, id)?;
+    shared.app_audit.record_read(&user.actor, id).await?;
     Ok(JsonResponse(group))
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A creation has two commits. The first reserves a conversation ID, and the second creates that
 //! group. Each takes effect once, and a later request completes a creation that was interrupted.
+//! A reservation is never replaced, because its group may be stranded in a lost region.
 
 use std::time::Duration;
 
@@ -14,19 +15,19 @@ use serde::{Deserialize, Serialize};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
-use wire::change::Setting;
+use wire::change::{JoinPolicy, Setting};
 use wire::client::event::GroupPayload;
 use wire::client::http::CreateGroup;
-use wire::command::{Actor, Answer, Query, Refusal, TableWrite, UserCommand, View};
+use wire::client::mls::Encryption;
+use wire::command::{Actor, Answer, Refusal, UserCommand, View};
 use wire::{ConversationId, Durability, ErrorCode};
 
-use super::conversations::{VIEW, new_group};
+use super::conversations::{VIEW, check_encryption, new_group};
 use super::group_ids::NewGroup;
-use crate::client::mqtt::table_write;
+use super::reservations::OnceEntry;
 use crate::extract::{User, user_ids};
 use crate::known_users;
 use crate::problem::{Refused, internal};
-use crate::route::OwnerRequest;
 use crate::shared::Shared;
 
 /// For this long after a reservation, a request for a different group waits for the reserved one.
@@ -42,9 +43,7 @@ struct Reservation {
 pub(super) struct IndexEntry<'a> {
     shared: &'a Shared,
     app: &'a Actor,
-    table_id: ConversationId,
-    table: String,
-    key: String,
+    entry: OnceEntry,
 }
 
 /// Handles a `POST /v1/groups` that has an external id.
@@ -74,17 +73,15 @@ impl<'a> IndexEntry<'a> {
     ) -> Result<Self, Refusal> {
         check_external_id(external_id)?;
         let key = external_ids::key(&app.tenant, external_id);
-        let table = external_ids::table(&key).ok_or_else(internal)?;
-        let table_id = shared.env.world.table_id(&app.tenant, &table);
-        let table_id =
-            table_id.ok_or_else(|| Refusal::new(ErrorCode::Forbidden, "tenant not served here"))?;
-        Ok(Self { shared, app, table_id, table, key })
+        Ok(Self { shared, app, entry: OnceEntry::of_app(shared, app.clone(), key)? })
     }
 
     /// Returns the group, unless it is erased or has not been created.
     pub(super) async fn find(&self) -> Result<Option<Box<View>>, Refusal> {
-        let Some(reservation) = self.read().await? else { return Ok(None) };
-        self.view(reservation.id).await
+        let Some(Reservation { id, .. }) = self.entry.get(self.shared).await? else {
+            return Ok(None);
+        };
+        self.view(id).await
     }
 
     /// Returns the group that this request or a concurrent one has created.
@@ -111,7 +108,9 @@ impl<'a> IndexEntry<'a> {
         }
         user.reauthenticate(shared).await?;
 
-        let reservation = self.reserve(wanted).await?;
+        let own = Reservation { id: wanted, ts_ms: unix_ms() };
+        let reservation =
+            self.entry.get_or_insert(shared, own, None).await?.ok_or_else(internal)?;
         let id = reservation.id;
         let is_same_kind = id.kind == wanted.kind && id.is_encrypted() == wanted.is_encrypted();
         let is_as_requested = is_same_kind
@@ -121,37 +120,15 @@ impl<'a> IndexEntry<'a> {
             return Ok(view);
         }
         if !is_same_kind {
-            return Err(conflict(
-                "was erased, or was first requested with another kind or encryption",
-            ));
+            check_encryption(shared, app, id.kind, id.is_encrypted().then_some(Encryption::Mls))?;
+            adapt_settings(&mut settings, id);
         }
         let command =
             UserCommand::CreateGroup { name: request.name.as_str().into(), members, settings };
         let answer = shared.route.command(id, app.clone(), command).await;
-        found(answer)?.ok_or_else(|| conflict("was erased"))
-    }
-
-    async fn read(&self) -> Result<Option<Reservation>, Refusal> {
-        let query = Query::Entries { prefix: self.key.as_str().into(), after: None, limit: 1 };
-        let answer = self.shared.route.query(self.table_id, Some(self.app.clone()), query).await?;
-        let Answer::Entries { mut entries, .. } = answer else { return Err(internal()) };
-        let value = entries.pop().and_then(|entry| entry.value);
-        value.map(|value| serde_json::from_slice(&value).map_err(|_| internal())).transpose()
-    }
-
-    /// Reserves `id` unless the entry exists, and returns the reservation that it then has.
-    async fn reserve(&self, id: ConversationId) -> Result<Reservation, Refusal> {
-        let reservation = Reservation { id, ts_ms: unix_ms() };
-        let value = serde_json::to_vec(&reservation).map_err(|_| internal())?;
-        let write = table_write(&self.key, Some(value.into()), Some(0));
-        let write = TableWrite { table: self.table.as_str().into(), ..write };
-        let request = OwnerRequest::Write(self.app.clone(), write);
-        match self.shared.route.call(self.table_id, request).await {
-            Err(refusal) if refusal.code == ErrorCode::Conflict => {
-                self.read().await?.ok_or_else(internal)
-            }
-            written => written.map(|_| reservation),
-        }
+        found(answer)?.ok_or_else(|| {
+            Refused::new(ErrorCode::Conflict, "the group with this external_id was erased")
+        })
     }
 
     /// Waits for the request that made a reservation to create its group.
@@ -181,6 +158,17 @@ fn found(answer: Result<Answer, Refusal>) -> Result<Option<Box<View>>, Refusal> 
     Ok(Some(view))
 }
 
-fn conflict(reason: &str) -> Refused {
-    Refused::new(ErrorCode::Conflict, format!("the group with this external_id {reason}"))
+/// Prepares to complete another request's creation, which has fixed the kind and the encryption.
+fn adapt_settings(settings: &mut Vec<Setting>, id: ConversationId) {
+    if id.is_encrypted() {
+        settings.retain(|it| {
+            !matches!(it, Setting::JoinPolicy(JoinPolicy::Open) | Setting::AutoJoin(_))
+        });
+    }
+    for setting in settings {
+        // The response must be 200, because 201 promises the requested kind and encryption.
+        if let Setting::ExternalId { nonce, .. } = setting {
+            *nonce = !*nonce;
+        }
+    }
 }

@@ -162,7 +162,7 @@ impl Forward {
         span.set("rpc.service", Value::Text(self.service));
         span.set("rpc.method", Value::Text(self.operation));
         let mut reply = calls::call(&shared.env.world, &shared.env.mesh, head, body).await?;
-        shared.app_audit.record_reply(&tenant, &mut reply.headers)?;
+        shared.app_audit.record_reply(&tenant, &mut reply.headers).await?;
         if let Some(index) = reply.headers.iter().position(|(name, _)| name == ERASED_HEADER) {
             // An erasure was scheduled or cancelled. If this fails, the next poll applies it.
             reply.headers.remove(index);

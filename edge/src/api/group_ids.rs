@@ -8,7 +8,6 @@
 
 use std::time::Duration;
 
-use conversation::external_ids;
 use conversation::inbox::NEW_GROUP_PREFIX;
 use futures_util::future::join_all;
 use tasks::clock::unix_ms;
@@ -16,9 +15,8 @@ use topology::World;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Durability, ErrorCode, RegionId};
 
-use crate::client::mqtt::table_write;
+use super::reservations::OnceEntry;
 use crate::problem::{Refused, internal};
-use crate::route::OwnerRequest;
 use crate::shared::Shared;
 
 /// The timeout for the creator's stream, which allows for a takeover.
@@ -129,26 +127,19 @@ async fn first_home(
     hash: &str,
     home: RegionId,
 ) -> Result<Option<RegionId>, Refusal> {
-    let world = &shared.env.world;
-    let mut write = table_write(hash, Some(home.0.to_string().into()), Some(0));
-    write.expires_ms = Some(unix_ms() + RESERVATION_MS);
-    let (writer, table) = if creator.is_backend() {
-        write.table = external_ids::table(hash).ok_or_else(internal)?.into();
-        (Actor::app(creator.tenant.clone()), world.table_id(&creator.tenant, &write.table))
+    let entry = if creator.is_backend() {
+        OnceEntry::of_app(shared, Actor::app(creator.tenant.clone()), hash.to_owned())?
     } else {
-        write.key = format!("{NEW_GROUP_PREFIX}{hash}").into();
-        (creator.clone(), world.user_stream_id(&creator.tenant, &creator.user))
+        let stream = shared.env.world.user_stream_id(&creator.tenant, &creator.user);
+        OnceEntry {
+            actor: creator.clone(),
+            table_id: stream.ok_or_else(internal)?,
+            table: String::new(),
+            key: format!("{NEW_GROUP_PREFIX}{hash}"),
+        }
     };
-    let table = table.ok_or_else(internal)?;
-    let query = Query::Entries { prefix: write.key.clone(), after: None, limit: 1 };
-    match shared.route.call(table, OwnerRequest::Write(writer.clone(), write)).await {
-        Err(refusal) if refusal.code == ErrorCode::Conflict => {}
-        result => return result.map(|_| Some(home)),
-    }
-    let answer = shared.route.query(table, Some(writer), query).await?;
-    let Answer::Entries { mut entries, .. } = answer else { return Err(internal()) };
-    let value = entries.pop().and_then(|entry| entry.value);
-    Ok(value.and_then(|value| str::from_utf8(&value).ok()?.parse().ok()).map(RegionId))
+    let first = entry.get_or_insert(shared, home.0, Some(unix_ms() + RESERVATION_MS)).await?;
+    Ok(first.map(RegionId))
 }
 
 /// Returns `None` if the creator's stream is unavailable. The group can be created without it.

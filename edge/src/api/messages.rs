@@ -96,7 +96,7 @@ async fn read(
         return Err(internal().into());
     };
     page::check_ver(ver, at_least_ver)?;
-    shared.app_audit.record_read(&user.actor, id)?;
+    shared.app_audit.record_read(&user.actor, id).await?;
 
     let mut notes: HashMap<u64, MessageAnnotations> =
         notes.into_iter().map(|notes| (notes.seq, notes)).collect();
@@ -236,7 +236,7 @@ pub(crate) async fn reactors(
     else {
         return Err(internal().into());
     };
-    shared.app_audit.record_read(&user.actor, id)?;
+    shared.app_audit.record_read(&user.actor, id).await?;
     let users = users.iter().map(ToString::to_string).collect();
     Ok(JsonResponse(ReactorsResponse { users, next: next.map(|user| user.to_string()) }))
 }

@@ -39,7 +39,7 @@ pub(crate) async fn receipts(
     let Answer::Receipts { mut members, mut read_count } = answer else {
         return Err(internal().into());
     };
-    shared.app_audit.record_read(actor, id)?;
+    shared.app_audit.record_read(actor, id).await?;
     // The caller's latest receipt may not be stored yet.
     let recent = shared.dispatcher.own_writes.of(actor);
     if let Some((_, read)) = recent.receipts().find(|(conversation, _)| *conversation == id)

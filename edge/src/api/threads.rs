@@ -99,7 +99,7 @@ pub(crate) async fn list(
     let (before, limit) = page.bounds(|text| text.parse::<u64>().ok())?;
     let answer =
         shared.route.query(id, Some(user.actor.clone()), Query::Threads { before, limit }).await?;
-    shared.app_audit.record_read(&user.actor, id)?;
+    shared.app_audit.record_read(&user.actor, id).await?;
     let Answer::Threads { threads, next } = answer else { return Err(internal().into()) };
     let entry = |(seq, last_seq)| ConversationThreadEntry { seq, last_seq };
     let threads = threads.into_iter().map(entry).collect();

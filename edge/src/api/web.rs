@@ -64,7 +64,15 @@ fn ancestors(allows: &Origins, uri: &Uri) -> Result<Ancestors, Refused> {
         return Err(Refused::new(ErrorCode::Forbidden, detail));
     }
     // Only an edge that allows every origin accepts the wildcard.
-    Ok(if allows("*") { Ancestors::Any } else { Ancestors::Only(origins) })
+    if allows("*") {
+        return Ok(Ancestors::Any);
+    }
+    // `frame-ancestors` has no syntax for these, and a wildcard would admit any page.
+    if origins.iter().any(|origin| origin.contains('[')) {
+        let detail = "a page at an IPv6 address cannot embed the chat; give it a host name";
+        return Err(Refused::new(ErrorCode::Forbidden, detail));
+    }
+    Ok(Ancestors::Only(origins))
 }
 
 /// Returns the `connect-src` origins of the content security policy: every edge and every sign-in
@@ -81,4 +89,18 @@ fn connect_src(shared: &Shared) -> Vec<String> {
         origins.extend(shared.auth.issuers.token_origin(&issuer));
     }
     origins.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ipv6_ancestor_is_refused_unless_every_origin_is_allowed() {
+        let uri = Uri::from_static("/embed?origin=http://%5B::1%5D:8080");
+        let listed: Origins = Arc::new(|origin| origin == "http://[::1]:8080");
+        let all: Origins = Arc::new(|_| true);
+        assert!(ancestors(&listed, &uri).is_err());
+        assert!(matches!(ancestors(&all, &uri), Ok(Ancestors::Any)));
+    }
 }

@@ -1,16 +1,17 @@
 //! Preserves the order of a session's sends to one conversation while attachments are resolved or
 //! the send check runs.
 //!
-//! A queue is created by a send that must wait, and removed when it is empty. The session's limit
-//! on pending requests bounds the queues.
+//! A queue is created by a send that must wait, and removed when it is empty and no retry is
+//! expected. The session's limit on pending requests bounds the queues.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use wire::ConversationId;
+use tokio::sync::Notify;
 use wire::command::{Answer, Refusal, UserCommand};
 use wire::trace::TraceContext;
+use wire::{ClientMsgId, ConversationId};
 
 use crate::send_metrics::SendAttempt;
 
@@ -22,38 +23,66 @@ pub(crate) struct QueuedCommand {
     pub(crate) reply: Box<dyn FnOnce(Result<Answer, Refusal>) + Send>,
 }
 
+impl QueuedCommand {
+    /// Returns the ID that a retry repeats.
+    pub(crate) fn id(&self) -> Option<&ClientMsgId> {
+        if let UserCommand::Amend { client_msg_id, .. } = &self.command {
+            return Some(client_msg_id);
+        }
+        let UserCommand::Send(draft) = &self.command else { return None };
+        Some(&draft.client_msg_id)
+    }
+}
+
 #[derive(Default)]
-pub(crate) struct SendQueues(Mutex<BTreeMap<ConversationId, VecDeque<QueuedCommand>>>);
+pub(crate) struct SendQueues(Mutex<BTreeMap<ConversationId, Queue>>);
+
+struct Queue {
+    commands: VecDeque<QueuedCommand>,
+    pushed: Arc<Notify>,
+}
 
 impl SendQueues {
-    /// Queues a command, or returns it if it need not wait. Calls `drain` when it creates a queue.
+    /// Queues a command, or returns it if it need not wait. Calls `drain` when it creates a queue,
+    /// with the signal for further commands.
     pub(crate) fn push(
         &self,
         conversation: ConversationId,
         queued: QueuedCommand,
         must_wait: bool,
-        drain: impl FnOnce(),
+        drain: impl FnOnce(Arc<Notify>),
     ) -> Option<QueuedCommand> {
         let mut queues = self.0.lock();
         if let Some(queue) = queues.get_mut(&conversation) {
-            queue.push_back(queued);
+            queue.commands.push_back(queued);
+            queue.pushed.notify_one();
             return None;
         }
         if !must_wait {
             return Some(queued);
         }
-        queues.insert(conversation, [queued].into());
+        let pushed = Arc::new(Notify::new());
+        queues.insert(conversation, Queue { commands: [queued].into(), pushed: pushed.clone() });
         drop(queues);
-        drain();
+        drain(pushed);
         None
     }
 
-    /// Takes the next command. Returning `None` removes the queue, so submit each command before
-    /// the next call.
-    pub(crate) fn pop(&self, conversation: &ConversationId) -> Option<QueuedCommand> {
+    pub(crate) fn contains(&self, conversation: &ConversationId, id: &ClientMsgId) -> bool {
+        let queues = self.0.lock();
+        queues.get(conversation).is_some_and(|it| it.commands.iter().any(|it| it.id() == Some(id)))
+    }
+
+    /// Takes the next command. Unless `keeps_queue`, returning `None` removes the queue, so every
+    /// earlier command must have been submitted.
+    pub(crate) fn pop(
+        &self,
+        conversation: &ConversationId,
+        keeps_queue: bool,
+    ) -> Option<QueuedCommand> {
         let mut queues = self.0.lock();
-        let next = queues.get_mut(conversation)?.pop_front();
-        if next.is_none() {
+        let next = queues.get_mut(conversation)?.commands.pop_front();
+        if next.is_none() && !keeps_queue {
             queues.remove(conversation);
         }
         next

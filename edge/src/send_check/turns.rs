@@ -1,10 +1,12 @@
 //! Bounds the checks that a user and a tenant have in progress at an edge.
 
+use std::collections::HashSet;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use limits::{Capacity, Pool, PoolPermit};
+use parking_lot::Mutex;
 use telemetry::queue;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
@@ -17,6 +19,8 @@ const PERIOD: Duration = Duration::from_secs(5);
 const PERIODS_MAX: usize = 6;
 /// The service's share of the channels of a link.
 const CHANNELS: usize = 768;
+/// The part of them that all tenants whose latest check timed out have together.
+const HANGING_CHANNELS: usize = 256;
 
 /// The checks of one user. Their open requests and sessions bound those that wait.
 pub(super) struct Turns {
@@ -51,16 +55,45 @@ impl Turns {
 
 /// The checks of all tenants. A tenant may hold half as many as remain free, which is less than a
 /// pool's usual share, because several applications can hang at once.
-pub(super) struct Channels(Pool<TenantId, ()>);
+pub(super) struct Channels {
+    all: Pool<TenantId, ()>,
+    hanging: Pool<TenantId, ()>,
+    hanging_tenants: Mutex<HashSet<TenantId>>,
+}
+
+pub(super) struct ChannelPermit {
+    _all: PoolPermit<TenantId, ()>,
+    _hanging: Option<PoolPermit<TenantId, ()>>,
+}
 
 impl Channels {
     pub(super) fn new() -> Self {
-        Self(queue::pool("edge_send_checks", Pool::reserving(Capacity::new(CHANNELS))))
+        let pool = |total| Pool::reserving(Capacity::new(total));
+        Self {
+            all: queue::pool("edge_send_checks", pool(CHANNELS)),
+            hanging: queue::pool("edge_send_checks", pool(HANGING_CHANNELS)),
+            hanging_tenants: Mutex::default(),
+        }
     }
 
-    pub(super) fn take(&self, tenant: &TenantId) -> Option<PoolPermit<TenantId, ()>> {
-        let free = CHANNELS - self.0.usage().held;
-        self.0.try_acquire_within(tenant.clone(), (), 1, free.div_ceil(2)).ok()
+    pub(super) fn take(&self, tenant: &TenantId) -> Option<ChannelPermit> {
+        let mut hanging = None;
+        // One check is exempt, so that a recovery is always noticed.
+        if self.hanging_tenants.lock().contains(tenant) && self.all.held_by(tenant, &()) > 0 {
+            hanging = Some(self.hanging.try_acquire(tenant.clone(), (), 1).ok()?);
+        }
+        let free = CHANNELS - self.all.usage().held;
+        let all = self.all.try_acquire_within(tenant.clone(), (), 1, free.div_ceil(2)).ok()?;
+        Some(ChannelPermit { _all: all, _hanging: hanging })
+    }
+
+    pub(super) fn set_hanging(&self, tenant: &TenantId, is_hanging: bool) {
+        let mut tenants = self.hanging_tenants.lock();
+        if is_hanging {
+            tenants.insert(tenant.clone());
+        } else {
+            tenants.remove(tenant);
+        }
     }
 }
 
@@ -84,6 +117,20 @@ mod tests {
             };
             assert_eq!(join_all((0..150).map(&check)).await.iter().flatten().count(), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn tenants_whose_checks_time_out_share_one_allowance_until_they_recover() {
+        let channels = Channels::new();
+        let fill = |tenant: &TenantId, is_hanging| {
+            channels.set_hanging(tenant, is_hanging);
+            std::iter::from_fn(|| channels.take(tenant)).collect::<Vec<_>>()
+        };
+        let tenants: Vec<_> = (0..20).map(|n| TenantId::new(format!("t{n}")).unwrap()).collect();
+        let held: Vec<_> = tenants.iter().map(|tenant| fill(tenant, true)).collect();
+        assert!(held.iter().all(|permits| !permits.is_empty()));
+        assert!(held.iter().flatten().count() <= HANGING_CHANNELS + tenants.len());
+        assert!(fill(&tenants[19], false).len() > 160);
     }
 
     #[tokio::test]

@@ -1,10 +1,14 @@
 //! Submits a session's sends and amendments to each conversation in order, although some of them
 //! first wait for the media service or the send check.
 
+mod reorder;
+
 use std::sync::Arc;
 
 use limits::{Capacity, Pool};
 use telemetry::queue;
+use tokio::sync::Notify;
+use tokio::time::timeout_at;
 use wire::command::{Answer, Refusal, UserCommand};
 use wire::{ConversationId, ErrorCode, TenantId, UserId, codec};
 
@@ -14,6 +18,7 @@ use crate::client::Session;
 use crate::client::send_queues::QueuedCommand;
 use crate::route::OwnerRequest;
 use crate::send_check::{self, Candidate};
+use reorder::ReorderBuffer;
 
 /// The bytes of the checked sends that have no response yet. They outlive their sessions.
 const BYTES: Capacity = Capacity::new(256 << 20).per_tenant(32 << 20).per_user(4 << 20);
@@ -51,8 +56,8 @@ pub(super) fn submit(
     }
     let must_wait = is_checked
         || matches!(&queued.command, UserCommand::Send(draft) if !draft.attachments.is_empty());
-    let start = || {
-        let draining = drain(sessions.clone(), session.clone(), conversation);
+    let start = |pushed| {
+        let draining = drain(sessions.clone(), session.clone(), conversation, pushed);
         sessions.env.tasks.spawn_unboxed_until_stop("sends", draining);
     };
     if let Some(queued) = session.send_queues.push(conversation, queued, must_wait, start) {
@@ -70,20 +75,47 @@ fn forward(
     sessions.route.submit(conversation, request, queued.reply);
 }
 
-async fn drain(sessions: Arc<Sessions>, session: Arc<Session>, conversation: ConversationId) {
+async fn drain(
+    sessions: Arc<Sessions>,
+    session: Arc<Session>,
+    conversation: ConversationId,
+    pushed: Arc<Notify>,
+) {
+    let queues = &session.send_queues;
+    let mut buffer = ReorderBuffer::<QueuedCommand>::new();
     // A retryable error also fails the commands behind it, or they would overtake its retry.
     let mut failure: Option<Refusal> = None;
-    while let Some(mut queued) = session.send_queues.pop(&conversation) {
+    loop {
+        while let Some(mut ready) = buffer.pop(|id| queues.contains(&conversation, id)) {
+            sessions.auth.erased.anonymize(&session.actor.tenant, &mut ready.command);
+            forward(&sessions, &session, conversation, ready);
+        }
+        let deadline = buffer.deadline();
+        let Some(mut queued) = queues.pop(&conversation, deadline.is_some()) else {
+            let Some(deadline) = deadline else { return };
+            failure = None;
+            let _ = timeout_at(deadline, pushed.notified()).await;
+            continue;
+        };
+        let id = queued.id().cloned();
         if let Some(refusal) = failure.clone() {
             fail(&sessions, &session, conversation, queued, refusal);
-            continue;
+        } else {
+            let prepared = prepare(&sessions, &session, conversation, &mut queued).await;
+            let Some(result) = prepared.transpose() else {
+                buffer.push(id, queued);
+                continue;
+            };
+            failure = result.as_ref().err().filter(|it| it.code.is_retryable()).cloned();
+            (queued.reply)(result);
         }
-        match prepare(&sessions, &session, conversation, &mut queued).await.transpose() {
-            None => forward(&sessions, &session, conversation, queued),
-            Some(result) => {
-                failure = result.as_ref().err().filter(|it| it.code.is_retryable()).cloned();
-                (queued.reply)(result);
+        match &failure {
+            Some(refusal) if refusal.code == ErrorCode::CheckUnavailable || deadline.is_some() => {
+                for held in buffer.expect_retry(id) {
+                    fail(&sessions, &session, conversation, held, refusal.clone());
+                }
             }
+            Some(_) | None => buffer.remove_gap(id.as_ref()),
         }
     }
 }
@@ -104,9 +136,7 @@ async fn prepare(
     }
     let attempt = queued.attempt.as_deref();
     let candidate = Candidate { actor, conversation, command, session: Some(session), attempt };
-    let earlier = Box::pin(sessions.checks.check(candidate)).await?;
-    sessions.auth.erased.anonymize(&actor.tenant, command);
-    Ok(earlier)
+    Box::pin(sessions.checks.check(candidate)).await
 }
 
 /// Fails a command with the error of an earlier one. A failed check does not withhold the

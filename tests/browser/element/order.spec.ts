@@ -76,6 +76,25 @@ test("a buyer chats inside a shop, which checks, streams and freezes", async ({ 
   expect(problems).toEqual([]);
 });
 
+test("a refused message keeps its file when it is edited", async ({ page, shop }) => {
+  const id = await shop.app.createGroup("Order 8", [shop.actingAs("payer")]);
+  await page.goto(`${shop.origin()}/?conversation=${id}&user=payer`);
+  const frame = page.frameLocator("iframe");
+  const composer = frame.getByRole("textbox", { name: "Write a message" });
+  const file = { name: "invoice.txt", mimeType: "text/plain", buffer: Buffer.from("12 euros") };
+  await frame.locator("input[type=file]").setInputFiles(file);
+  await composer.fill("Call 5550123");
+  await composer.press("Enter");
+  await frame.locator(".failure").getByRole("button", { name: "Edit" }).click();
+  await expect(composer).toHaveValue("Call 5550123");
+  await expect(frame.locator(".uploads")).toContainText(file.name);
+  await composer.fill("The invoice");
+  await composer.press("Enter");
+  await expect
+    .poll(() => shop.app.http.get("/v1/conversations/{id}/messages", { path: { id } }))
+    .toMatchObject({ messages: [{ body: "The invoice", attachments: [{ name: file.name }] }] });
+});
+
 /** Records all URLs, uncaught errors, and any use of storage. */
 async function watch(page: Page) {
   const seen = { urls: [] as string[], problems: [] as string[] };

@@ -10,7 +10,7 @@ use serde_json::Value::Null;
 use serde_json::{Value, json};
 use wire::Subject;
 
-use super::{app, app_of, user};
+use super::{app, app_of, start, user};
 
 pub(super) async fn the_header_is_validated(mesh: &Mesh) {
     let app = app(mesh);
@@ -61,6 +61,12 @@ pub(super) async fn acting_is_independent_of_the_users_tokens(mesh: &Mesh) {
     assert_eq!(ghost.get("/v1/subscriptions").await["subscriptions"][0]["state"], "active");
     assert_eq!(ghost.get("/v1/devices").await["devices"], json!([]));
 
+    for name in ["Spirit", "Phantom"] {
+        let profile =
+            ghost.request_ok("PATCH", "/v1/users/me", json!({"display_name": name})).await;
+        assert_eq!(profile["display_name"], name);
+    }
+
     // A sign-in would list the user before one who signs in later.
     let later = user(mesh, "ghostwriter");
     let listed = eventually("a sign-in", || async {
@@ -68,6 +74,32 @@ pub(super) async fn acting_is_independent_of_the_users_tokens(mesh: &Mesh) {
         Some(users).filter(|users| users.iter().any(|it| it["user_id"] == "ghostwriter"))
     });
     assert_eq!(listed.await.len(), 1);
+
+    app.acting_as("late")
+        .request_ok("PATCH", "/v1/users/me", json!({"display_name": "Zora"}))
+        .await;
+    let late = user(mesh, "late");
+    eventually("the name that the backend set", || async {
+        late.list("/v1/users?query=zora", "users").await.pop()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_audit_entries_of_served_reads_survive_a_crash() {
+    let mut mesh = start("one-region", "");
+    let app = app(&mesh);
+    let (group, as_ann) = (app.group(&["ann"]).await, app.acting_as("ann"));
+    tokio::join!(app.history(&group, 0), as_ann.history(&group, 0));
+    mesh.kill_9();
+    mesh.start();
+    let officer = User::with_roles(&mesh, "demo", "officer", &["compliance", "moderator"]);
+    eventually("both entries", || async {
+        let log = officer.get("/v1/audit").await.to_string();
+        (log.contains("app.read") && log.contains("app.act")).then_some(())
+    })
+    .await;
+    assert_eq!(officer.get("/v1/moderation/audit").await["entries"], json!([]));
 }
 
 /// Uses the tenant `other`, whose audit log no other story writes to.

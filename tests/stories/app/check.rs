@@ -1,5 +1,9 @@
 //! Tests of the send check.
 
+mod deployed;
+
+use std::collections::BTreeMap;
+
 use data_encoding::BASE64;
 use futures_util::future::join_all;
 use hearth_stories::check::{Checker, SECRET, Seen};
@@ -53,16 +57,55 @@ async fn every_plaintext_send_is_checked() {
     Box::pin(no_path_avoids_the_check(&mesh, &checker)).await;
     Box::pin(order_and_acks_are_kept(&mesh, &checker, &mesh.regions()[0])).await;
     Box::pin(a_burst_of_one_user_passes(&mesh)).await;
+    Box::pin(a_later_send_waits_for_the_retry(&mesh, &checker)).await;
+    Box::pin(a_check_costs_one_call_and_other_tenants_none(&mesh)).await;
     let series = http::series(&mesh.admin(&mesh.regions()[0])).await;
-    let sum = |name: &str, outcome: &str| -> f64 {
-        let matching = series.iter().filter(|(it, _)| it.starts_with(name) && it.contains(outcome));
-        matching.map(|(_, count)| count).sum()
-    };
+    let sum = |name, outcome| sum(&series, name, outcome);
     assert!(sum("hearth_hooks_checks_total", "failed_closed") > 0.0);
     assert_eq!(
         sum("hearth_sends_total", "unavailable") + sum("hearth_sends_total", "internal"),
         0.0
     );
+}
+
+async fn a_later_send_waits_for_the_retry(mesh: &Mesh, checker: &Checker) {
+    let ann = user(mesh, "ann");
+    let group = ann.group(&[]).await;
+    let mut socket = ann.connect().await;
+    assert_eq!(pipeline(&mut socket, &group, &["garbage"]).await[0], "check_unavailable");
+    checker.force(Some("allow"));
+    // To the edge, this looks like a send that crossed the error on the network.
+    assert_eq!(pipeline(&mut socket, &group, &["later", "garbage"]).await, json!([2, 1]));
+    checker.force(Some("garbage"));
+    assert_eq!(pipeline(&mut socket, &group, &["abandoned"]).await[0], "check_unavailable");
+    checker.force(None);
+    assert_eq!(pipeline(&mut socket, &group, &["instead"]).await[0], 3);
+}
+
+async fn a_check_costs_one_call_and_other_tenants_none(mesh: &Mesh) {
+    let count = async || {
+        let series = http::series(&mesh.admin(&mesh.regions()[0])).await;
+        [("hearth_service_requests_total", "checks"), ("hearth_core_requests_total", "command")]
+            .map(|(name, label)| sum(&series, name, label) as u64)
+    };
+    for (tenant, checks) in [("demo", 1), ("other", 0)] {
+        let dan = app_of(mesh, tenant).acting_as("dan");
+        let group = dan.group(&[]).await;
+        // Background work sends commands too, but never calls the check.
+        eventually("a send that is a single command", || async {
+            let before = count().await;
+            dan.send(&group, "counted").await;
+            let after = count().await;
+            assert_eq!(after[0] - before[0], checks, "{tenant}");
+            (after[1] - before[1] == 1).then_some(())
+        })
+        .await;
+    }
+}
+
+fn sum(series: &BTreeMap<String, f64>, name: &str, label: &str) -> f64 {
+    let matching = series.iter().filter(|(it, _)| it.starts_with(name) && it.contains(label));
+    matching.map(|(_, count)| count).sum()
 }
 
 async fn a_burst_of_one_user_passes(mesh: &Mesh) {

@@ -51,6 +51,32 @@ async fn the_restrictions_of_users_do_not_bind_the_backend() {
 }
 
 #[tokio::test]
+async fn an_archive_needs_no_create_group_and_cannot_become_a_group() {
+    let mesh = start("one-region", "users_may = ['invite']");
+    let ann = user(&mesh, "ann");
+    let archive = json!({"name": "hearth:archive", "members": [], "encryption": "mls"});
+    for (field, value) in [
+        ("name", json!("x")),
+        ("members", json!(["bob"])),
+        ("encryption", Null),
+        ("join_policy", json!("open")),
+    ] {
+        let mut request = archive.clone();
+        request[field] = value;
+        assert_eq!(ann.code("POST", "/v1/groups", request).await, "forbidden", "{field}");
+    }
+    let id = ann.create_group(archive).await;
+    for (method, path, body) in [
+        ("POST", "/members", json!({"add": ["bob"]})),
+        ("POST", "/invites", json!({})),
+        ("PATCH", "", json!({"name": "x"})),
+    ] {
+        let path = format!("/v1/groups/{id}{path}");
+        assert_eq!(ann.code(method, &path, body).await, "forbidden", "{path}");
+    }
+}
+
+#[tokio::test]
 #[ignore = "soak: app"]
 async fn the_rates_of_services_do_not_bind_the_backend() {
     let mesh = &start("one-region", "");

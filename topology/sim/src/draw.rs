@@ -248,6 +248,8 @@ impl<'a> ScenarioRng<'a> {
             erasures: 0,
             commit_races: false,
             fork_scripts: false,
+            app_scripts: false,
+            external_ids: false,
             erase_at_s: 5.0,
             resend: self.hundredths(0..=40),
             body_bytes: self.inner.random_range(40..=400),

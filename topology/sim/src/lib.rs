@@ -7,7 +7,7 @@
 //! | [`datacenters`], [`nodes`], [`cluster`] | Store replicas, production nodes, and the cluster that contains both |
 //! | [`fault`], [`inject`] | Fault definitions and fault injection |
 //! | [`scenario`], [`draw`] | Scenarios, read from a file or generated from a seed |
-//! | [`workload`] | Simulated clients and their load |
+//! | [`workload`], [`backend`] | Simulated clients and their load, and an application's backend |
 //! | [`operators`] | Conversation moves under load |
 //! | [`run`], [`explore`] | A single run, and many runs in parallel |
 //! | [`ledger`], [`observe`], [`timeline`], [`panics`] | Records of client activity, recovery times, log events and panics |
@@ -16,6 +16,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod backend;
 pub mod cluster;
 pub mod datacenters;
 pub mod draw;

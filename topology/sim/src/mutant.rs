@@ -126,6 +126,12 @@ pub enum Mutant {
     SalvageMissesLateEdits,
     /// Salvage drops the ban or removal of a user who has since become an owner.
     SalvageSparesOwner,
+    /// Salvage drops a stranded freeze.
+    SalvageDropsFreeze,
+    /// Salvage drops the changes of a group that has since been frozen.
+    FreezeStopsSalvage,
+    /// An owner commits the dry run that accompanies a send check.
+    DryRunCommits,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.
@@ -175,6 +181,9 @@ impl Mutant {
             Self::SalvageNotWithheld => Some("salvage-not-withheld"),
             Self::SalvageMissesLateEdits => Some("salvage-misses-late-edits"),
             Self::SalvageSparesOwner => Some("salvage-spares-owner"),
+            Self::SalvageDropsFreeze => Some("salvage-drops-freeze"),
+            Self::FreezeStopsSalvage => Some("freeze-stops-salvage"),
+            Self::DryRunCommits => Some("dry-run-commits"),
             _ => None,
         }
     }

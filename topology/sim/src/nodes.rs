@@ -15,12 +15,14 @@ use mesh::{Identity, Mesh, MeshCa, MeshOptions};
 use net::Net as _;
 use parking_lot::{Mutex, MutexGuard};
 use region_cache::RegionCache;
-use service::{Egress, ServiceContext, ServiceContextOptions};
+use service::{Egress, Handler, ServiceContext, ServiceContextOptions};
 use store::Store;
 use topology::World;
+use wire::service::CHECKS;
 use wire::version::Features;
 use wire::{NodeId, NodeRole, RegionId};
 
+use crate::backend::Backend;
 use crate::net::SimNet;
 
 const COMPLIANCE: &str = "compliance";
@@ -56,6 +58,7 @@ pub struct NodeResources {
     pub world: Arc<World>,
     /// Signs client tokens.
     pub issuer: DevIssuer,
+    pub(crate) backend: Option<Arc<Backend>>,
     verifier: Arc<Verifier>,
     identities: BTreeMap<NodeId, Identity>,
     /// The state that each region's edges share. It survives their restarts, as an external server
@@ -80,9 +83,10 @@ impl NodeResources {
             identities.insert(node, identity);
         }
         let issuer = DevIssuer::from_seed(rand::random());
+        let backend = Backend::new(&world).map(Arc::new);
         let options = VerifierOptions {
             tenants: world.tenants.iter().map(|tenant| tenant.id.clone()).collect(),
-            issuers: Vec::new(),
+            issuers: backend.iter().map(|it| it.issuer()).collect::<Result<_, _>>()?,
             dev: Some(issuer.public_key()),
             stream: StreamKey::from_seed(rand::random()),
         };
@@ -92,6 +96,7 @@ impl NodeResources {
             regional: regional.collect(),
             world,
             issuer,
+            backend,
             verifier,
             identities,
             open_edges: Mutex::default(),
@@ -200,13 +205,17 @@ async fn assemble(
     let objects = incarnation.objects.filter(|_| node.role == NodeRole::Core);
     if objects.is_some() {
         options.features.offer(COMPLIANCE);
+        if resources.backend.is_some() {
+            options.features.offer(CHECKS);
+        }
     }
     let mesh = Mesh::start(options)?;
     let service = match node.role {
         NodeRole::Core => {
             let consumers = match objects {
                 Some(objects) => {
-                    start_compliance(world.clone(), mesh.clone(), store.clone(), &objects)?
+                    let backend = resources.backend.clone();
+                    start_services(world.clone(), mesh.clone(), store.clone(), &objects, backend)?
                 }
                 None => Consumers::new(),
             };
@@ -248,12 +257,13 @@ async fn assemble(
     Ok(RunningNode { mesh, service })
 }
 
-/// Starts the compliance service, and returns the consumers that the core must run.
-fn start_compliance(
+/// Starts the compliance service and send checks, and returns the consumers that the core must run.
+fn start_services(
     world: Arc<World>,
     mesh: Mesh,
     store: Arc<dyn Store>,
     objects: &Arc<objects::Storage>,
+    backend: Option<Arc<Backend>>,
 ) -> anyhow::Result<Consumers> {
     let (net, dir, config_dir) = (Arc::new(SimNet), PathBuf::new(), PathBuf::new());
     let egress = Egress::new(service::egress::Config::default(), &dir, &world, net.clone())?;
@@ -263,7 +273,8 @@ fn start_compliance(
     let context = ServiceContext::new(options);
     let service = compliance::start_for_simulation(context.clone(), objects);
     let handlers = service.handler.into_iter().map(|handler| (COMPLIANCE, handler));
-    service::server::start(&context, handlers.collect());
+    let checks = backend.map(|backend| (CHECKS, backend as Arc<dyn Handler>));
+    service::server::start(&context, handlers.chain(checks).collect());
     Ok(service.consumers)
 }
 

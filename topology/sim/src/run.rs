@@ -158,7 +158,8 @@ impl<'a> Run<'a> {
         let mut rng = SmallRng::seed_from_u64(options.seed);
         let tick = Duration::from_millis(scenario.tick_ms.max(1));
         let mut cluster = Cluster::new(&scenario.world, rng.random(), tick, options.mutant)?;
-        if scenario.load.erasures > 0 || scenario.load.fork_scripts {
+        let load = &scenario.load;
+        if load.erasures > 0 || load.fork_scripts || load.app_scripts || load.external_ids {
             cluster.enable_compliance();
         }
         if scenario.is_upgrade() {
@@ -227,6 +228,7 @@ impl<'a> Run<'a> {
         let erasures = self.start_erasures()?;
         let races = self.start_commit_races();
         let scripts = self.start_fork_scripts()?;
+        self.start_external_ids(&scripts)?;
         let movable = [&conversations[..], &erasures.lock().conversations].concat();
         let invitations = Invitations::default();
         self.start_clients(&population, &conversations, &invitations);

@@ -104,6 +104,11 @@ config::section! {
         /// Whether scripted requests are made on both sides of a fork. They require the world and
         /// the faults of `tests/fork-scripts.toml`.
         fork_scripts: bool = default("false"),
+        /// Like `fork_scripts`, for freezes, send checks and external IDs. The world needs the
+        /// tenant of the simulated backend.
+        app_scripts: bool = default("false"),
+        /// Whether that backend creates groups by external ID, each from two regions at once.
+        external_ids: bool = default("false"),
         /// Fraction of messages that are sent again, unchanged, some time after their ack.
         resend: f64 = default("0.1") in 0..=1,
         /// Approximate size of a message body in bytes.

@@ -11,6 +11,7 @@
 //! | [`amendments`] | Edits, deletes and reacts to messages |
 //! | [`agreements`] | Renames groups and pins messages |
 //! | [`erasures`] | Erases users and checks that nothing of them remains |
+//! | [`external_ids`] | Creates groups by external ID from two regions at once |
 //! | [`forks`] | Makes scripted requests on both sides of a fork |
 //! | [`mls`] | Races MLS commits and claims key packages |
 //! | [`probes`] | Provokes rejections and requests without effect |
@@ -18,6 +19,7 @@
 pub mod agreements;
 pub mod amendments;
 pub mod erasures;
+pub mod external_ids;
 pub mod forks;
 pub mod mls;
 pub mod operations;
@@ -32,12 +34,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use anyhow::Context as _;
 use client::{Endpoints, Http, TokenError, Tokens};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use topology::{ServeDecision, World};
 use wire::{ConversationId, DeviceId, NodeRole, RegionId, TenantId, UserId};
 
+use crate::backend::Backend;
 use crate::ledger::Ledger;
 use crate::net::SimNet;
 use crate::nodes::NodeResources;
@@ -162,7 +166,14 @@ impl Workload {
     #[must_use]
     pub fn token_with_roles(&self, tenant: &TenantId, user: &UserId, roles: &[String]) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        if let Some(backend) = self.resources.backend.as_ref().filter(|_| user.is_app()) {
+            return backend.token(TOKEN_TTL_S, millis(now));
+        }
         self.resources.issuer.issue_with_roles(tenant, user, None, roles, TOKEN_TTL_S, millis(now))
+    }
+
+    pub(crate) fn backend(&self) -> anyhow::Result<&Backend> {
+        self.resources.backend.as_deref().context("the world lacks the backend's tenant")
     }
 
     /// Returns a token source for the SDK that issues a new token for each connection.

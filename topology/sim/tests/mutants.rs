@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum as _;
+use hearth_sim::backend::world_with_backend;
 use hearth_sim::draw;
 use hearth_sim::mutant::{Mutant, SEEDS_MAX};
 use hearth_sim::run::{RunOptions, run};
@@ -100,6 +101,13 @@ fn detect(mutant: Mutant) -> Option<String> {
             | Mutant::SalvageNotWithheld
             | Mutant::SalvageMissesLateEdits
             | Mutant::SalvageSparesOwner => in_small_world(include_str!("fork-scripts.toml")),
+            Mutant::SalvageDropsFreeze | Mutant::FreezeStopsSalvage | Mutant::DryRunCommits => {
+                let world = |_: &str| {
+                    Ok(world_with_backend(include_str!("../worlds/explore.toml")).unwrap())
+                };
+                let text = include_str!("fork-scripts.toml").replace("fork_scripts", "app_scripts");
+                Scenario::parse(&text, &world).unwrap()
+            }
             Mutant::RepairSkipped => {
                 let world = |_: &str| {
                     Ok(World::parse(include_str!("../worlds/one-to-three.toml")).unwrap())

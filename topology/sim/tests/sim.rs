@@ -11,6 +11,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Instant;
 
+use hearth_sim::backend::world_with_backend;
 use hearth_sim::explore::{self, cores};
 use hearth_sim::outcome::Outcome;
 use hearth_sim::run::{RunOptions, run};
@@ -176,6 +177,25 @@ fn racing_mls_commits_survive_a_takeover_a_failover_and_its_salvage() {
 fn scripted_conflicts_across_a_fork_are_resolved() {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     let scenario = Scenario::parse(include_str!("fork-scripts.toml"), &world).unwrap();
+    let outcome = run_seed(&scenario, 1);
+    assert!(outcome.held, "{:#?}", outcome.broken);
+}
+
+#[test]
+#[ignore = "soak: app"]
+fn freezes_checks_and_external_ids_hold_across_a_fork() {
+    let world = |_: &str| Ok(world_with_backend(include_str!("../worlds/explore.toml")).unwrap());
+    let text = include_str!("fork-scripts.toml").replace("fork_scripts", "app_scripts");
+    let outcome = run_seed(&Scenario::parse(&text, &world).unwrap(), 1);
+    assert!(outcome.held, "{:#?}", outcome.broken);
+}
+
+#[test]
+#[ignore = "soak: regions"]
+fn external_ids_keep_their_groups_while_regions_are_added_and_removed() {
+    let world = |_: &str| Ok(world_with_backend(include_str!("../worlds/growing.toml")).unwrap());
+    let mut scenario = Scenario::parse(include_str!("region-change.toml"), &world).unwrap();
+    scenario.load.external_ids = true;
     let outcome = run_seed(&scenario, 1);
     assert!(outcome.held, "{:#?}", outcome.broken);
 }

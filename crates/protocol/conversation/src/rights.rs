@@ -5,6 +5,7 @@
 
 mod action;
 mod app;
+pub mod archive;
 mod freeze;
 mod requests;
 #[cfg(test)]

@@ -125,9 +125,12 @@ pub async fn append(
     let entry = entry.clone();
     let entry = &if entry.is_restricted() { entry.pseudonymized(tenant) } else { entry };
     let dedupe_key = serde_json::to_string(entry).expect("plain data in memory always serializes");
-    Box::pin(Journal::new(context, tenant, JOURNAL).append(entry.ts_ms, &dedupe_key, entry))
-        .await
-        .map(drop)
+    let journal = Journal::new(context, tenant, JOURNAL);
+    if entry.is_restricted() {
+        // Neither moderators nor erasures need these entries, and a backend can cause very many.
+        return journal.append_unlisted(entry.ts_ms, &dedupe_key, entry).await;
+    }
+    journal.append(entry.ts_ms, &dedupe_key, entry).await.map(drop)
 }
 
 /// Returns one page of the entries that moderators may see, newest first. See [`Journal::page`].
@@ -138,16 +141,5 @@ pub async fn page(
     after: Option<&EntryId>,
     limit: u16,
 ) -> Result<Vec<(EntryId, Entry)>, Refusal> {
-    const BATCH: u16 = 256;
-    let journal = Journal::new(context, tenant, JOURNAL);
-    let (mut entries, mut after) = (Vec::new(), after.cloned());
-    loop {
-        let batch = journal.page::<Entry>(after.as_ref(), BATCH).await?;
-        after = batch.get(usize::from(BATCH) - 1).map(|(id, _)| id.clone());
-        entries.extend(batch.into_iter().filter(|(_, entry)| !entry.is_restricted()));
-        if after.is_none() || entries.len() >= limit.into() {
-            entries.truncate(limit.into());
-            return Ok(entries);
-        }
-    }
+    Journal::new(context, tenant, JOURNAL).page(after, limit).await
 }

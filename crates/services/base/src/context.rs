@@ -307,8 +307,9 @@ impl ServiceContext {
             return Ok(None);
         }
         let load = async {
-            let app = Actor { tenant: tenant.clone(), user: UserId::app(), device: None };
-            let answer = self.query(id, Some(app), Query::Listing { is_admin: true }).await?;
+            let app = Actor::app(tenant.clone());
+            // A send may wait for this. Unlike `Listing`, it is never shed and needs no quorum.
+            let answer = self.query(id, Some(app), Query::Details { members_after: None }).await?;
             let Answer::View { view, .. } = answer else { return Err(unavailable()) };
             Ok(view.external_id().cloned())
         };

@@ -19,6 +19,9 @@ const HEAD_KEY: &str = "head";
 const TS_MS_MAX: u64 = (1 << 48) - 1;
 /// Length of a key in hex digits: 12 for the timestamp and 20 for the hash of the name.
 const KEY_CHARS: usize = 32;
+/// Starts the key of an unlisted entry. Such keys sort before [`LISTED_AFTER`], and others after it.
+const UNLISTED_PREFIX: char = '-';
+const LISTED_AFTER: &str = ".";
 
 /// The id of a journal entry. Its text form has at most 43 characters from `0-9a-f-`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +68,24 @@ impl<'a> Journal<'a> {
     where
         T: Clone + Serialize + DeserializeOwned,
     {
+        self.insert(self.next_id(ts_ms, name).await?, value).await
+    }
+
+    /// Like [`Self::append`], but the entry appears only in its segment's changes. [`Self::page`]
+    /// skips it without reading it.
+    pub async fn append_unlisted<T>(&self, ts_ms: u64, name: &str, value: &T) -> Result<(), Refusal>
+    where
+        T: Clone + Serialize + DeserializeOwned,
+    {
         let mut id = self.next_id(ts_ms, name).await?;
+        id.key.insert(0, UNLISTED_PREFIX);
+        self.insert(id, value).await.map(drop)
+    }
+
+    async fn insert<T>(&self, mut id: EntryId, value: &T) -> Result<EntryId, Refusal>
+    where
+        T: Clone + Serialize + DeserializeOwned,
+    {
         loop {
             match self.update(&id, |old: Option<T>| Ok(old.or_else(|| Some(value.clone())))).await {
                 Err(refusal) if refusal.code == ErrorCode::QuotaExceeded => id.segment += 1,
@@ -108,8 +128,9 @@ impl<'a> Journal<'a> {
         let first = self.head().await?.min(after.map_or(u32::MAX, |after| after.segment));
         let mut entries = Vec::new();
         for segment in (0..=first).rev() {
-            let after = after.filter(|it| it.segment == segment).map(|it| it.key.as_str());
-            for (key, value) in self.segment(segment).page("", after, limit).await? {
+            let after =
+                after.filter(|it| it.segment == segment).map_or(LISTED_AFTER, |it| it.key.as_str());
+            for (key, value) in self.segment(segment).page("", Some(after), limit).await? {
                 entries.push((EntryId { segment, key }, value));
                 limit = limit.saturating_sub(1);
             }

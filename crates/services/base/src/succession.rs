@@ -3,7 +3,6 @@
 
 use boxed_async::boxed_async;
 use futures_util::future::join_all;
-use serde::de::IgnoredAny;
 use tokio::sync::OnceCell;
 use wire::command::{Actor, Answer, Command, MeshCommand, Query, Refusal, UserCommand};
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
@@ -119,7 +118,7 @@ impl Succession<'_> {
     }
 }
 
-/// Makes the members leave who are bots that no longer exist.
+/// Makes the members leave who are bots that no longer exist or are being erased.
 #[boxed_async]
 pub async fn remove_deleted_bots(
     context: &ServiceContext,
@@ -135,7 +134,9 @@ pub async fn remove_deleted_bots(
         let Answer::View { view, .. } = answer else { return Err(unexpected()) };
         for member in &view.members {
             let user = &member.user_id;
-            if user.is_bot() && table.get::<IgnoredAny>(user.as_str()).await?.is_none() {
+            if user.is_bot()
+                && table.get::<bots::Bot>(user.as_str()).await?.is_none_or(|bot| bot.is_leaving)
+            {
                 Succession::new(context, tenant, user).depart(id, Departure::Leave).await?;
             }
         }

@@ -271,7 +271,7 @@ pub(crate) async fn forget(
 pub(crate) async fn forget_everyone(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
     let redact = |stored: &mut JournalEntry| {
         let entry = &mut stored.entry;
-        let has_ids = !entry.is_restricted() && (entry.by.is_some() || entry.detail != json!({}));
+        let has_ids = entry.by.is_some() || entry.detail != json!({});
         (entry.by, entry.detail, stored.redacted) = (None, json!({}), true);
         has_ids
     };

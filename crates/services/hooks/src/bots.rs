@@ -160,12 +160,10 @@ pub(crate) async fn forget(
     user: &UserId,
 ) -> Result<(), Refusal> {
     Box::pin(takeovers::complete(context, tenant, user)).await?;
-    let table = bot_table(context, tenant);
-    for (key, bot) in table.list::<Bot>("").await? {
+    for (_, bot) in bot_table(context, tenant).list::<Bot>("").await? {
         if bot.user_id == *user || bot.created_by == *user {
             outgoing.unsubscribe_user(tenant, &bot.user_id).await?;
-            Succession::new(context, tenant, &bot.user_id).depart_all(Departure::Leave).await?;
-            table.delete(&key).await?;
+            Box::pin(service::bots::erase(context, tenant, &bot.user_id)).await?;
         }
     }
     Ok(())

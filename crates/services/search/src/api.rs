@@ -79,6 +79,7 @@ impl Api {
         if let Some(only) = only {
             rights.check_direct(&self.context, &actor, only).await?;
         }
+        request.tenant = (actor.is_app() && only.is_none()).then(|| actor.tenant.clone());
         request.blocked = rights.blocked;
         request.blocked.sort_unstable();
         let mut joined_seqs = JoinedSeqs::new();
@@ -91,6 +92,7 @@ impl Api {
         // A `q` that consists of punctuation matches nothing.
         if parameters.q.is_some() && request.query.clauses.is_empty() {
             request.scope.clear();
+            request.tenant = None;
         }
         let mut busy = Duration::ZERO;
         let page =
@@ -175,6 +177,7 @@ impl Parameters {
             query,
             has: self.has,
             scope: HashMap::new(),
+            tenant: None,
             sender: self.sender.clone(),
             blocked: Vec::new(),
             sent_ms: from_ms.min(NUMBER_MAX)..=to_ms.min(NUMBER_MAX),

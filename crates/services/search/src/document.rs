@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use wire::change::{Change, Event};
 use wire::message::Draft;
-use wire::{ConversationId, Epoch, UserId};
+use wire::{ConversationId, Epoch, TenantId, UserId};
 
 use crate::words::{Language, Terms};
 
@@ -13,6 +13,8 @@ const EPOCH_MAX: u64 = (1 << (63 - VER_BITS)) - 1;
 
 #[derive(Clone, Debug)]
 pub struct Document {
+    /// `None` if it is unknown, because a fork has discarded the conversation.
+    pub tenant: Option<TenantId>,
     pub conversation: ConversationId,
     pub seq: u64,
     /// Between two documents for the same message, the higher version wins, regardless of arrival
@@ -44,6 +46,7 @@ impl Document {
             (texts(&message.draft)?.join("\n"), FileKind::all_in(&message.draft))
         };
         Some(Self {
+            tenant: None,
             conversation: change.conversation,
             seq: message.seq,
             version: version(change.epoch, change.ver),

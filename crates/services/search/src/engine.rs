@@ -10,7 +10,7 @@ use boxed_async::boxed_async;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use tokio::task::JoinError;
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, TenantId, UserId};
 
 use crate::document::{Document, FileKind, Floor};
 use crate::query::Query;
@@ -84,6 +84,8 @@ pub struct Request {
     pub query: Query,
     /// The conversations to search, by [`tag`](crate::document::tag).
     pub scope: HashMap<u64, Readable>,
+    /// If set, all conversations of this tenant are searched, and `scope` only bounds their seqs.
+    pub tenant: Option<TenantId>,
     pub sender: Option<UserId>,
     pub has: Option<FileKind>,
     pub blocked: Vec<UserId>,
@@ -120,6 +122,8 @@ pub struct Rank {
     pub(crate) ts_ms: u64,
     pub(crate) tag: u64,
     pub(crate) seq: u64,
+    /// Known for the results of a search with [`Request::tenant`].
+    pub(crate) conversation: Option<ConversationId>,
 }
 
 impl Rank {
@@ -137,7 +141,7 @@ impl Rank {
             Order::Best => <[u64; 5]>::try_from(values).ok()?,
         };
         let fits = values.iter().all(|value| *value <= NUMBER_MAX);
-        fits.then_some(Self { score, brevity, ts_ms, tag, seq })
+        fits.then_some(Self { score, brevity, ts_ms, tag, seq, conversation: None })
     }
 
     pub(crate) fn cursor(self, order: Order) -> String {

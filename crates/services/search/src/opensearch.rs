@@ -229,7 +229,9 @@ impl Reader for Index {
         let number = |value: &Value| value.as_u64().or_else(|| Some(value.as_f64()? as u64));
         let rank = |hit: &Value| {
             let values: Option<Vec<u64>> = hit["sort"].as_array()?.iter().map(number).collect();
-            Rank::from_values(&values?, request.order)
+            let (id, _seq) = hit["_id"].as_str()?.rsplit_once(':')?;
+            let conversation = Some(id.parse().ok()?);
+            Some(Rank { conversation, ..Rank::from_values(&values?, request.order)? })
         };
         let hits = response["hits"]["hits"].as_array().ok_or_else(bad_response)?;
         hits.iter().map(|hit| rank(hit).ok_or_else(bad_response)).collect()

@@ -17,7 +17,7 @@ use wire::command::{Actor, Answer, Query, Refusal};
 use wire::{ConversationId, ErrorCode, UserId};
 
 use crate::document::{FileKind, texts};
-use crate::engine::{Rank, Request};
+use crate::engine::{NUMBER_MAX, Rank, Readable, Request};
 use crate::index::{Index, search_unavailable};
 use crate::rights::OWNER_TIMEOUT;
 use crate::snippet::Snippet;
@@ -79,10 +79,13 @@ impl Page {
         let mut request = Arc::new(request);
         let mut rounds = 0;
         while rounds < ROUNDS_MAX && started.elapsed() < OWNER_TIMEOUT * 2 {
-            if request.scope.is_empty() {
+            if request.scope.is_empty() && request.tenant.is_none() {
                 return Ok(page);
             }
             let ranks = in_turn(zone, actor, busy, || index.search(Arc::clone(&request))).await?;
+            if request.tenant.is_some() {
+                add_to_scope(Arc::make_mut(&mut request), &ranks);
+            }
             let limits = history_limits(context, actor, &request, &ranks, &mut joined_seqs).await;
             if !limits.is_empty() {
                 // The ranks include hidden messages, so repeat the search without them.
@@ -121,6 +124,15 @@ impl Page {
         // there is no position to continue from.
         self.complete &= self.next.is_some();
         self
+    }
+}
+
+/// Adds the conversations that a search of a whole tenant has found.
+fn add_to_scope(request: &mut Request, ranks: &[Rank]) {
+    for rank in ranks {
+        if let Some(conversation) = rank.conversation {
+            request.scope.entry(rank.tag).or_insert(Readable { conversation, from_seq: 1 });
+        }
     }
 }
 
@@ -176,9 +188,13 @@ fn narrow(request: &mut Request, limits: Vec<(u64, Result<u64, ErrorCode>)>) -> 
         match (first_seq, request.scope.get_mut(&tag)) {
             (Ok(first_seq), Some(readable)) => readable.from_seq = first_seq.max(readable.from_seq),
             (Ok(_), None) => {}
-            (Err(code), _) => {
+            (Err(code), readable) => {
                 is_complete &= matches!(code, ErrorCode::NotAMember | ErrorCode::NotFound);
-                request.scope.remove(&tag);
+                if let Some(readable) = readable.filter(|_| request.tenant.is_some()) {
+                    readable.from_seq = NUMBER_MAX;
+                } else {
+                    request.scope.remove(&tag);
+                }
             }
         }
     }

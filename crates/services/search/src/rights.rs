@@ -4,24 +4,22 @@
 
 use std::time::Duration;
 
-use service::{ServiceContext, listing};
-use tokio::time::{Instant, timeout};
+use service::ServiceContext;
+use tokio::time::timeout;
 use wire::command::{Actor, Answer, Query, Refusal};
-use wire::{ConversationId, ConversationKind, ErrorCode, TenantId, UserId};
+use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
 
 use crate::engine::Readable;
 use crate::index::search_unavailable;
 
 /// A search continues without a shard owner that takes longer than this to respond.
 pub(crate) const OWNER_TIMEOUT: Duration = Duration::from_secs(4);
-/// A search by `app:` covers this many conversations. OpenSearch accepts 65,536 terms in a query.
-const LISTED_MAX: usize = 60_000;
 
 pub(crate) struct Rights {
     pub(crate) conversations: Vec<Readable>,
     pub(crate) blocked: Vec<UserId>,
     /// `false` if the stream's owner did not respond and the data was read from this region's rows
-    /// instead, or if the list is truncated.
+    /// instead.
     pub(crate) are_current: bool,
 }
 
@@ -56,22 +54,18 @@ impl Rights {
         Ok(Self { conversations: conversations.collect(), blocked, are_current: false })
     }
 
-    /// The tenant's backend reads every conversation, and its stream lists none.
+    /// The tenant's backend reads every conversation, so without `only` it needs no list.
     async fn of_app(
         context: &ServiceContext,
         app: &Actor,
         only: Option<ConversationId>,
     ) -> Result<Self, Refusal> {
-        let (ids, are_current) = match only {
-            Some(id) => {
-                context.query(id, Some(app.clone()), Query::Membership).await?;
-                (vec![id], true)
-            }
-            None => all_of_tenant(context, &app.tenant).await?,
-        };
-        let conversations =
-            ids.into_iter().map(|conversation| Readable { conversation, from_seq: 1 });
-        Ok(Self { conversations: conversations.collect(), blocked: Vec::new(), are_current })
+        let mut conversations = Vec::new();
+        if let Some(conversation) = only {
+            context.query(conversation, Some(app.clone()), Query::Membership).await?;
+            conversations.push(Readable { conversation, from_seq: 1 });
+        }
+        Ok(Self { conversations, blocked: Vec::new(), are_current: true })
     }
 
     /// Rejects a search in a direct conversation of other users, as every other route does.
@@ -91,22 +85,6 @@ impl Rights {
         match timeout(OWNER_TIMEOUT, Box::pin(view)).await {
             Ok(Err(refusal)) if refusal.code == ErrorCode::NotFound => Err(refusal),
             Ok(_) | Err(_) => Ok(()),
-        }
-    }
-}
-
-/// Returns a tenant's conversations, and whether the list is complete.
-async fn all_of_tenant(
-    context: &ServiceContext,
-    tenant: &TenantId,
-) -> Result<(Vec<ConversationId>, bool), Refusal> {
-    let (mut ids, mut cursor, started) = (Vec::new(), None, Instant::now());
-    loop {
-        let page = listing::page(context, tenant, u16::MAX, cursor).await?;
-        ids.extend(page.conversations.iter().map(|entry| entry.conversation_id));
-        cursor = page.next;
-        if cursor.is_none() || ids.len() >= LISTED_MAX || started.elapsed() > OWNER_TIMEOUT {
-            return Ok((ids, cursor.is_none()));
         }
     }
 }

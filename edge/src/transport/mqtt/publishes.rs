@@ -120,13 +120,19 @@ impl Publishes {
             if let Some(submitted_ms) = pending.submitted_ms
                 && (number < self.serial_until || now_ms >= submitted_ms + STALL_MS)
             {
-                stalled.push(pending.origin.conversation);
+                stalled.push((number, pending.origin.conversation));
             }
         }
+        // A later message may be waiting for the retry of this one, so it must not hold that back.
+        let is_held = |number: u64, conversation: Option<ConversationId>| {
+            stalled.iter().any(|&(other, id)| other < number && id == conversation)
+        };
         let (number, pending) = (self.first..)
             .zip(&mut self.pending)
             .filter(|(_, it)| !(self.discards_qos_1 && it.is_waiting_at_qos_1()))
-            .find(|(_, it)| it.is_unsubmitted() && !stalled.contains(&it.origin.conversation))?;
+            .find(|(number, it)| {
+                it.is_unsubmitted() && !is_held(*number, it.origin.conversation)
+            })?;
         pending.submitted_ms = Some(now_ms);
         let (draft, parent) = pending.request.as_deref()?.clone();
         let body = RequestBody::Send { conversation: pending.origin.conversation?, draft };
@@ -283,6 +289,17 @@ mod tests {
             properties: Vec::new(),
         };
         assert_eq!(publishes.push(Version::V5, &publish, false), Ok(true));
+    }
+
+    #[test]
+    fn a_retry_does_not_wait_for_a_later_message() {
+        let mut publishes = Publishes::default();
+        (0..3).for_each(|_| push(&mut publishes));
+        let first = publishes.next_request(0).unwrap().request;
+        publishes.next_request(0).unwrap();
+        publishes.complete("0", Err(Refusal::new(ErrorCode::CheckUnavailable, "")));
+        assert_eq!(publishes.next_request(STALL_MS).unwrap().request, first);
+        assert!(publishes.next_request(STALL_MS).is_none());
     }
 
     #[test]

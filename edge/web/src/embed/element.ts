@@ -131,7 +131,8 @@ class HearthChat extends HTMLElement {
   #expectAnswer(timeoutMs: number): void {
     this.#loadTimer = window.setTimeout(() => {
       this.#loadTimer = window.setTimeout(() => this.#restart(), RELOAD_MS);
-      this.#fail("load_failed", `${EDGE} is unreachable or does not allow ${window.origin}`);
+      const hint = window.origin.includes("[") ? "; use a host name, not an IPv6 address" : "";
+      this.#fail("load_failed", `${EDGE} is unreachable or does not allow ${window.origin}${hint}`);
     }, timeoutMs);
   }
 

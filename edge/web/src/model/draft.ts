@@ -1,6 +1,7 @@
 // The user's draft in one conversation or thread. It is cleared only once the outbox has stored it.
 
 import {
+  type AttachmentPayload,
   type Failure,
   type MessagePayload as Message,
   type MessageContent,
@@ -157,7 +158,7 @@ export class Draft {
     this.set(editing?.before ?? { text });
   }
 
-  async attach(files: File[]): Promise<void> {
+  async attach(files: (File | AttachmentPayload)[]): Promise<void> {
     if (this.uploads.value.length + files.length > FILES_MAX) throw new Error(t.tooManyFiles);
     const onReady = () => toastOnError(this.sendPending());
     const uploads = files.map((file) => new Upload(file, this.conversation, onReady));

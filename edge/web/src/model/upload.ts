@@ -8,6 +8,10 @@ import { isEncrypted } from "./encryption.ts";
 import { PICTURE_TYPE } from "./media.ts";
 
 export class Upload {
+  readonly name: string;
+  readonly bytes: number;
+  /** Missing if the file was uploaded for an earlier message. */
+  readonly file?: File;
   readonly sentBytes = signal(0);
   readonly error = signal<unknown>(undefined);
   /** Set once the server has accepted the file. */
@@ -16,14 +20,19 @@ export class Upload {
   private readonly controller = new AbortController();
 
   constructor(
-    readonly file: File,
+    source: File | AttachmentPayload,
     private readonly conversation: string,
     private readonly onReady: () => void,
   ) {
+    this.name = source.name ?? "";
+    this.bytes = source instanceof File ? source.size : (source.bytes ?? 0);
+    if (source instanceof File) this.file = source;
+    else this.attachment.value = source;
     void this.run();
   }
 
   async run(): Promise<void> {
+    if (!this.file) return;
     this.error.value = undefined;
     const onProgress = (bytes: number) => {
       this.sentBytes.value = bytes;

@@ -7,7 +7,7 @@ use hearth_stories::user::{User, text};
 use hearth_stories::{erasure, eventually, markers};
 use serde_json::{Value, json};
 
-use super::{app, find, freeze, order, start, user};
+use super::{app, app_of, find, freeze, order, start, user};
 
 async fn erase(app: &User, target: Value) {
     erasure::until_state(app, &erasure::request(app, target).await, "hidden").await;
@@ -46,6 +46,35 @@ async fn erasures_pass_a_freeze_and_leave_no_external_id_or_meta() {
     assert_eq!(find(&app, GONE[0]).await, json!([]));
     assert!(!app.get("/v1/conversations").await.to_string().contains(&erased));
     assert_exists(&app, "kept", &kept).await;
+    freeze(&app, &kept, false).await;
+    eventually("the bot's departure", || async {
+        let group = app.get(&format!("/v1/groups/{kept}")).await;
+        (!group["members"].to_string().contains(&bot)).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: app"]
+async fn the_erasure_of_a_tenant_removes_its_external_ids_and_their_hashes() {
+    let mesh = start("one-region", "");
+    let (app, other) = (app(&mesh), app_of(&mesh, "other"));
+    let (id, _, kept) = tokio::join!(
+        app.create_group(order("zqexternal81")),
+        app.create_group(order("zqshared")),
+        other.create_group(order("zqshared"))
+    );
+    let patch = json!({"meta": {"a": "zqerasedmeta27"}, "frozen": true});
+    let group = app.request_ok("PATCH", &format!("/v1/groups/{id}"), patch).await;
+    let hash = conversation::external_ids::key(&wire::TenantId::new("demo").unwrap(), "zqshared");
+    let gone = ["zqexternal81", "zqerasedmeta27", &hash];
+    markers::assert_present(mesh.dir(), &gone);
+
+    mesh.run_ok(&["admin", "tenant", "erase", "demo", "--confirm", "demo"]);
+    assert_eq!(app.code("POST", "/v1/groups", order("zqshared")).await, "erased");
+    mesh.purge(&text(&group["zone"]));
+    markers::assert_absent(mesh.dir(), &gone, "zqshared");
+    assert_exists(&other, "zqshared", &kept).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,6 +7,7 @@ use wire::{Durability, RegionId};
 
 use super::{Run, SETTLE_TIMEOUT};
 use crate::observe::millis;
+use crate::workload::external_ids;
 use crate::workload::forks::{Regions, Script, Site};
 
 const INVARIANT: &str = "forked";
@@ -15,7 +16,8 @@ impl Run<'_> {
     /// Returns a token that each script holds until it ends.
     pub(super) fn start_fork_scripts(&mut self) -> anyhow::Result<Arc<()>> {
         let (world, running) = (Arc::clone(&self.scenario.world), Arc::new(()));
-        if !self.scenario.load.fork_scripts {
+        let load = &self.scenario.load;
+        if !load.fork_scripts && !load.app_scripts {
             return Ok(running);
         }
         let [successor, home, third] = &world.regions[..] else {
@@ -23,14 +25,22 @@ impl Run<'_> {
         };
         let tenant = world.tenants.iter().find(|it| it.durability == Durability::Region);
         let tenant = tenant.context("fork scripts require a single-region tenant")?;
-        for script in Script::ALL {
+        let mut scripts = Vec::new();
+        if load.fork_scripts {
+            scripts.extend(Script::OF_USERS.map(|script| (script, tenant.id.clone())));
+        }
+        if load.app_scripts {
+            let tenant = self.site(home.id)?.workload.backend()?.tenant.clone();
+            scripts.extend(Script::OF_APP.map(|script| (script, tenant.clone())));
+        }
+        for (script, tenant) in scripts {
             let regions = Regions {
                 home: self.site(home.id)?,
                 successor: self.site(successor.id)?,
                 third: self.site(third.id)?,
             };
             let workload = regions.home.workload.clone();
-            let (tenant, running) = (tenant.id.clone(), Arc::clone(&running));
+            let running = Arc::clone(&running);
             self.spawn(home.id, async move {
                 if let Err(error) = Box::pin(script.run(regions, tenant)).await {
                     let detail = format!("{script:?}: {error:#}");
@@ -40,6 +50,24 @@ impl Run<'_> {
             });
         }
         Ok(running)
+    }
+
+    /// Starts a script that holds `running` like those of a fork.
+    pub(super) fn start_external_ids(&mut self, running: &Arc<()>) -> anyhow::Result<()> {
+        if !self.scenario.load.external_ids {
+            return Ok(());
+        }
+        let mut workloads = self.workloads.values().cloned();
+        let (near, far) =
+            workloads.next().zip(workloads.next()).context("external IDs require two regions")?;
+        let running = Arc::clone(running);
+        self.spawn(near.region, async move {
+            if let Err(error) = Box::pin(external_ids::run(&near, &far)).await {
+                near.ledger.record_violation("external-id", near.now_ms(), format!("{error:#}"));
+            }
+            drop(running);
+        });
+        Ok(())
     }
 
     pub(super) fn finish_fork_scripts(&mut self, running: &Arc<()>) -> anyhow::Result<()> {

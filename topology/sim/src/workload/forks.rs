@@ -1,6 +1,8 @@
 //! Scripted requests on both sides of a fork, for conflicts that the random load does not produce.
 //! Each script has its own group and users. The times match the faults of `tests/fork-scripts.toml`.
 
+mod app;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,10 +65,20 @@ pub enum Script {
     Ban,
     /// Like `Ban`, for a removal.
     Removal,
+    /// A freeze is stranded.
+    StrandedFreeze,
+    /// A group is frozen between its stranded changes and their salvage.
+    LaterFreeze,
+    /// A new owner gets a retry and a new message, whose texts the check refuses.
+    Check,
+    /// A creation by external ID is stranded, and repeated with another kind.
+    Creation,
 }
 
 impl Script {
-    pub const ALL: [Self; 8] = [
+    pub const OF_APP: [Self; 4] =
+        [Self::StrandedFreeze, Self::LaterFreeze, Self::Check, Self::Creation];
+    pub const OF_USERS: [Self; 8] = [
         Self::MissingRow,
         Self::LostRow,
         Self::Expiry,
@@ -108,6 +120,10 @@ impl Script {
             Self::LaterMember => group.join_before_salvage().await,
             Self::Edits => group.strand_edits().await,
             Self::Ban | Self::Removal => group.remove_next_owner().await,
+            Self::StrandedFreeze => group.strand_freeze().await,
+            Self::LaterFreeze => group.freeze_before_salvage().await,
+            Self::Check => group.refuse_after_failover().await,
+            Self::Creation => group.strand_creation().await,
         }
     }
 }
@@ -270,10 +286,13 @@ impl Group {
         Ok(rows.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?)
     }
 
+    fn message(&self, text: &str) -> Value {
+        json!({"conversation_id": self.id, "client_msg_id": text, "body": text})
+    }
+
     /// Sends a message. Its expected `seq` confirms which of the earlier ones are stranded.
     async fn send(&self, site: &Site, text: &str, seq: u64) -> anyhow::Result<()> {
-        let message = json!({"conversation_id": self.id, "client_msg_id": text, "body": text});
-        let ack = self.expect(site, &self.ann, "POST", "/v1/messages", message).await?;
+        let ack = self.expect(site, &self.ann, "POST", "/v1/messages", self.message(text)).await?;
         ensure!(ack["seq"] == seq, "the script expects {text} at seq {seq}: {ack}");
         Ok(())
     }

@@ -8,6 +8,7 @@ use wire::change::{JoinPolicy, Setting};
 use wire::command::{Amendment, Refusal, UserCommand};
 use wire::users_may::{Ability, UsersMay};
 
+use super::archive::is_archive;
 use super::forbidden;
 
 /// Checks that an ability is listed.
@@ -35,8 +36,9 @@ pub fn check_command(
     let opens = |settings: &[Setting]| settings.contains(&Setting::JoinPolicy(JoinPolicy::Open));
     match command {
         UserCommand::OpenDirect { .. } => check(listed, Ability::CreateDirect),
-        UserCommand::CreateGroup { settings, .. } => {
-            check(listed, Ability::CreateGroup)?;
+        UserCommand::CreateGroup { name, members, settings } => {
+            // The edge checks that an archive is encrypted when it chooses the id.
+            check_if(!is_archive(name, members.len(), settings), Ability::CreateGroup)?;
             check_if(opens(settings), Ability::Invite)
         }
         UserCommand::ChangeSettings(settings) => check_if(opens(settings), Ability::Invite),

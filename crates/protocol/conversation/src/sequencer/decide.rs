@@ -20,7 +20,7 @@ use super::settings::check_name;
 use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
 use crate::dedupe::{DedupeEntry, Preload, fingerprint, is_anonymized};
 use crate::moving::DecisionContext;
-use crate::rights::{self, Action};
+use crate::rights::{self, Action, archive};
 use crate::roles::MembershipRequest;
 
 impl Conversation {
@@ -111,6 +111,12 @@ impl Conversation {
         decided.unwrap_or_else(Decision::Reject)
     }
 
+    fn is_archive(&self) -> bool {
+        self.id.is_encrypted()
+            && self.members.len() == 1
+            && self.facts.as_ref().is_some_and(|facts| facts.name.as_deref() == Some(archive::NAME))
+    }
+
     fn decide_for_user(
         &self,
         context: DecisionContext<'_>,
@@ -119,6 +125,9 @@ impl Conversation {
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         let actor = caller.actor;
+        if self.is_archive() {
+            archive::check_command(actor, &command)?;
+        }
         match command {
             UserCommand::Send(draft) => self.decide_send(context, caller, draft, stored),
             UserCommand::CreateGroup { name, members, settings } => {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use smol_str::SmolStr;
-use wire::change::{Event, Listed, ListedKind, StreamPosition, TableEvent};
+use wire::change::{Event, Listed, ListedKind, StreamPosition, TableEvent, UserEvent};
 use wire::command::{Actor, Refusal, TableWrite};
 use wire::directory::Catalog;
 use wire::limits::PEOPLE_PER_PART;
@@ -17,6 +17,8 @@ use crate::moving::DecisionContext;
 /// Marks that a `name` claim was used. Otherwise every token would restore a name that the user or
 /// a moderator has removed.
 const NAME_ADOPTED_KEY: &str = "sign-in/name";
+/// Marks a profile that the tenant's backend created before the user's first sign-in.
+const PROVISIONED_KEY: &str = "sign-in/provisioned";
 
 /// The new state of a catalog's entry.
 pub(super) struct EntryNote {
@@ -38,7 +40,31 @@ impl Conversation {
         actor: &Actor,
     ) -> Result<Decision, Refusal> {
         self.check_own_stream(actor)?;
+        if self.is_unlisted() {
+            return self.mark_with_profile(
+                context,
+                actor,
+                SIGNED_IN_KEY,
+                ProfileChange::default(),
+                true,
+            );
+        }
         self.decide_write(context, actor, marker(SIGNED_IN_KEY, &actor.user))
+    }
+
+    /// Returns whether the profile stays out of the directory until the user signs in.
+    pub(super) fn is_unlisted(&self) -> bool {
+        self.entry_since(PROVISIONED_KEY).is_some() && !self.has_signed_in()
+    }
+
+    /// Creates the profile of a user who has not signed in, without listing it.
+    pub(super) fn decide_provision(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        change: ProfileChange,
+    ) -> Result<Decision, Refusal> {
+        self.mark_with_profile(context, actor, PROVISIONED_KEY, change, false)
     }
 
     pub(super) fn decide_adopt_name(
@@ -53,15 +79,28 @@ impl Conversation {
         if !self.person.profile().display_name.is_empty() {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
-        let mut decision =
-            self.decide_write(context, actor, marker(NAME_ADOPTED_KEY, &actor.user))?;
+        self.mark_with_profile(context, actor, NAME_ADOPTED_KEY, change, true)
+    }
+
+    /// Commits a marker together with a profile change, unless the marker exists.
+    fn mark_with_profile(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        key: &'static str,
+        change: ProfileChange,
+        updates_directory: bool,
+    ) -> Result<Decision, Refusal> {
+        let mut decision = self.decide_write(context, actor, marker(key, &actor.user))?;
         if let Decision::Commit(changes) = &mut decision {
             let offset = changes.len() as u64;
             let since = StreamPosition {
                 epoch: self.visible_epoch(context),
                 ver: self.head_ver + 1 + offset,
             };
-            let event = self.profile_changed(context, actor.user.clone(), change, since);
+            let mut changed = self.profile_changed(context, actor.user.clone(), change, since);
+            changed.has_new_name = updates_directory;
+            let event = Event::User(UserEvent::ProfileChanged(changed));
             changes.push(self.new_change(context, offset, event));
         }
         Ok(decision)

@@ -113,8 +113,13 @@ impl Conversation {
         if self.has_profile() && is_same {
             return Ok(Decision::AlreadyApplied(Outcome::Person));
         }
+        let is_new_user = !(self.has_profile() || self.has_signed_in() || self.is_unlisted());
+        if is_new_user && actor.is_backend() && !actor.user.is_reserved() {
+            return self.decide_provision(context, actor, change.clone());
+        }
         Ok(self.commit_own(context, actor, |since| {
-            self.profile_changed(context, actor.user.clone(), change.clone(), since)
+            let changed = self.profile_changed(context, actor.user.clone(), change.clone(), since);
+            Event::User(UserEvent::ProfileChanged(changed))
         }))
     }
 
@@ -128,7 +133,7 @@ impl Conversation {
         by: UserId,
         requested: ProfileChange,
         since: StreamPosition,
-    ) -> Event {
+    ) -> ProfileChanged {
         let before = self.person.profile();
         let (mut profile, settings) = requested.apply_to(before, self.person.settings());
         if profile != *before {
@@ -138,15 +143,15 @@ impl Conversation {
         let has_new_name = !is_replacement
             || profile.display_name != before.display_name
             || profile.username != before.username;
-        Event::User(UserEvent::ProfileChanged(ProfileChanged {
+        ProfileChanged {
             by,
             profile,
             settings,
             since,
             is_replacement,
-            has_new_name,
+            has_new_name: has_new_name && !self.is_unlisted(),
             requested,
-        }))
+        }
     }
 
     /// Decides a block or unblock, either in the stream of `actor` or in the direct conversation

@@ -497,15 +497,20 @@ fn without_position(error: &serde_json::Error) -> String {
 }
 
 /// Removes the middle of a long parser error. Parser errors quote the client's input, so this
-/// bounds the size of the response.
+/// bounds the size of the response. A long unknown name is cut instead of the list of known ones.
 #[must_use]
 pub fn truncate_middle(text: &str) -> String {
+    let (cause, expected) = text.split_at(text.rfind(", expected one of ").unwrap_or(0));
+    [keep_ends(cause, 0), keep_ends(expected, ERROR_TAIL_CHARS)].concat()
+}
+
+fn keep_ends(text: &str, tail_chars: usize) -> String {
     let count = text.chars().count();
-    if count <= ERROR_HEAD_CHARS + ERROR_TAIL_CHARS {
+    if count <= ERROR_HEAD_CHARS + tail_chars {
         return text.to_owned();
     }
     let begin = text.chars().take(ERROR_HEAD_CHARS);
-    let end = text.chars().skip(count - ERROR_TAIL_CHARS);
+    let end = text.chars().skip(count - tail_chars);
     begin.chain(['…']).chain(end).collect()
 }
 

@@ -22,7 +22,7 @@ use super::dead_letters::{DeadLetter, DeadLetters};
 use super::event::EventType;
 use super::health::DeliveryError;
 use super::signature::Secret;
-use super::subscriptions::{SUBSCRIPTIONS_PER_USER, State, Subscription};
+use super::subscriptions::{SUBSCRIPTIONS_PER_LIST, State, Subscription};
 use crate::accounts::{self, Grant};
 use crate::{bad_request, names, not_found, over_quota, record};
 
@@ -149,16 +149,21 @@ impl Outgoing {
         };
         let add = |list: &mut Vec<Subscription>| {
             list.retain(|other| other.id != subscription.id);
-            if list.len() >= SUBSCRIPTIONS_PER_USER {
-                return Err(over_quota(SUBSCRIPTIONS_PER_USER, "subscriptions per user"));
+            if list.len() >= SUBSCRIPTIONS_PER_LIST {
+                let what = if actor.is_app() {
+                    "subscriptions per list of app:"
+                } else {
+                    "subscriptions per user"
+                };
+                return Err(over_quota(SUBSCRIPTIONS_PER_LIST, what));
             }
             list.push(subscription.clone());
             Ok(())
         };
         // A request over the quota gets no audit entry.
-        add(&mut self.subscriptions.for_user(&actor.tenant, &actor.user).await?)?;
+        add(&mut self.subscriptions.in_list(&actor.tenant, &subscription.list()).await?)?;
         let create = async {
-            self.subscriptions.update(&actor.tenant, &actor.user, add).await?;
+            self.subscriptions.update(&actor.tenant, &subscription.list(), add).await?;
             // Edges learn of a deletion or a demotion with a delay. This check follows the write,
             // so a concurrent one either finds the subscription or is noticed here.
             let mut checked = accounts::reject_deleted_bot(&self.context, &actor).await;
@@ -232,7 +237,8 @@ impl Outgoing {
             }
             Ok(())
         };
-        let update = self.subscriptions.update(&tenant, &subscription.owner, renew);
+        let list = subscription.list();
+        let update = self.subscriptions.update(&tenant, &list, renew);
         let detail = json!({"subscription_id": subscription.id});
         audit::perform(&self.context, &actor, "subscription.resume", detail, update).await?;
         Ok(Reply::empty())
@@ -278,7 +284,7 @@ impl Outgoing {
             }
             Ok(())
         };
-        self.subscriptions.update(tenant, bot, end).await
+        self.subscriptions.update(tenant, bot.as_str(), end).await
     }
 
     /// Deletes every subscription of a user.
@@ -337,18 +343,20 @@ impl Outgoing {
         self.context.egress.check(self.zone(tenant)?, UrlSource::User, &url).await
     }
 
-    /// Removes the subscriptions, which must all have the same owner, and their dead letters.
+    /// Removes the subscriptions and their dead letters.
     pub(super) async fn remove(
         &self,
         tenant: &TenantId,
         removed: &[Subscription],
     ) -> Result<(), Refusal> {
-        let Some(first) = removed.first() else { return Ok(()) };
+        let lists: BTreeSet<String> = removed.iter().map(Subscription::list).collect();
         let remove = |list: &mut Vec<Subscription>| {
             list.retain(|kept| removed.iter().all(|it| it.id != kept.id));
             Ok(())
         };
-        self.subscriptions.update(tenant, &first.owner, remove).await?;
+        for list in lists {
+            self.subscriptions.update(tenant, &list, remove).await?;
+        }
         for subscription in removed {
             DeadLetters::new(&self.context, tenant, &subscription.id).clear().await?;
             self.health.clear(tenant, subscription).await?;

@@ -14,7 +14,7 @@ use wire::command::Refusal;
 use super::cursor::Cursor;
 use super::notices::{Queue, Stage};
 use super::retry::Attempt;
-use super::subscriptions::{SUBSCRIPTIONS_PER_USER, Subscription};
+use super::subscriptions::{SUBSCRIPTIONS_PER_LIST, Subscription};
 use crate::names;
 
 /// A node stores a subscription's repeated error at most this often.
@@ -148,10 +148,10 @@ impl Health {
             let own = error.clone().map(|error| (subscription.id.clone(), error));
             let others = stored.into_iter().flatten().filter(|(id, _)| *id != subscription.id);
             let errors: Errors =
-                own.into_iter().chain(others).take(SUBSCRIPTIONS_PER_USER).collect();
+                own.into_iter().chain(others).take(SUBSCRIPTIONS_PER_LIST).collect();
             Ok((!errors.is_empty()).then_some(errors))
         };
-        self.table(tenant).update(&names::hash(subscription.owner.as_str()), update).await.map(drop)
+        self.table(tenant).update(&names::hash(&subscription.list()), update).await.map(drop)
     }
 
     fn table(&self, tenant: &TenantId) -> Table {

@@ -39,7 +39,7 @@ impl Outgoing {
         };
         let waiting = self.notices(&tenant, &subscription, Stage::Waiting).await?;
         self.set_stages(&tenant, &waiting, Stage::Skipped).await?;
-        self.subscriptions.update(&tenant, &subscription.owner, count).await?;
+        self.subscriptions.update(&tenant, &subscription.list(), count).await?;
         // The request is durable. An error would invite a retry, which skips the next event too.
         let skipped = Box::pin(self.until_skipped(&tenant, &subscription));
         Ok(match timeout(SKIP_TIMEOUT, skipped).await {

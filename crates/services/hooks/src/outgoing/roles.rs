@@ -97,9 +97,9 @@ impl Outgoing {
             Ok(())
         };
         if affects_copies {
-            self.subscriptions.update(tenant, user, apply).await
+            self.subscriptions.update(tenant, user.as_str(), apply).await
         } else {
-            self.subscriptions.write(tenant, user, apply).await
+            self.subscriptions.write(tenant, user.as_str(), apply).await
         }
     }
 }

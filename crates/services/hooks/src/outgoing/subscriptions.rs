@@ -22,9 +22,10 @@ use wire::{ConversationId, TenantId, UserId};
 use super::event::EventType;
 use super::signature::Secret;
 use crate::accounts::Grant;
-use crate::record;
+use crate::{names, record};
 
-pub(super) const SUBSCRIPTIONS_PER_USER: usize = 40;
+/// The capacity of a [list](Subscription::list).
+pub(super) const SUBSCRIPTIONS_PER_LIST: usize = 40;
 const LEASE: Duration = Duration::from_millis(500);
 /// Maximum assumed clock difference between two nodes.
 const CLOCK_SKEW: Duration = Duration::from_millis(500);
@@ -109,6 +110,15 @@ pub(super) enum State {
 }
 
 impl Subscription {
+    /// Returns the name of the list that stores it. A user has one list. `app:` has another 256
+    /// for its subscriptions to conversations, in which each conversation has a fixed one.
+    pub(super) fn list(&self) -> String {
+        match self.conversation.filter(|_| self.owner.is_app()) {
+            Some(id) => format!("{}{:.2}", self.owner, names::hash(&id.to_string())),
+            None => self.owner.to_string(),
+        }
+    }
+
     /// Returns whether the subscription has ended for good.
     pub(super) fn has_ended(&self) -> bool {
         match self.state {
@@ -242,7 +252,15 @@ impl Subscriptions {
     }
 
     pub(super) async fn all(&self, tenant: &TenantId) -> Result<Vec<Subscription>, Refusal> {
-        let entries = self.table(tenant).list::<Vec<Subscription>>(USER_PREFIX).await?;
+        self.with_prefix(tenant, USER_PREFIX).await
+    }
+
+    async fn with_prefix(
+        &self,
+        tenant: &TenantId,
+        prefix: &str,
+    ) -> Result<Vec<Subscription>, Refusal> {
+        let entries = self.table(tenant).list::<Vec<Subscription>>(prefix).await?;
         Ok(entries.into_iter().flat_map(|(_, list)| list).collect())
     }
 
@@ -251,17 +269,28 @@ impl Subscriptions {
         tenant: &TenantId,
         user: &UserId,
     ) -> Result<Vec<Subscription>, Refusal> {
-        Ok(self.table(tenant).get(&format!("{USER_PREFIX}{user}")).await?.unwrap_or_default())
+        if user.is_app() {
+            return self.with_prefix(tenant, &format!("{USER_PREFIX}{user}")).await;
+        }
+        self.in_list(tenant, user.as_str()).await
     }
 
-    /// Changes a user's subscriptions and waits until no node can still be using an older copy.
+    pub(super) async fn in_list(
+        &self,
+        tenant: &TenantId,
+        list: &str,
+    ) -> Result<Vec<Subscription>, Refusal> {
+        Ok(self.table(tenant).get(&format!("{USER_PREFIX}{list}")).await?.unwrap_or_default())
+    }
+
+    /// Changes a list and waits until no node can still be using an older copy.
     pub(super) async fn update(
         &self,
         tenant: &TenantId,
-        user: &UserId,
+        list: &str,
         change: impl Fn(&mut Vec<Subscription>) -> Result<(), Refusal> + Send + Sync,
     ) -> Result<(), Refusal> {
-        self.write(tenant, user, change).await?;
+        self.write(tenant, list, change).await?;
         self.table(tenant).put(REVISION, &rand::random::<u64>()).await?;
         tokio::time::sleep(LEASE + CLOCK_SKEW).await;
         Ok(())
@@ -275,19 +304,19 @@ impl Subscriptions {
         change: impl Fn(&mut Subscription) + Send + Sync,
     ) -> Result<(), Refusal> {
         let found = self.all(tenant).await?.into_iter().find(|it| it.id == id);
-        let Some(Subscription { owner, .. }) = found else { return Ok(()) };
+        let Some(found) = found else { return Ok(()) };
         let apply = |all: &mut Vec<Subscription>| {
             all.iter_mut().filter(|it| it.id == id).for_each(&change);
             Ok(())
         };
-        self.update(tenant, &owner, apply).await
+        self.update(tenant, &found.list(), apply).await
     }
 
-    /// Changes a user's subscriptions. Nodes may use an older copy for [`COPY_TTL`].
+    /// Changes a list. Nodes may use an older copy for [`COPY_TTL`].
     pub(super) async fn write(
         &self,
         tenant: &TenantId,
-        user: &UserId,
+        list: &str,
         change: impl Fn(&mut Vec<Subscription>) -> Result<(), Refusal> + Send + Sync,
     ) -> Result<(), Refusal> {
         let update = |stored: Option<Vec<Subscription>>| {
@@ -295,7 +324,7 @@ impl Subscriptions {
             change(&mut subscriptions)?;
             Ok((!subscriptions.is_empty()).then_some(subscriptions))
         };
-        self.table(tenant).update(&format!("{USER_PREFIX}{user}"), update).await.map(drop)
+        self.table(tenant).update(&format!("{USER_PREFIX}{list}"), update).await.map(drop)
     }
 
     /// Makes the deliveries that wait for a retry attempt it now.
@@ -314,7 +343,7 @@ impl Subscriptions {
             }
             Ok(())
         };
-        self.write(tenant, &subscription.owner, wake).await?;
+        self.write(tenant, &subscription.list(), wake).await?;
         self.table(tenant).put(REVISION, &rand::random::<u64>()).await
     }
 
@@ -330,7 +359,7 @@ impl Subscriptions {
             }
             Ok(())
         };
-        self.write(tenant, &subscription.owner, note).await
+        self.write(tenant, &subscription.list(), note).await
     }
 
     pub(super) async fn disable(
@@ -348,7 +377,7 @@ impl Subscriptions {
             Ok(())
         };
         tracing::info!(%tenant, subscription = subscription.id, ?state, "disabling a subscription");
-        self.update(tenant, &subscription.owner, disable).await
+        self.update(tenant, &subscription.list(), disable).await
     }
 
     fn table(&self, tenant: &TenantId) -> Table {

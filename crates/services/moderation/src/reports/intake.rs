@@ -19,6 +19,8 @@ const CONTEXT_MESSAGES: u16 = 5;
 const DAY_MS: u64 = 24 * 3_600_000;
 /// Key of the list of recent reports, in the reporter's own table.
 const RECENT_KEY: &str = "moderation/reports";
+/// The number of the backend's reports for one user whose repetition is recognised.
+const EXEMPT_MAX: usize = 100;
 
 /// Request body of `POST /v1/reports`.
 #[derive(Deserialize)]
@@ -73,11 +75,7 @@ pub(crate) async fn submit(
     let (name, mut ts_ms) = (format!("{conversation}/{seq}/{edited_ms}"), 0);
     let count = |recent: Option<RecentReports>| {
         let mut recent = recent.unwrap_or_default();
-        // The backend has no daily limit, so the list only recognises its retries.
-        if reporter.is_backend() && !recent.0.is_empty() && recent.0.len() >= per_day.into() {
-            recent.0.remove(0);
-        }
-        ts_ms = recent.admit(&name, unix_ms(), per_day)?;
+        ts_ms = recent.admit(&name, unix_ms(), (!reporter.is_backend()).then_some(per_day))?;
         Ok(Some(recent))
     };
     context.user_table(tenant, user).update(RECENT_KEY, count).await?;
@@ -108,22 +106,36 @@ pub(crate) async fn submit(
 /// The messages that a user has reported in the last 24 hours, with the time of each report, oldest
 /// first.
 #[derive(Default, Serialize, Deserialize)]
-struct RecentReports(Vec<(String, u64)>);
+struct RecentReports {
+    counted: Vec<(String, u64)>,
+    /// The reports that the tenant's backend has filed for the user.
+    exempt: Vec<(String, u64)>,
+}
 
 impl RecentReports {
-    /// Applies the daily limit and returns the report's timestamp. A repeated report keeps its
+    /// Applies any daily limit and returns the report's timestamp. A repeated report keeps its
     /// original timestamp, and therefore its id.
-    fn admit(&mut self, message: &str, now_ms: u64, per_day: u8) -> Result<u64, Refusal> {
-        self.0.retain(|(_, ts_ms)| now_ms < ts_ms + DAY_MS);
-        if let Some((_, ts_ms)) = self.0.iter().find(|(reported, _)| reported == message) {
+    fn admit(&mut self, message: &str, now_ms: u64, per_day: Option<u8>) -> Result<u64, Refusal> {
+        for list in [&mut self.counted, &mut self.exempt] {
+            list.retain(|(_, ts_ms)| now_ms < ts_ms + DAY_MS);
+        }
+        let mut all = self.counted.iter().chain(&self.exempt);
+        if let Some((_, ts_ms)) = all.find(|(reported, _)| reported == message) {
             return Ok(*ts_ms);
         }
-        if self.0.len() >= per_day.into() {
-            let retry_after_ms = self.0.first().map(|(_, ts_ms)| ts_ms + DAY_MS - now_ms);
+        let Some(per_day) = per_day else {
+            if self.exempt.len() >= EXEMPT_MAX {
+                self.exempt.remove(0);
+            }
+            self.exempt.push((message.to_owned(), now_ms));
+            return Ok(now_ms);
+        };
+        if self.counted.len() >= per_day.into() {
+            let retry_after_ms = self.counted.first().map(|(_, ts_ms)| ts_ms + DAY_MS - now_ms);
             let message = format!("a user may report at most {per_day} messages per day");
             return Err(Refusal { code: ErrorCode::RateLimited, message, retry_after_ms });
         }
-        self.0.push((message.to_owned(), now_ms));
+        self.counted.push((message.to_owned(), now_ms));
         Ok(now_ms)
     }
 }
@@ -135,9 +147,22 @@ mod tests {
     #[test]
     fn a_repeated_report_is_not_counted_and_the_limit_resets_after_a_day() {
         let mut recent = RecentReports::default();
-        assert_eq!(recent.admit("a", 10, 1), Ok(10));
-        assert_eq!(recent.admit("a", 20, 1), Ok(10));
-        assert_eq!(recent.admit("b", 30, 1).unwrap_err().retry_after_ms, Some(DAY_MS - 20));
-        assert_eq!(recent.admit("b", DAY_MS + 10, 1), Ok(DAY_MS + 10));
+        assert_eq!(recent.admit("a", 10, Some(1)), Ok(10));
+        assert_eq!(recent.admit("a", 20, Some(1)), Ok(10));
+        assert_eq!(recent.admit("b", 30, Some(1)).unwrap_err().retry_after_ms, Some(DAY_MS - 20));
+        assert_eq!(recent.admit("b", DAY_MS + 10, Some(1)), Ok(DAY_MS + 10));
+    }
+
+    #[test]
+    fn the_backends_reports_neither_use_nor_free_the_users_limit() {
+        let mut recent = RecentReports::default();
+        assert_eq!(recent.admit("a", 10, None), Ok(10));
+        assert_eq!(recent.admit("a", 20, Some(1)), Ok(10));
+        assert_eq!(recent.admit("b", 20, Some(1)), Ok(20));
+        for n in 0..=EXEMPT_MAX {
+            assert_eq!(recent.admit(&n.to_string(), 30, None), Ok(30));
+        }
+        assert_eq!(recent.exempt.len(), EXEMPT_MAX);
+        assert_eq!(recent.admit("c", 40, Some(1)).unwrap_err().code, ErrorCode::RateLimited);
     }
 }

@@ -11,8 +11,9 @@ use tantivy::query::{
     TermSetQuery,
 };
 use tantivy::schema::{Field, IndexRecordOption};
-use tantivy::{DocId, Searcher, Term};
+use tantivy::{DocId, Searcher, SegmentReader, Term};
 use tasks::blocking;
+use wire::ConversationId;
 
 use super::folder::IndexDir;
 use super::schema::FIELDS;
@@ -47,17 +48,18 @@ fn top_ranks(searcher: &Searcher, request: &Request) -> tantivy::Result<Vec<Rank
             scored(request, filter).weight(EnableScoring::enabled_from_searcher(searcher))?
         }
     };
-    let mut top = BinaryHeap::<Reverse<Rank>>::new();
-    for segment in searcher.segment_readers() {
+    let mut top = BinaryHeap::<Reverse<(Rank, usize, DocId)>>::new();
+    for (ordinal, segment) in searcher.segment_readers().iter().enumerate() {
         let column = |name| segment.fast_fields().u64(name).map(|it| it.first_or_default_col(0));
         let (times, tags, seqs) = (column("ts_ms")?, column("tag")?, column("seq")?);
         let mut collect = |doc: DocId, score: u64, brevity: u64| {
             let (ts_ms, tag, seq) = (times.get_val(doc), tags.get_val(doc), seqs.get_val(doc));
-            let rank = Rank { score, brevity, ts_ms, tag, seq };
+            let rank = Rank { score, brevity, ts_ms, tag, seq, conversation: None };
             let is_full = top.len() >= request.limit;
-            let qualifies = !is_full || top.peek().is_some_and(|lowest| rank > lowest.0);
+            let qualifies =
+                !is_full || top.peek().is_some_and(|Reverse((lowest, ..))| rank > *lowest);
             if qualifies && !segment.is_deleted(doc) && matches_filters(request, rank) {
-                top.push(Reverse(rank));
+                top.push(Reverse((rank, ordinal, doc)));
                 if is_full {
                     top.pop();
                 }
@@ -75,14 +77,32 @@ fn top_ranks(searcher: &Searcher, request: &Request) -> tantivy::Result<Vec<Rank
             }
         }
     }
-    Ok(top.into_sorted_vec().into_iter().map(|rank| rank.0).collect())
+    let mut ranks = Vec::new();
+    for Reverse((mut rank, ordinal, doc)) in top.into_sorted_vec() {
+        if request.tenant.is_some() {
+            rank.conversation = conversation_of(&searcher.segment_readers()[ordinal], doc)?;
+        }
+        ranks.push(rank);
+    }
+    Ok(ranks)
+}
+
+fn conversation_of(segment: &SegmentReader, doc: DocId) -> tantivy::Result<Option<ConversationId>> {
+    let mut bytes = Vec::new();
+    if let Some(column) = segment.fast_fields().bytes("conversation")?
+        && let Some(ordinal) = column.ords().first(doc)
+    {
+        column.ord_to_bytes(ordinal, &mut bytes)?;
+    }
+    Ok(ConversationId::from_bytes(&bytes).ok())
 }
 
 /// Checks the numeric conditions. As query clauses, they would need one clause per conversation.
 fn matches_filters(request: &Request, rank: Rank) -> bool {
-    request.after.is_none_or(|after| rank < after)
+    let readable = request.scope.get(&rank.tag);
+    request.after.is_none_or(|after| rank < Rank { conversation: None, ..after })
         && request.sent_ms.contains(&rank.ts_ms)
-        && request.scope.get(&rank.tag).is_some_and(|readable| rank.seq >= readable.from_seq)
+        && readable.map_or(request.tenant.is_some(), |readable| rank.seq >= readable.from_seq)
 }
 
 fn scored(request: &Request, filter: BooleanQuery) -> BooleanQuery {
@@ -95,7 +115,11 @@ fn scored(request: &Request, filter: BooleanQuery) -> BooleanQuery {
 fn filter(request: &Request, clauses: Vec<Box<dyn Query>>) -> BooleanQuery {
     let mut all: Vec<_> = clauses.into_iter().map(|clause| (Occur::Must, clause)).collect();
     let tags = request.scope.keys().map(|tag| Term::from_field_u64(FIELDS.tag, *tag));
-    all.push((Occur::Must, Box::new(TermSetQuery::new(tags))));
+    let scope = match &request.tenant {
+        Some(tenant) => term(FIELDS.tenant, tenant.as_str()),
+        None => Box::new(TermSetQuery::new(tags)),
+    };
+    all.push((Occur::Must, scope));
     all.extend(request.sender.iter().map(|it| (Occur::Must, term(FIELDS.sender, it.as_str()))));
     all.extend(request.has.map(|kind| (Occur::Must, term(FIELDS.stems, kind.term()))));
     if !request.blocked.is_empty() {

@@ -11,6 +11,8 @@ pub(super) struct Fields {
     pub(super) schema: Schema,
     /// The conversation id and the seq.
     pub(super) key: Field,
+    pub(super) tenant: Field,
+    pub(super) conversation: Field,
     pub(super) version: Field,
     pub(super) tag: Field,
     pub(super) seq: Field,
@@ -30,6 +32,8 @@ pub(super) static FIELDS: LazyLock<Fields> = LazyLock::new(|| {
     let mut schema = Schema::builder();
     Fields {
         key: schema.add_bytes_field("key", INDEXED),
+        tenant: schema.add_text_field("tenant", text("raw", IndexRecordOption::Basic)),
+        conversation: schema.add_bytes_field("conversation", FAST),
         version: schema.add_u64_field("version", FAST),
         tag: schema.add_u64_field("tag", INDEXED | FAST),
         seq: schema.add_u64_field("seq", FAST),

@@ -26,6 +26,7 @@ async fn fresh() -> (TempDir, Embedded, Opened) {
 /// Commits changes, each given as seq, epoch, ver and text.
 async fn commit(index: &mut Opened, changes: &[(u64, u64, u64, &str)]) -> Result<(), EngineError> {
     let batch = changes.iter().map(|&(seq, epoch, ver, text)| Document {
+        tenant: None,
         conversation: conversation(),
         seq,
         version: version(Epoch(epoch), ver),
@@ -43,6 +44,7 @@ async fn seqs(index: &Opened, q: &str) -> Vec<u64> {
     let request = Request {
         query: Query::parse(q, Language::default()).unwrap(),
         scope: [(tag(conversation), Readable { conversation, from_seq: 1 })].into(),
+        tenant: None,
         sender: None,
         has: None,
         blocked: Vec::new(),

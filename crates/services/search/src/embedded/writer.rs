@@ -129,6 +129,10 @@ fn add(writer: &IndexWriter, searcher: &Searcher, mut batch: Vec<Document>) -> t
         let terms = document.terms();
         let mut fields = TantivyDocument::with_capacity(terms.words.len() * 2 + 128);
         fields.add_bytes(FIELDS.key, &key);
+        if let Some(tenant) = &document.tenant {
+            fields.add_text(FIELDS.tenant, tenant.as_str());
+        }
+        fields.add_bytes(FIELDS.conversation, &document.conversation.to_bytes());
         fields.add_u64(FIELDS.version, document.version);
         fields.add_u64(FIELDS.tag, tag(document.conversation));
         fields.add_u64(FIELDS.seq, document.seq);

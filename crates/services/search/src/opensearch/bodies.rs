@@ -29,6 +29,7 @@ pub(super) fn index(cluster: &Cluster, alias: &str) -> Value {
             "_source": {"includes": ["checkpoint"]},
             "properties": {
                 "tag": number, "seq": number, "ts_ms": number, "brevity": number,
+                "tenant": {"type": "keyword", "doc_values": false},
                 "sender": {"type": "keyword", "doc_values": false},
                 "words": text("positions"),
                 "stems": text("docs"),
@@ -39,13 +40,13 @@ pub(super) fn index(cluster: &Cluster, alias: &str) -> Value {
 
 /// Returns the two lines that index a document in a bulk request.
 pub(super) fn bulk(document: &Document) -> String {
-    let Document { conversation, seq, version, sender, ts_ms, .. } = document;
+    let Document { tenant, conversation, seq, version, sender, ts_ms, .. } = document;
     let Terms { words, stems, brevity } = document.terms();
     let id = format!("{conversation}:{seq}");
     let action = json!({"index": {"_id": id, "version": version, "version_type": "external"}});
     let fields = json!({
         "tag": tag(*conversation), "seq": seq, "ts_ms": ts_ms, "brevity": brevity,
-        "sender": sender, "words": words, "stems": stems,
+        "tenant": tenant, "sender": sender, "words": words, "stems": stems,
     });
     format!("{action}\n{fields}\n")
 }
@@ -85,6 +86,11 @@ fn scope(request: &Request) -> Value {
     let mut all: Vec<_> = request.scope.iter().map(|(tag, it)| (it.from_seq, *tag)).collect();
     all.sort_unstable_by(|a, b| b.cmp(a));
     let (bounded, unbounded) = all.split_at(all.partition_point(|it| it.0 > 1).min(BOUNDED_MAX));
+    if let Some(tenant) = &request.tenant {
+        let below = |(seq, tag): &(u64, u64)| json!({"bool": {"filter": [{"term": {"tag": tag}}, {"range": {"seq": {"lt": seq}}}]}});
+        let hidden: Vec<Value> = bounded.iter().map(below).collect();
+        return json!({"bool": {"filter": {"term": {"tenant": tenant}}, "must_not": hidden}});
+    }
     let unbounded: Vec<u64> = unbounded.iter().map(|(_, tag)| *tag).collect();
     let mut scopes = vec![json!({"terms": {"tag": unbounded}})];
     scopes.extend(bounded.iter().map(|(seq, tag)| {

@@ -177,13 +177,12 @@ function Failure({
 }) {
   const body = "body" in entry.payload ? summaryOf(entry.payload) : "";
   const text = "body" in entry.payload && entry.payload.body;
+  const files = (entry.type === "message.send" && entry.payload.attachments) || [];
   const editable =
-    body &&
-    !("attachments" in entry.payload) &&
-    conversation.mayPost.value &&
-    threadOf(entry) === timeline.thread;
+    (body || files.length > 0) && conversation.mayPost.value && threadOf(entry) === timeline.thread;
   const discard = () => tabs.call("discard", entry.id);
-  const edit = () => {
+  const edit = async () => {
+    if (files.length > 0) await draft.attach(files);
     if (entry.type === "message.edit") draft.edit(entry.payload);
     if (entry.type === "message.send") {
       draft.reply(entry.payload.reply_to);
@@ -204,7 +203,7 @@ function Failure({
         {t.retry}
       </button>
       {editable && (
-        <button type="button" class="chip" onClick={edit}>
+        <button type="button" class="chip" onClick={() => toastOnError(edit())}>
           {t.edit}
         </button>
       )}

@@ -104,11 +104,11 @@ export function Uploads({ draft, uploads }: { draft: Draft; uploads: Upload[] })
 }
 
 function Item({ upload, onRemove }: { upload: Upload; onRemove(): void }) {
-  const { file } = upload;
+  const { file, name } = upload;
   const [preview, setPreview] = useState<string>();
-  const isAudio = AUDIO_TYPE.test(file.type);
+  const isAudio = file && AUDIO_TYPE.test(file.type);
   useEffect(() => {
-    if (!isAudio && !PICTURE_TYPE.test(file.type)) return;
+    if (!file || !(isAudio || PICTURE_TYPE.test(file.type))) return;
     const url = URL.createObjectURL(file);
     setPreview(url);
     return () => URL.revokeObjectURL(url);
@@ -121,27 +121,27 @@ function Item({ upload, onRemove }: { upload: Upload; onRemove(): void }) {
         <Icon name="attach" />
       )}
       <span class="lines">
-        <bdi class="clip">{file.name}</bdi>
+        <bdi class="clip">{name}</bdi>
         {/* biome-ignore lint/a11y/useMediaCaption: a user's recording has no captions. */}
-        {isAudio && <audio controls src={preview} aria-label={file.name} />}
+        {isAudio && <audio controls src={preview} aria-label={name} />}
         <Progress upload={upload} />
       </span>
       {Boolean(upload.error.value) && (
-        <IconButton icon="retry" label={`${t.retry}: ${file.name}`} onClick={() => upload.run()} />
+        <IconButton icon="retry" label={`${t.retry}: ${name}`} onClick={() => upload.run()} />
       )}
-      <IconButton icon="close" label={`${t.remove}: ${file.name}`} onClick={onRemove} />
+      <IconButton icon="close" label={`${t.remove}: ${name}`} onClick={onRemove} />
     </li>
   );
 }
 
-function Progress({ upload: { file, error, attachment, sentBytes } }: { upload: Upload }) {
+function Progress({ upload: { name, bytes, error, attachment, sentBytes } }: { upload: Upload }) {
   if (error.value)
     return (
       <span class="hint error" role="alert">
         {errorText(error.value, t.uploadErrors)}
       </span>
     );
-  if (attachment.value) return <span class="hint">{fileSize(file.size)}</span>;
-  if (sentBytes.value >= file.size) return <span class="hint">{t.checking}</span>;
-  return <progress aria-label={file.name} max={file.size} value={sentBytes.value} />;
+  if (attachment.value) return <span class="hint">{fileSize(bytes)}</span>;
+  if (sentBytes.value >= bytes) return <span class="hint">{t.checking}</span>;
+  return <progress aria-label={name} max={bytes} value={sentBytes.value} />;
 }

@@ -1,0 +1,58 @@
+//! Table entries that are written once, so that concurrent requests agree on a value.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use wire::command::{Actor, Answer, Query, Refusal, TableWrite};
+use wire::{ConversationId, ErrorCode};
+
+use crate::client::mqtt::table_write;
+use crate::problem::internal;
+use crate::route::OwnerRequest;
+use crate::shared::Shared;
+
+pub(super) struct OnceEntry {
+    pub(super) actor: Actor,
+    pub(super) table_id: ConversationId,
+    /// Empty for a user's stream.
+    pub(super) table: String,
+    pub(super) key: String,
+}
+
+impl OnceEntry {
+    /// Returns the entry with this key in the tables of external ids.
+    pub(super) fn of_app(shared: &Shared, app: Actor, key: String) -> Result<Self, Refusal> {
+        let table = conversation::external_ids::table(&key).ok_or_else(internal)?;
+        let table_id = shared.env.world.table_id(&app.tenant, &table);
+        let table_id =
+            table_id.ok_or_else(|| Refusal::new(ErrorCode::Forbidden, "tenant not served here"))?;
+        Ok(Self { actor: app, table_id, table, key })
+    }
+
+    pub(super) async fn get<T: DeserializeOwned>(
+        &self,
+        shared: &Shared,
+    ) -> Result<Option<T>, Refusal> {
+        let query = Query::Entries { prefix: self.key.as_str().into(), after: None, limit: 1 };
+        let answer = shared.route.query(self.table_id, Some(self.actor.clone()), query).await?;
+        let Answer::Entries { mut entries, .. } = answer else { return Err(internal()) };
+        let value = entries.pop().and_then(|entry| entry.value);
+        value.map(|value| serde_json::from_slice(&value).map_err(|_| internal())).transpose()
+    }
+
+    /// Writes the entry unless it exists. Returns its value, or `None` if it has just expired.
+    pub(super) async fn get_or_insert<T: Serialize + DeserializeOwned>(
+        &self,
+        shared: &Shared,
+        value: T,
+        expires_ms: Option<u64>,
+    ) -> Result<Option<T>, Refusal> {
+        let encoded = serde_json::to_vec(&value).map_err(|_| internal())?;
+        let write = table_write(&self.key, Some(encoded.into()), Some(0));
+        let write = TableWrite { table: self.table.as_str().into(), expires_ms, ..write };
+        let request = OwnerRequest::Write(self.actor.clone(), write);
+        match shared.route.call(self.table_id, request).await {
+            Err(refusal) if refusal.code == ErrorCode::Conflict => self.get(shared).await,
+            written => written.map(|_| Some(value)),
+        }
+    }
+}
