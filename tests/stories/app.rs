@@ -6,8 +6,8 @@ mod credential;
 mod drafts;
 mod groups;
 mod rights;
-mod subscriptions;
 mod search;
+mod subscriptions;
 mod users_may;
 
 use hearth_stories::app::{issuer, token};

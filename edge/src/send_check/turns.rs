@@ -21,6 +21,8 @@ const PERIODS_MAX: usize = 6;
 const CHANNELS: usize = 768;
 /// The part of them that all tenants whose latest check timed out have together.
 const HANGING_CHANNELS: usize = 256;
+/// The part that serves only the first [`CHECKS_PER_USER`] checks of each tenant.
+const RESERVED_CHANNELS: usize = 128;
 
 /// The checks of one user. Their open requests and sessions bound those that wait.
 pub(super) struct Turns {
@@ -54,7 +56,8 @@ impl Turns {
 }
 
 /// The checks of all tenants. A tenant may hold half as many as remain free, which is less than a
-/// pool's usual share, because several applications can hang at once.
+/// pool's usual share, because several applications can hang at once. Checks end within their timeout, so
+/// busy tenants converge to equal shares. The reserve serves other tenants until then.
 pub(super) struct Channels {
     all: Pool<TenantId, ()>,
     hanging: Pool<TenantId, ()>,
@@ -83,7 +86,9 @@ impl Channels {
             hanging = Some(self.hanging.try_acquire(tenant.clone(), (), 1).ok()?);
         }
         let free = CHANNELS - self.all.usage().held;
-        let all = self.all.try_acquire_within(tenant.clone(), (), 1, free.div_ceil(2)).ok()?;
+        let unreserved = free.saturating_sub(RESERVED_CHANNELS);
+        let share = free.div_ceil(2).min(unreserved.max(CHECKS_PER_USER));
+        let all = self.all.try_acquire_within(tenant.clone(), (), 1, share).ok()?;
         Some(ChannelPermit { _all: all, _hanging: hanging })
     }
 
@@ -140,6 +145,22 @@ mod tests {
             let tenant = TenantId::new(name).unwrap();
             std::iter::from_fn(|| channels.take(&tenant)).collect::<Vec<_>>()
         });
-        assert_eq!(held.map(|it| it.len()), [256, 171, 114, 76, 51]);
+        assert_eq!(held.map(|it| it.len()), [256, 171, 107, 53, 27]);
+    }
+
+    #[tokio::test]
+    async fn twenty_slow_tenants_leave_a_share_at_once_and_an_equal_one_later() {
+        let channels = Channels::new();
+        let take = |n: usize| channels.take(&TenantId::new(format!("t{n}")).unwrap());
+        let mut held: Vec<Vec<_>> =
+            (0..21).map(|n| std::iter::from_fn(|| take(n)).collect()).collect();
+        assert_eq!(held[20].len(), CHECKS_PER_USER);
+        for _ in 0..256 {
+            for (n, permits) in held.iter_mut().enumerate() {
+                permits.pop();
+                permits.extend(std::iter::from_fn(|| take(n)));
+            }
+        }
+        assert!(held.iter().all(|permits| permits.len() >= 28));
     }
 }

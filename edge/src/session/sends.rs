@@ -4,6 +4,7 @@
 mod reorder;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use limits::{Capacity, Pool};
 use telemetry::queue;
@@ -85,12 +86,12 @@ async fn drain(
     let mut buffer = ReorderBuffer::<QueuedCommand>::new();
     // A retryable error also fails the commands behind it, or they would overtake its retry.
     let mut failure: Option<Refusal> = None;
+    let mut deadline = None;
     loop {
-        while let Some(mut ready) = buffer.pop(|id| queues.contains(&conversation, id)) {
-            sessions.auth.erased.anonymize(&session.actor.tenant, &mut ready.command);
-            forward(&sessions, &session, conversation, ready);
+        while let Some(ready) = buffer.pop(|id| queues.contains(&conversation, id)) {
+            release(&sessions, &session, conversation, ready, deadline.is_some()).await;
         }
-        let deadline = buffer.deadline();
+        deadline = buffer.deadline();
         let Some(mut queued) = queues.pop(&conversation, deadline.is_some()) else {
             let Some(deadline) = deadline else { return };
             failure = None;
@@ -103,6 +104,9 @@ async fn drain(
         } else {
             let prepared = prepare(&sessions, &session, conversation, &mut queued).await;
             let Some(result) = prepared.transpose() else {
+                if let Some(attempt) = queued.attempt.as_ref().filter(|_| deadline.is_some()) {
+                    attempt.stop_clock();
+                }
                 buffer.push(id, queued);
                 continue;
             };
@@ -118,6 +122,27 @@ async fn drain(
             Some(_) | None => buffer.remove_gap(id.as_ref()),
         }
     }
+}
+
+/// Submits a command that leaves the reorder buffer. The wait behind a gap is part of its check.
+async fn release(
+    sessions: &Sessions,
+    session: &Session,
+    conversation: ConversationId,
+    mut queued: QueuedCommand,
+    was_held: bool,
+) {
+    if was_held {
+        if let Some(attempt) = &queued.attempt {
+            attempt.restart_clock(Duration::ZERO);
+        }
+        // The sender may have been suspended or erased during the wait.
+        if let Err(refusal) = Box::pin(sessions.auth.check_account(&session.actor)).await {
+            return (queued.reply)(Err(refusal));
+        }
+    }
+    sessions.auth.erased.anonymize(&session.actor.tenant, &mut queued.command);
+    forward(sessions, session, conversation, queued);
 }
 
 /// Returns `None` if the command may be submitted, or the acknowledgement of an earlier attempt.

@@ -82,6 +82,29 @@ async fn a_later_send_waits_for_the_retry(mesh: &Mesh, checker: &Checker) {
     assert_eq!(pipeline(&mut socket, &group, &["instead"]).await[0], 3);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: app"]
+async fn a_send_that_waits_for_a_retry_is_dropped_if_its_sender_is_suspended() {
+    let checker = Checker::start().await;
+    let mesh = checked("one-region", &checker);
+    let (app, ann) = (app(&mesh), user(&mesh, "ann"));
+    let group = app.group(&["ann"]).await;
+    let mut socket = ann.connect().await;
+    assert_eq!(pipeline(&mut socket, &group, &["garbage"]).await[0], "check_unavailable");
+    // The first of these stays in the buffer until the check of the second ends.
+    socket.send_together(["held", "hang"].map(|it| frame(&group, it, it)).into()).await.unwrap();
+    eventually("three checks", || async { (checker.seen(&group).len() == 3).then_some(()) }).await;
+    app.request_ok("PUT", "/v1/moderation/suspensions/ann", json!({"reason": "spam"})).await;
+    socket.until_closed().await;
+    drop(checker);
+    eventually("the end of all three sends", || async {
+        let series = http::series(&mesh.admin(&mesh.regions()[0])).await;
+        (sum(&series, "hearth_sends_total", "") >= 3.0).then_some(())
+    })
+    .await;
+    assert_eq!(app.send(&group, "first").await, 1);
+}
+
 async fn a_check_costs_one_call_and_other_tenants_none(mesh: &Mesh) {
     let count = async || {
         let series = http::series(&mesh.admin(&mesh.regions()[0])).await;

@@ -65,11 +65,17 @@ async fn an_archive_needs_no_create_group_and_cannot_become_a_group() {
         request[field] = value;
         assert_eq!(ann.code("POST", "/v1/groups", request).await, "forbidden", "{field}");
     }
-    let id = ann.create_group(archive).await;
+    let mut request = archive.clone();
+    request["kind"] = "channel".into();
+    assert_eq!(ann.code("POST", "/v1/groups", request).await, "unsupported");
+    let mut request = archive;
+    request["client_group_id"] = "as-the-sdks-do".into();
+    let id = ann.create_group(request).await;
     for (method, path, body) in [
         ("POST", "/members", json!({"add": ["bob"]})),
         ("POST", "/invites", json!({})),
         ("PATCH", "", json!({"name": "x"})),
+        ("PATCH", "", json!({"join_policy": "open"})),
     ] {
         let path = format!("/v1/groups/{id}{path}");
         assert_eq!(ann.code(method, &path, body).await, "forbidden", "{path}");

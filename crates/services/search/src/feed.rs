@@ -1,21 +1,24 @@
 //! Follows all shards of a zone and converts their frames to documents.
 
+mod tenants;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::log::LogFrame;
 use futures_util::StreamExt as _;
+use service::ServiceContext;
 use service::pools::queue;
-use service::{Cache, ServiceContext};
 use store::StoreError;
 use tasks::Backoff;
 use tokio::sync::mpsc;
 use wire::change::{Change, Event};
-use wire::{ConversationId, Durability, Position, ShardId, TenantId, ZoneId};
+use wire::{Durability, Position, ShardId, ZoneId};
 
 use crate::checkpoint::Checkpoint;
 use crate::config::Config;
 use crate::document::{Document, Floor};
+use tenants::Tenants;
 
 /// A write to this table requests a rebuild. The log delivers it to every node, including nodes
 /// that are currently down.
@@ -25,8 +28,6 @@ pub(crate) const REBUILD_TABLE: &str = "search/rebuild";
 pub(crate) const REPLACE_KEY: &str = "search/replace";
 /// Maximum number of frames queued for the indexer. While the queue is full, the logs are not read.
 const STEPS_MAX: usize = 32;
-const TENANTS_MAX: usize = 65_536;
-const TENANTS_TTL: Duration = Duration::from_secs(600);
 
 /// The effect of one frame on an index.
 pub(crate) struct Step {
@@ -49,7 +50,7 @@ pub(crate) struct Feed {
     pub(crate) zone: ZoneId,
     pub(crate) zone_name: Arc<str>,
     pub(crate) shards: Arc<[ShardId]>,
-    tenants: Arc<Cache<ConversationId, Option<TenantId>>>,
+    tenants: Arc<Tenants>,
 }
 
 impl Feed {
@@ -67,7 +68,7 @@ impl Feed {
             zone: zone.id,
             zone_name,
             shards,
-            tenants: Arc::new(Cache::new(TENANTS_MAX, TENANTS_TTL)),
+            tenants: Arc::new(Tenants::new(context.store.clone())),
         }
     }
 
@@ -118,12 +119,12 @@ impl Feed {
             requests_rebuild |= change.event.stored().is_some_and(|it| it.table == REBUILD_TABLE);
             if conversation.kind.is_chat() && matches!(change.event, Event::Created(_)) {
                 // Cache the tenant, so that the first messages need not wait for the projection.
-                self.tenant_of(change).await;
+                self.tenants.get(change, shard, cursor).await;
             }
             let Some(mut document) = Document::from_change(change, self.config.language) else {
                 continue;
             };
-            document.tenant = self.tenant_of(change).await;
+            document.tenant = self.tenants.get(change, shard, cursor).await;
             if let Some(tenant) = &document.tenant {
                 document.language = self.config.language_of(tenant);
             }
@@ -155,31 +156,5 @@ impl Feed {
         let read = || self.context.store.conversation(change.conversation);
         let rows = tasks::retry::forever(backoff, |_: &StoreError| true, read).await.ok()??;
         Some(if rows.closed.is_some() { u64::MAX } else { rows.first_seq() }).filter(|it| *it > 1)
-    }
-
-    async fn tenant_of(&self, change: &Change) -> Option<TenantId> {
-        let load = async { Ok(Box::pin(self.read_tenant(change)).await) };
-        self.tenants.get(change.conversation, load).await.ok().flatten()
-    }
-
-    async fn read_tenant(&self, change: &Change) -> Option<TenantId> {
-        // The tenant never changes, so this region's copy suffices if it has one.
-        if !matches!(change.event, Event::Created(_))
-            && let Ok(rows) = self.context.store.local().outline(change.conversation).await
-            && let Some(facts) = rows.facts
-        {
-            return Some(facts.tenant);
-        }
-        let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
-        for _ in 0..6 {
-            match self.context.tenant_of(change).await {
-                Ok(tenant) => return Some(tenant),
-                Err(_) => backoff.pause().await,
-            }
-        }
-        // A fork may have discarded the conversation. Otherwise its members still find it.
-        let conversation = change.conversation;
-        tracing::warn!(%conversation, "tenant unknown, indexing without it");
-        None
     }
 }

@@ -129,6 +129,9 @@ async fn external_ids_and_freezes_hold_through_the_loss_of_a_region() {
     );
     assert!(matches!(failed, (None, None)), "{failed:?}");
     assert_eq!(app.status("POST", "/v1/groups", order("new")).await, 201);
+    // Both requests wait for the audit log, which must not need a failover.
+    let local = app.acting_as("ann").group(&[]).await;
+    assert!(app.history(&local, 0).await.is_empty());
     mesh.run_ok(&["region", "failover", "eu-west", "--accept-loss"]);
     for (external_id, id) in groups {
         assert_exists(&app, external_id, &id).await;
