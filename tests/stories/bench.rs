@@ -19,7 +19,9 @@ fn result(stdout: &[u8]) -> Value {
 
 fn bench(mesh: &Mesh, line: &str) -> Value {
     let args: Vec<_> = ["bench"].into_iter().chain(line.split(' ')).chain(["--json"]).collect();
-    result(mesh.run_ok(&args).as_bytes())
+    let result = result(mesh.run_ok(&args).as_bytes());
+    assert!((1..=5).contains(&result["headlines"].as_array().unwrap().len()), "{result}");
+    result
 }
 
 fn rows(result: &Value) -> &[Value] {

@@ -114,6 +114,8 @@ pub(super) async fn run(
             "p50_us": micros(times.p50()), "p99_us": micros(times.p99()),
             "control_p50_us": micros(control), "ratio_p50": ratio(times.p50(), control),
         });
+        let what = format!("{}, p50 us", baseline.name());
+        report.add_headline(&what, &row, ["p50_us", "control_p50_us"]);
         report.add_row(COLUMNS, row);
         measured.push((baseline, times));
     }

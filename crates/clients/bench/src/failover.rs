@@ -15,7 +15,7 @@ use wire::{ConversationId, Durability};
 use super::admin::{AdminClient, Event};
 use super::load::{Flow, Load, Pace, Sample, Sends};
 use super::options::{Failover, FailureMode};
-use super::report::{Column, Plot, Report};
+use super::report::{Column, P50, Plot, Report};
 use super::samples::{Samples, ratio};
 use super::sessions::{Login, Role, Sessions};
 use super::target::{Group, Target, Tenant};
@@ -316,6 +316,13 @@ fn row(
         "p50_ms": after.p50(), "control_p50_ms": before.p50(),
         "ratio_p50": ratio(after.p50(), before.p50()),
     });
+    let region = &tenant.regions[from].name;
+    report.add_headline(
+        &format!("slowest ack in {region}, ms"),
+        &row,
+        ["pause_ms", "control_p50_ms"],
+    );
+    report.add_headline(&format!("later acks in {region}, p50 ms"), &row, P50);
     report.add_row(COLUMNS, row);
 }
 

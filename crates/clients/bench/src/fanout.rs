@@ -9,7 +9,7 @@ use super::admin::Traffic;
 use super::control::{BareServer, server};
 use super::load::{Flow, Load, Outcome, Pace, Sends};
 use super::options::Fanout;
-use super::report::{Column, Plot, Report};
+use super::report::{CPU, Column, P50, Plot, Report};
 use super::samples::{Samples, ratio, spread};
 use super::sessions::{Role, Sessions};
 use super::target::{Group, Target};
@@ -170,6 +170,13 @@ fn report_median_round(
         "crossings": traffic.map(|it| it.crossings),
         "bytes_per_crossing": traffic.and_then(|it| ratio(Some(it.cross_region_bytes), Some(it.crossings))),
     });
+    report.add_headline(
+        "deliveries per second",
+        &row,
+        ["deliveries_per_s", "control_deliveries_per_s"],
+    );
+    report.add_headline("send to the last receiver, p50 ms", &row, P50);
+    report.add_headline("CPU per delivery, us", &row, CPU);
     report.add_row(COLUMNS, row);
     let curves = [("hearth", &hearth.deliveries), ("control", &control.deliveries)];
     report.plots.push(Plot::of_percentiles("Send to deliver, all receivers", curves.into_iter()));

@@ -11,7 +11,7 @@ use wire::limits::HISTORY_PAGE_DEFAULT;
 
 use super::load::{Flow, Load, Pace, Sends};
 use super::options::History;
-use super::report::{Column, Plot, Report};
+use super::report::{Column, P50, Plot, Report};
 use super::samples::{Samples, ratio};
 use super::sessions::{Role, Sessions};
 use super::target::{Group, Target};
@@ -95,6 +95,13 @@ pub(super) async fn run(
                 "p50_ms": long.p50(), "p99_ms": long.p99(), "p999_ms": long.quantile(0.999),
                 "control_p50_ms": short.p50(), "ratio_p50": ratio(long.p50(), short.p50()),
             });
+            if target_length == options.messages {
+                report.add_headline(
+                    &format!("{operation} at {length} messages, p50 ms"),
+                    &row,
+                    P50,
+                );
+            }
             report.add_row(COLUMNS, row);
         }
         length += outcome.sent.div_ceil(2);

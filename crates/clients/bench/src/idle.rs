@@ -97,6 +97,8 @@ pub(super) async fn run(
         "kernel_kib": kernel_kib, "control_kernel_kib": slope(&control, |it| it.kernel_kib),
         "sessions_per_gib": ratio(Some(KIB_PER_GIB), user_kib.zip(kernel_kib).map(|(a, b)| a + b)),
     });
+    let what = format!("memory per {} session, KiB", population::transport(target));
+    report.add_headline(&what, &row, ["user_kib", "control_user_kib"]);
     report.add_row(COLUMNS, row);
     report.note(
         "The control is a bare WebSocket server that uses the same library. Kernel memory is \

@@ -20,7 +20,7 @@ use super::admin::Traffic;
 use super::load::{Flow, Load, Pace, Sends};
 use super::options::Latency;
 use super::path::{Path, PathProbe};
-use super::report::{Column, Matrix, Plot, Report};
+use super::report::{Column, Matrix, P50, Plot, Report};
 use super::samples::{Samples, ratio};
 use super::sessions::{Role, Sessions};
 use super::target::{Group, Target, Tenant};
@@ -165,6 +165,9 @@ pub(super) async fn run(
     let groups: Vec<_> = strongest.take(regions).map(|(id, _)| *id).collect();
     let rows = run.stop.run_until_cancelled(reads::measure(first, &groups, &path)).await;
     for row in rows.transpose().context("a read failed")?.unwrap_or_default() {
+        if row["what"] == "inbox" && row["from"] == first.regions[0].name {
+            report.add_headline("inbox, p50 ms", &row, P50);
+        }
         report.add_summary(SUMMARY_COLUMNS, row);
     }
     Ok(())
@@ -342,6 +345,9 @@ fn add_summary(report: &mut Report, target: &Target, path: &Path, times: &BTreeM
         }
     }
     for ((tenant, durability, region, what), routes) in rows {
+        let is_headline = tenant == 0
+            && durability == target.tenant().strongest()
+            && region.is_none_or(|home| home == 0);
         let tenant = &target.tenants[tenant];
         let mean = |figure: &dyn Fn([usize; 3], &Samples) -> Option<f64>| {
             let figures = routes.iter().map(|(route, samples)| figure(*route, samples));
@@ -357,6 +363,9 @@ fn add_summary(report: &mut Report, target: &Target, path: &Path, times: &BTreeM
             "network_ms": mean(&|route, _| Some(path.distances.floor(route, durability))),
             "p50_ms": p50, "control_p50_ms": control, "ratio_p50": ratio(p50, control),
         });
+        if is_headline {
+            report.add_headline(&format!("{what}, {durability}, p50 ms"), &row, P50);
+        }
         report.add_summary(SUMMARY_COLUMNS, row);
     }
 }

@@ -222,7 +222,7 @@ fn write(output: &Output, report: &Report) -> anyhow::Result<()> {
     if output.json {
         out::json(report)?;
     } else {
-        out::line(report.text())?;
+        out::line(report.text(output.all_rows))?;
     }
     if let Some(file) = &output.report {
         std::fs::write(file, report.html()?)

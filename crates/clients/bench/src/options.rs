@@ -84,6 +84,9 @@ pub(super) enum Bench {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Output {
+    /// Print long tables too, and not only the main results
+    #[arg(long)]
+    pub(super) all_rows: bool,
     /// Print the result as one line of JSON
     #[arg(long)]
     pub(super) json: bool,

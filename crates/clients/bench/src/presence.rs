@@ -11,7 +11,7 @@ use wire::person::ShowPresence;
 
 use super::load::{Flow, Load, Pace, Sends};
 use super::path::PathProbe;
-use super::report::{Column, Matrix, Plot, Report};
+use super::report::{Column, Matrix, P50, Plot, Report};
 use super::samples::{Samples, ratio};
 use super::sessions::{Role, Sessions};
 use super::target::Target;
@@ -122,6 +122,10 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
             "control_p50_ms": control, "ratio_p50": ratio(times.p50(), control),
             "budget_p99_ms": path.distances.round_trip(from, to) + BUDGET_MS,
         });
+        if from == 0 {
+            let [from, to] = [from, to].map(|region| &tenant.regions[region].name);
+            report.add_headline(&format!("{from} to {to}, p50 ms"), &row, P50);
+        }
         report.add_row(COLUMNS, row);
     }
     report.matrices.push(matrix);

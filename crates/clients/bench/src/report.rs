@@ -7,17 +7,30 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(super) use self::page::Matrix;
 pub(super) use self::plot::Plot;
 use super::load::Outcome;
 use super::options::Common;
+use super::samples::ratio;
 use super::target::Target;
 use super::{usage, warnings};
 
 /// A column's key in the JSON row, and its heading.
 pub(super) type Column = (&'static str, &'static str);
+
+/// The keys of a result and of its control in a row.
+pub(super) type Comparison = [&'static str; 2];
+
+pub(super) const P50: Comparison = ["p50_ms", "control_p50_ms"];
+pub(super) const CPU: Comparison = ["cpu_us", "control_cpu_us"];
+
+const HEADLINES_MAX: usize = 5;
+const HEADLINE_COLUMNS: &[Column] =
+    &[("what", "what"), ("result", "result"), ("control", "control"), ("ratio", "ratio")];
+/// More rows would scroll the headlines off a terminal, so they are printed only on request.
+const PRINTED_ROWS_MAX: usize = 12;
 
 /// The result of a run. `--json` prints it in the format described in
 /// `docs/guides/benchmarking.md`.
@@ -25,6 +38,8 @@ pub(super) type Column = (&'static str, &'static str);
 pub(super) struct Report {
     bench: &'static str,
     world: String,
+    /// The main results, with which the text and the page begin.
+    headlines: Table,
     rows: Table,
     /// Aggregates and other results that do not have the fields of `rows`.
     #[serde(skip_serializing_if = "Table::is_empty")]
@@ -80,6 +95,17 @@ impl Report {
         self.load = rounded(load);
     }
 
+    /// Repeats a figure of `row` at the top of the report, unless five are already there. `what`
+    /// should end with the unit.
+    pub(super) fn add_headline(&mut self, what: &str, row: &Value, keys: Comparison) {
+        if self.headlines.rows.len() < HEADLINES_MAX {
+            let [result, control] = keys.map(|key| &row[key]);
+            let ratio = ratio(result.as_f64(), control.as_f64());
+            let row = json!({"what": what, "result": result, "control": control, "ratio": ratio});
+            self.headlines.add(HEADLINE_COLUMNS, row);
+        }
+    }
+
     pub(super) fn add_row(&mut self, columns: &'static [Column], row: Value) {
         self.rows.add(columns, row);
     }
@@ -120,12 +146,20 @@ impl Report {
     }
 
     /// Renders the report as text for a terminal.
-    pub(super) fn text(&self) -> String {
+    pub(super) fn text(&self, all_rows: bool) -> String {
         let mut text =
-            format!("hearth bench {}, {}: {}\n\n", self.bench, self.world, self.settings());
-        text += &self.rows.text();
-        if !self.summary.is_empty() {
-            text += &format!("\n{}", self.summary.text());
+            format!("hearth bench {}, {}: {}\n", self.bench, self.world, self.settings());
+        let mut tables = vec![&self.headlines];
+        let rows = self.summary.rows.len() + self.rows.rows.len();
+        let is_shortened = !all_rows && rows > PRINTED_ROWS_MAX && !self.headlines.is_empty();
+        if !is_shortened {
+            tables.extend([&self.summary, &self.rows]);
+        }
+        for table in tables.iter().filter(|table| !table.is_empty()) {
+            text += &format!("\n{}", table.text());
+        }
+        if is_shortened {
+            text += &format!("\n--all-rows, --json and --report include {rows} more rows.");
         }
         self.notes.iter().for_each(|note| text += &format!("\n{note}"));
         text +=
@@ -244,8 +278,6 @@ fn describe_machine(commit: &str) -> BTreeMap<&'static str, String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn report() -> Report {
@@ -270,8 +302,22 @@ mod tests {
     }
 
     #[test]
+    fn a_long_report_prints_five_headlines_and_its_rows_only_on_request() {
+        let mut report = report();
+        let row = json!({"from": "route", "p50_ms": 3.0, "control_p50_ms": 2.0});
+        for _ in 0..PRINTED_ROWS_MAX {
+            report.add_headline("delivery", &row, P50);
+            report.add_row(&[("from", "from")], row.clone());
+        }
+        let counts = |text: String| ["delivery", "route"].map(|word| text.matches(word).count());
+        assert_eq!(counts(report.text(false)), [5, 0]);
+        assert_eq!(counts(report.text(true)), [5, PRINTED_ROWS_MAX]);
+        assert_eq!(json!(report)["headlines"][0]["ratio"], 1.5);
+    }
+
+    #[test]
     fn names_from_the_mesh_are_escaped_in_text_and_html() {
-        assert!(!report().text().contains('\u{1b}'));
+        assert!(!report().text(true).contains('\u{1b}'));
         let page = report().html().unwrap();
         assert!(["<b>", "<i>", "<u>"].iter().all(|tag| !page.contains(tag)));
     }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::control::BareServer;
 use super::population::{self, Population};
-use super::report::{Column, Report};
+use super::report::{CPU, Column, Report};
 use super::samples::spread;
 use super::sessions::{Role, Sessions};
 use super::target::Target;
@@ -88,6 +88,10 @@ pub(super) async fn run(
         "control_back_ms": median.control_ms, "refusals": max_deferrals,
         "cpu_us": median.cpu_us, "control_cpu_us": median.control_cpu_us,
     });
+    let transport = population::transport(target);
+    let what = format!("{count} {transport} sessions reconnect, ms");
+    report.add_headline(&what, &row, ["back_ms", "control_back_ms"]);
+    report.add_headline(&format!("CPU per {transport} session, us"), &row, CPU);
     report.add_row(COLUMNS, row);
     report.control_spread(spread(&rounds.iter().map(|it| it.control_ms).collect::<Vec<_>>()));
     report.warn(warnings::check_sample_count(count as u64));

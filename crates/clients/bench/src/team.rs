@@ -63,7 +63,8 @@ pub(super) async fn run(run: &Run<'_>, options: &Team, report: &mut Report) -> a
 
     run.progress.step("starting a temporary server");
     let server = TeamServer::start(common).await?;
-    report.add_row(COLUMNS, idle("idle", &server).await);
+    let unused = idle("idle", &server).await;
+    report.add_row(COLUMNS, unused.clone());
     run.progress.step(&format!("creating {users} accounts"));
     let target = server.register(users).await?;
     report.describe(&target, common);
@@ -80,6 +81,15 @@ pub(super) async fn run(run: &Run<'_>, options: &Team, report: &mut Report) -> a
         () = flood(&server, users, options.logins, &mut responses) => unreachable!("it never ends"),
     };
     flooded["ratio_p99"] = json!(ratio(flooded["p99_ms"].as_f64(), control["p99_ms"].as_f64()));
+    for (what, key, row, control) in [
+        ("CPU with sends against idle, % of a core", "cpu_percent", &control, &unused),
+        ("memory with sends against idle, MiB", "resident_mib", &control, &unused),
+        ("ack beside logins, p50 ms", "p50_ms", &flooded, &control),
+        ("ack beside logins, p99 ms", "p99_ms", &flooded, &control),
+    ] {
+        let pair = json!({"result": row[key], "control": control[key]});
+        report.add_headline(what, &pair, ["result", "control"]);
+    }
     report.add_row(COLUMNS, control);
     report.add_row(COLUMNS, flooded);
     report.note(format!("Responses to the logins, by status: {responses:?}."));

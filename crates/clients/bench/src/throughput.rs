@@ -10,7 +10,7 @@ use super::admin::Traffic;
 use super::control::BareServer;
 use super::load::{Flow, Load, Outcome, Pace, Sends};
 use super::options::Throughput;
-use super::report::{Column, Plot, Report};
+use super::report::{CPU, Column, P50, Plot, Report};
 use super::samples::{ratio, spread};
 use super::sessions::{Role, Sessions};
 use super::target::{Group, Target};
@@ -250,6 +250,21 @@ impl Step {
             "mesh_bytes": self.traffic.map(|it| it.local_bytes + it.cross_region_bytes),
             "ocean_bytes": self.traffic.map(|it| it.cross_region_bytes),
         });
+        match self.offered() {
+            None => {
+                report.add_headline(
+                    "acks per second at saturation",
+                    &row,
+                    ["acks_per_s", "control_acks_per_s"],
+                );
+                report.add_headline("CPU per ack at saturation, us", &row, CPU);
+            }
+            Some(rate) if report.is_empty() => {
+                report.add_headline(&format!("ack at {rate:.0} per second, p50 ms"), &row, P50);
+                report.add_headline(&format!("CPU per ack at {rate:.0} per second, us"), &row, CPU);
+            }
+            Some(_) => {}
+        }
         report.add_row(COLUMNS, row);
     }
 }

@@ -65,6 +65,7 @@ pub(super) fn render(report: &Report) -> anyhow::Result<String> {
     };
     let reasons = list(&report.why);
     write!(page, "<div class='verdict {class}'><strong>{verdict}</strong>{reasons}</div>")?;
+    page += &table(&report.headlines);
     page += &list(&report.notes);
     if !report.matrices.is_empty() {
         let bounds = HEAT.iter().map(|bound| format!("up to {bound}×")).chain(["more".into()]);
