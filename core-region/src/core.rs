@@ -84,7 +84,7 @@ impl Core {
     #[must_use]
     pub fn start(options: CoreOptions) -> Self {
         let CoreOptions { node, world, mesh, store, limits, consumers } = options;
-        let limits = Arc::new(limits);
+        let limits = Arc::new(limits.divide_cache(&world, node.region));
         let tasks = Tasks::new("core");
         let shard_client = ShardClient::new(world.clone(), mesh.clone(), tasks.clone());
         let (draining, draining_rx) = watch::channel(false);
@@ -115,7 +115,7 @@ impl Core {
             heads: heads.clone(),
             lease_renewers,
             standby: standby.clone(),
-            marks_origin: tokio::time::Instant::now(),
+            marks_origin: mesh.timings().origin.unwrap_or_else(tokio::time::Instant::now),
             restores: Restores::new(&world, node.region),
             failed_over: failover.subscribe(),
         };

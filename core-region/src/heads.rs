@@ -7,6 +7,7 @@
 
 pub(crate) mod announcer;
 mod lines;
+mod order;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

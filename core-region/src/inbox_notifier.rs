@@ -158,7 +158,6 @@ impl Consumer for InboxNotifier {
             let context = context.clone();
             async move {
                 if let Err(refusal) = context.request_with_retry(to, actor, command).await {
-                    // For example, the directory is full.
                     metrics::counter!("hearth_user_updates_dropped_total").increment(1);
                     tracing::debug!(?refusal, %to, "block or profile notification rejected, skipping it");
                 }

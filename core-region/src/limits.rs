@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use conversation::shard::{ClockError, Timing};
+use topology::World;
+use wire::RegionId;
 
 const COUNT: RangeInclusive<u32> = 1..=u32::MAX;
 
@@ -34,6 +36,9 @@ config::section! {
         conversations_cached: usize = default("50000") in COUNT,
         /// Maximum estimated size of those conversations, including their deduplication state.
         cached_bytes_per_shard: usize = default("268435456") in COUNT,
+        /// The same limit for the whole core, in MiB. It is divided evenly among the shards that a
+        /// core serves while no core is down, so shards that it takes over add to it.
+        cached_mib_per_core: usize = default("2048") in COUNT,
         /// Maximum number of concurrent log appends per shard. At the limit, commands wait and are
         /// batched into a larger frame.
         frames_in_flight: usize = default("16") in 1..=1024,
@@ -81,5 +86,31 @@ config::section! {
         hold_while_elsewhere: Duration = Duration::from_millis(300),
         /// Timing of the lease. Must be the same on all cores of a zone.
         lease: Timing = Timing::new(LEASE, MARGIN, CLOCKS).expect("the margin exceeds the clock error"),
+    }
+}
+
+impl Limits {
+    /// Lowers the cache limit of a shard to its part of the limit of a core in `region`.
+    pub(crate) fn divide_cache(mut self, world: &World, region: RegionId) -> Self {
+        let cores = world.region(region).map_or(1, |region| usize::from(region.cores));
+        let shards = world.shards_homed_in(region).len().div_ceil(cores.max(1));
+        let part = self.cached_mib_per_core.saturating_mul(1024 * 1024) / shards.max(1);
+        self.cached_bytes_per_shard = self.cached_bytes_per_shard.min(part);
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_shards_share_the_cache_of_a_core() {
+        let mut world = World::default_world();
+        for (shards, mib) in [(1, 256), (4, 256), (64, 32)] {
+            world.zones[0].shards = shards;
+            let limits = Limits::default().divide_cache(&world, RegionId(2));
+            assert_eq!(limits.cached_bytes_per_shard, mib << 20);
+        }
     }
 }

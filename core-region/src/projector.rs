@@ -26,7 +26,7 @@ use std::time::Duration;
 use consumer::Projected;
 use consumer::log_tail::mark_interval;
 use conversation::log::LogFrame;
-use conversation::projection::{self, StampedRow};
+use conversation::projection::{self, IndexCache, StampedRow};
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use store::Store;
 use tasks::Tasks;
@@ -146,12 +146,19 @@ impl Task {
         let mut received = Vec::with_capacity(FRAMES_PER_ITERATION);
         let mut next_at = Instant::now();
         let mut open = true;
+        let mut indexed = IndexCache::default();
         while open || !in_flight.is_empty() || !self.batch.is_empty() {
             let may_begin = !self.batch.is_empty() && in_flight.len() < self.concurrency;
             if may_begin && (!open || self.is_urgent() || Instant::now() >= next_at) {
                 next_at = Instant::now() + BATCH_INTERVAL;
                 let frames = self.batch.take();
-                in_flight.push_back(Box::pin(project(self.store.clone(), self.shard, frames)));
+                let index = indexed.new_rows(&frames);
+                in_flight.push_back(Box::pin(project(
+                    self.store.clone(),
+                    self.shard,
+                    frames,
+                    index,
+                )));
                 continue;
             }
             tokio::select! {
@@ -176,14 +183,19 @@ impl Task {
 }
 
 /// Projects the frames, retrying until it succeeds, and returns the last slot.
-async fn project(store: Arc<dyn Store>, shard: ShardId, frames: Vec<Arc<LogFrame>>) -> Slot {
-    project_frames(&store, shard, &frames).await;
+async fn project(
+    store: Arc<dyn Store>,
+    shard: ShardId,
+    frames: Vec<Arc<LogFrame>>,
+    index: Vec<StampedRow>,
+) -> Slot {
+    write_rows(&store, shard, &frames, Some(index)).await;
     frames.last().map(|frame| frame.slot).expect("a batch is never empty")
 }
 
 /// Converts frames to rows. The fail points are for the simulator's mutation tests and have no
 /// effect in other builds. They give receipts or edits a wrong stamp.
-fn rows<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
+fn rows<F: Borrow<LogFrame>>(frames: &[F], index: Option<Vec<StampedRow>>) -> Vec<StampedRow> {
     fail::fail_point!("cursor-moves-back", |_| {
         let last = frames.last().map(|frame| frame.borrow().at()).unwrap_or_default();
         let mut rows = projection::project_all(frames);
@@ -214,7 +226,10 @@ fn rows<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
         }
         rows
     });
-    projection::project_all(frames)
+    match index {
+        Some(index) => projection::project_with_index(frames, index),
+        None => projection::project_all(frames),
+    }
 }
 
 /// Writes all rows of the frames, retrying until it succeeds. A projection may be repeated but must
@@ -225,10 +240,21 @@ pub(crate) async fn project_frames<F: Borrow<LogFrame>>(
     shard: ShardId,
     frames: &[F],
 ) {
+    write_rows(store, shard, frames, None).await;
+}
+
+/// Implements [`project_frames`]. If `index` is set, it replaces the frames' index rows.
+async fn write_rows<F: Borrow<LogFrame>>(
+    store: &Arc<dyn Store>,
+    shard: ShardId,
+    frames: &[F],
+    index: Option<Vec<StampedRow>>,
+) {
     let unpurged_rows = || {
         let purged = store.purged_before(shard);
-        let frames = frames.iter().map(Borrow::<LogFrame>::borrow);
-        rows(&frames.filter(|frame| frame.at() >= purged).collect::<Vec<_>>())
+        let all = frames.iter().map(Borrow::<LogFrame>::borrow);
+        let unpurged: Vec<_> = all.filter(|frame| frame.at() >= purged).collect();
+        rows(&unpurged, index.clone().filter(|_| unpurged.len() == frames.len()))
     };
     while let Err(error) = store.project(shard, unpurged_rows()).await {
         let first = frames.first().map(|frame| frame.borrow().slot.0);
@@ -273,7 +299,10 @@ mod tests {
         let is_stored = || REGIONS.iter().any(|&it| simulated.contains_bytes(it, b"annabel"));
         project_frames(&store, shard, &[frame(1, 0)]).await;
         let remove = |row: StampedRow| StampedRow::removal(row.id, row.stamp);
-        store.project(shard, rows(&[frame(1, 0)]).into_iter().map(remove).collect()).await.unwrap();
+        store
+            .project(shard, rows(&[frame(1, 0)], None).into_iter().map(remove).collect())
+            .await
+            .unwrap();
         assert!(is_stored());
         let log = SettledLog { shard, starts: Default::default(), end: frame(2, 5).at() };
         store.purge(&Purge::new(shard.zone, vec![log], true, 0)).await.unwrap();

@@ -71,6 +71,8 @@ pub(crate) enum Read {
         /// The view to attach to membership changes. It also provides the current settings.
         view: Option<Box<View>>,
     },
+    /// See [`wire::command::Query::ChangesOf`].
+    ChangesOf { conversation: ConversationId, user: UserId, after_ver: u64, head_ver: u64 },
     /// See [`wire::command::Query::Handshake`].
     Handshake(conversation::projection::RowId),
     /// Adds heads and read cursors to inbox lines.
@@ -197,6 +199,7 @@ impl Reads {
                 (thread.conversation, thread.bounds(), Some(thread.reader.clone()))
             }
             Read::Changes { .. }
+            | Read::ChangesOf { .. }
             | Read::Handshake(_)
             | Read::Reactors(_)
             | Read::Heads { .. }
@@ -227,6 +230,9 @@ impl Pages {
             },
             Read::Changes { conversation, after_ver, limit, head_ver, view } => {
                 self.changes(conversation, after_ver, limit, head_ver, view).await
+            }
+            Read::ChangesOf { conversation, user, after_ver, head_ver } => {
+                self.changes_of(conversation, &user, after_ver, head_ver).await
             }
             Read::Heads { user, blocked, inbox, lines, next, head_ver } => {
                 let lines = self.with_heads(&user, &blocked, &inbox, lines).await;

@@ -13,6 +13,7 @@ mod spent_tokens;
 mod suspension_poll;
 mod suspensions;
 mod used_tickets;
+mod written_lists;
 
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ use roles::RoleReports;
 use spent_tokens::SpentTokens;
 use suspensions::Suspensions;
 use used_tickets::UsedTickets;
+use written_lists::ZonePolls;
 
 pub(crate) struct Auth {
     env: Arc<Env>,
@@ -46,6 +48,7 @@ pub(crate) struct Auth {
     bots: Arc<Bots>,
     roles: Arc<RoleReports>,
     suspensions: Suspensions,
+    zone_polls: ZonePolls,
 }
 
 impl Auth {
@@ -70,6 +73,7 @@ impl Auth {
             bots: Arc::new(Bots::new(env.world.clone(), env.mesh.clone())),
             roles: RoleReports::new(),
             suspensions: Suspensions::default(),
+            zone_polls: ZonePolls::default(),
         })
     }
 

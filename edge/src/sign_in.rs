@@ -13,6 +13,7 @@ use futures_util::future::{join, join_all};
 use limits::{Capacity, FairSemaphore, Pool};
 use lru::LruCache;
 use parking_lot::Mutex;
+use shard_client::parts;
 use tasks::Backoff;
 use telemetry::queue;
 use tokio::time::{Instant, timeout_at};
@@ -209,11 +210,11 @@ async fn join_groups(
     stream: ConversationId,
 ) -> Result<(), Refusal> {
     let mut joins = Vec::new();
-    for part in route.env.world.catalog_ids(&actor.tenant, Catalog::AutoJoin) {
+    for root in route.env.world.catalog_ids(&actor.tenant, Catalog::AutoJoin) {
         let query = Query::People { begins: "".into(), limit: AUTO_JOIN_GROUPS, after: None };
-        let Answer::People(groups) = route.query(part, Some(actor.clone()), query).await? else {
-            return Err(internal());
-        };
+        let send = |part| route.query(part, Some(actor.clone()), query.clone());
+        let mut groups = parts::search(root, send).await?;
+        groups.truncate(AUTO_JOIN_GROUPS.into());
         for (_, key) in groups {
             let id: ConversationId = key.as_str().parse().map_err(|_| internal())?;
             joins.push(join_group(route, actor, stream, id));

@@ -16,6 +16,7 @@ mod formats;
 mod history_visibility;
 mod hooks;
 mod isolation;
+mod many_tenants;
 mod media;
 mod moderation;
 mod push;

@@ -13,24 +13,33 @@ async fn operations(admin: &str) -> [f64; 3] {
     [count("fence"), count("project") + count("append"), count("operation")]
 }
 
+/// Returns the bytes that the mesh has caused to be written to disks.
+fn written_bytes(mesh: &Mesh) -> f64 {
+    let io = std::fs::read_to_string(format!("/proc/{}/io", mesh.pid())).unwrap();
+    io.lines().find_map(|line| line.strip_prefix("write_bytes: ")).unwrap().parse().unwrap()
+}
+
 /// An idle shard reads its fence once per second, which serves as the clock.
 #[tokio::test]
 async fn an_idle_shard_makes_few_store_operations_and_writes_no_rows() {
     const ROUNDS: f64 = 3.0;
-    for (world, shards, operations_max) in [("one-region", 4.0, 2.0), ("three-regions", 28.0, 7.0)]
+    const BYTES_PER_ROUND_MAX: f64 = 200e6 / 86_400.0;
+    for (world, shards, operations_max) in [("one-region", 4.0, 2.0), ("three-regions", 28.0, 2.9)]
     {
         let mesh = Mesh::up_with(&["--world", world]);
         let admin = mesh.admin("eu-west");
         // The first period includes the end of the startup.
         eventually("a period with few operations", || async {
             let before = operations(&admin).await;
+            let bytes_max = written_bytes(&mesh) + ROUNDS * BYTES_PER_ROUND_MAX;
             let [fences, writes, all] = eventually("further fence reads", || async {
                 let now = operations(&admin).await;
                 let added = [0, 1, 2].map(|index| now[index] - before[index]);
                 (added[0] >= ROUNDS * shards).then_some(added)
             })
             .await;
-            (writes < 1.0 && all <= operations_max * fences).then_some(())
+            let writes_little = writes < 1.0 && written_bytes(&mesh) <= bytes_max;
+            (writes_little && all <= operations_max * fences).then_some(())
         })
         .await;
     }

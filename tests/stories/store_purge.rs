@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use conversation::dedupe::DedupeEntry;
-use conversation::projection::{ClusteringKey, DedupeRow, Kind, Partition, RowId, StampedRow};
+use conversation::projection::{
+    ChangeRow, ClusteringKey, Content, DedupeRow, Kind, Partition, RowId, StampedRow,
+};
 use hearth_stories::markers;
 use store::embedded::{Embedded, EmbeddedOptions};
 use store::{Purge, PurgeOutcome, SettledLog, Store};
@@ -21,11 +23,16 @@ const SHARD: ShardId =
     ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::MultiRegion, n: 0 };
 const GROUP: ConversationId =
     ConversationId { kind: ConversationKind::Group, shard: SHARD, unique: [1; 16] };
+const OTHER_ZONE: ZoneId = ZoneId(2);
 const NOW_MS: u64 = 2 * DEDUPE_MS;
 
 fn open(dir: &Path) -> (Arc<Embedded>, Arc<dyn Store>) {
     let regions = REGIONS.map(|id| (id, format!("r{}", id.0))).into();
-    let options = EmbeddedOptions::new(dir, regions, vec![(SHARD.zone, REGIONS.into())]);
+    let options = EmbeddedOptions::new(
+        dir,
+        regions,
+        [SHARD.zone, OTHER_ZONE].map(|it| (it, REGIONS.into())).into(),
+    );
     // Small memtables put the rows into tables as well as journals.
     let options = EmbeddedOptions { memtable_bytes: 256 * 1024, ..options };
     let (embedded, _) = Embedded::open(options).unwrap();
@@ -61,10 +68,14 @@ async fn has_sent(store: &dyn Store, sender: &str) -> bool {
 }
 
 async fn purge(store: &dyn Store, end: u64) -> PurgeOutcome {
+    purge_at(store, end, NOW_MS).await
+}
+
+async fn purge_at(store: &dyn Store, end: u64, now_ms: u64) -> PurgeOutcome {
     store.trim_log(SHARD, Slot(end)).await.unwrap();
     let starts = [(Epoch(1), Slot(0))].into_iter().collect();
     let log = SettledLog { shard: SHARD, starts, end: at(end) };
-    store.purge(&Purge::new(SHARD.zone, vec![log], true, NOW_MS)).await.unwrap()
+    store.purge(&Purge::new(SHARD.zone, vec![log], true, now_ms)).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -142,4 +153,73 @@ async fn a_removal_stays_while_an_earlier_frame_can_still_be_projected() {
     assert!(!has_sent(&*store, "removed-key").await);
     purge(&*store, 7).await;
     markers::assert_absent(dir.path(), &["removed-key"], "control");
+}
+
+/// Returns how often the first replica has been rewritten.
+fn rewrites(dir: &Path) -> usize {
+    (1..99).find(|n| dir.join(format!("r1/store-{n}")).exists()).unwrap_or(0)
+}
+
+fn change(ver: u64, content: Content) -> StampedRow {
+    StampedRow::new(&ChangeRow { conversation: GROUP, ver, at: at(ver), content }, at(ver))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_rewrites_nothing_after_new_messages_a_restart_or_the_purge_of_another_zone() {
+    let dir = tempfile::tempdir().unwrap();
+    for seq in 1..=3 {
+        let (_embedded, store) = open(dir.path());
+        store.append(SHARD, at(seq), "frame".into()).await.unwrap();
+        let dedupe = sent(&format!("sender-{seq}"), seq, NOW_MS - seq);
+        let rows = vec![message(seq, seq, "control"), change(seq, Content::Message(seq)), dedupe];
+        store.project(SHARD, rows).await.unwrap();
+        std::fs::create_dir(dir.path().join("r2/damaged")).unwrap();
+        assert_eq!(purge(&*store, seq + 1).await.purged, REGIONS);
+        store.purge(&Purge::new(OTHER_ZONE, Vec::new(), true, NOW_MS)).await.unwrap();
+        assert_eq!(rewrites(dir.path()), 2, "once for each zone");
+    }
+    let (_embedded, store) = open(dir.path());
+    purge_at(&*store, 4, NOW_MS + DEDUPE_MS - 2).await;
+    markers::assert_absent(dir.path(), &["sender-3"], "sender-2");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn anything_that_can_hide_data_makes_the_next_purge_rewrite() {
+    let dir = tempfile::tempdir().unwrap();
+    let (embedded, store) = open(dir.path());
+    store.project(SHARD, vec![message(1, 0, "first"), sent("ann", 0, NOW_MS)]).await.unwrap();
+    store.append(SHARD, at(8), "not yet trimmed".into()).await.unwrap();
+    purge(&*store, 8).await;
+    let assert_rewrites = async |cause: &str| {
+        let before = rewrites(dir.path());
+        for _ in 0..2 {
+            assert_eq!(purge(&*store, 9).await.purged, REGIONS);
+            assert_eq!(rewrites(dir.path()), before + 1, "{cause}");
+        }
+    };
+    assert_rewrites("a frame that the last purge kept").await;
+    let (partition, key) = (Partition::Conversation(GROUP), ClusteringKey::Only);
+    let id = RowId { partition, kind: Kind::Profile, key };
+    for (cause, row) in [
+        ("a second version", message(1, 1, "second-version")),
+        ("a removal", removal("ann", 2)),
+        ("another kind of row", StampedRow { id, stamp: at(3), value: "name".into() }),
+        ("another kind of change", change(4, Content::Revised(1, "edit".into()))),
+    ] {
+        store.project(SHARD, vec![row]).await.unwrap();
+        assert_rewrites(cause).await;
+    }
+    store.swap_key_record(SHARD.zone, None, vec![7]).await.unwrap();
+    assert_rewrites("wrapped keys").await;
+    store.append(SHARD, Position { epoch: Epoch(0), slot: Slot(20) }, "void".into()).await.unwrap();
+    assert_rewrites("a void frame").await;
+
+    embedded.kill(REGIONS[2]);
+    store.project(SHARD, vec![message(1, 5, "third")]).await.unwrap();
+    assert_eq!(purge(&*store, 9).await.purged, REGIONS[..2]);
+    let record = dir.path().join(format!("r1/store-{}/purged-z1", rewrites(dir.path())));
+    assert!(!record.exists(), "the stopped replica still looks purged");
+    embedded.restore(REGIONS[2]).await.unwrap();
+    assert_rewrites("an edit that a replica missed").await;
+    assert!(markers::find(dir.path(), &["second-version"]).is_empty());
 }

@@ -14,8 +14,10 @@
 //! every build. `hashring`'s own hasher has fixed keys, but the bytes that `#[derive(Hash)]` feeds
 //! it depend on the machine's word size and byte order.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, Hash, Hasher};
+use std::rc::Rc;
 
 use hashring::HashRing;
 use sha2::{Digest, Sha256};
@@ -26,6 +28,8 @@ use crate::world::{World, Zone};
 /// Number of virtual nodes per core on its region's hash ring. More points spread the shards more
 /// evenly but make the ring slower to build.
 const POINTS_PER_CORE: u16 = 64;
+/// Number of rings that a thread caches. A full cache is cleared.
+const RINGS_CACHED_MAX: usize = 64;
 
 /// One node's view of the dynamic inputs to placement: the cores that are alive and not draining,
 /// the draining cores, and the regions that are failed over.
@@ -232,12 +236,7 @@ impl Owners {
         live: &LiveNodes,
         order: impl Fn(&ShardId) -> Vec<RegionId>,
     ) -> Self {
-        let mut rings = BTreeMap::new();
-        let owner = |shard: ShardId| {
-            let cores = live.preferred(&order(&shard));
-            let ring = rings.entry(cores).or_insert_with_key(|cores| ring(cores.iter().copied()));
-            Some((shard, ring.get(&Key(&shard))?.core.clone()))
-        };
+        let owner = |shard: ShardId| Some((shard, owner_in(&order(&shard), &shard, live)?));
         Self(world.all_shards().into_iter().filter_map(owner).collect())
     }
 
@@ -257,13 +256,30 @@ fn regions_with_cores(zone: &Zone, me: &NodeId, live: &LiveNodes) -> usize {
 }
 
 /// One hash ring per region.
-struct Rings(BTreeMap<RegionId, HashRing<Point, StableBuildHasher>>);
+struct Rings(BTreeMap<RegionId, Rc<Ring>>);
 
-/// Builds the hash ring for the cores of one region.
-fn ring<'a>(cores: impl Iterator<Item = &'a NodeId>) -> HashRing<Point, StableBuildHasher> {
+type Ring = HashRing<Point, StableBuildHasher>;
+
+/// Returns the hash ring for the cores of one region. Rings are cached, because every shard needs
+/// them after each change of the membership, and building one takes hundreds of hashes.
+fn ring<'a>(cores: impl Iterator<Item = &'a NodeId>) -> Rc<Ring> {
+    thread_local! {
+        static RINGS: RefCell<BTreeMap<Vec<NodeId>, Rc<Ring>>> = RefCell::default();
+    }
+    let cores = cores.cloned().collect();
+    RINGS.with_borrow_mut(|rings| {
+        if rings.len() >= RINGS_CACHED_MAX {
+            rings.clear();
+        }
+        Rc::clone(rings.entry(cores).or_insert_with_key(|cores| Rc::new(build_ring(cores))))
+    })
+}
+
+fn build_ring(cores: &[NodeId]) -> Ring {
     let mut ring = HashRing::with_hasher(StableBuildHasher);
     ring.batch_add(
         cores
+            .iter()
             .flat_map(|core| (0..POINTS_PER_CORE).map(|n| Point { core: core.clone(), n }))
             .collect(),
     );

@@ -10,6 +10,7 @@ mod naming;
 mod provider;
 mod send_check;
 mod tenancy;
+mod tenants;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,7 @@ pub use provider::{ClaimValues, IdentityProvider, Jwks, PublicClient};
 pub use send_check::{CheckFailure, SendCheck};
 pub(crate) use tenancy::ReloadedTenants;
 pub use tenancy::Tenancy;
+pub use tenants::Tenants;
 
 /// A validated topology, in which every reference resolves.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,7 +41,7 @@ pub struct World {
     /// The zones in file order.
     pub zones: Vec<Zone>,
     /// The tenants in file order. Tools use the first one by default.
-    pub tenants: Vec<Tenant>,
+    pub tenants: Tenants,
     /// The links with a configured delay or loss. The delay of other links is estimated from the
     /// regions' coordinates.
     pub links: Vec<Link>,
@@ -262,7 +264,7 @@ impl World {
     /// Returns the tenant with this name as it was first loaded, ignoring reloads.
     #[must_use]
     pub fn tenant(&self, id: &TenantId) -> Option<&Tenant> {
-        self.tenants.iter().find(|tenant| tenant.id == *id)
+        self.tenants.by_id(id)
     }
 
     /// Returns the zone of a tenant.

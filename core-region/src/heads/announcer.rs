@@ -7,10 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use conversation::known_heads::heads_to_announce;
 use conversation::log::LogFrame;
-use mesh::Sender;
+use mesh::{Sender, Timings};
 use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
-use tokio::time::MissedTickBehavior;
 use wire::stream::Announcement;
 use wire::{Epoch, ShardId, Slot};
 
@@ -58,10 +57,14 @@ impl Announcer {
 
     /// Sends the announcements of the shards that the subscriber `may_see`, until the subscriber
     /// disconnects or lags.
-    pub(crate) async fn serve(&self, sender: &mut Sender, may_see: impl Fn(&ShardId) -> bool) {
+    pub(crate) async fn serve(
+        &self,
+        sender: &mut Sender,
+        timings: &Timings,
+        may_see: impl Fn(&ShardId) -> bool,
+    ) {
         let (mut frames, missed) = self.subscribe();
-        let mut interval = tokio::time::interval(TERMS_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut interval = timings.interval(TERMS_INTERVAL);
         loop {
             let bytes = tokio::select! {
                 biased;

@@ -112,6 +112,7 @@ pub(crate) fn check(
         ToOwner::Query { actor, conversation, query, .. } => {
             check_shard(world, shard, conversation)?;
             if matches!(query, Query::Entries { prefix, .. } if !is_edge_entry(conversation, prefix))
+                || matches!(query, Query::ChangesOf { .. })
             {
                 reject_edges(peer.role)?;
             }
@@ -235,6 +236,7 @@ fn check_query(
             | Query::Mentions { .. }
             | Query::Badges
             | Query::Changes { .. }
+            | Query::ChangesOf { .. }
             | Query::Entries { .. }
             | Query::View { .. },
             _,
@@ -426,13 +428,15 @@ fn check_mesh_command(
         MeshCommand::Write(write) => {
             check_tenant_zone(world, shard, actor)?;
             let user_stream = world.user_stream_id(&actor.tenant, &actor.user);
-            [user_stream, world.table_id(&actor.tenant, &write.table)].contains(&Some(*id))
+            let table = world.table_id(&actor.tenant, &write.table);
+            user_stream == Some(*id) || table.is_some_and(|root| id.is_on_path(root, &write.key))
         }
         MeshCommand::NoteGroup { .. } => world.is_directory_of(&actor.tenant, *id),
         MeshCommand::CreateDefaultGroup(_) => world.default_group_id(&actor.tenant) == Some(*id),
         MeshCommand::NoteListed { .. } => {
             check_tenant_zone(world, shard, actor)?;
-            world.directory_id(&actor.tenant, &actor.user) == Some(*id)
+            let root = world.directory_id(&actor.tenant, &actor.user);
+            root.is_some_and(|root| id.is_on_path(root, actor.user.as_str()))
         }
     })
 }
@@ -717,6 +721,7 @@ mod tests {
                 etag: 1,
                 if_match: None,
                 expires_ms: None,
+                may_split: false,
             };
             command("closed", table, MeshCommand::Write(write))
         };
@@ -754,6 +759,7 @@ mod tests {
                 etag: 1,
                 if_match: None,
                 expires_ms: None,
+                may_split: false,
             };
             let query = Query::Entries { prefix: write.key.clone(), after: None, limit: 1 };
             let read = ToOwner::Query { rid: 1, actor: Some(actor.clone()), conversation, query };

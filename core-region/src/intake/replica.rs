@@ -55,7 +55,11 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                 if peer.role == NodeRole::Core {
                     let may_see = |shard: &ShardId| gate::may_open(&intake.world, shard, &peer);
                     stopping
-                        .run_until_cancelled(intake.announcer.serve(&mut sender, may_see))
+                        .run_until_cancelled(intake.announcer.serve(
+                            &mut sender,
+                            intake.mesh.timings(),
+                            may_see,
+                        ))
                         .await;
                 }
                 return;

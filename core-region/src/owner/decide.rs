@@ -81,6 +81,9 @@ impl Decider {
     ) {
         self.mark_fork(entry);
         let command = maybe_commit_dry_run(maybe_drop_precondition(command));
+        if let Command::Mesh(MeshCommand::Write(write)) = &command {
+            entry.measure_table(write.may_split);
+        }
         let is_advisory = matches!(command, Command::DryRun { is_confirmed: false, .. });
         let outcome = if matches!(command, Command::Mesh(MeshCommand::Move { .. }))
             && self.progress.has_forks()

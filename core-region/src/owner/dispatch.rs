@@ -154,10 +154,9 @@ impl Dispatch {
                 self.decider.reply_unconfirmed(entry, to, Ok(Answer::Person(person)));
             }
             OwnerRequest::Query { rid, query: Query::People { begins, limit, after }, .. } => {
-                let found =
-                    entry.conversation.directory().find(&begins, after.as_ref(), limit.into());
+                let found = entry.conversation.people(&begins, after.as_ref(), limit);
                 let to = ReplyTo { outbox: from, rid };
-                self.decider.reply_unconfirmed(entry, to, Ok(Answer::People(found)));
+                self.decider.reply_unconfirmed(entry, to, Ok(found));
             }
             // The gate has verified that this is the named user's stream.
             OwnerRequest::Query { rid, actor, query: Query::DeviceKeys { user }, .. } => {

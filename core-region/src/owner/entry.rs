@@ -6,6 +6,7 @@ use std::sync::Arc;
 use conversation::dedupe::DEDUPE_RECENT;
 use conversation::scrub::{Horizon, Page, Scrub};
 use conversation::sequencer::Conversation;
+use telemetry::queue::{self, Depth};
 use wire::change::{Change, Event};
 use wire::command::View;
 use wire::{ConversationKind, Durability, Epoch, RegionId, Slot, UserId};
@@ -42,6 +43,8 @@ pub(super) struct Entry {
     /// The last change of a scrub, until it is projected.
     unprojected_scrub: Option<u64>,
     pub(super) receipt_times: ReceiptTimes,
+    /// The utilization of a service's table, in percent. Absent until a write finds at least 1 %.
+    table_fill: Option<Depth>,
 }
 
 impl Entry {
@@ -65,6 +68,7 @@ impl Entry {
             horizon: None,
             scrub_page: None,
             unprojected_scrub: None,
+            table_fill: None,
             receipt_times: ReceiptTimes::new(projected_seq > 0),
         }
     }
@@ -80,6 +84,14 @@ impl Entry {
         if matches!(change.event, Event::MovedOut(_)) {
             self.moved_before = slot.next();
             self.has_moved_out = true;
+        }
+    }
+
+    /// Updates the gauge of the fullest table. A user's table is a quota, so it is not included.
+    pub(super) fn measure_table(&mut self, may_split: bool) {
+        let percent = self.conversation.table_percent_full(may_split);
+        if self.table_fill.is_some() || (percent > 0 && self.conversation.id().has_parts()) {
+            self.table_fill.get_or_insert_with(|| queue::depth("core_tables", 100)).set(percent);
         }
     }
 

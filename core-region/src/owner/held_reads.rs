@@ -74,7 +74,8 @@ impl HeldReads {
 fn unless_catching_up(input: Input) -> Option<Input> {
     let OwnerRequest::Query {
         rid,
-        query: Query::Changes { .. } | Query::History { after: Some(_), .. },
+        query:
+            Query::Changes { .. } | Query::ChangesOf { .. } | Query::History { after: Some(_), .. },
         ..
     } = input.request
     else {

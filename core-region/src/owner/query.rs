@@ -117,6 +117,9 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
             let view = entry.outline_after(decider.region, after_ver);
             Read::Changes { conversation, after_ver, limit, head_ver, view }
         }
+        Query::ChangesOf { user, after_ver } => {
+            Read::ChangesOf { conversation, user, after_ver, head_ver }
+        }
         Query::Handshake { ver, part } => {
             Read::Handshake(HandshakeRow::id(conversation, ver, part))
         }

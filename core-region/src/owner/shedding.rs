@@ -115,6 +115,7 @@ fn is_read(request: &OwnerRequest) -> bool {
     match query {
         Query::History { notes, .. } => *notes,
         Query::Changes { .. }
+        | Query::ChangesOf { .. }
         | Query::Recent { .. }
         | Query::Receipts { .. }
         | Query::Thread { .. }

@@ -134,13 +134,13 @@ impl OwnerTask {
     /// changes are committed. Dropping the future is equivalent to a crash.
     pub(crate) async fn run(
         mut self,
+        timings: &mesh::Timings,
         drain: impl Future<Output = ()>,
     ) -> (TermEnd, ShutdownNotice) {
         tokio::pin!(drain);
         let mut arrived = Vec::with_capacity(INPUTS_PER_ITERATION);
         let mut draining = false;
-        let mut idle = tokio::time::interval(self.limits.idle_fence_every);
-        idle.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut idle = timings.interval(self.limits.idle_fence_every);
         let ended = loop {
             self.dispatch.decider.now_ms = self.wall_clock.unix_ms();
             let more = !draining && self.serve_waiting();

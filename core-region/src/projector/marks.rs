@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use consumer::log_tail::skip_missed_tick;
 use store::{Mark, Store, StoreError};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Interval;
@@ -25,12 +26,15 @@ pub(super) struct Marks {
 impl Marks {
     pub(super) async fn run(
         mut self,
-        committed: watch::Receiver<Slot>,
+        mut committed: watch::Receiver<Slot>,
         mut projected: Projected,
         mut finish: oneshot::Receiver<oneshot::Sender<()>>,
         [mut checkpoint_tick, mut committed_tick]: [Interval; 2],
     ) {
         loop {
+            // The timers are paused while both marks are at the end of the log.
+            let end = Some(*committed.borrow_and_update());
+            let is_idle = self.checkpoint == end && self.committed == end;
             tokio::select! {
                 biased;
                 done = &mut finish => {
@@ -44,11 +48,15 @@ impl Marks {
                     let _ = done.send(());
                     return;
                 }
-                _ = checkpoint_tick.tick() => {
+                Ok(()) = committed.changed(), if is_idle => {
+                    skip_missed_tick(&mut checkpoint_tick);
+                    skip_missed_tick(&mut committed_tick);
+                }
+                _ = checkpoint_tick.tick(), if !is_idle => {
                     let (checkpoint, committed) = (projected.slot(), *committed.borrow());
                     self.write_or_log(Some(checkpoint), committed).await;
                 }
-                _ = committed_tick.tick() => {
+                _ = committed_tick.tick(), if !is_idle => {
                     let committed = *committed.borrow();
                     self.write_or_log(None, committed).await;
                 }

@@ -4,13 +4,14 @@
 //! deleted messages, and replaces a former name, topic or avatar with the current one.
 
 use consumer::retry::retry_within;
-use conversation::projection::{HandshakeRow, RowId};
-use conversation::scrub::RowQuery;
+use conversation::projection::{HandshakeRow, Partition, RowId, UserIndexRow};
+use conversation::scrub::{RowQuery, contribution_queries};
+use futures_util::future::try_join_all;
 use store::StoreError;
 use wire::change::{Change, Event, Recorded, Setting, SettingsChanged};
 use wire::command::{Answer, Delivery, View};
-use wire::limits::HISTORY_PAGE_MAX;
-use wire::{ConversationId, codec};
+use wire::limits::{HISTORY_PAGE_MAX, SEQS_PER_BUCKET};
+use wire::{ConversationId, UserId, codec};
 
 use super::{Pages, READ_TIMEOUT, count_fitting};
 
@@ -38,6 +39,43 @@ impl Pages {
         }
         changes.truncate(count_fitting(changes.iter().map(codec::size)));
         Ok(Answer::Changes { changes, head_ver })
+    }
+
+    /// Reads a page that ends with its bucket, so that the next one can skip other buckets.
+    pub(super) async fn changes_of(
+        &self,
+        conversation: ConversationId,
+        user: &UserId,
+        mut after_ver: u64,
+        head_ver: u64,
+    ) -> Result<Answer, StoreError> {
+        if (1..head_ver).contains(&after_ver) && after_ver.is_multiple_of(SEQS_PER_BUCKET) {
+            let next = self.next_bucket_of(conversation, user, after_ver, head_ver).await?;
+            after_ver = next.unwrap_or(head_ver).min(head_ver - 1);
+        }
+        let rest = Partition::last_of_bucket(after_ver.saturating_add(1)) - after_ver;
+        let limit = u16::try_from(rest).unwrap_or(HISTORY_PAGE_MAX);
+        self.changes(conversation, after_ver, limit, head_ver, None).await
+    }
+
+    /// Returns the `ver` after which the next bucket with a contribution of the user starts.
+    async fn next_bucket_of(
+        &self,
+        conversation: ConversationId,
+        user: &UserId,
+        after_ver: u64,
+        head_ver: u64,
+    ) -> Result<Option<u64>, StoreError> {
+        for [own, shared] in contribution_queries(conversation, user, after_ver + 1..=head_ver) {
+            let read = || try_join_all([self.store.raw_rows(&own), self.store.raw_rows(&shared)]);
+            let rows = retry_within(READ_TIMEOUT, read).await?.concat();
+            let listed = rows.iter().filter_map(|row| row.read::<UserIndexRow>());
+            let starts = listed.map(|row| row.bucket * SEQS_PER_BUCKET);
+            if let Some(start) = starts.filter(|start| *start >= after_ver).min() {
+                return Ok(Some(start));
+            }
+        }
+        Ok(None)
     }
 
     pub(super) async fn handshake(&self, row: RowId) -> Result<Answer, StoreError> {

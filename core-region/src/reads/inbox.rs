@@ -18,6 +18,9 @@ use consumer::retry::retry_within;
 /// Minimum number of activity times that a search must have read before they are written back to
 /// the user stream. Fewer would not save enough reads.
 const SAVE_ACTIVITY_MIN: usize = 32;
+/// If a search requests more heads at once than this and its page size, their times are read first.
+/// That may cross regions, so a small inbox avoids it.
+const DIRECT_LINES_MAX: usize = 64;
 /// Number of followed threads whose unread replies count towards a badge.
 const BADGE_THREADS_MAX: u16 = 20;
 
@@ -50,13 +53,50 @@ impl Pages {
         is_badge: bool,
     ) -> Result<Answer, StoreError> {
         let Recent { stream, actor, blocked, receipts, mut search, now_ms } = recent;
-        let mut read = ReadLines::default();
-        loop {
-            let wanted = search.heads_to_read();
-            if wanted.is_empty() {
-                break;
+        let mut read = self.run_search(&actor.user, &mut search, now_ms).await?;
+        for (id, seq) in receipts {
+            if let Some(line) = read.lines.get_mut(&id) {
+                line.read_seq = line.read_seq.max(seq.min(line.head_seq()));
             }
-            self.read_lines(&actor.user, &wanted, &mut read).await?;
+        }
+        let (mut lines, next) = search.page(now_ms);
+        self.fill(&actor.user, &blocked, search.inbox(), &mut lines, read, is_badge).await?;
+        let next = truncate(&mut lines).and_then(|last| search.cursor_after(last, now_ms)).or(next);
+        self.save_activity(stream, &actor, &search.take_notes());
+        Ok(Answer::Recent { lines, next })
+    }
+
+    /// Reads lines until the search has found its page.
+    async fn run_search(
+        &self,
+        user: &UserId,
+        search: &mut Search,
+        now_ms: u64,
+    ) -> Result<ReadLines, StoreError> {
+        let mut read = ReadLines::default();
+        let mut can_learn = true;
+        loop {
+            let mut wanted = match &self.heads {
+                Some(heads) => heads.heads_to_read(search),
+                None => search.heads_to_read(|_| None),
+            };
+            if wanted.is_empty() {
+                return Ok(read);
+            }
+            if let Some(heads) = self.heads.as_ref().filter(|_| can_learn)
+                && wanted.len() > DIRECT_LINES_MAX.max(search.limit() + 1)
+            {
+                // The next search should not have to read the earlier lines either.
+                let ids = wanted.iter().chain(read.lines.keys()).copied().collect();
+                can_learn = heads.learn_times(ids).await;
+                for id in std::mem::take(&mut wanted) {
+                    match heads.last_message_ms(&id) {
+                        Some(ts_ms) => search.defer(id, ts_ms),
+                        None => wanted.push(id),
+                    }
+                }
+            }
+            self.read_lines(user, &wanted, &mut read).await?;
             for id in wanted {
                 let last = read.lines.get(&id).and_then(|line| line.heads.as_ref()?.last_message);
                 let last = last.map(|last| LastMessage { seq: last.seq, ts_ms: last.ts_ms });
@@ -70,16 +110,6 @@ impl Pages {
                 search.record_head(id, last, active_ms, now_ms);
             }
         }
-        for (id, seq) in receipts {
-            if let Some(line) = read.lines.get_mut(&id) {
-                line.read_seq = line.read_seq.max(seq.min(line.head_seq()));
-            }
-        }
-        let (mut lines, next) = search.page(now_ms);
-        self.fill(&actor.user, &blocked, search.inbox(), &mut lines, read, is_badge).await?;
-        let next = truncate(&mut lines).and_then(|last| search.cursor_after(last, now_ms)).or(next);
-        self.save_activity(stream, &actor, &search.take_notes());
-        Ok(Answer::Recent { lines, next })
     }
 
     pub(super) async fn read_lines(

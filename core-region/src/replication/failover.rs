@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use conversation::log::LogFrame;
 use conversation::shard::{Fork, Lease};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use mesh::Mesh;
 use store::{Store, StoreError};
 use tasks::{Tasks, clock};
@@ -43,6 +44,8 @@ const RETURN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum replication lag per shard, in frames, at which a failback proceeds. With this lag, the
 /// region can serve the shard soon after the failback.
 const LAG_FRAMES_MAX: u64 = 256;
+/// Number of shards that are read concurrently, because each read crosses regions.
+const CONCURRENT_SHARDS_MAX: usize = 64;
 /// Log rows read at once.
 const ROWS_PER_READ: usize = 512;
 
@@ -132,6 +135,8 @@ impl Failover {
     async fn watch(self, published: watch::Sender<FailedOver>) {
         let zones: Vec<ZoneId> = self.zones().collect();
         let mut policy = Policy::default();
+        let mut ticks = self.mesh.timings().interval(POLL_INTERVAL);
+        ticks.tick().await;
         loop {
             let mut current = FailedOver::new();
             for zone in &zones {
@@ -159,7 +164,7 @@ impl Failover {
             let failed_over = published.borrow().clone();
             policy.evaluate(&self, &failed_over).await;
             tokio::select! {
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                _ = ticks.tick() => {}
                 () = self.poll_now.notified() => {}
             }
         }
@@ -188,14 +193,11 @@ impl Failover {
     pub(crate) async fn preview(&self, region: RegionId) -> Result<FailoverReport, FailoverError> {
         let shards = self.shards(region)?;
         let planned = self.is_alive(region);
-        let mut estimates = Vec::with_capacity(shards.len());
-        for shard in &shards {
-            estimates.push(if planned {
-                self.lossless_estimate(*shard).await?
-            } else {
-                self.estimate(*shard).await?
-            });
-        }
+        let estimates = if planned {
+            read_each(&shards, |shard| self.lossless_estimate(shard)).await?
+        } else {
+            read_each(&shards, |shard| self.estimate(shard)).await?
+        };
         Ok(FailoverReport { zones: Vec::new(), planned, shards: estimates })
     }
 
@@ -224,10 +226,7 @@ impl Failover {
             () = self.wait_until_lost(region), if planned && !accept_loss => {
                 self.record_decision(&shards, region, false).await?;
                 tracing::warn!(region = region.0, "region was lost during a planned failover, cancelling the failover");
-                let mut estimates = Vec::with_capacity(shards.len());
-                for shard in &shards {
-                    estimates.push(self.estimate(*shard).await?);
-                }
+                let estimates = read_each(&shards, |shard| self.estimate(shard)).await?;
                 return Err(FailoverError::WouldLose { region, shards: estimates });
             }
         };
@@ -277,10 +276,7 @@ impl Failover {
         let zones = self.record_decision(&shards, region, false).await?;
         tracing::warn!(region = region.0, "failed back");
         self.wait_for_owners(&shards, |acting| acting == region).await?;
-        let mut estimates = Vec::with_capacity(shards.len());
-        for shard in shards {
-            estimates.push(self.lossless_estimate(shard).await?);
-        }
+        let estimates = read_each(&shards, |shard| self.lossless_estimate(shard)).await?;
         Ok(FailoverReport { zones, planned: true, shards: estimates })
     }
 
@@ -293,15 +289,11 @@ impl Failover {
     ) -> Result<(), FailoverError> {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
-            let mut lagging = Vec::new();
-            for shard in shards {
-                // A store server that has just restarted may stall for seconds.
-                let lag_frames =
-                    retry_within(READ_TIMEOUT, || self.lag_frames(*shard, region)).await?;
-                if lag_frames > LAG_FRAMES_MAX {
-                    lagging.push((*shard, lag_frames));
-                }
-            }
+            // A store server that has just restarted may stall for seconds.
+            let lag = |shard| retry_within(READ_TIMEOUT, move || self.lag_frames(shard, region));
+            let lags = read_each(shards, lag).await?;
+            let mut lagging: Vec<_> = shards.iter().copied().zip(lags).collect();
+            lagging.retain(|(_, frames)| *frames > LAG_FRAMES_MAX);
             if lagging.is_empty() {
                 return Ok(());
             }
@@ -354,8 +346,9 @@ impl Failover {
         loop {
             let mut leases = Vec::with_capacity(shards.len());
             let mut waiting = Vec::new();
-            for shard in shards {
-                let lease = self.store.lease(*shard).await;
+            let read = |shard| async move { Ok::<_, StoreError>(self.store.lease(shard).await) };
+            let found = read_each(shards, read).await?;
+            for (shard, lease) in shards.iter().zip(found) {
                 let served = lease.is_ok_and(|lease| {
                     leases.push(lease.clone());
                     lease.sealed && lease.acting.is_some_and(|acting| is_target(acting.region))
@@ -436,6 +429,15 @@ impl Failover {
         let view = membership.borrow();
         LiveNodes::new(view.nodes.keys().cloned())
     }
+}
+
+/// Runs `read` for the shards concurrently, and returns the results in their order.
+async fn read_each<T, E, F: Future<Output = Result<T, E>>>(
+    shards: &[ShardId],
+    read: impl Fn(ShardId) -> F,
+) -> Result<Vec<T>, E> {
+    let reads: Vec<F> = shards.iter().copied().map(read).collect();
+    stream::iter(reads).buffered(CONCURRENT_SHARDS_MAX).try_collect().await
 }
 
 /// Returns the length of a window of possible loss. It is never 0, even with clock skew, because

@@ -11,7 +11,10 @@
 //! region's projections ([`consumer::rebuild`]). A cursor that is past a fork is rewound to the
 //! fork.
 
-use std::collections::{BTreeMap, HashMap};
+mod polls;
+mod round;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,20 +22,23 @@ use conversation::consumer::{ConsumeStatus, Consumer};
 use conversation::log::{LogFrame, LogFrameError};
 use conversation::rebuild::Gap;
 use conversation::shard::{Lease, Starts};
+use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _};
 use mesh::Mesh;
 use store::{Mark, Store, StoreError};
-use tasks::{Tasks, clock};
+use tasks::Tasks;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use topology::World;
 use topology::placement::{self, LiveNodes};
 use wire::{Durability, NodeId, Position, RegionId, ShardId, Slot};
 
+use self::round::{PolledMark, Round};
 use super::lag::{self, FollowerLag};
 use crate::projector::project_frames;
 use crate::status::FollowerStatus;
+use consumer::log_tail::skip_missed_tick;
 use consumer::rebuild::{REBUILD_AFTER, Rebuild};
 
 /// Polling interval for a shard that is caught up.
@@ -127,7 +133,9 @@ struct ShardFollower {
     status: FollowerStatus,
     /// The committed mark last read from the serving region.
     source_mark: Option<Position>,
-    poll_source_at: Instant,
+    /// The committed mark last read in this region.
+    local_mark: Option<Position>,
+    read_lease_at: Instant,
     /// The end of the serving region's log at the last successful poll, and the time of that poll.
     last_poll: Option<(Slot, Instant)>,
     /// When the next row was first found to be missing.
@@ -150,17 +158,26 @@ enum FollowError {
 async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
     let mut followers: HashMap<ShardId, ShardFollower> = HashMap::new();
     let mut lags = BTreeMap::<ShardId, FollowerLag>::new();
+    let [mut ticks, mut source_ticks] =
+        [POLL_INTERVAL, SOURCE_POLL_INTERVAL].map(|period| follow.mesh.timings().interval(period));
+    let mut membership = follow.mesh.membership();
+    let mut assigned = follow.assigned_shards();
+    ticks.tick().await;
     loop {
-        let assigned = follow.assigned_shards();
-        followers.retain(|shard, _| assigned.contains(shard));
-        lags.retain(|shard, _| assigned.contains(shard));
-        let steps = assigned.into_iter().map(|shard| {
+        if membership.borrow_and_update().has_changed() {
+            assigned = follow.assigned_shards();
+            followers.retain(|shard, _| assigned.contains(shard));
+            lags.retain(|shard, _| assigned.contains(shard));
+        }
+        let round = Round::new(follow.store.clone(), source_ticks.tick().now_or_never().is_some());
+        let steps = assigned.clone().into_iter().map(|shard| {
             let follower = followers.remove(&shard);
-            let follow = &follow;
-            async move { (shard, follow.step(shard, follower).await) }
+            let (follow, round) = (&follow, &round);
+            async move { (shard, follow.step(round, shard, follower).await) }
         });
         let steps = stream::iter(steps).buffer_unordered(CONCURRENT_SHARDS_MAX).collect();
         let steps: Vec<_> = lag::publish_during(&lags, steps).await;
+        lag::publish_during(&lags, round.finish(follow.node.region)).await;
         let mut behind = false;
         for (shard, step) in steps {
             let new = || FollowerLag::new(shard, follow.world.region_name(follow.node.region));
@@ -186,14 +203,15 @@ async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
             followers.iter().map(|(shard, it)| (*shard, it.lease.starts.clone())).collect();
         followed.send_replace(Followed { status, starts });
         if !behind {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            skip_missed_tick(&mut ticks);
+            ticks.tick().await;
         }
     }
 }
 
 impl FollowerContext {
     /// Returns the shards that this core should follow, according to its view of the membership.
-    fn assigned_shards(&self) -> Vec<ShardId> {
+    fn assigned_shards(&self) -> BTreeSet<ShardId> {
         let live = {
             let membership = self.mesh.membership();
             let view = membership.borrow();
@@ -214,21 +232,19 @@ impl FollowerContext {
     /// Processes at most [`PAGES_PER_STEP`] pages. Also returns whether more are available.
     async fn step(
         &self,
+        round: &Round,
         shard: ShardId,
         follower: Option<ShardFollower>,
     ) -> Result<(ShardFollower, bool), FollowError> {
+        let polls_source = round.polls_sources || follower.is_none();
         let mut follower = match follower {
             Some(follower) => follower,
             None => self.load_follower(shard).await?,
         };
-        let local_mark = self.store.mark(shard, &Mark::Committed).await?;
-        let polled_ms = clock::unix_ms();
-        let source_mark = if Instant::now() >= follower.poll_source_at {
-            self.read_source_mark(shard, &mut follower).await
-        } else {
-            None
-        };
-        follower.source_mark = source_mark.or(follower.source_mark);
+        let local_mark = self.read_local_mark(round, &mut follower).await?;
+        let fresh =
+            if polls_source { self.read_source_mark(round, &mut follower).await } else { None };
+        follower.source_mark = fresh.map(|(mark, _)| mark).or(follower.source_mark);
         let Some(committed) = local_mark.max(follower.source_mark) else {
             return Ok((follower, false));
         };
@@ -250,10 +266,9 @@ impl FollowerContext {
         {
             return self.rebuild(source, rebuild, follower).await;
         }
-        let fresh = source_mark.map(|source_mark| (source_mark, polled_ms));
         for _ in 0..PAGES_PER_STEP {
             let more;
-            (follower, more) = self.project_page(shard, follower, committed, fresh).await?;
+            (follower, more) = self.project_page(round, shard, follower, committed, fresh).await?;
             if !more || follower.rebuild.is_some() {
                 return Ok((follower, more));
             }
@@ -262,16 +277,22 @@ impl FollowerContext {
     }
 
     /// Projects the next page of the log. `fresh` is the committed mark that was just read from the
-    /// serving region, with the time at which the read started.
+    /// serving region.
     async fn project_page(
         &self,
+        round: &Round,
         shard: ShardId,
         mut follower: ShardFollower,
         committed: Position,
-        fresh: Option<(Position, u64)>,
+        fresh: Option<PolledMark>,
     ) -> Result<(ShardFollower, bool), FollowError> {
-        let rows = self.store.read_log(shard, follower.consumer.next_slot(), ROWS_PER_READ).await?;
         let mut reader = follower.consumer;
+        reader.rewind(&follower.lease.starts);
+        let rows = if reader.next_slot() < follower.lease.starts.bound(committed) {
+            self.store.read_log(shard, reader.next_slot(), ROWS_PER_READ).await?
+        } else {
+            Vec::new()
+        };
         let taken =
             reader.consume(&rows, rows.len() < ROWS_PER_READ, &follower.lease.starts, committed);
         let frames =
@@ -289,9 +310,7 @@ impl FollowerContext {
         if let Some((source_mark, polled_ms)) = fresh
             && reader.next_slot() >= follower.lease.starts.bound(source_mark)
         {
-            // The committed mark may not include the acknowledgements of the last second.
-            let as_of_ms = polled_ms.saturating_sub(1_000);
-            self.store.write_fresh_as_of(shard, self.node.region, as_of_ms).await?;
+            round.set_fresh(shard, polled_ms);
         }
         let more = match taken.status {
             ConsumeStatus::Hole(slot) => {
@@ -334,31 +353,6 @@ impl FollowerContext {
         // A row that was already fetched may take a while to become visible here.
         let is_new = fetched && follower.fetched.replace(slot) != Some(slot);
         Ok(follower.rebuild.is_some() || is_new)
-    }
-
-    /// Reads the committed mark from the serving region. Returns `None` if that region is
-    /// unreachable.
-    async fn read_source_mark(
-        &self,
-        shard: ShardId,
-        follower: &mut ShardFollower,
-    ) -> Option<Position> {
-        follower.poll_source_at = Instant::now() + SOURCE_POLL_INTERVAL;
-        // Refresh the lease first, because a previous serving region would return a stale progress
-        // mark.
-        follower.lease = self.store.lease(shard).await.ok()?;
-        let source = follower.lease.acting.map(|acting| acting.region);
-        let source_mark = match source.filter(|source| *source != self.node.region) {
-            Some(source) => self.store.at(source).mark(shard, &Mark::Committed).await,
-            None => Ok(None),
-        };
-        if let Ok(mark) = &source_mark {
-            let end = mark.map_or(Slot(0), |mark| follower.lease.starts.bound(mark));
-            follower.last_poll = Some((end, Instant::now()));
-        }
-        source_mark.inspect_err(|error| tracing::debug!(%shard, %error, "failed to read the committed mark from the serving region"))
-            .ok()
-            .flatten()
     }
 
     /// Copies a page of rows, starting at `from`, from the serving region. This is safe because
@@ -464,7 +458,8 @@ impl FollowerContext {
             status,
             source_mark: None,
             last_poll: None,
-            poll_source_at: Instant::now(),
+            local_mark: None,
+            read_lease_at: Instant::now(),
             missing_since: None,
             fetched: None,
             rebuild: None,

@@ -283,6 +283,7 @@ impl Replica {
             | Query::InvitePreview { .. }
             | Query::May(_)
             | Query::Successors { .. }
+            | Query::ChangesOf { .. }
             | Query::Details { .. }
             | Query::Listing { .. }
             | Query::MlsGroup

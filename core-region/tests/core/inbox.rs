@@ -12,10 +12,10 @@ use store::Store;
 use tokio::time::Instant;
 use wire::change::{Active, Change, Created, Event, Joined, Message, Recorded, Role, UserEvent};
 use wire::command::{Actor, Answer, Draft, InboxCursor, InboxItem, Query};
-use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, Slot};
+use wire::{ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, Slot};
 
 use super::edge::{Edge, actor};
-use super::harness::{DEADLINE, Harness, ONE, node};
+use super::harness::{DEADLINE, Harness, ONE, THREE, node};
 use super::notes::wait_for_inbox;
 use super::store_shim::StoreShim;
 
@@ -218,4 +218,57 @@ async fn a_page_of_a_large_inbox_reads_only_the_heads_of_its_lines() {
     read();
     recent(&edge, &ann, None, 50).await;
     assert_eq!(read(), 50);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_of_many_active_groups_reads_only_its_lines_and_after_a_restart_each_time_once() {
+    const GROUPS: usize = 200;
+    let settle = || tokio::time::sleep(std::time::Duration::from_secs(3));
+    for (tenant, durability) in [("demo", Durability::MultiRegion), ("local", Durability::Region)] {
+        let mut harness = Harness::empty(THREE);
+        let heads = Arc::new(AtomicUsize::new(0));
+        let cores = ["r1/core/1", "r2/core/1", "r3/core/1"].map(node);
+        let start = async |harness: &mut Harness| {
+            for core in &cores {
+                let store = StoreShim::counting(harness.store(core.region), heads.clone());
+                harness.add_with(core, store, Limits::default());
+            }
+            harness.wait_for_owners().await;
+            settle().await;
+        };
+        start(&mut harness).await;
+        let (edge, ann) = (harness.edge(&node("r1/edge/1")), actor(tenant, "ann"));
+        let mut shards = harness.world.all_shards();
+        shards.retain(|shard| shard.durability == durability);
+        let groups: Vec<_> =
+            shards.iter().cycle().take(GROUPS).map(|it| edge.group_in(*it)).collect();
+        let fill = async |id: &ConversationId| {
+            edge.create(&ann, *id, &[]).await;
+            for n in 0..activity::FIRST_MESSAGES {
+                edge.send(&ann, *id, &format!("m-{n}"), "hello").await;
+            }
+        };
+        for groups in groups.chunks(50) {
+            futures_util::future::join_all(groups.iter().map(fill)).await;
+        }
+        // No note reports these messages.
+        let reads_after_sending_to = async |id: ConversationId| {
+            settle().await;
+            edge.send(&ann, id, "late", "hello").await;
+            settle().await;
+            heads.store(0, Ordering::SeqCst);
+            let page = ids(&recent(&edge, &ann, None, 50).await.0);
+            assert_eq!(page[0], id);
+            (heads.load(Ordering::SeqCst), page)
+        };
+        let (warm, before) = reads_after_sending_to(groups[0]).await;
+        assert_eq!(warm, 51, "{tenant}");
+
+        cores.iter().for_each(|core| harness.kill(core));
+        start(&mut harness).await;
+        let (cold, _) = reads_after_sending_to(groups[1]).await;
+        let (again, after) = reads_after_sending_to(groups[2]).await;
+        assert!(cold <= GROUPS + 2 * 51 && again <= 2 * 51, "{tenant}: {cold}, then {again}");
+        assert_eq!(after[2..], before[..48]);
+    }
 }

@@ -1,5 +1,7 @@
 //! Tests for scrubs and closures at the owner, at replicas, and across moves and failovers.
 
+mod index;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

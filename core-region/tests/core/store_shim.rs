@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use boxed_async::boxed_async;
 use conversation::dedupe::DedupeEntry;
+use conversation::sequencer::LoadedConversation;
 use conversation::shard::Lease;
 use store::{InboxLine, Layer, Layered, Mark, Store, StoreError};
 use tokio::sync::watch;
@@ -126,6 +127,11 @@ impl Layer for StoreShim {
     ) -> Result<Vec<InboxLine>, StoreError> {
         self.heads.fetch_add(ids.len(), Ordering::SeqCst);
         self.store.inbox_lines(user, ids).await
+    }
+
+    async fn last_activity(&self, id: ConversationId) -> Result<LoadedConversation, StoreError> {
+        self.heads.fetch_add(1, Ordering::SeqCst);
+        self.store.last_activity(id).await
     }
 
     async fn messages(

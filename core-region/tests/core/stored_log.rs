@@ -8,6 +8,7 @@ use wire::{Position, RegionId};
 use super::edge::actor;
 use super::failover::{start_three_regions, wait_for_liveness, wait_replicated};
 use super::harness::{DEADLINE, node};
+use super::idle::log_store;
 use super::rebuild::force_trim;
 
 const HOME: RegionId = RegionId(1);
@@ -31,7 +32,7 @@ async fn a_store_reader_survives_a_takeover_and_rebuilds_trimmed_frames() {
     let (shard, tasks) = (harness.shard(1, 0), Tasks::new("test"));
     let (edge, ann) = (harness.edge(&node("r2/edge/1")), actor("demo", "ann"));
     let id = edge.group_in(shard);
-    let mut live = follow(harness.store(FAR), shard, None, &tasks);
+    let mut live = follow(log_store(harness.store(FAR), &tasks), shard, None, &tasks);
     edge.create(&ann, id, &[]).await;
     edge.send(&ann, id, "m-1", "x").await;
     let cursor = expect_next(&mut live, 1, "m-1").await;
@@ -53,8 +54,8 @@ async fn a_store_reader_rewinds_to_the_fork_after_a_failover() {
     let tasks = Tasks::new("test");
     let (edge, ann) = (harness.edge(&node("r2/edge/1")), actor("local", "ann"));
     let id = edge.group_in(shard);
-    let [mut near, mut far] =
-        [HOME, FAR].map(|region| follow(harness.store(region), shard, None, &tasks));
+    let [mut near, mut far] = [HOME, FAR]
+        .map(|region| follow(log_store(harness.store(region), &tasks), shard, None, &tasks));
     edge.create(&ann, id, &[]).await;
     edge.send(&ann, id, "kept", "x").await;
     expect_next(&mut near, 1, "kept").await;

@@ -12,8 +12,8 @@ pub(crate) mod regional;
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::num::NonZeroU32;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use governor::clock::{Clock, MonotonicClock};
@@ -47,7 +47,7 @@ pub(crate) type DirectLimiter = RateLimiter<NotKeyed, InMemoryState, MonotonicCl
 type UserHash = u64;
 
 pub(crate) struct RateLimits {
-    tenants: RwLock<HashMap<TenantId, Arc<TenantBuckets>>>,
+    tenants: RwLock<HashMap<TenantId, LazyBuckets>>,
     pub(crate) regional: RegionalRates,
     /// The webhook posts in flight, by URL. The slots of their requests bound them.
     posts: Pool<TenantId, String>,
@@ -92,6 +92,13 @@ fn direct(quota: Quota) -> DirectLimiter {
 
 pub(super) fn keyed<K: Hash + Eq + Clone>(quota: Quota) -> KeyedLimiter<K> {
     RateLimiter::new(quota, HashMapStateStore::default(), MonotonicClock)
+}
+
+/// A tenant's limits, and its buckets from its first request on.
+#[derive(Clone)]
+struct LazyBuckets {
+    limits: TenantLimits,
+    buckets: OnceLock<Arc<TenantBuckets>>,
 }
 
 impl TenantBuckets {
@@ -192,10 +199,9 @@ impl RateLimits {
         let mut tenants = self.tenants.write();
         let buckets = world.tenants.iter().map(|tenant| {
             let existing =
-                tenants.get(&tenant.id).filter(|existing| existing.people.limits == tenant.limits);
-            let buckets =
-                existing.cloned().unwrap_or_else(|| Arc::new(TenantBuckets::new(&tenant.limits)));
-            (tenant.id.clone(), buckets)
+                tenants.get(&tenant.id).filter(|existing| existing.limits == tenant.limits);
+            let new = || LazyBuckets { limits: tenant.limits.clone(), buckets: OnceLock::new() };
+            (tenant.id.clone(), existing.cloned().unwrap_or_else(new))
         });
         *tenants = buckets.collect();
     }
@@ -207,7 +213,9 @@ impl RateLimits {
     }
 
     fn tenant_buckets(&self, tenant: &TenantId) -> Option<Arc<TenantBuckets>> {
-        self.tenants.read().get(tenant).cloned()
+        let tenants = self.tenants.read();
+        let LazyBuckets { limits, buckets } = tenants.get(tenant)?;
+        Some(buckets.get_or_init(|| Arc::new(TenantBuckets::new(limits))).clone())
     }
 
     pub(crate) fn limits(&self, tenant: &TenantId) -> TenantLimits {
@@ -368,7 +376,7 @@ impl RateLimits {
     pub(crate) fn evict_expired(&self) {
         self.claims.evict_expired();
         let tenants = self.tenants.read();
-        let all: Vec<_> = tenants.values().cloned().collect();
+        let all: Vec<_> = tenants.values().filter_map(|it| it.buckets.get().cloned()).collect();
         drop(tenants);
         for buckets in all.iter().flat_map(|tenant| [&tenant.people, &tenant.bots]) {
             for bucket in [

@@ -5,13 +5,14 @@ use conversation::directory;
 use data_encoding::BASE64URL_NOPAD;
 use futures_util::future::try_join_all;
 use limits::overload::Work;
+use shard_client::parts;
 use wire::change::{JoinPolicy, Setting};
-use wire::command::{Actor, Answer, Query};
+use wire::command::{Actor, Query};
 use wire::directory::{Catalog, Match};
 use wire::limits::{DISPLAY_NAME_BYTES, GROUP_NAME_BYTES};
 use wire::{ErrorCode, UserId};
 
-use crate::problem::{Refused, internal};
+use crate::problem::Refused;
 use crate::shared::Shared;
 
 const CURSOR_BYTES_MAX: usize = 2_048;
@@ -53,15 +54,10 @@ pub(super) async fn page(
     let after = cursor.filter(|text| !text.is_empty()).map(decode_cursor).transpose()?;
     shared.admission.shedding.admit(Work::Reads)?;
     let query = Query::People { begins: query.into(), limit: limit + 1, after };
-    let mut searches = Vec::new();
-    for part in shared.env.world.catalog_ids(&actor.tenant, catalog) {
-        searches.push(shared.route.query(part, Some(actor.clone()), query.clone()));
-    }
-    let mut matches = Vec::new();
-    for answer in try_join_all(searches).await? {
-        let Answer::People(found) = answer else { return Err(internal().into()) };
-        matches.extend(found);
-    }
+    let send = |part| shared.route.query(part, Some(actor.clone()), query.clone());
+    let roots = shared.env.world.catalog_ids(&actor.tenant, catalog);
+    let searches: Vec<_> = roots.into_iter().map(|root| parts::search(root, send)).collect();
+    let matches = try_join_all(searches).await?.concat();
     let (keys, next) = directory::merge(matches, limit.into());
     Ok((keys, next.as_ref().map(encode_cursor)))
 }

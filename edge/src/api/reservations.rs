@@ -2,7 +2,8 @@
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use wire::command::{Actor, Answer, Query, Refusal, TableWrite};
+use shard_client::parts;
+use wire::command::{Actor, Refusal, TableWrite};
 use wire::{ConversationId, ErrorCode};
 
 use crate::client::mqtt::table_write;
@@ -32,10 +33,9 @@ impl OnceEntry {
         &self,
         shared: &Shared,
     ) -> Result<Option<T>, Refusal> {
-        let query = Query::Entries { prefix: self.key.as_str().into(), after: None, limit: 1 };
-        let answer = shared.route.query(self.table_id, Some(self.actor.clone()), query).await?;
-        let Answer::Entries { mut entries, .. } = answer else { return Err(internal()) };
-        let value = entries.pop().and_then(|entry| entry.value);
+        let send = |part, query| shared.route.query(part, Some(self.actor.clone()), query);
+        let (entry, _) = parts::find(self.table_id, &self.key, send).await?;
+        let value = entry.and_then(|entry| entry.value);
         value.map(|value| serde_json::from_slice(&value).map_err(|_| internal())).transpose()
     }
 
@@ -49,8 +49,8 @@ impl OnceEntry {
         let encoded = serde_json::to_vec(&value).map_err(|_| internal())?;
         let write = table_write(&self.key, Some(encoded.into()), Some(0));
         let write = TableWrite { table: self.table.as_str().into(), expires_ms, ..write };
-        let request = OwnerRequest::Write(self.actor.clone(), write);
-        match shared.route.call(self.table_id, request).await {
+        let request = || OwnerRequest::Write(self.actor.clone(), write.clone());
+        match parts::write(self.table_id, |part| shared.route.call(part, request())).await {
             Err(refusal) if refusal.code == ErrorCode::Conflict => self.get(shared).await,
             written => written.map(|_| Some(value)),
         }

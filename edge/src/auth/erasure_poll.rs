@@ -16,7 +16,7 @@ use shard_client::calls;
 use tokio::time::{Instant, sleep, timeout};
 use wire::client::close;
 use wire::command::Refusal;
-use wire::service::{CallHead, STORED_LISTS};
+use wire::service::{CallHead, PolledList, STORED_LISTS};
 use wire::{ConversationId, ErrorCode, NodeRole, Subject, TenantId, UserId};
 
 use super::Auth;
@@ -235,7 +235,7 @@ async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantErasures>) {
                 tracing::debug!(%tenant, code = %refusal.code, "failed to poll erasures");
             }
         }
-        sleep(if list.status() == Status::Current { POLL_INTERVAL } else { RETRY_INTERVAL }).await;
+        pause(&auth, &tenant, list.status(), round + IDLE_TIMEOUT).await;
         if round.elapsed() >= IDLE_TIMEOUT {
             if sessions().next().is_none() && !list.take_used() {
                 break;
@@ -244,6 +244,22 @@ async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantErasures>) {
         }
     }
     list.status.send_replace(Status::Idle);
+}
+
+/// Waits until the list may need a poll, or until the round ends.
+async fn pause(auth: &Auth, tenant: &TenantId, status: Status, round_end: Instant) {
+    let interval = if status == Status::Current { POLL_INTERVAL } else { RETRY_INTERVAL };
+    if !matches!(status, Status::Current | Status::Stored) {
+        return sleep(interval).await;
+    }
+    loop {
+        let due = Instant::now() + interval;
+        let is_needed = auth.zone_polls.wait(&auth.env, tenant, PolledList::Erasures, due).await;
+        let has_service_started = status == Status::Stored && is_offered(&auth.env, tenant);
+        if is_needed || has_service_started || due >= round_end {
+            return;
+        }
+    }
 }
 
 /// Returns whether a live node of the tenant's zone runs the service.

@@ -12,11 +12,11 @@ use auth::Claims;
 use futures_util::{StreamExt as _, stream};
 use serde::de::DeserializeOwned;
 use shard_client::calls;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use wire::client::accounts::TOKEN_TTL_S;
 use wire::command::Refusal;
 use wire::revocation::{Cause, PARTITION_OPERATION, Partition, VERSIONS_OPERATION, Versions};
-use wire::service::{CallHead, STORED_LISTS};
+use wire::service::{CallHead, PolledList, STORED_LISTS};
 use wire::{ErrorCode, TenantId};
 
 use self::schedule::Schedule;
@@ -33,8 +33,8 @@ const REQUEST_WAIT: Duration = Duration::from_secs(10);
 const POLLS_PER_ROUND: usize = 150;
 /// Covers all partitions, because each read waits for two timeouts in a region that is cut off.
 const CONCURRENT_READS: usize = 64;
-/// The size of a full table plus the JSON separators.
-const REPLY_BYTES_MAX: usize = 17 * 1024 * 1024;
+/// The size of the largest part of a table plus the JSON separators.
+const REPLY_BYTES_MAX: usize = 65 * 1024 * 1024;
 
 impl Auth {
     /// Checks a token against the revocations that this edge knows.
@@ -126,9 +126,11 @@ impl Auth {
 async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantRevocations>) {
     let mut schedule = Schedule::default();
     loop {
+        let mut is_needed = true;
         for _ in 0..POLLS_PER_ROUND {
             let next_at = Instant::now() + POLL_INTERVAL;
-            if auth.env.lacks_stored_lists(&tenant)
+            if !is_needed
+                || auth.env.lacks_stored_lists(&tenant)
                 || poll(&auth, &tenant, &list, &mut schedule).await
             {
                 list.is_loaded.send_replace(true);
@@ -137,8 +139,14 @@ async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantRevocations>) {
                 tracing::debug!(%tenant, "failed to poll revoked tokens");
             }
             let is_loaded = *list.is_loaded.borrow();
-            let pause = if is_loaded { sleep_until(next_at) } else { sleep(RETRY_INTERVAL) };
-            pause.await;
+            if is_loaded {
+                is_needed = auth
+                    .zone_polls
+                    .wait(&auth.env, &tenant, PolledList::Revocations, next_at)
+                    .await;
+            } else {
+                sleep(RETRY_INTERVAL).await;
+            }
         }
         if auth.evict_revocations_if_idle(&tenant, &list) {
             return;

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use shard_client::calls;
+use shard_client::{calls, parts};
 use tasks::clock::unix_ms;
 use wire::client::close;
 use wire::command::Refusal;
-use wire::service::{CallHead, STORED_LISTS};
-use wire::{ErrorCode, TenantId, UserId};
+use wire::service::{CallHead, PolledList, STORED_LISTS};
+use wire::{ErrorCode, Part, TenantId, UserId};
 
 use super::Auth;
 use super::suspensions::{List, TenantSuspensions};
@@ -34,7 +34,7 @@ const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Each round starts with an unconditional read, because a writer may have crashed before it
 /// updated the version. A tenant without requests or sessions during a round is evicted.
 const POLLS_PER_ROUND: usize = 150;
-/// The size of a full table plus the JSON separators.
+/// The size of a full part plus the JSON separators.
 const LIST_BYTES_MAX: usize = 17 * 1024 * 1024;
 const SUSPENDED: Close = Close { code: close::SESSION_MOVED, reason: "the user is suspended" };
 
@@ -85,7 +85,7 @@ pub(super) async fn check_now(
 ) -> Result<(), Refusal> {
     let cached = auth.suspensions.find(tenant).unwrap_or_else(|| start_polling(auth, tenant));
     if calls::is_offered(&auth.env.mesh, SERVICE) {
-        let fetch = fetch(auth, SERVICE, tenant, Some(cached.version()));
+        let fetch = fetch(auth, SERVICE, tenant, Some(cached.version()), FIRST_TIMEOUT);
         // The list is not cached here, because it could overwrite the result of a later poll.
         if let Ok(Ok(Some(list))) = tokio::time::timeout(FIRST_TIMEOUT, fetch).await {
             return list.check(tenant, user, unix_ms());
@@ -105,8 +105,10 @@ fn start_polling(auth: &Arc<Auth>, tenant: &TenantId) -> Arc<TenantSuspensions> 
 async fn run(auth: Arc<Auth>, tenant: TenantId, suspended: Arc<TenantSuspensions>) {
     loop {
         for attempt in 0..POLLS_PER_ROUND {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            if calls::is_offered(&auth.env.mesh, SERVICE) {
+            let due = tokio::time::Instant::now() + POLL_INTERVAL;
+            let is_needed =
+                auth.zone_polls.wait(&auth.env, &tenant, PolledList::Suspensions, due).await;
+            if (is_needed || attempt == 0) && calls::is_offered(&auth.env.mesh, SERVICE) {
                 let known_version = (attempt > 0).then(|| suspended.version());
                 let polled = poll(&auth, SERVICE, &tenant, &suspended, known_version, POLL_TIMEOUT);
                 if Box::pin(polled).await {
@@ -131,9 +133,7 @@ async fn poll(
     known_version: Option<u64>,
     timeout: Duration,
 ) -> bool {
-    let Ok(Ok(fetched)) =
-        tokio::time::timeout(timeout, fetch(auth, service, tenant, known_version)).await
-    else {
+    let Ok(fetched) = fetch(auth, service, tenant, known_version, timeout).await else {
         metrics::counter!("hearth_edge_suspension_poll_failures_total").increment(1);
         tracing::debug!(%tenant, "failed to poll suspensions, keeping the previous list");
         return false;
@@ -155,14 +155,34 @@ pub(super) fn end_if_suspended(suspended: &TenantSuspensions, session: &Session)
     }
 }
 
-/// Fetches the list. Returns `None` if its version is still `known_version`.
+/// Fetches the list. Returns `None` if its version is still `known_version`. The timeout applies to
+/// each part, so that a long list is eventually loaded.
 async fn fetch(
     auth: &Auth,
     service: &str,
     tenant: &TenantId,
     known_version: Option<u64>,
+    timeout: Duration,
 ) -> Result<Option<List>, Refusal> {
-    let query = known_version.map(|version| format!("known={version}")).unwrap_or_default();
+    let read = |part: Part| async move {
+        let query = match known_version {
+            Some(version) if part == Part::ROOT => format!("known={version}"),
+            Some(_) | None => format!("part={}", part.0),
+        };
+        let fetched = tokio::time::timeout(timeout, fetch_part(auth, service, tenant, query));
+        let list = fetched.await.map_err(|_| internal())??;
+        let is_split = list.as_ref().is_some_and(|list| list.is_split);
+        Ok::<_, Refusal>((list, is_split))
+    };
+    Ok(parts::scan(read).await?.into_iter().flatten().reduce(List::merge))
+}
+
+async fn fetch_part(
+    auth: &Auth,
+    service: &str,
+    tenant: &TenantId,
+    query: String,
+) -> Result<Option<List>, Refusal> {
     let head = CallHead { query, ..CallHead::new(service, "poll_suspensions", tenant.clone()) };
     let body = calls::body(Bytes::new());
     let mut response = calls::call(&auth.env.world, &auth.env.mesh, head, body).await?;

@@ -27,6 +27,9 @@ pub(super) struct TenantSuspensions {
 pub(super) struct List {
     version: u64,
     users: HashMap<UserId, Suspension>,
+    /// Whether the list continues in the children of this part.
+    #[serde(default)]
+    pub(super) is_split: bool,
 }
 
 #[derive(Deserialize)]
@@ -93,6 +96,12 @@ impl TenantSuspensions {
 }
 
 impl List {
+    /// Adds a part that was read later. The version stays that of the first read.
+    pub(super) fn merge(mut self, part: Self) -> Self {
+        self.users.extend(part.users);
+        self
+    }
+
     /// See [`TenantSuspensions::check`].
     pub(super) fn check(
         &self,

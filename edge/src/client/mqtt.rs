@@ -75,5 +75,13 @@ impl Session {
 /// Returns a write to the table of a user's own stream, with a new etag.
 pub(crate) fn table_write(key: &str, value: Option<Bytes>, if_match: Option<u64>) -> TableWrite {
     let etag = rand::random::<u64>() | 1;
-    TableWrite { table: "".into(), key: key.into(), value, etag, if_match, expires_ms: None }
+    TableWrite {
+        table: "".into(),
+        key: key.into(),
+        value,
+        etag,
+        if_match,
+        expires_ms: None,
+        may_split: true,
+    }
 }

@@ -24,9 +24,9 @@ impl Presences {
 
     /// Forgets offline users whose zone does not include this region, after [`TRANSIT_SEEN_TTL`].
     pub(crate) fn forget_transit_users(&self) {
-        let mut tenants = self.world.current_tenants();
-        tenants.retain(|it| self.world.zones_of(self.region).all(|zone| zone.id != it.zone));
-        let mut tenants: HashSet<TenantId> = tenants.into_iter().map(|it| it.id).collect();
+        let foreign = self.world.zones.iter().filter(|zone| !zone.regions.contains(&self.region));
+        let mut tenants: HashSet<TenantId> =
+            foreign.flat_map(|zone| self.world.tenants_in(zone.id)).collect();
         tenants.retain(|tenant| super::placement::may_serve(&self.world, self.region, tenant));
         if !tenants.is_empty() {
             let oldest_ms = unix_time().saturating_sub(TRANSIT_SEEN_TTL).as_millis();

@@ -107,7 +107,8 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Person(_)
         | Answer::Blocked { .. }
         | Answer::Configured(_)
-        | Answer::People(_)
+        | Answer::People { .. }
+        | Answer::Split(_)
         | Answer::Scrubbed { .. }
         | Answer::Entries { .. }
         | Answer::Unknown(_) => None,

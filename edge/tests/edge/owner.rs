@@ -405,11 +405,7 @@ impl Homes {
             return if is_blocked { Err(blocked) } else { Ok(Answer::Noted) };
         }
         if let Query::People { begins, limit, after } = &query {
-            return Ok(Answer::People(home.state.directory().find(
-                begins,
-                after.as_ref(),
-                (*limit).into(),
-            )));
+            return Ok(home.state.people(begins, after.as_ref(), *limit));
         }
         if let Some(actor) = actor {
             home.state.readable_by(&actor.tenant, &actor.user)?;
@@ -485,6 +481,7 @@ impl Homes {
             Query::Successors { .. } => Answer::Successors(Vec::new()),
             Query::Recent { .. }
             | Query::Thread { .. }
+            | Query::ChangesOf { .. }
             | Query::Person { .. }
             | Query::People { .. }
             | Query::Entries { .. }
@@ -520,7 +517,7 @@ impl Homes {
     ) -> Answer {
         let mut search = Search::new(self.home(user_stream).state.inbox().clone(), after, limit);
         loop {
-            let wanted = search.heads_to_read();
+            let wanted = search.heads_to_read(|_| None);
             if wanted.is_empty() {
                 break;
             }

@@ -3,6 +3,7 @@
 mod damage;
 mod deployed;
 mod erasures;
+mod indexes;
 mod object_lock;
 mod operator;
 mod outages;

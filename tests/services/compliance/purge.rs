@@ -135,6 +135,8 @@ async fn a_purge_waits_for_a_region_that_is_down_and_runs_by_itself_when_it_is_d
     mesh.purge("global");
     markers::assert_absent(mesh.dir(), &GONE, CONTROL);
 
+    // Without something to remove, the purge would keep the database.
+    ann.request_ok("PATCH", "/v1/users/me", json!({"status_text": "away"})).await;
     mesh.kill_9();
     let last_purge = mesh.dir().join("eu-west/services/last-purge-1");
     std::fs::write(&last_purge, "0").unwrap();
@@ -143,4 +145,31 @@ async fn a_purge_waits_for_a_region_that_is_down_and_runs_by_itself_when_it_is_d
     let has_run = || async { (std::fs::read(&last_purge).unwrap() != b"0").then_some(()) };
     eventually("the scheduled purge", has_run).await;
     assert!(!mesh.dir().join("ap-south/store-1").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "soak: compliance"]
+async fn a_purge_keeps_the_database_until_something_is_hidden() {
+    let mut mesh = Mesh::for_load("one-region");
+    let region = mesh.regions().remove(0);
+    let purged_generation = |mesh: &Mesh| {
+        let report = mesh.purge(&text(&mesh.ready["tenants"][0]["zone"]));
+        assert_eq!(report["purged"], json!([region]));
+        std::fs::read_to_string(mesh.dir().join(&region).join("generation")).unwrap()
+    };
+    let ann = User::new(&mesh, &region, "demo", "ann");
+    let group = ann.group(&["bob"]).await;
+    send(&ann, &group, "1", json!({"body": CONTROL})).await;
+    let first = purged_generation(&mesh);
+    send(&ann, &group, "2", json!({"body": "gonedraft"})).await;
+    assert_eq!(purged_generation(&mesh), first, "after a message");
+    mesh.kill_9();
+    // The index has committed what the purge trimmed from the log.
+    markers::assert_present(&mesh.dir().join(&region).join("services/search"), &["max_doc"]);
+    mesh.start();
+    assert_eq!(purged_generation(&mesh), first, "after a restart");
+    let edit = json!({"client_msg_id": "3", "body": "edited"});
+    ann.request_ok("PATCH", &format!("/v1/conversations/{group}/messages/2"), edit).await;
+    assert_ne!(purged_generation(&mesh), first);
+    markers::assert_absent(mesh.dir(), &["gonedraft"], CONTROL);
 }

@@ -1,5 +1,6 @@
 //! Tests that every edge enforces a suspension, including after a crash or the loss of a region.
 
+use futures_util::stream::{self, StreamExt as _};
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
@@ -66,6 +67,31 @@ async fn every_edge_rejects_a_suspended_user_until_the_suspension_is_lifted() {
     moderator.request_ok("PUT", &path, json!({"reason": "again", "duration_s": 3})).await;
     until_status(&mal, 200).await;
     moderator.until_audited(&["report.suspend_user", "user.suspend", "user.reinstate"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn suspensions_beyond_one_part_of_the_table_are_enforced() {
+    const USERS: usize = 16_400;
+    let mut mesh = Mesh::with_services("");
+    let moderator = &User::with_roles(&mesh, "demo", "mod", &["moderator"]);
+    let suspend = |n| async move {
+        let path = format!("{SUSPENSIONS}/user-{n}");
+        moderator.request_ok("PUT", &path, json!({"reason": "spam"})).await;
+    };
+    stream::iter(0..USERS).for_each_concurrent(30, suspend).await;
+    suspend(USERS).await;
+    assert_eq!(moderator.list(SUSPENSIONS, "suspensions").await.len(), USERS + 1);
+    let users = [0, USERS].map(|n| User::with_roles(&mesh, "demo", &format!("user-{n}"), &[]));
+    until_status(&users[1], 403).await;
+
+    mesh.kill_9();
+    mesh.start();
+    for user in &users {
+        until_status(&user.in_region(&mesh, "us-east"), 403).await;
+    }
+    moderator.in_region(&mesh, "us-east").delete(&format!("{SUSPENSIONS}/user-{USERS}")).await;
+    until_status(&users[1].in_region(&mesh, "us-east"), 200).await;
 }
 
 async fn assert_suspended(user: &User, group: &str) {

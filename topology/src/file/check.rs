@@ -41,9 +41,8 @@ pub(super) fn world(file: WorldFile, errors: &Diagnostics) -> World {
     let zones: Vec<Zone> = zones.into_iter().map(|raw| zone(raw, &names, errors)).collect();
     let mut tenants: Vec<_> =
         tenants.into_iter().filter_map(|raw| tenant(raw, &names, &zones, errors)).collect();
-    for raw in issuers {
-        issuer::add(raw, &mut tenants, errors);
-    }
+    issuer::add_all(issuers, &mut tenants, errors);
+    let tenants = tenants.into();
     let links = links(&raw_links, &names, errors);
     let (name, reloaded) = (name.unwrap_or_default(), ReloadedTenants::default());
     let mut world = World { name, regions, retired: Vec::new(), zones, tenants, links, reloaded };
@@ -230,21 +229,21 @@ fn links(raw: &[Located<sections::Link>], names: &Names, errors: &Diagnostics) -
     links
 }
 
-fn check_unique<'a, T: PartialEq + std::fmt::Debug + 'a>(
+fn check_unique<'a, T: Ord + std::fmt::Debug + 'a>(
     kind: &str,
     key: &str,
     values: impl Iterator<Item = &'a Option<Located<T>>>,
     errors: &Diagnostics,
 ) {
-    let mut seen: Vec<&Located<T>> = Vec::new();
+    let mut lines = BTreeMap::new();
     for next in values.flatten() {
-        match seen.iter().find(|earlier| earlier.value == next.value) {
-            Some(Located { value, line }) => errors.add(
+        match lines.get_key_value(&next.value) {
+            Some((value, line)) => errors.add(
                 next.line,
                 format!("duplicate {kind} {key} {value:?} (first used on line {line})"),
                 format!("give each {kind} a unique {key}"),
             ),
-            None => seen.push(next),
+            None => _ = lines.insert(&next.value, next.line),
         }
     }
 }

@@ -66,7 +66,8 @@ section! {
         regions: Option<Vec<Text>> = required(r#"["eu-west"]"#),
         /// Whether edges outside the zone may relay its traffic: "allow" or "deny".
         transit: Transit = default(r#""allow""#),
-        /// Number of shards per home region and durability class.
+        /// Number of shards per home region and durability class. The first value permanently limits
+        /// the throughput of direct conversations.
         shards: u16 = default("4") in 1..=1024,
         /// How the owner of a multi-region shard confirms its ownership. "votes" commits in one
         /// round trip between regions and has the fastest takeover. "read" takes two round trips

@@ -57,7 +57,7 @@ impl World {
         self.derived(ConversationKind::User, tenant, ConversationId::user_key(tenant, user))
     }
 
-    /// Returns the ID of the part of a tenant's user directory that lists `user`, or `None` if the
+    /// Returns the ID of the root under which a tenant's directory lists `user`, or `None` if the
     /// tenant is unknown.
     #[must_use]
     pub fn directory_id(&self, tenant: &TenantId, user: &UserId) -> Option<ConversationId> {
@@ -75,7 +75,7 @@ impl World {
         self.directory_part_id(tenant, catalog.part_of(tenant, key))
     }
 
-    /// Returns the IDs of all parts of a catalog. An unknown tenant has none.
+    /// Returns the IDs of all roots of a catalog. An unknown tenant has none.
     #[must_use]
     pub fn catalog_ids(&self, tenant: &TenantId, catalog: Catalog) -> Vec<ConversationId> {
         catalog.parts().filter_map(|part| self.directory_part_id(tenant, part)).collect()
@@ -85,7 +85,7 @@ impl World {
     #[must_use]
     pub fn is_directory_of(&self, tenant: &TenantId, id: ConversationId) -> bool {
         let mut parts = Catalog::ALL.into_iter().flat_map(Catalog::parts);
-        parts.any(|part| self.directory_part_id(tenant, part) == Some(id))
+        parts.any(|part| self.directory_part_id(tenant, part) == Some(id.root()))
     }
 
     /// Returns the ID of a tenant's default group, which need not exist.
@@ -98,7 +98,7 @@ impl World {
         self.derived(ConversationKind::People, tenant, ConversationId::directory_key(tenant, part))
     }
 
-    /// Returns the ID of a tenant's table, or `None` if the tenant is unknown.
+    /// Returns the ID of the root of a tenant's table, or `None` if the tenant is unknown.
     #[must_use]
     pub fn table_id(&self, tenant: &TenantId, table: &str) -> Option<ConversationId> {
         self.derived(ConversationKind::Registry, tenant, ConversationId::table_key(tenant, table))

@@ -2,7 +2,6 @@
 //!
 //! Tenants are the only part of a world that can change while nodes run.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -10,7 +9,7 @@ use wire::command::{Actor, Refusal};
 use wire::users_may::{Ability, UsersMay};
 use wire::{Durability, ErrorCode, RegionId, TenantId, ZoneId};
 
-use super::{PublicClient, SendCheck, Tenant, World};
+use super::{PublicClient, SendCheck, Tenant, Tenants, World};
 
 /// A tenant's data placement, and the settings that its shard owners need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,10 +64,10 @@ impl Tenancy {
 
 /// The tenants from the latest reload of the world file, or `None` if it has not been reloaded.
 #[derive(Debug, Default)]
-pub(crate) struct ReloadedTenants(RwLock<Option<Arc<HashMap<TenantId, Tenant>>>>);
+pub(crate) struct ReloadedTenants(RwLock<Option<Tenants>>);
 
 impl ReloadedTenants {
-    fn current(&self) -> Option<Arc<HashMap<TenantId, Tenant>>> {
+    fn current(&self) -> Option<Tenants> {
         self.0.read().clone()
     }
 }
@@ -90,10 +89,24 @@ impl World {
     /// Returns a tenant's current settings, or `None` if the tenant is unknown.
     #[must_use]
     pub fn tenancy(&self, tenant: &TenantId) -> Option<Tenancy> {
-        match self.reloaded.current() {
-            Some(reloaded) => reloaded.get(tenant).map(Tenancy::from_tenant),
-            None => self.tenant(tenant).map(Tenancy::from_tenant),
-        }
+        self.with_tenants(|all| all.by_id(tenant).map(Tenancy::from_tenant))
+    }
+
+    fn with_tenants<T>(&self, read: impl FnOnce(&Tenants) -> T) -> T {
+        read(self.reloaded.current().as_ref().unwrap_or(&self.tenants))
+    }
+
+    /// Returns the names of a zone's current tenants, in file order.
+    #[must_use]
+    pub fn tenants_in(&self, zone: ZoneId) -> Vec<TenantId> {
+        let id = |tenant: &Tenant| (tenant.zone == zone).then(|| tenant.id.clone());
+        self.with_tenants(|all| all.iter().filter_map(id).collect())
+    }
+
+    /// Returns a current tenant of the zone. Calls that concern a whole zone are routed by one.
+    #[must_use]
+    pub fn any_tenant_in(&self, zone: ZoneId) -> Option<TenantId> {
+        self.with_tenants(|all| all.iter().find(|it| it.zone == zone).map(|it| it.id.clone()))
     }
 
     /// Returns whether the tenant exists and has its [directory](Tenancy::directory) on.
@@ -125,10 +138,7 @@ impl World {
     #[must_use]
     pub fn tenants_with_accounts(&self) -> Vec<TenantId> {
         let id = |tenant: &Tenant| tenant.accounts.then(|| tenant.id.clone());
-        let mut ids: Vec<_> = match self.reloaded.current() {
-            Some(reloaded) => reloaded.values().filter_map(id).collect(),
-            None => self.tenants.iter().filter_map(id).collect(),
-        };
+        let mut ids: Vec<_> = self.with_tenants(|all| all.iter().filter_map(id).collect());
         ids.sort();
         ids
     }
@@ -138,8 +148,12 @@ impl World {
     /// # Errors
     /// `not_found` if it has no accounts, and `bad_request` if a name is needed.
     pub fn accounts_tenant(&self, name: Option<&str>) -> Result<TenantId, Refusal> {
-        let mut tenants = self.tenants_with_accounts();
-        tenants.retain(|tenant| name.is_none_or(|name| name == tenant.as_str()));
+        let mut tenants = match name {
+            Some(name) => {
+                TenantId::new(name).into_iter().filter(|it| self.has_accounts(it)).collect()
+            }
+            None => self.tenants_with_accounts(),
+        };
         if tenants.len() > 1 {
             let message = "tenant is required, because several tenants have accounts";
             return Err(Refusal::new(ErrorCode::BadRequest, message));
@@ -152,34 +166,26 @@ impl World {
     /// Returns a tenant's current [`Tenant::custom_reactions`], or `None` if the tenant is unknown.
     #[must_use]
     pub fn custom_reactions(&self, tenant: &TenantId) -> Option<Arc<[String]>> {
-        match self.reloaded.current() {
-            Some(reloaded) => reloaded.get(tenant).map(|it| it.custom_reactions.clone()),
-            None => self.tenant(tenant).map(|it| it.custom_reactions.clone()),
-        }
+        self.with_tenants(|all| all.by_id(tenant).map(|it| it.custom_reactions.clone()))
     }
 
     /// Returns a tenant's current send check.
     #[must_use]
     pub fn send_check(&self, tenant: &TenantId) -> Option<Arc<SendCheck>> {
-        match self.reloaded.current() {
-            Some(reloaded) => reloaded.get(tenant)?.check.clone(),
-            None => self.tenant(tenant)?.check.clone(),
-        }
+        self.with_tenants(|all| all.by_id(tenant)?.check.clone())
     }
 
-    /// Returns the tenants from the latest load of the world file, in no particular order.
+    /// Returns a copy of the tenants from the latest load of the world file.
     #[must_use]
     pub fn current_tenants(&self) -> Vec<Tenant> {
-        let reloaded = self.reloaded.current();
-        reloaded
-            .map_or_else(|| self.tenants.clone(), |reloaded| reloaded.values().cloned().collect())
+        self.with_tenants(|all| all.to_vec())
     }
 
     /// Returns the issuers that web pages can sign in with, each with its client, sorted by the
     /// client's name.
     #[must_use]
     pub fn sign_ins(&self) -> Vec<(String, PublicClient)> {
-        let tenants = self.current_tenants();
+        let tenants = self.with_tenants(Tenants::clone);
         let providers = tenants.iter().flat_map(|tenant| &tenant.providers);
         let mut sign_ins: Vec<_> =
             providers.filter_map(|it| Some((it.issuer.clone(), it.client.clone()?))).collect();
@@ -195,9 +201,7 @@ impl World {
     /// Replaces the tenants with those of the reloaded world `updated`, for everything that shares
     /// this world. The caller must have [checked](crate::Founding::check) it.
     pub fn reload_tenants(&self, updated: &Self) {
-        let tenants = updated.tenants.iter();
-        let reloaded = tenants.map(|tenant| (tenant.id.clone(), tenant.clone())).collect();
-        *self.reloaded.0.write() = Some(Arc::new(reloaded));
+        *self.reloaded.0.write() = Some(updated.tenants.clone());
     }
 }
 

@@ -23,5 +23,5 @@ pub(super) fn external_id_table(world: &World, frame: &ToOwner) -> Option<Conver
         return None;
     };
     let table = world.table_id(&actor.tenant, &external_ids::table(key)?)?;
-    (actor.is_app() && table == *id).then_some(table)
+    (actor.is_app() && id.is_on_path(table, key)).then_some(*id)
 }

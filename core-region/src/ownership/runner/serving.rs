@@ -59,6 +59,7 @@ impl Runner {
         let salvager = self.salvager(&term, handle.inputs.clone());
         self.state.send_replace(ShardState::Serving(handle));
         let (reason_tx, mut reason) = watch::channel(StopReason::Stopping);
+        let mesh = self.shared.mesh.clone();
         let drain = async {
             reason_tx.send_replace(self.wait_for_stop().await);
             // A successor needs a full claim unless the term is recorded.
@@ -69,7 +70,7 @@ impl Runner {
         };
         let mut is_superseded = false;
         let ended = tokio::select! {
-            ended = AssertUnwindSafe(serving.run(drain)).catch_unwind() => ended.ok(),
+            ended = AssertUnwindSafe(serving.run(mesh.timings(), drain)).catch_unwind() => ended.ok(),
             () = reason.changed().then(|_| tokio::time::sleep(DRAIN_TIMEOUT)) => None,
             false = rest => { is_superseded = true; None }
             never = salvager.run(term.forks.clone()).then(|()| pending()) => never,

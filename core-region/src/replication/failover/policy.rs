@@ -13,7 +13,7 @@ use topology::placement::{self, FailedOver};
 use topology::world::Zone;
 use wire::{RegionId, ShardId, ZoneId};
 
-use super::{Failover, FailoverError, ShardLossEstimate};
+use super::{Failover, FailoverError, read_each};
 
 /// How long a region must be unreachable before it is considered lost, because gossip can flap.
 const LOSS_GRACE: Duration = Duration::from_secs(2);
@@ -97,11 +97,9 @@ async fn decide(
     max_rpo: Duration,
 ) -> Result<(), FailoverError> {
     let shards = shards(failover, zone, region);
-    let mut since_ms = Some(detected_ms);
-    for shard in &shards {
-        let ShardLossEstimate { since_ms: since, .. } = failover.estimate(*shard).await?;
-        since_ms = since_ms.min(since);
-    }
+    let estimates = read_each(&shards, |shard| failover.estimate(shard)).await?;
+    let since_ms =
+        estimates.iter().map(|it| it.since_ms).chain([Some(detected_ms)]).min().flatten();
     let missing =
         since_ms.map(|since_ms| Duration::from_millis(detected_ms.saturating_sub(since_ms)));
     if missing.is_some_and(|missing| missing <= max_rpo) {

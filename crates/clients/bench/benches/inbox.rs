@@ -1,4 +1,4 @@
-//! Measures the first page of inboxes with 10, 1,000 and 10,000 conversations, in alternating
+//! Measures the first page of inboxes with 100 and 5,000 conversations, in alternating
 //! rounds. Each conversation first has one message, then so many that the inbox order has to be
 //! derived from the conversation heads.
 
@@ -16,13 +16,13 @@ use hearth_stories::mesh::Mesh;
 
 use crate::{median, people};
 
-const SIZES: [usize; 3] = [10, 1_000, 10_000];
+const SIZES: [usize; 2] = [100, 5_000];
 const PAGE: usize = 50;
 /// Number of connections used to create the conversations.
 const CONNECTIONS: usize = 16;
 /// Number of messages in a busy conversation. It exceeds the number for which the inbox is notified
 /// individually.
-const BUSY: usize = 5;
+const BUSY: usize = 3;
 const ROUNDS: usize = 100;
 
 pub(crate) fn run() {
@@ -145,6 +145,10 @@ impl HttpConnection {
             .header("authorization", format!("Bearer {}", self.token))
             .body(Full::new(Bytes::from(body)))
             .unwrap();
+        // The edge closes a connection that was idle while the others created the groups.
+        if self.sender.is_closed() {
+            *self = Self::open(&self.host, &self.token).await;
+        }
         self.sender.ready().await.unwrap();
         let response = self.sender.send_request(request).await.unwrap();
         let status = response.status();

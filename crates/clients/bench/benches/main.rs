@@ -11,7 +11,8 @@
 //! |---|---|
 //! | `memory` | the memory an edge releases after a burst |
 //! | `media` | file upload and download, against the bare S3 server |
-//! | `inbox` | the first inbox page with 10, 1,000 and 10,000 conversations |
+//! | `inbox` | the first inbox page with 5,000 conversations, against 100 |
+//! | `restart` | a restart after `kill -9` and an empty purge with a long history, against a short one |
 //! | `receipts` | delivery to 100 readers, with and without receipts |
 //! | `push` | notifications to 3,000 offline users, against a bare HTTP/2 client |
 //! | `erasure` | throughput during the erasure of 100,000 messages, against before and after |
@@ -44,6 +45,7 @@ mod mqtt;
 mod people;
 mod push;
 mod receipts;
+mod restart;
 mod rounds;
 mod tls;
 
@@ -58,6 +60,7 @@ const BENCHMARKS: &[(&str, Benchmark)] = &[
     ("memory", |_| memory::run()),
     ("media", |_| media::run()),
     ("inbox", |_| inbox::run()),
+    ("restart", restart::run),
     ("receipts", |_| receipts::run()),
     ("push", |_| push::run()),
     ("erasure", erasure::run),

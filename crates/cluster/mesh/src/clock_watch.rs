@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::MissedTickBehavior;
-
 use crate::context::NodeContext;
 use crate::{dial, review};
 
@@ -24,8 +22,7 @@ fn skew_ms(others: impl IntoIterator<Item = i64>) -> i64 {
 
 /// Periodically corrects the wall clock, logs skew and closes expired links, until the node stops.
 pub(crate) async fn watch(ctx: Arc<NodeContext>) {
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ctx.timings.interval(INTERVAL);
     let mut is_skewed = false;
     for tick in 1..u64::MAX {
         ticks.tick().await;

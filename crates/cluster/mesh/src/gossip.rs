@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use wire::NodeId;
 
 use crate::context::NodeContext;
@@ -73,10 +73,8 @@ impl Gossip {
     pub(crate) async fn run(mut self, mut events: mpsc::Receiver<Event>) {
         let mut draining = self.ctx.draining.subscribe();
         let mut links = self.ctx.peers.changes();
-        let mut announce = tokio::time::interval(ANNOUNCE_INTERVAL);
-        let mut suspect_tick = tokio::time::interval(self.ctx.timings.health_check);
-        announce.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        suspect_tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut announce = self.ctx.timings.interval(ANNOUNCE_INTERVAL);
+        let mut suspect_tick = self.ctx.timings.interval(self.ctx.timings.health_check);
         loop {
             let next = self.pools.iter().filter_map(Pool::next_timer).min();
             tokio::select! {

@@ -61,13 +61,11 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
     };
     let mut changes = ctx.peers.changes();
     let mut world = ctx.world.subscribe();
-    let [mut ticks, mut urgent] = [ctx.timings.health_check, URGENT_INTERVAL].map(|period| {
-        let mut interval = tokio::time::interval(period);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        interval
-    });
+    let mut ticks = ctx.timings.interval(ctx.timings.health_check);
+    let mut reports = ctx.timings.interval(ctx.timings.health_check * CHECKS_PER_REPORT);
+    let mut urgent = tokio::time::interval(URGENT_INTERVAL);
+    urgent.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut activity, mut must_report) = (ctx.peers.activity.subscribe(), false);
-    let mut checks = 0u32;
     let connection = &link.connection;
     let to = if link.peer.region == ctx.node.region { "own-region" } else { "other-region" };
     let sent = metrics::counter!("hearth_mesh_sent_bytes_total", "destination" => to);
@@ -110,13 +108,12 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
                 sent.increment(stats.udp_tx.bytes - counted);
                 counted = stats.udp_tx.bytes;
                 check_health(&ctx, &link, silence.silence(stats.udp_rx.datagrams, Instant::now()));
-                let changed = changes.has_changed().unwrap_or(false);
-                if changed || checks.is_multiple_of(CHECKS_PER_REPORT) {
+                if changes.has_changed().unwrap_or(false) {
                     changes.mark_unchanged();
                     report(&ctx, &link, &mut sender).await;
                 }
-                checks = checks.wrapping_add(1);
             }
+            _ = reports.tick() => report(&ctx, &link, &mut sender).await,
         }
     }
     on_closed(&ctx, &link, &connection.closed().await);

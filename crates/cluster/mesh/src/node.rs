@@ -27,7 +27,7 @@ use crate::gossip::Gossip;
 use crate::gossip_handle::GossipHandle;
 use crate::membership::Membership;
 use crate::open::{self, Route};
-use crate::options::MeshOptions;
+use crate::options::{MeshOptions, Timings};
 use crate::peer_feedback::PeerFeedback;
 use crate::peer_table::PeerTable;
 use crate::proof::IdentityError;
@@ -299,6 +299,11 @@ impl Mesh {
         let links = self.ctx().peers.links();
         let others = links.iter().filter(|link| link.world().digest != own_digest);
         others.map(|link| link.peer.clone()).collect()
+    }
+
+    #[must_use]
+    pub fn timings(&self) -> &Timings {
+        &self.ctx().timings
     }
 
     /// Returns the wall clock, corrected against the peers' clocks.

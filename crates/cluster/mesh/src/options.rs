@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use net::Net;
 use tasks::clock;
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 use wire::NodeId;
 use wire::stream::WorldDigests;
 use wire::version::Features;
@@ -103,6 +104,9 @@ pub struct Timings {
     pub redial_min: Duration,
     /// Maximum delay before redialing a node.
     pub redial_max: Duration,
+    /// Aligns the periodic timers of nodes that share a process, so that their heartbeats share
+    /// packets and wake-ups. A large mesh leaves it unset, because it would cause bursts.
+    pub origin: Option<Instant>,
 }
 
 /// Timings of one gossip pool. In a pool of a few dozen nodes, a dead node is declared down after
@@ -121,6 +125,15 @@ pub struct PoolTimings {
 }
 
 impl Timings {
+    /// Returns a timer that ticks immediately, and then once per `period`, aligned with the origin.
+    #[must_use]
+    pub fn interval(&self, period: Duration) -> Interval {
+        let mut interval =
+            tokio::time::interval_at(self.origin.unwrap_or_else(Instant::now), period);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        interval
+    }
+
     /// Returns timings that use little CPU and detect failures slowly, for a mesh in which no node
     /// can take over from another.
     #[must_use]
@@ -168,6 +181,7 @@ impl Default for Timings {
             dial: ms(3000),
             redial_min: ms(100),
             redial_max: ms(2000),
+            origin: None,
         }
     }
 }

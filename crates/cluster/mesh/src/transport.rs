@@ -45,6 +45,10 @@ const INITIAL_RTT: Duration = Duration::from_millis(100);
 /// several round trips to the pause.
 const INITIAL_WINDOW_BYTES: u64 = 256 * 1024;
 
+/// The accepting end of a link sends its keep-alives this much earlier. With equal intervals, both
+/// ends of a short link would send one, although its acknowledgement serves the same purpose.
+const KEEP_ALIVE_LEAD: Duration = Duration::from_millis(10);
+
 /// Builds the transport configuration. A link uses the shorter of its two ends' idle timeouts.
 pub(crate) fn transport(timings: &Timings) -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
@@ -122,7 +126,9 @@ pub(crate) fn secret_of(node: &NodeId, tls: &Tls) -> [u8; 32] {
 /// Builds the server configuration.
 pub(crate) fn server(tls: &Tls, timings: &Timings) -> Result<ServerConfig, IdentityError> {
     let mut config = ServerConfig::with_crypto(Arc::new(tls.quic_server()?));
+    let keep_alive = timings.keep_alive.saturating_sub(KEEP_ALIVE_LEAD);
+    let transport = transport(&Timings { keep_alive, ..timings.clone() });
     // Disable connection migration, since a running node never changes its address.
-    config.transport_config(transport(timings)).max_incoming(INCOMING_MAX).migration(false);
+    config.transport_config(transport).max_incoming(INCOMING_MAX).migration(false);
     Ok(config)
 }

@@ -7,6 +7,7 @@
 //! | [`connect`] | opens a stream to an owner and detects the owner's failure |
 //! | [`pending`] | ordered queue of outstanding requests, matched by id and resent on the next stream; no I/O |
 //! | [`client`] | the client used by cores, which resends commands until they receive a response |
+//! | [`parts`] | lookups and scans in a table or a directory that may have split |
 //! | [`calls`] | finds a node that runs a service and calls it |
 //!
 //! An edge has its own driver on top of the first three modules, because its streams also carry the
@@ -21,6 +22,7 @@ pub mod calls;
 mod client;
 pub mod connect;
 pub mod owner_view;
+pub mod parts;
 pub mod pending;
 
 pub use client::{Request, Response, ShardClient, system_actor};

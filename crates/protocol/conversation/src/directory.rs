@@ -3,7 +3,7 @@
 //! Each [catalog](wire::directory::Catalog) is spread by a hash of the ids over a fixed number of
 //! conversations without members, so these fill evenly whatever the names and ids look like. A page
 //! [merges](merge) the results of all of them. Entries are changed by notes, which are ordered by
-//! [`StreamPosition`], like those for [blocks](crate::people).
+//! [`StreamPosition`], like those for [blocks](crate::people). A full [part](wire::Part) splits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -85,15 +85,9 @@ impl PeopleIndex {
         self.entries.get(key).is_some_and(|entry| entry.is_named)
     }
 
-    /// Returns whether a new key fits. Tombstones are never deleted, so they have additional room,
-    /// and those of keys that were never listed cannot displace an entry.
-    pub(crate) fn has_room(&self, kind: ListedKind, capacity: usize) -> bool {
-        match kind {
-            ListedKind::Removed => self.entries.len() < capacity,
-            ListedKind::User | ListedKind::Group => {
-                self.by_name.len() < capacity && self.entries.len() < 2 * capacity
-            }
-        }
+    /// Includes removed entries, which remain so that a late note cannot restore them.
+    pub(crate) fn entry_count(&self) -> usize {
+        self.entries.len()
     }
 
     pub(crate) fn estimated_bytes(&self) -> usize {
@@ -314,18 +308,6 @@ mod tests {
             }
             assert_eq!(found.len(), expected, "{query}");
         }
-    }
-
-    #[test]
-    fn tombstones_leave_room_for_entries_and_both_are_bounded() {
-        let mut directory = PeopleIndex::default();
-        for (id, kind) in [("g1", ListedKind::Removed), ("g2", ListedKind::Group)] {
-            assert!(directory.has_room(kind, 1));
-            directory.insert(&Listed { kind, ..listed(id, "", 1) });
-            assert!(!directory.has_room(kind, 1));
-        }
-        directory.insert(&Listed { kind: ListedKind::Removed, ..listed("g2", "", 2) });
-        assert!(!directory.has_room(ListedKind::Group, 1));
     }
 
     #[test]

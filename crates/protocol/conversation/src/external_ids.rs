@@ -7,7 +7,7 @@
 
 use wire::{ConversationId, TenantId};
 
-/// Each table holds 16,384 keys, so a tenant can have about 260 million external ids.
+/// Lookups rarely repeat, and a cold one loads a whole table, so the tables are kept small.
 const TABLES: u128 = 16_384;
 
 /// Returns the key of an external id's entry.

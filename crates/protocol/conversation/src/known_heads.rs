@@ -22,10 +22,19 @@ pub fn heads_to_announce(changes: &[Recorded]) -> Vec<AnnouncedHead> {
         if matches!(conversation.kind, ConversationKind::People | ConversationKind::Registry) {
             continue;
         }
-        let new = AnnouncedHead { conversation, ver, preview_ver: None, has_moved_out: false };
+        let new = AnnouncedHead {
+            conversation,
+            ver,
+            preview_ver: None,
+            has_moved_out: false,
+            last_message_ms: None,
+        };
         let head = heads.entry(conversation).or_insert(new);
         head.ver = ver;
         head.has_moved_out = matches!(change.event, Event::MovedOut(_));
+        if matches!(change.event, Event::Message(_)) {
+            head.last_message_ms = Some(change.ts_ms);
+        }
         if crate::projection::replaces_preview(&change.event) {
             head.preview_ver = Some(ver);
         } else if ver == 1 {
@@ -63,6 +72,10 @@ pub struct KnownHead {
     /// Identifies the run of announcements. Within a run, a `ver` always denotes the same change.
     pub run: Tick,
     has_moved_out: bool,
+    /// The time of the last message, if known. It is 0 if there is none.
+    last_message_ms: Option<u64>,
+    /// False if only that time is known.
+    has_ver: bool,
 }
 
 /// The heads that were announced or read recently. The oldest are forgotten first.
@@ -86,7 +99,15 @@ impl KnownHeads {
     /// Returns the head of a conversation, if it is known.
     #[must_use]
     pub fn get(&self, id: &ConversationId) -> Option<KnownHead> {
-        self.current(id).filter(|head| !head.has_moved_out)
+        self.current(id).filter(|head| head.has_ver && !head.has_moved_out)
+    }
+
+    /// Returns the time of a conversation's last message if it is known, and the shard whose
+    /// announcements keep it current.
+    #[must_use]
+    pub fn last_message_ms(&self, id: &ConversationId) -> Option<(u64, ShardId)> {
+        let head = self.current(id).filter(|head| !head.has_moved_out)?;
+        Some((head.last_message_ms?, head.shard))
     }
 
     /// Returns the node whose announcements cover a shard.
@@ -104,11 +125,19 @@ impl KnownHeads {
         now_ms: u64,
     ) {
         let Some(run) = self.run(source, shard, term).map(|run| run.began) else { return };
-        for &AnnouncedHead { conversation, ver, preview_ver, has_moved_out } in heads {
-            let announced_ms = Some(now_ms);
-            let head =
-                KnownHead { ver, preview_ver, announced_ms, shard, term, run, has_moved_out };
-            self.merge(conversation, head);
+        for announced in heads {
+            let head = KnownHead {
+                ver: announced.ver,
+                preview_ver: announced.preview_ver,
+                announced_ms: Some(now_ms),
+                shard,
+                term,
+                run,
+                has_moved_out: announced.has_moved_out,
+                last_message_ms: announced.last_message_ms,
+                has_ver: true,
+            };
+            self.merge(announced.conversation, head);
         }
     }
 
@@ -135,20 +164,33 @@ impl KnownHeads {
         (ver, preview_ver): (u64, Option<u64>),
         started: Tick,
     ) -> Option<Tick> {
+        let head = KnownHead { ver, preview_ver, has_ver: true, ..self.blank(shard, started)? };
+        self.merge(id, head);
+        Some(head.run)
+    }
+
+    /// Like [`KnownHeads::learn`], but records only the time of the last message.
+    pub fn learn_time(&mut self, id: ConversationId, shard: ShardId, ts_ms: u64, started: Tick) {
+        if let Some(blank) = self.blank(shard, started) {
+            self.merge(id, KnownHead { last_message_ms: Some(ts_ms), ..blank });
+        }
+    }
+
+    /// Returns an empty head in the shard's run, if that had settled when a read `started`.
+    fn blank(&self, shard: ShardId, started: Tick) -> Option<KnownHead> {
         let run =
             self.runs.get(&shard).filter(|run| run.settled.is_some_and(|at| at <= started))?;
-        let (term, run) = (run.term, run.began);
-        let head = KnownHead {
-            ver,
-            preview_ver,
+        Some(KnownHead {
+            ver: 0,
+            preview_ver: None,
             announced_ms: None,
             shard,
-            term,
-            run,
+            term: run.term,
+            run: run.began,
             has_moved_out: false,
-        };
-        self.merge(id, head);
-        Some(run)
+            last_message_ms: None,
+            has_ver: false,
+        })
     }
 
     fn current(&self, id: &ConversationId) -> Option<KnownHead> {
@@ -174,14 +216,19 @@ impl KnownHeads {
 
     fn merge(&mut self, id: ConversationId, new: KnownHead) {
         let merged = self.current(&id).map_or(new, |old| {
-            let later = if new.ver > old.ver { new } else { old };
+            let later = if new.ver > old.ver || !old.has_ver { new } else { old };
             // Another shard's run may have missed a send just before the move.
             let preview_ver = if new.run == old.run {
                 new.preview_ver.max(old.preview_ver)
             } else {
                 later.preview_ver
             };
-            KnownHead { preview_ver, ..later }
+            let last_message_ms = if new.run == old.run && !old.has_moved_out {
+                new.last_message_ms.max(old.last_message_ms)
+            } else {
+                later.last_message_ms
+            };
+            KnownHead { preview_ver, last_message_ms, ..later }
         });
         if self.recent.len() >= GENERATION_MAX && !self.recent.contains_key(&id) {
             self.older = std::mem::take(&mut self.recent);
@@ -209,8 +256,13 @@ mod tests {
     }
 
     fn announce(heads: &mut KnownHeads, from: u16, (n, term): (u16, u64), ver: u64, moves: bool) {
-        let head =
-            AnnouncedHead { conversation: id(), ver, preview_ver: None, has_moved_out: moves };
+        let head = AnnouncedHead {
+            conversation: id(),
+            ver,
+            preview_ver: None,
+            has_moved_out: moves,
+            last_message_ms: None,
+        };
         heads.on_frame(&core(from), (shard(n), Epoch(term)), &[head], 0);
     }
 
@@ -245,6 +297,26 @@ mod tests {
         announce(&mut heads, 1, (0, 1), 4, false);
         heads.learn((id(), shard(0)), (3, Some(2)), started).unwrap();
         assert_eq!(heads.get(&id()).map(|it| (it.ver, it.preview_ver)), Some((4, Some(2))));
+    }
+
+    #[test]
+    fn the_time_of_the_last_message_is_known_only_while_none_can_be_missed() {
+        let time = |heads: &KnownHeads| heads.last_message_ms(&id()).map(|(ts_ms, _)| ts_ms);
+        let mut heads = KnownHeads::default();
+        heads.on_terms(&core(1), &[(shard(0), Epoch(1))]);
+        heads.learn_time(id(), shard(0), 70, Tick::default());
+        assert_eq!(time(&heads), None, "the read started too early");
+        heads.learn_time(id(), shard(0), 70, heads.now());
+        assert_eq!((time(&heads), ver(&heads)), (Some(70), None));
+        announce(&mut heads, 1, (0, 1), 4, false);
+        heads.learn_time(id(), shard(0), 60, heads.now());
+        assert_eq!((time(&heads), ver(&heads)), (Some(70), Some(4)));
+        announce(&mut heads, 1, (0, 1), 5, true);
+        announce(&mut heads, 1, (0, 1), 9, false);
+        assert_eq!(time(&heads), None, "it has been in another shard");
+        heads.learn_time(id(), shard(0), 80, heads.now());
+        heads.on_terms(&core(2), &[(shard(0), Epoch(2))]);
+        assert_eq!(time(&heads), None, "another term has started");
     }
 
     #[test]

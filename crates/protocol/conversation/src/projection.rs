@@ -48,6 +48,7 @@ mod summary;
 mod table;
 mod thread;
 mod uncounted;
+pub(crate) mod user_index;
 mod value;
 
 use std::borrow::Borrow;
@@ -97,14 +98,16 @@ pub use self::read_cursor::ReadCursorRow;
 pub use self::receipt::{DeliveredRow, ReadReceiptRow, ReceiptVisibility, stamp_of_receipt};
 pub use self::restriction::RestrictionRow;
 pub use self::role::RoleRow;
+pub(crate) use self::row::bucket_of;
 pub use self::row::{ClusteringKey, Kind, Partition, Projection, RowId, StampedRow, WholeRow};
 pub use self::scrub_mark::ScrubMarkRow;
 pub use self::scrubbed::ClosedRow;
 pub use self::setting::SettingRow;
 pub use self::summary::{LastMentionRow, PreviewRow, SummaryRow, preview_of, replaces_preview};
-pub use self::table::EntryRow;
+pub use self::table::{EntryRow, SplitRow};
 pub use self::thread::{ReplyRow, ThreadRow};
 pub use self::uncounted::{DeletedReplyRow, LastDeletedRow, LastReplyRow};
+pub use self::user_index::{IndexCache, IndexedPart, UserIndexRow};
 
 /// Returns the rows of a frame.
 #[must_use]
@@ -116,6 +119,15 @@ pub fn project(frame: &LogFrame) -> Vec<StampedRow> {
 /// last message, read cursor or member, only the version with the highest stamp is included.
 #[must_use]
 pub fn project_all<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
+    project_with_index(frames, user_index::all_rows(frames))
+}
+
+/// Like [`project_all`], with the index rows that an [`IndexCache`] has returned for the frames.
+#[must_use]
+pub fn project_with_index<F: Borrow<LogFrame>>(
+    frames: &[F],
+    index: Vec<StampedRow>,
+) -> Vec<StampedRow> {
     let changes: usize = frames.iter().map(|frame| frame.borrow().changes.len()).sum();
     let mut rows = RowBuilder {
         position: Position::default(),
@@ -143,6 +155,7 @@ pub fn project_all<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
         let row = PreviewRow::after(change);
         rows.rows.push(StampedRow::new(&row, at));
     }
+    rows.rows.extend(index);
     rows.finish()
 }
 
@@ -216,6 +229,7 @@ impl RowBuilder {
             Event::Table(TableEvent::Listed(listed)) => {
                 self.put(&ListedRow::new(conversation, listed, at), at)
             }
+            Event::Table(TableEvent::Split(_)) => self.put(&SplitRow { conversation, at }, at),
             Event::Scrubbed(scrubbed) => self.scrubbed(conversation, scrubbed, at),
             Event::Closed(closed) => self.put(&ClosedRow::new(conversation, closed, at), at),
             Event::Expired(expired) => self.expired(conversation, expired, at),

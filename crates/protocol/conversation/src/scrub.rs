@@ -12,6 +12,7 @@
 //!   only after every region has the rewrites of those earlier changes.
 
 mod changes;
+mod index;
 mod mls;
 mod plan;
 mod queries;
@@ -36,6 +37,8 @@ use crate::people::Person;
 use crate::projection::{ChangeContent, ChangeEntry, LoadedMessage, RequiredMessage, StampedRow};
 
 pub(crate) use crate::redact::anonymize::{erased_count, request_id};
+pub(crate) use index::Selection;
+pub use index::contribution_queries;
 pub(crate) use plan::{CurrentState, Plan};
 pub use queries::RowQuery;
 
@@ -70,6 +73,7 @@ pub(crate) struct Cursor {
     pub(crate) expired_seq: Option<u64>,
     /// The lowest and highest seq of the edited, deleted and expired messages.
     pub(crate) touched: Option<(u64, u64)>,
+    pub(crate) selection: Selection,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,10 +82,26 @@ pub(crate) enum Stage {
     Changes(u64),
     /// Rewrites the remaining changes after this `ver`.
     Revocations(u64),
-    /// Rewrites all other rows, starting at a key of the query with this index.
-    Rows { query: usize, from: Vec<u8> },
+    /// Reads other rows, starting at a key of the query with this index.
+    Rows { pass: Pass, query: usize, from: Vec<u8> },
     /// Waits until every region has the result.
     Confirm,
+}
+
+impl Stage {
+    pub(crate) fn first(pass: Pass) -> Self {
+        Self::Rows { pass, query: 0, from: Vec::new() }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Pass {
+    /// Before the changes, finds the buckets that may name the user.
+    Lookup,
+    /// After the changes, rewrites all rows except those of the index.
+    Content,
+    /// Finally removes the index rows that lead to nothing any more.
+    Index,
 }
 
 impl Cursor {
@@ -170,7 +190,7 @@ impl Scrub {
     /// Returns whether the receipts received so far must be projected before the page is read.
     #[must_use]
     pub fn reads_receipts(&self) -> bool {
-        matches!(self.cursor.stage, Stage::Rows { query: 0, .. })
+        matches!(self.cursor.stage, Stage::Rows { pass: Pass::Content, query: 0, .. })
             && !matches!(self.target, ScrubTarget::Superseded { .. })
     }
 
@@ -185,6 +205,7 @@ impl Scrub {
     pub fn changes(&self) -> (u64, usize) {
         match self.cursor.stage {
             Stage::Changes(after) | Stage::Revocations(after) => {
+                let after = self.skip_from(after);
                 (after, self.last_ver().saturating_sub(after).min(PAGE_ROWS as u64) as usize)
             }
             Stage::Rows { .. } | Stage::Confirm => (0, 0),
@@ -288,6 +309,7 @@ pub fn superseded_after(change: &Change) -> Option<u64> {
             | UserEvent::Mentioned(_) => None,
         },
         Event::Table(event) => match event {
+            TableEvent::Split(_) => None,
             TableEvent::Listed(listed) => (!listed.is_first).then_some(1),
             TableEvent::Stored(it) if it.value.is_none() => Some(it.lineage.first),
             TableEvent::Stored(it) => Some(it.lineage.previous).filter(|ver| *ver != change.ver),

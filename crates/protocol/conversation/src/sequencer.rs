@@ -34,6 +34,7 @@ mod reset_text;
 mod restrictions;
 mod scrub;
 mod settings;
+mod split;
 mod table;
 mod targets;
 mod threads;
@@ -104,6 +105,8 @@ pub struct Conversation {
     directory: PeopleIndex,
     /// The key-value table of a registry or user stream.
     table: Table,
+    /// Whether new keys of the table or the directory go to the children of this part.
+    is_split: bool,
     dedupe: Dedupe,
     targets: Targets,
     receipts: KnownCursors,
@@ -214,6 +217,7 @@ impl Conversation {
             person: Person::default(),
             directory: PeopleIndex::default(),
             table: Table::default(),
+            is_split: false,
             dedupe: Dedupe::complete(),
             targets: Targets::default(),
             receipts: KnownCursors::default(),
@@ -264,6 +268,7 @@ impl Conversation {
             },
             directory: PeopleIndex::load(rows.listed.iter().map(|row| &row.listed)),
             table: Table::load(rows.entries.into_iter().map(|row| row.stored)),
+            is_split: rows.split.is_some(),
             dedupe,
             targets: Targets::default(),
             receipts: KnownCursors::default(),
@@ -353,6 +358,7 @@ impl Conversation {
             Event::Blocked(blocked) => self.person.apply_block(blocked),
             Event::Table(TableEvent::Listed(listed)) => self.directory.insert(listed),
             Event::Table(TableEvent::Stored(stored)) => self.table.apply(stored.clone()),
+            Event::Table(TableEvent::Split(_)) => self.is_split = true,
             Event::Scrubbed(scrubbed) => self.apply_scrubbed(scrubbed),
             Event::Closed(_) => self.close(),
             Event::Expired(expired) => self.apply_expired(expired),

@@ -112,7 +112,9 @@ pub fn sight(viewer: &Viewer<'_>, change: &Change) -> Sight {
             | UserEvent::Consented(_)
             | UserEvent::Mentioned(_),
         ) => Sight::Nothing,
-        Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_)) => Sight::Nothing,
+        Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_) | TableEvent::Split(_)) => {
+            Sight::Nothing
+        }
         Event::Unknown(_) if change.event.is_hidden() => Sight::Placeholder,
         // Only a newer node can convert it to a client event.
         Event::Unknown(_) => Sight::Nothing,

@@ -40,7 +40,7 @@ pub use relocation::{Home, MovedIn, MovedOut, Tenure};
 pub use restriction::{Restriction, RestrictionKind};
 pub use revision::{Pinned, Reacted, Reactors, Revised};
 pub use settings::{HistoryVisibility, JoinPolicy, PostPolicy, Setting, SettingsChanged};
-pub use table::{Lineage, Stored};
+pub use table::{Lineage, Split, Stored};
 pub use thread::{Followed, Mentioned, ThreadChanged, ThreadState};
 pub use user_stream::{Active, Activity, Consented, Joined, Left};
 
@@ -141,6 +141,8 @@ pub enum TableEvent {
     Listed(Listed),
     /// Registry or user stream: a service wrote or deleted a table entry.
     Stored(Stored),
+    /// Registry or directory: this part never accepts a new key again. May be repeated.
+    Split(Split),
 }
 
 impl Numbered for Event {
@@ -169,6 +171,7 @@ impl Numbered for Event {
             Self::User(UserEvent::Configured(event)) => pack_record(122, event, out),
             Self::Table(TableEvent::Listed(event)) => pack_record(123, event, out),
             Self::Table(TableEvent::Stored(event)) => pack_record(200, event, out),
+            Self::Table(TableEvent::Split(event)) => pack_record(201, event, out),
             Self::Followed(event) => pack_record(180, event, out),
             Self::User(UserEvent::ThreadChanged(event)) => pack_record(181, event, out),
             Self::User(UserEvent::Mentioned(event)) => pack_record(182, event, out),
@@ -204,6 +207,7 @@ impl Numbered for Event {
             181 => Self::User(UserEvent::ThreadChanged(fields.record()?)),
             182 => Self::User(UserEvent::Mentioned(fields.record()?)),
             200 => Self::Table(TableEvent::Stored(fields.record()?)),
+            201 => Self::Table(TableEvent::Split(fields.record()?)),
             220 => Self::Scrubbed(fields.record()?),
             221 => Self::Closed(fields.record()?),
             222 => Self::Expired(fields.record()?),

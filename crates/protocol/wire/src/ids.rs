@@ -4,6 +4,7 @@ mod conversation;
 mod invite;
 mod message;
 mod node;
+mod part;
 mod principal;
 mod shard;
 
@@ -13,6 +14,7 @@ pub use conversation::{ConversationId, ConversationKind};
 pub use invite::{InviteCode, InviteKey};
 pub use message::{ClientMsgId, MessageId};
 pub use node::{NodeId, NodeName, NodePattern, NodeRole};
+pub use part::Part;
 pub use principal::{DeviceId, Subject, TenantId, UserId};
 pub use shard::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 

@@ -58,7 +58,7 @@ mod tests;
 pub use code::ErrorCode;
 pub use ids::{
     ClientMsgId, ConversationId, ConversationKind, DeviceId, Durability, Epoch, InviteCode,
-    InviteKey, MessageId, NodeId, NodePattern, NodeRole, Position, RegionId, ShardId, Slot,
+    InviteKey, MessageId, NodeId, NodePattern, NodeRole, Part, Position, RegionId, ShardId, Slot,
     Subject, TenantId, UserId, ZoneId,
 };
 pub use restore::{Era, Restore};

@@ -62,7 +62,7 @@ pub const DISPLAY_NAME_BYTES: usize = 128;
 pub const STATUS_TEXT_BYTES: usize = 512;
 /// Number of conversations over which a catalog of a directory is spread. Stored ids depend on it.
 pub const DIRECTORY_PARTS: u8 = 16;
-/// Maximum number of entries in one part of a directory. Further ones are not searchable.
+/// Number of entries, including removed ones, at which a part of a directory splits.
 pub const PEOPLE_PER_PART: usize = 50_000;
 /// Default number of results of a search for users.
 pub const PEOPLE_RESULTS_DEFAULT: u16 = 20;

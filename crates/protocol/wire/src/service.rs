@@ -43,6 +43,9 @@ pub const MESSAGES_HEADER: &str = "hearth-messages";
 pub const REPORT_REFUSALS: &str = "residency.refuse";
 /// The operation of [`STORED_LISTS`] with which an edge reports [`AppAccesses`].
 pub const REPORT_APP_ACCESSES: &str = "app.accesses";
+/// The operation of [`STORED_LISTS`] that returns the [`WrittenLists`] of the tenant's zone, or 204
+/// if their version is the query parameter `known`.
+pub const WRITTEN_LISTS: &str = "lists.written";
 /// A reply header that names a conversation whose content the reply reveals to `app:`. It may be
 /// repeated. The edge audits and removes it.
 pub const READ_HEADER: &str = "hearth-read";
@@ -167,7 +170,7 @@ impl LateJoin {
         let value = serde_json::to_vec(self).expect("plain data in memory always serializes");
         // Each key has only one possible value, so any repeated write is a retry.
         let (table, value) = (Self::TABLE.into(), Some(value.into()));
-        TableWrite { table, key, value, etag: 1, if_match: None, expires_ms: None }
+        TableWrite { table, key, value, etag: 1, if_match: None, expires_ms: None, may_split: true }
     }
 }
 
@@ -194,6 +197,26 @@ pub fn parse_locator(locator: &str) -> Option<(TenantId, Option<RegionId>, &str)
         None => tenant.to_owned(),
     };
     Some((TenantId::new(tenant).ok()?, region, rest))
+}
+
+/// A list of a tenant that edges poll.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum PolledList {
+    /// Erased users, pending erasures and restores.
+    Erasures,
+    /// Revoked tokens.
+    Revocations,
+    /// Suspended users.
+    Suspensions,
+}
+
+/// The lists in a zone that may have been written before the call. All others are empty.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct WrittenLists {
+    /// A digest of `lists`.
+    pub version: u64,
+    /// The lists, each with its tenant.
+    pub lists: Vec<(TenantId, PolledList)>,
 }
 
 /// A use of the rights of a tenant's backend that the audit log records.

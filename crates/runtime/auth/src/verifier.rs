@@ -188,10 +188,11 @@ impl Verifier {
     /// be discovered securely.
     pub fn new(options: VerifierOptions) -> Result<Self, KeyError> {
         let mut issuers: HashMap<String, Vec<TenantIssuer>> = HashMap::new();
+        let mut seen = HashSet::new();
         for provider in options.issuers {
             let providers = issuers.entry(provider.issuer.clone()).or_default();
             let is_duplicate =
-                providers.iter().any(|it| it.mapping.require == provider.mapping.require);
+                !seen.insert((provider.issuer.clone(), provider.mapping.require.clone()));
             let is_reserved = [ACCOUNT_ISSUER, BOT_ISSUER, DEV_ISSUER, MESH_ISSUER]
                 .contains(&provider.issuer.as_str());
             if is_duplicate || is_reserved {

@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, Range};
 
-use serde::de::value::{Error as ValueError, StrDeserializer, UnitDeserializer};
+use serde::de::value::{Error as ValueError, I64Deserializer, StrDeserializer, UnitDeserializer};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
@@ -176,6 +176,12 @@ impl<'a> Table<'a> {
         let Kind::Default(toml) = field.kind else {
             return T::deserialize(UnitDeserializer::<ValueError>::new()).ok();
         };
+        // Most defaults are numbers, and the TOML parser would dominate the time for a large world.
+        if let Ok(number) = toml.parse()
+            && let Ok(default) = T::deserialize(I64Deserializer::<ValueError>::new(number))
+        {
+            return Some(default);
+        }
         let default = ValueDeserializer::parse(toml).and_then(T::deserialize);
         Some(default.expect("a declared default has the type of its field"))
     }

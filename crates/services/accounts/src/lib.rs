@@ -8,7 +8,7 @@
 //! | `ledger_key` | encrypts the hash of a new password for a restore |
 //! | `guessing` | limits failed attempts by account and by address |
 //! | `account`, `login` | an account's record, and the rotation of refresh tokens, without I/O |
-//! | `tables` | spreads records over tables, which hold 16,384 entries each |
+//! | `tables` | reads and writes the records |
 //! | `grantors` | ties a code to the admin who issued it |
 //! | `invitations`, `registration`, `sign_in`, `passwords`, `roles` | the routes |
 //! | `follow_up` | the writes to other tables that follow a change of an account |

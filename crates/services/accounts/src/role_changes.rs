@@ -2,6 +2,7 @@
 //! the change. A node that finds it publishes the user's current roles, which is correct whether or not
 //! the change was made.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
@@ -14,12 +15,13 @@ use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::revocation::{AccountScope, TokenRevocation};
 use wire::service::CallHead;
-use wire::{Subject, UserId};
+use wire::{Subject, UserId, ZoneId};
 
 use crate::account::Account;
 use crate::credentials::new_secret;
 use crate::tables::Accounts;
 
+const TABLE: &str = "accounts/role-changes";
 /// The request that stored an intent has either changed the roles or failed after this time.
 const INTENT_MS: u64 = 120_000;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -46,21 +48,33 @@ pub(crate) async fn recover(context: ServiceContext) {
 }
 
 async fn recover_tenants(context: &ServiceContext) {
-    for tenant in context.world.tenants_with_accounts() {
-        let zone = context.world.tenancy(&tenant).map(|tenancy| tenancy.zone);
-        if !context.world.zones_of(context.node.region).any(|it| Some(it.id) == zone) {
-            continue;
-        }
-        let accounts = Accounts { context, tenant: &tenant };
-        let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
-        for _ in 0..RECOVERY_TRIES {
-            let outcome = accounts.complete_role_changes().await;
-            if !outcome.is_err_and(|refusal| refusal.code.is_retryable()) {
-                break;
-            }
-            backoff.pause().await;
+    let world = &context.world;
+    let mut zones: BTreeSet<ZoneId> = world
+        .tenants_with_accounts()
+        .iter()
+        .filter_map(|it| Some(world.tenancy(it)?.zone))
+        .collect();
+    zones.retain(|zone| world.zones_of(context.node.region).any(|it| it.id == *zone));
+    for zone in zones {
+        let mut tenants =
+            retry(|| context.tenants_with_table(zone, TABLE)).await.unwrap_or_default();
+        tenants.retain(|tenant| world.has_accounts(tenant));
+        for tenant in &tenants {
+            let accounts = Accounts { context, tenant };
+            retry(|| accounts.complete_role_changes()).await;
         }
     }
+}
+
+async fn retry<T, F: Future<Output = Result<T, Refusal>>>(attempt: impl Fn() -> F) -> Option<T> {
+    let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
+    for _ in 0..RECOVERY_TRIES {
+        match attempt().await {
+            Err(refusal) if refusal.code.is_retryable() => backoff.pause().await,
+            outcome => return outcome.ok(),
+        }
+    }
+    None
 }
 
 #[boxed_async]
@@ -127,6 +141,6 @@ impl Accounts<'_> {
     }
 
     fn intents(&self) -> Table {
-        self.context.table(self.tenant, "accounts/role-changes")
+        self.context.table(self.tenant, TABLE)
     }
 }

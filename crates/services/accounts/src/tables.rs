@@ -1,5 +1,5 @@
 //! The tables of a tenant's accounts. Every key is a hash in hex, whose first byte selects one of 64
-//! tables, so each kind holds about a million entries in key order.
+//! tables. This spreads the sign-ins over the shards, and keeps the entries in key order.
 
 use boxed_async::boxed_async;
 use futures_util::future::try_join_all;

@@ -122,7 +122,7 @@ impl<'a> Inventory<'a> {
                         closed
                             .entry(it.tenant.clone())
                             .or_default()
-                            .insert(change.conversation.unique);
+                            .insert(change.conversation.root().unique);
                     }
                 }
                 next = frame.slot.next();

@@ -1,5 +1,6 @@
 //! The node resources that services use.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -30,6 +31,7 @@ use crate::egress::Egress;
 use crate::known_urls::KnownUrls;
 use crate::owners::{Owners, REQUEST_TIMEOUT, unavailable};
 use crate::table::Table;
+use crate::table_index::TableIndex;
 
 /// Maximum number of conversations whose tenant is cached.
 const TENANTS_MAX: usize = 65_536;
@@ -85,7 +87,10 @@ pub struct ServiceContext {
     /// Set from the node's start until the erasures that a restored store has lost are repeated.
     pub is_restoring: Arc<AtomicBool>,
     pub(crate) mesh: Mesh,
+    /// The store for readers of the logs, which share their polls.
+    pub(crate) log_store: Arc<dyn Store>,
     owners: Arc<Owners>,
+    table_indexes: Arc<BTreeMap<ZoneId, Arc<TableIndex>>>,
     tenants: Arc<Cache<ConversationId, TenantId>>,
     external_ids: Arc<Cache<(TenantId, ConversationId), Option<SmolStr>>>,
 }
@@ -97,9 +102,11 @@ impl ServiceContext {
         let ServiceContextOptions { world, mesh_id, mesh, store, net, egress, dir, config_dir } =
             options;
         let (node, tasks) = (mesh.node().clone(), Tasks::new("services"));
+        let zones = world.zones.iter().map(|zone| (zone.id, zone.active_regions().collect()));
+        let log_store = consumer::with_shared_polls(store.clone(), zones.collect(), &tasks);
         let owners = Arc::new(Owners::new(world.clone(), mesh.clone(), tasks.clone()));
         let tenants = Arc::new(Cache::new(TENANTS_MAX, Duration::MAX));
-        Self {
+        let mut context = Self {
             world,
             mesh_id,
             founding: None,
@@ -113,10 +120,16 @@ impl ServiceContext {
             known_urls: Arc::default(),
             is_restoring: Arc::default(),
             mesh,
+            log_store,
             owners,
+            table_indexes: Arc::default(),
             tenants,
             external_ids: Arc::new(Cache::new(EXTERNAL_IDS_MAX, EXTERNAL_ID_TTL)),
-        }
+        };
+        let index = |zone| (zone, Arc::new(TableIndex::new(context.zone_table(zone))));
+        let indexes = context.world.zones.iter().map(|zone| index(zone.id)).collect();
+        context.table_indexes = Arc::new(indexes);
+        context
     }
 
     /// Returns the live nodes, as reported by gossip.
@@ -222,21 +235,50 @@ impl ServiceContext {
         shard: ShardId,
         from: Option<Position>,
     ) -> BoxStream<'static, TailedFrame> {
-        consumer::follow(self.store.clone(), shard, from, &self.tasks)
+        consumer::follow(self.log_store.clone(), shard, from, &self.tasks)
     }
 
     /// Returns the zone's own table, which belongs to no tenant.
     #[must_use]
     pub fn zone_table(&self, zone: ZoneId) -> Table {
         let id = self.world.zone_table_id(zone);
-        Table::new(self.owners.clone(), id, shard_client::system_actor(), "zone")
+        Table::new(self.owners.clone(), id, shard_client::system_actor(), "zone").bounded()
     }
 
     /// Returns the tenant's table with this name. The first write creates it.
     #[must_use]
     pub fn table(&self, tenant: &TenantId, name: &str) -> Table {
         let actor = Actor { tenant: tenant.clone(), ..shard_client::system_actor() };
-        Table::new(self.owners.clone(), self.world.table_id(tenant, name), actor, name)
+        let table = Table::new(self.owners.clone(), self.world.table_id(tenant, name), actor, name);
+        match self.world.tenancy(tenant) {
+            Some(tenancy) => table.with_hook(self.table_index(tenancy.zone).clone()),
+            None => table,
+        }
+    }
+
+    /// Returns the index of the tables that a zone's tenants have written.
+    ///
+    /// # Panics
+    /// If the zone is not in the world.
+    #[must_use]
+    pub fn table_index(&self, zone: ZoneId) -> &Arc<TableIndex> {
+        &self.table_indexes[&zone]
+    }
+
+    /// Returns the current tenants of a zone that may have written a table before the call.
+    ///
+    /// # Errors
+    /// `home_unavailable` after 10 s.
+    pub async fn tenants_with_table(
+        &self,
+        zone: ZoneId,
+        table: &str,
+    ) -> Result<Vec<TenantId>, Refusal> {
+        let index = self.table_index(zone);
+        index.refresh().await?;
+        let mut tenants = index.tenants(table);
+        tenants.retain(|tenant| self.world.tenancy(tenant).is_some());
+        Ok(tenants)
     }
 
     /// Returns the table of the reports that the media service has not recorded yet, keyed by
@@ -268,8 +310,8 @@ impl ServiceContext {
         .ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such conversation"))
     }
 
-    /// Returns the tenant that a change belongs to. Must not be called for `Listed`, `Blocked` or a
-    /// move, because their conversation may never have been created.
+    /// Returns the tenant that a change belongs to. Must not be called for `Listed`, `Split`,
+    /// `Blocked` or a move, because their conversation may never have been created.
     ///
     /// # Errors
     /// `home_unavailable` if the conversation's rows cannot be read within 10 s.

@@ -9,7 +9,7 @@ use shard_client::calls;
 use topology::World;
 use wire::command::Refusal;
 use wire::service::{ACCOUNTS, CallHead, NAMES};
-use wire::{ErrorCode, NodeId, NodeRole, RegionId, TenantId, ZoneId};
+use wire::{Era, ErrorCode, NodeId, NodeRole, RegionId, TenantId, ZoneId};
 
 use crate::call::{Call, Forget, Forgotten, Handler, Reply, Target, bad_request};
 use crate::context::ServiceContext;
@@ -101,6 +101,14 @@ impl ServiceContext {
     #[must_use]
     pub fn older_copy_marker(&self) -> std::path::PathBuf {
         self.dir.with_file_name(store::embedded::OLDER_COPY)
+    }
+
+    /// Returns the zone's era, which each restore and each accepted loss raises.
+    pub async fn era(&self, zone: ZoneId) -> Result<Era, Refusal> {
+        let last = store::restore::last(&*self.store, zone).await;
+        let last =
+            last.map_err(|error| Refusal::new(ErrorCode::HomeUnavailable, error.to_string()))?;
+        Ok(last.era)
     }
 
     /// Purges this region's search indexes. This may rebuild them, so the logs must be trimmed

@@ -13,6 +13,7 @@ use consumer::{Consumer, ConsumerContext, ConsumerError, Done};
 use conversation::log::LogFrame;
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use shard_client::parts;
 use smol_str::SmolStr;
 use wire::change::{Change, Event, JoinPolicy, Setting, StreamPosition};
 use wire::client::mls::E2ee;
@@ -160,13 +161,10 @@ pub(crate) async fn check_auto_join_quota(
     id: ConversationId,
 ) -> Result<(), Refusal> {
     let key = group_key(id);
-    let part = context.world.catalog_id(tenant, Catalog::AutoJoin, &key).ok_or_else(no_tenant)?;
+    let root = context.world.catalog_id(tenant, Catalog::AutoJoin, &key).ok_or_else(no_tenant)?;
     let query = Query::People { begins: SmolStr::default(), limit: AUTO_JOIN_GROUPS, after: None };
-    let Answer::People(groups) =
-        context.query(part, Some(Actor::app(tenant.clone())), query).await?
-    else {
-        return Err(unexpected());
-    };
+    let send = |part| context.query(part, Some(Actor::app(tenant.clone())), query.clone());
+    let groups = parts::search(root, send).await?;
     if groups.iter().filter(|(_, other)| *other != key).count() >= usize::from(AUTO_JOIN_GROUPS) {
         let message = format!("at most {AUTO_JOIN_GROUPS} groups can have auto_join");
         return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
@@ -182,18 +180,11 @@ async fn note(
     name: Option<SmolStr>,
     since: StreamPosition,
 ) -> Result<(), Refusal> {
-    let part =
+    let root =
         context.world.catalog_id(tenant, catalog, &group_key(group)).ok_or_else(no_tenant)?;
     let command = MeshCommand::NoteGroup { catalog, group, name, since };
-    match context.command(part, Actor::app(tenant.clone()), command).await {
-        // One tenant's full catalog must not stall the consumer of a shard.
-        Err(refusal) if refusal.code == ErrorCode::QuotaExceeded => {
-            metrics::counter!("hearth_user_updates_dropped_total").increment(1);
-            tracing::warn!(%tenant, conversation = %group, ?catalog, "the directory is full, skipping an update");
-            Ok(())
-        }
-        answer => answer.map(drop),
-    }
+    let send = |part| context.command(part, Actor::app(tenant.clone()), command.clone());
+    parts::write(root, send).await.map(drop)
 }
 
 fn no_tenant() -> Refusal {

@@ -1,6 +1,6 @@
 //! A list of entries that can grow beyond one table and is read newest first. The table `NAME`
 //! stores the number of the newest segment. Entries are appended to the table `NAME/NUMBER` until
-//! it is full.
+//! it is full, so that a page reads one table instead of every part of a split one.
 
 use std::fmt;
 use std::str::FromStr;
@@ -147,7 +147,7 @@ impl<'a> Journal<'a> {
     }
 
     fn segment(&self, number: u32) -> Table {
-        self.context.table(self.tenant, &format!("{}/{number}", self.name))
+        self.context.table(self.tenant, &format!("{}/{number}", self.name)).into_segment()
     }
 }
 

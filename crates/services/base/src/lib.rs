@@ -57,6 +57,7 @@ pub mod staff;
 pub mod succession;
 pub mod suspensions;
 pub mod table;
+pub mod table_index;
 mod worker;
 
 use std::sync::Arc;
@@ -65,6 +66,7 @@ pub use cache::Cache;
 pub use call::{Call, Forget, Forgotten, Handler, Reply, Target, bad_request};
 pub use consumer::{
     Consumer, ConsumerContext, ConsumerError, Consumers, Done, TailedFrame, follow,
+    with_shared_polls,
 };
 pub use context::{FoundingRecord, ServiceContext, ServiceContextOptions};
 pub use conversation::folding;
@@ -72,6 +74,7 @@ pub use egress::{Egress, EgressError, UrlSource, retry_after};
 pub use forget::Unfinished;
 pub use nodes::registers;
 pub use shard_client::calls::{Body, CHUNK_BYTES, body};
+pub use shard_client::parts;
 pub use table::Table;
 pub use worker::Worker;
 

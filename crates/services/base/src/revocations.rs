@@ -1,24 +1,26 @@
 //! The storage of a tenant's [revoked tokens](wire::revocation). Each user has one entry of bounded
-//! size, in one of 64 tables. Edges poll an index of versions, and read only the tables that changed.
+//! size, in one of 64 tables. Edges poll an index of versions, and read only the parts that changed.
 //!
 //! Entries never expire, because the identity provider decides how long a token lasts.
 
 use boxed_async::boxed_async;
 use wire::command::Refusal;
 use wire::revocation::{Cutoffs, TokenRevocation};
-use wire::{Subject, TenantId};
+use wire::{Part, Subject, TenantId};
 
 use crate::context::ServiceContext;
 use crate::table::Table;
 
 /// The table whose values are the name and the version of each partition in use.
 pub const INDEX: &str = "revocations";
-const PARTITIONS: u8 = 64;
+/// An edge reads a whole part after each change, so the parts are kept small.
+const TABLES: u8 = 64;
 
-/// Returns the name of a partition's table, whose values are [`Cutoffs`].
+/// Returns the table and the part that a partition's name refers to. The values are [`Cutoffs`].
 #[must_use]
-pub fn table_name(partition: &str) -> String {
-    format!("{INDEX}/{partition}")
+pub fn locate(partition: &str) -> Option<(String, Part)> {
+    let (number, part) = partition.split_once('.')?;
+    Some((table_name(number.parse().ok()?), Part(part.parse().ok()?)))
 }
 
 /// Stores a revocation. Idempotent. After an error, edges may not notice it until the next one.
@@ -31,11 +33,12 @@ pub async fn add(
     let subject = &revocation.subject;
     let merge =
         |known: Option<Cutoffs>| Ok(Some(Cutoffs::from(revocation.clone()).merged(known.as_ref())));
-    table_of(context, tenant, subject).update(subject.as_str(), merge).await?;
+    let table = table_of(context, tenant, subject);
+    let (_, part) = table.update_and_locate(subject.as_str(), merge).await?;
     // The version is written last, so that a reader who sees it also finds the entry.
-    let partition = partition_of(subject);
+    let partition = format!("{}.{}", table_number(subject), part.0);
     let version = (partition.clone(), rand::random::<u64>());
-    context.table(tenant, INDEX).put(&partition, &version).await
+    context.table(tenant, INDEX).bounded().put(&partition, &version).await
 }
 
 /// Returns the revocations of a user, if there are any.
@@ -60,11 +63,15 @@ pub async fn forget(
 }
 
 fn table_of(context: &ServiceContext, tenant: &TenantId, subject: &Subject) -> Table {
-    context.table(tenant, &table_name(&partition_of(subject)))
+    context.table(tenant, &table_name(table_number(subject)))
+}
+
+fn table_name(number: u8) -> String {
+    format!("{INDEX}/{number}")
 }
 
 /// This function is part of the storage format and must never change.
-fn partition_of(subject: &Subject) -> String {
+fn table_number(subject: &Subject) -> u8 {
     let byte = u8::from_str_radix(&subject.as_str()[..2], 16).expect("a subject is hex digits");
-    (byte % PARTITIONS).to_string()
+    byte % TABLES
 }

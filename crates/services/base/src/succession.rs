@@ -3,6 +3,7 @@
 
 use boxed_async::boxed_async;
 use futures_util::future::join_all;
+use serde_json::{Map, Value};
 use tokio::sync::OnceCell;
 use wire::command::{Actor, Answer, Command, MeshCommand, Query, Refusal, UserCommand};
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
@@ -116,6 +117,28 @@ impl Succession<'_> {
             }
         }
     }
+}
+
+/// Deletes a bot for an erasure. Its entry goes last, so that a retry still finds it. The entry is
+/// marked first, so that the bot also leaves a group whose freeze ends between the steps.
+///
+/// # Errors
+/// Fails if the table or a group is unavailable.
+pub async fn erase_bot(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    bot: &UserId,
+) -> Result<(), Refusal> {
+    let table = context.table(tenant, bots::TABLE);
+    let mark = |mut stored: Option<Map<String, Value>>| {
+        if let Some(fields) = &mut stored {
+            fields.insert("is_leaving".to_owned(), true.into());
+        }
+        Ok(stored)
+    };
+    table.update(bot.as_str(), mark).await?;
+    Succession::new(context, tenant, bot).depart_all(Departure::Leave).await?;
+    table.delete(bot.as_str()).await
 }
 
 /// Makes the members leave who are bots that no longer exist or are being erased.

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
 use wire::command::Refusal;
-use wire::{ConversationId, Subject, TenantId, UserId};
+use wire::{ConversationId, Part, Subject, TenantId, UserId};
 
 use crate::bots;
 use crate::context::ServiceContext;
@@ -16,6 +16,8 @@ use crate::table::Table;
 pub const TABLE: &str = "suspensions";
 const USER_PREFIX: &str = "user/";
 const VERSION_KEY: &str = "version";
+/// Every edge holds the whole list in memory, so it is limited to about 260,000 entries.
+const DEPTH_MAX: u32 = 2;
 
 /// A user's suspension.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -117,7 +119,10 @@ pub struct Suspensions {
 impl Suspensions {
     #[must_use]
     pub fn new(context: &ServiceContext, tenant: &TenantId) -> Self {
-        Self { table: context.table(tenant, TABLE), tenant: tenant.clone() }
+        Self {
+            table: context.table(tenant, TABLE).with_depth_max(DEPTH_MAX),
+            tenant: tenant.clone(),
+        }
     }
 
     pub async fn suspend(&self, suspension: &Suspension) -> Result<(), Refusal> {
@@ -157,6 +162,17 @@ impl Suspensions {
     pub async fn list(&self, now_ms: u64) -> Result<Vec<Suspension>, Refusal> {
         let all = self.table.list::<Suspension>(USER_PREFIX).await?.into_iter();
         Ok(all.map(|(_, it)| it).filter(|it| it.is_in_force(now_ms)).collect())
+    }
+
+    /// Like [`Self::list`], for one part of the table. Also returns whether that part has split.
+    pub async fn list_part(
+        &self,
+        part: Part,
+        now_ms: u64,
+    ) -> Result<(Vec<Suspension>, bool), Refusal> {
+        let (mut all, is_split) = self.table.list_part::<Suspension>(part, USER_PREFIX).await?;
+        all.retain(|it| it.is_in_force(now_ms));
+        Ok((all, is_split))
     }
 
     /// Returns a value that changes after every change to the list, or 0 before the first change.

@@ -142,6 +142,10 @@ impl Worker {
                     tracing::warn!(consumer = name, zone = zone.0, %refusal, "failed to renew leases, retrying");
                 }
             }
+            if Instant::now() > expires_at {
+                // The cores may have been stopped for a restore.
+                self.context.table_index(zone).reset().await;
+            }
             sleep(RENEWAL_INTERVAL).await;
         }
     }
@@ -163,7 +167,7 @@ impl Worker {
             self.running.send_if_modified(|running| running.insert((name, shard)));
             let stop = stopping.child_token();
             let consume =
-                consumer.run_detached(shard, &self.context.store, &self.shard_client, &stop);
+                consumer.run_detached(shard, &self.context.log_store, &self.shard_client, &stop);
             tokio::join!(Box::pin(consume), async {
                 until_lost(&mut leases, shard, epoch).await;
                 stop.cancel();

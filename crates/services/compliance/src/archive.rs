@@ -11,7 +11,7 @@ use futures_util::TryStreamExt as _;
 use objects::{Access, Bucket, Checksums, ObjectLock, Path, Scope, Storage, Writer};
 use service::{Body, ServiceContext, StartError};
 use wire::command::Refusal;
-use wire::service::locator;
+use wire::service::{locator, parse_locator};
 use wire::{ErrorCode, TenantId, ZoneId};
 
 use crate::Config;
@@ -29,6 +29,12 @@ pub(crate) fn prefix(area: &str, tenant: &TenantId) -> String {
     let name = locator.split('.').next().unwrap_or_default();
     // `Path` would escape the tilde that marks an encoded name.
     format!("{area}/{}", name.replace('~', "hex."))
+}
+
+/// The inverse of [`prefix`], for the name of a directory in an area.
+fn parse_tenant(directory: &str) -> Option<TenantId> {
+    let locator = format!("{}.any.", directory.replace("hex.", "~"));
+    parse_locator(&locator).map(|(tenant, ..)| tenant)
 }
 
 /// The archives or the erasure ledgers of a node.
@@ -200,6 +206,11 @@ impl Archive {
         self.storage.directories(&prefix.into()).await
     }
 
+    /// Returns the tenants that have a directory in an area.
+    pub(crate) async fn tenants(&self, area: &str) -> Result<Vec<TenantId>, Refusal> {
+        Ok(self.children(area).await?.iter().filter_map(|name| parse_tenant(name)).collect())
+    }
+
     /// Deletes a directory. With Object Lock, this includes all earlier versions of its objects.
     pub(crate) async fn delete_under(&self, prefix: &str) -> Result<(), Refusal> {
         match &self.lock {
@@ -230,5 +241,20 @@ pub(crate) fn found<T>(result: Result<T, Refusal>) -> Result<Option<T>, Refusal>
     match result {
         Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(None),
         result => result.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_is_recognised_by_its_directory() {
+        for name in ["demo", "hex", "hex.61", "a/b ~é", "restores.z1"] {
+            let tenant = TenantId::new(name).unwrap();
+            let path = Path::from(prefix("ledger", &tenant));
+            assert_eq!(parse_tenant(path.filename().unwrap()), Some(tenant));
+        }
+        assert_eq!(parse_tenant("restores.z1"), None);
     }
 }

@@ -41,6 +41,11 @@ impl Erasing {
         })
     }
 
+    /// Hides nothing, for the reads of an erasure itself.
+    pub(crate) fn none(tenant: &TenantId) -> Self {
+        Self { tenant: tenant.clone(), users: BTreeSet::new(), conversations: BTreeSet::new() }
+    }
+
     fn hides(&self, change: &Change) -> bool {
         let is_erased = |user| self.users.contains(&Subject::of(&self.tenant, user));
         self.conversations.contains(&change.conversation)
@@ -53,12 +58,19 @@ pub(crate) struct History {
     id: ConversationId,
     after_ver: u64,
     end_ver: u64,
+    /// If set, the changes of other authors may be skipped.
+    author: Option<UserId>,
     erasing: Arc<Erasing>,
 }
 
 impl History {
     pub(crate) fn new(id: ConversationId, after_ver: u64, erasing: Arc<Erasing>) -> Self {
-        Self { id, after_ver, end_ver: u64::MAX, erasing }
+        Self { id, after_ver, end_ver: u64::MAX, author: None, erasing }
+    }
+
+    /// Reads only the parts of a conversation that may have changes of this [author].
+    pub(crate) fn of_author(id: ConversationId, author: UserId, erasing: Arc<Erasing>) -> Self {
+        Self { author: Some(author), ..Self::new(id, 0, erasing) }
     }
 
     pub(crate) fn is_at_end(&self) -> bool {
@@ -73,7 +85,11 @@ impl History {
         if self.is_at_end() {
             return Ok(None);
         }
-        let query = Query::Changes { after_ver: self.after_ver, limit: HISTORY_PAGE_MAX };
+        let after_ver = self.after_ver;
+        let query = match self.author.clone() {
+            Some(user) => Query::ChangesOf { user, after_ver },
+            None => Query::Changes { after_ver, limit: HISTORY_PAGE_MAX },
+        };
         let Some(answer) = found(context.query(self.id, None, query).await)? else {
             return Ok(None);
         };

@@ -2,27 +2,35 @@
 //! follows takeovers and needs no polling. Two nodes may briefly run the same job, and a run may be
 //! dropped at any await point, so every step must be idempotent.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::Backoff;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
-use wire::TenantId;
+use topology::World;
 use wire::command::Refusal;
+use wire::{Durability, ShardId, TenantId, ZoneId};
 
 use crate::Shared;
+
+/// The jobs of this table all run on the shard of the zone's table, so that they can share a scan.
+pub(crate) const RETENTION_TABLE: &str = "retention";
+/// The key in the zone's table that names the last tenant to write its [`RETENTION_TABLE`].
+const RETENTION_KEY: &str = "retention/written";
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
 
 /// The result of one run: the delay until the next, or `None` to wait for a write to the table. A
 /// failed run is retried with a backoff.
 pub(crate) type Outcome = Result<Option<Duration>, Refusal>;
 
-/// A job that runs at the start of each term and after each write to its table.
+/// A job that runs after each write to its table and, from then on, at the start of each term.
 pub(crate) struct Job {
     /// The name of the tenant's table. A name that ends with `/` matches all segments of a journal.
     pub(crate) table: &'static str,
@@ -35,6 +43,10 @@ impl Job {
     }
 
     async fn repeat(&self, shared: Arc<Shared>, tenant: TenantId, written: Arc<Notify>) {
+        let zone = wait_for_tenant(&shared.context.world, &tenant).await;
+        // If clocks differ, a backup can have a write without its entry in the index.
+        let index = shared.context.table_index(zone);
+        retry(&shared, self.table, &tenant, || index.insert(&tenant, self.table)).await;
         let mut delay = None;
         loop {
             match delay {
@@ -47,6 +59,17 @@ impl Job {
     }
 }
 
+/// Returns the tenant's zone. A write can come from a node that has reloaded the world before this one.
+async fn wait_for_tenant(world: &World, tenant: &TenantId) -> ZoneId {
+    let mut backoff = BACKOFF;
+    loop {
+        if let Some(tenancy) = world.tenancy(tenant) {
+            return tenancy.zone;
+        }
+        backoff.pause().await;
+    }
+}
+
 /// Repeats an attempt with a backoff until it succeeds. Returns `None` if the tenant is removed.
 pub(crate) async fn retry<T, F: Future<Output = Result<T, Refusal>>>(
     shared: &Shared,
@@ -54,7 +77,7 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, Refusal>>>(
     tenant: &TenantId,
     attempt: impl Fn() -> F,
 ) -> Option<T> {
-    let mut backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
+    let mut backoff = BACKOFF;
     while shared.context.world.tenancy(tenant).is_some() {
         match attempt().await {
             Ok(value) => return Some(value),
@@ -78,10 +101,15 @@ pub(crate) fn report(job: &'static str, tenant: &TenantId, error: &Refusal) {
 
 /// Runs the jobs of one shard during one term.
 pub(crate) struct Scheduler {
+    runs: Arc<Runs>,
+    resuming: Option<AbortOnDropHandle<()>>,
+}
+
+struct Runs {
     shared: Arc<Shared>,
     jobs: &'static [Job],
     /// Keyed by tenant and index into `jobs`.
-    running: HashMap<(TenantId, usize), Running>,
+    running: Mutex<HashMap<(TenantId, usize), Running>>,
 }
 
 struct Running {
@@ -91,12 +119,15 @@ struct Running {
 
 impl Scheduler {
     pub(crate) fn new(shared: Arc<Shared>, jobs: &'static [Job]) -> Self {
-        Self { shared, jobs, running: HashMap::new() }
+        Self { runs: Arc::new(Runs { shared, jobs, running: Mutex::default() }), resuming: None }
     }
+}
 
-    fn wake(&mut self, tenant: &TenantId, is_due: impl Fn(&Job) -> bool) {
+impl Runs {
+    fn wake(&self, tenant: &TenantId, is_due: impl Fn(&Job) -> bool) {
+        let mut all = self.running.lock();
         for (index, job) in self.jobs.iter().enumerate().filter(|(_, job)| is_due(job)) {
-            let running = self.running.entry((tenant.clone(), index)).or_insert_with(|| {
+            let running = all.entry((tenant.clone(), index)).or_insert_with(|| {
                 let written = Arc::new(Notify::new());
                 let task = job.repeat(self.shared.clone(), tenant.clone(), written.clone());
                 let task = self.shared.context.tasks.spawn_until_stop("compliance job", task);
@@ -105,6 +136,50 @@ impl Scheduler {
             running.written.notify_one();
         }
     }
+
+    /// Starts the shard's jobs whose tables have been written.
+    async fn resume(self: Arc<Self>, shard: ShardId) {
+        let Shared { context, config, .. } = &*self.shared;
+        let index = context.table_index(shard.zone);
+        // Cannot fail, because every error is retried.
+        _ = tasks::retry::forever(BACKOFF, |_: &Refusal| true, || index.refresh()).await;
+        for table in self.jobs.iter().map(|job| job.table).collect::<BTreeSet<_>>() {
+            // A loss may include a part of the index.
+            for tenant in index.tenants(table).iter().chain(config.losses.keys()) {
+                if shard_of(&context.world, tenant, table) == Some(shard) {
+                    self.wake(tenant, |job| job.table == table);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the shard that resumes the jobs of a table.
+fn shard_of(world: &World, tenant: &TenantId, table: &str) -> Option<ShardId> {
+    let id = if table == RETENTION_TABLE {
+        world.zone_table_id(world.tenancy(tenant)?.zone)
+    } else {
+        world.table_id(tenant, table)
+    };
+    id.map(|id| id.shard)
+}
+
+/// Wakes the retention jobs of some tenants through the log of the zone's table.
+async fn forward(
+    shared: Arc<Shared>,
+    zone: ZoneId,
+    tenants: BTreeSet<TenantId>,
+) -> Result<(), ConsumerError> {
+    let table = shared.context.zone_table(zone);
+    for tenant in &tenants {
+        // Unlike `retry`, this includes a tenant that this node does not know yet.
+        let mut backoff = BACKOFF;
+        while let Err(error) = table.put(RETENTION_KEY, tenant).await {
+            report(RETENTION_TABLE, tenant, &error);
+            backoff.pause().await;
+        }
+    }
+    Ok(())
 }
 
 #[boxed_async]
@@ -114,24 +189,54 @@ impl Consumer for Scheduler {
     }
 
     fn begin(&mut self, context: &ConsumerContext) {
-        let world = self.shared.context.world.clone();
-        for tenant in world.current_tenants() {
-            self.wake(&tenant.id, |job| {
-                world.table_id(&tenant.id, job.table).is_some_and(|id| id.shard == context.shard())
-            });
+        // Single-region shards have no tables.
+        if context.shard().durability == Durability::MultiRegion {
+            let resume = self.runs.clone().resume(context.shard());
+            let task = self.runs.shared.context.tasks.spawn_until_stop("resume jobs", resume);
+            self.resuming = Some(AbortOnDropHandle::new(task));
         }
     }
 
     async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
-        _: &ConsumerContext,
+        context: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
+        let (shared, zone) = (&self.runs.shared, context.shard().zone);
+        let mut forwarded = BTreeSet::new();
         for change in &frame.changes {
-            if let Some(stored) = change.event.stored() {
-                self.wake(&stored.tenant, |job| job.watches(&stored.table));
+            let Some(stored) = change.event.stored() else { continue };
+            if stored.table == RETENTION_TABLE {
+                forwarded.insert(stored.tenant.clone());
+            } else if stored.key == RETENTION_KEY
+                && shared.context.world.zone_table_id(zone) == Some(change.conversation)
+                && let Ok(tenant) =
+                    serde_json::from_slice(stored.value.as_deref().unwrap_or_default())
+            {
+                self.runs.wake(&tenant, |job| job.table == RETENTION_TABLE);
+            } else {
+                self.runs.wake(&stored.tenant, |job| job.watches(&stored.table));
             }
         }
-        Ok(Done::Now)
+        if forwarded.is_empty() {
+            return Ok(Done::Now);
+        }
+        Ok(Done::When(Box::pin(forward(shared.clone(), zone, forwarded))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_job_waits_for_the_reload_that_adds_its_tenant() {
+        let (mut world, updated) = (World::default_world(), World::default_world());
+        world.tenants.remove(0);
+        let added = &updated.tenants[0];
+        let mut waiting = std::pin::pin!(wait_for_tenant(&world, &added.id));
+        assert!(tokio::time::timeout(Duration::from_secs(600), &mut waiting).await.is_err());
+        world.reload_tenants(&updated);
+        assert_eq!(waiting.await, added.zone);
     }
 }

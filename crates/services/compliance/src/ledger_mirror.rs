@@ -21,6 +21,7 @@ use wire::{ErrorCode, TenantId, ZoneId};
 
 pub(crate) use self::destinations::Published;
 pub(crate) use self::retries::Unmirrored;
+pub(crate) use self::retries::resume;
 use crate::archive::{Archive, prefix};
 use crate::backup_owner::{Claim, Identity};
 use crate::erasure_queue::Request;

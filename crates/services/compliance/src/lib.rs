@@ -24,6 +24,7 @@ mod restores;
 mod retention;
 mod scrubber;
 mod signing;
+mod startup;
 mod steps;
 mod takeout;
 mod unknown_users;
@@ -92,6 +93,7 @@ pub(crate) struct Shared {
     holds: holds::State,
     takeouts: takeout::Limits,
     purges: purge::Purges,
+    sweeps: retention::Sweeps,
     signer: signing::Signer,
     restores: restores::Unchecked,
     unmirrored: ledger_mirror::Unmirrored,
@@ -115,21 +117,13 @@ impl Shared {
             holds: holds::State::default(),
             takeouts: takeout::Limits::default(),
             purges: purge::Purges::default(),
+            sweeps: retention::Sweeps::default(),
             signer: signing::Signer::default(),
             restores: restores::Unchecked::default(),
             unmirrored: ledger_mirror::Unmirrored::default(),
             destinations: ledger_mirror::Published::default(),
             ledger_writes: decisions::Writes::default(),
         })
-    }
-
-    /// Returns the tenants whose zone includes this region.
-    fn local_tenants(&self) -> Vec<wire::TenantId> {
-        let (world, region) = (&self.context.world, self.context.node.region);
-        let tenants = world.current_tenants().into_iter().map(|it| it.id);
-        tenants
-            .filter(|it| world.zone_of(it).is_some_and(|it| it.regions.contains(&region)))
-            .collect()
     }
 }
 
@@ -170,9 +164,7 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     let archives = archive::Archives::new(&context, &config, Scope::Files)?;
     let ledgers = archive::Archives::new(&context, &config, Scope::Ledger)?;
     let shared = Shared::new(context, config, archives, ledgers);
-    shared.restores.extend(shared.local_tenants());
-    erasure::start(&shared);
-    replay::start(&shared);
+    startup::start(&shared);
     ledger_mirror::start(&shared);
     purge::start(&shared);
     let service = Service::new().handler(api::Api(shared.clone()));
@@ -192,7 +184,7 @@ pub fn start_for_simulation(context: ServiceContext, storage: &Arc<objects::Stor
     let [archives, ledgers] = [Scope::Files, Scope::Ledger]
         .map(|scope| archive::Archives::with_storage(&context, storage, scope));
     let shared = Shared::new(context, Config::default(), archives, ledgers);
-    erasure::start(&shared);
+    startup::start(&shared);
     let service = Service::new().handler(api::Api(shared.clone()));
     service.consumer(move || Scheduler::new(shared.clone(), &[erasure::JOB, retention::JOB]))
 }

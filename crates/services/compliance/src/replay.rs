@@ -43,7 +43,7 @@ const CONCURRENCY: usize = 32;
 /// The time for which edges and services cache the suspensions and revocations.
 const CACHE_LAG: Duration = Duration::from_secs(3);
 
-pub(crate) fn start(shared: &Arc<Shared>) {
+pub(crate) fn start(shared: &Arc<Shared>, tenants: Vec<TenantId>) {
     let node = shared.clone();
     shared.context.tasks.spawn_until_stop("replay", async move {
         let (shared, permits) = (&*node, &Semaphore::new(CONCURRENCY));
@@ -53,7 +53,7 @@ pub(crate) fn start(shared: &Arc<Shared>) {
             shared.restores.remove(&tenant);
             retry(shared, TABLE, &tenant, || replay.lock_restored_objects()).await;
         };
-        join_all(shared.restores.all().into_iter().map(check)).await;
+        join_all(tenants.into_iter().map(check)).await;
     });
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use wire::change::{Change, Event, UserEvent};
 use wire::command::Refusal;
-use wire::{ConversationId, ConversationKind, Era, TenantId, UserId};
+use wire::{ConversationId, ConversationKind, Era, TenantId, UserId, ZoneId};
 
 use crate::{Shared, jobs};
 
@@ -49,29 +49,55 @@ impl Progress {
 
 /// The tenants for which this node's ledger may have a restore that is not replayed yet.
 #[derive(Default)]
-pub(crate) struct Unchecked(watch::Sender<HashSet<TenantId>>);
+pub(crate) struct Unchecked(watch::Sender<Selection>);
+
+#[derive(Default)]
+struct Selection {
+    /// The zones whose ledger has not been listed yet. All their tenants are selected.
+    zones: HashSet<ZoneId>,
+    tenants: HashSet<TenantId>,
+}
+
+impl Selection {
+    fn has_zone_of(&self, shared: &Shared, tenant: &TenantId) -> bool {
+        shared.context.world.tenancy(tenant).is_some_and(|it| self.zones.contains(&it.zone))
+    }
+
+    fn contains(&self, shared: &Shared, tenant: &TenantId) -> bool {
+        self.tenants.contains(tenant) || self.has_zone_of(shared, tenant)
+    }
+}
 
 impl Unchecked {
-    pub(crate) fn extend(&self, tenants: Vec<TenantId>) {
-        self.0.send_modify(|all| all.extend(tenants));
+    pub(crate) fn insert_zone(&self, zone: ZoneId) {
+        self.0.send_if_modified(|all| all.zones.insert(zone));
     }
 
-    pub(crate) fn all(&self) -> HashSet<TenantId> {
-        self.0.borrow().clone()
-    }
-
-    pub(crate) fn contains(&self, tenant: &TenantId) -> bool {
-        self.0.borrow().contains(tenant)
+    /// Replaces a zone with some of its tenants.
+    pub(crate) fn narrow(&self, zone: ZoneId, tenants: &[TenantId]) {
+        self.0.send_modify(|all| {
+            all.zones.remove(&zone);
+            all.tenants.extend(tenants.iter().cloned());
+        });
     }
 
     pub(crate) fn remove(&self, tenant: &TenantId) {
-        self.0.send_if_modified(|all| all.remove(tenant));
+        self.0.send_if_modified(|all| all.tenants.remove(tenant));
     }
+}
+
+pub(crate) fn is_unchecked(shared: &Shared, tenant: &TenantId) -> bool {
+    shared.restores.0.borrow().contains(shared, tenant)
+}
+
+/// Returns whether this node has yet to find out if the tenant needs any check.
+pub(crate) fn is_zone_unchecked(shared: &Shared, tenant: &TenantId) -> bool {
+    shared.restores.0.borrow().has_zone_of(shared, tenant)
 }
 
 /// Waits until every restore in this node's ledger is replayed.
 pub(crate) async fn checked(shared: &Shared, tenant: &TenantId) {
-    _ = shared.restores.0.subscribe().wait_for(|all| !all.contains(tenant)).await;
+    _ = shared.restores.0.subscribe().wait_for(|all| !all.contains(shared, tenant)).await;
 }
 
 /// Like [`checked`], and also waits for a replay that only another node's ledger has caused.

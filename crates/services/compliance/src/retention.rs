@@ -1,6 +1,7 @@
 //! A tenant's retention policy: its API, its grace period, and the [sweep] that enforces it.
 
 mod policy;
+mod scan;
 mod sweep;
 
 use std::sync::Arc;
@@ -15,11 +16,11 @@ use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, UserId};
 
 use self::policy::Policy;
+pub(crate) use self::scan::Sweeps;
 pub(crate) use self::sweep::{Expiry, repeat_expiry};
 use crate::Shared;
-use crate::jobs::Job;
+use crate::jobs::{Job, RETENTION_TABLE as TABLE};
 
-const TABLE: &str = "retention";
 const KEY: &str = "policy";
 
 pub(crate) const JOB: Job =

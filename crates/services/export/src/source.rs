@@ -80,7 +80,9 @@ impl Source for ZoneLog {
         let sent: SentCursors =
             shards.map(|shard| (shard, watch::Sender::new(from.get(shard)))).collect();
         let (out, mut batches) = mpsc::channel(BATCHES_AHEAD_MAX);
-        let (log, opened_ms) = (self.clone(), tasks::clock::unix_ms());
+        let zones = self.world.zones.iter().map(|zone| (zone.id, zone.active_regions().collect()));
+        let store = service::with_shared_polls(self.store.clone(), zones.collect(), &self.tasks);
+        let (log, opened_ms) = (Self { store, ..self.clone() }, tasks::clock::unix_ms());
         self.tasks.spawn_until_stop("export", async move {
             tokio::time::sleep(PROJECTION_DELAY).await;
             let mut readers = Vec::new();

@@ -163,7 +163,7 @@ pub(crate) async fn forget(
     for (_, bot) in bot_table(context, tenant).list::<Bot>("").await? {
         if bot.user_id == *user || bot.created_by == *user {
             outgoing.unsubscribe_user(tenant, &bot.user_id).await?;
-            Box::pin(service::bots::erase(context, tenant, &bot.user_id)).await?;
+            Box::pin(service::succession::erase_bot(context, tenant, &bot.user_id)).await?;
         }
     }
     Ok(())

@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::rights::users_may;
-use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -41,7 +40,6 @@ use crate::{not_found, over_quota, record, unexpected_answer};
 use body::{Format, Post};
 
 const HOOKS_PER_CONVERSATION: usize = 20;
-const TABLES: u8 = 16;
 const MAY_MANAGE: Query = Query::May(Permission::ManageHooks);
 
 pub(crate) struct Incoming {
@@ -143,7 +141,7 @@ impl Incoming {
             hooks.push(hook.clone());
             Ok(Some(hooks))
         };
-        let (table, key) = (self.table(&actor.tenant, conversation), conversation.to_string());
+        let (table, key) = (self.table(&actor.tenant), conversation.to_string());
         // A request over the quota gets no audit entry.
         add(Some(self.hooks(&actor.tenant, conversation).await?))?;
         let detail = json!({"conversation_id": conversation, "hook_id": hook.id});
@@ -194,7 +192,7 @@ impl Incoming {
             hooks.retain(|hook| hook.id != id);
             Ok((!hooks.is_empty()).then_some(hooks))
         };
-        self.table(tenant, conversation).update(&conversation.to_string(), remove).await?;
+        self.table(tenant).update(&conversation.to_string(), remove).await?;
         Ok(has_existed)
     }
 
@@ -244,11 +242,8 @@ impl Incoming {
     /// Deletes the hooks of an erased user or conversation.
     pub(crate) async fn forget(&self, tenant: &TenantId, target: &Target) -> Result<(), Refusal> {
         match target {
-            Target::Conversation(id) => self.table(tenant, *id).delete(&id.to_string()).await,
-            Target::User(user) => {
-                let tables = (0..TABLES).map(|n| forget_user(self.numbered_table(tenant, n), user));
-                try_join_all(tables).await.map(drop)
-            }
+            Target::Conversation(id) => self.table(tenant).delete(&id.to_string()).await,
+            Target::User(user) => forget_user(self.table(tenant), user).await,
         }
     }
 
@@ -323,21 +318,12 @@ impl Incoming {
         tenant: &TenantId,
         conversation: ConversationId,
     ) -> Result<Vec<Hook>, Refusal> {
-        Ok(self
-            .table(tenant, conversation)
-            .get(&conversation.to_string())
-            .await?
-            .unwrap_or_default())
+        Ok(self.table(tenant).get(&conversation.to_string()).await?.unwrap_or_default())
     }
 
-    /// Returns the table for a conversation's hooks. There are only 16 such tables, so that guessed
-    /// URLs cannot make shard owners load an unbounded number of tables.
-    fn table(&self, tenant: &TenantId, conversation: ConversationId) -> Table {
-        self.numbered_table(tenant, conversation.unique[15] % TABLES)
-    }
-
-    fn numbered_table(&self, tenant: &TenantId, number: u8) -> Table {
-        self.context.table(tenant, &format!("hooks/incoming/{number:x}"))
+    /// Returns the table that has the hooks of each conversation.
+    fn table(&self, tenant: &TenantId) -> Table {
+        self.context.table(tenant, "hooks/incoming")
     }
 }
 

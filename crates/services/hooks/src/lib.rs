@@ -199,7 +199,7 @@ async fn record(
 }
 
 fn bot_table(context: &ServiceContext, tenant: &TenantId) -> Table {
-    context.table(tenant, service::bots::TABLE)
+    context.table(tenant, service::bots::TABLE).bounded()
 }
 
 fn not_found(resource: &str) -> Refusal {

@@ -15,6 +15,7 @@ use wire::command::{Refusal, message_id};
 use wire::{ConversationId, ErrorCode, UserId};
 
 use crate::id::MediaId;
+use crate::index::{self, Entry};
 use crate::record::{Record, Reference};
 use crate::removal;
 use crate::shared::{File, Shared};
@@ -104,7 +105,30 @@ fn effect(change: &Change) -> Option<(Vec<&str>, Effect<'_>)> {
     })
 }
 
+/// Updates the record and the index.
 async fn apply(file: File, effect: &Effect<'_>) -> Result<(), Refusal> {
+    let update = Box::pin(update(&file, effect));
+    match effect {
+        Effect::Add { reference, .. } => {
+            let entry = Entry::of_reference(&file, *reference).expect("the change is committed");
+            entry.write().await?;
+            let references = update.await?.map(|record| record.references).unwrap_or_default();
+            if references.values().any(|it| it == reference) {
+                Ok(())
+            } else {
+                entry.delete().await
+            }
+        }
+        Effect::Remove { conversation, seqs, .. } => {
+            update.await?;
+            index::detach(&file, *conversation, seqs).await
+        }
+        Effect::Profile(_) => update.await.map(drop),
+    }
+}
+
+/// Applies the effect to the record, and returns the record if it exists.
+async fn update(file: &File, effect: &Effect<'_>) -> Result<Option<Record>, Refusal> {
     let change = |record: &mut Record| match effect {
         Effect::Add { owner: Some(user), .. } if **user != record.owner => Ok(()),
         Effect::Add { name, reference, .. } => {
@@ -123,12 +147,12 @@ async fn apply(file: File, effect: &Effect<'_>) -> Result<(), Refusal> {
     };
     match file.update(change).await {
         Ok(Some(record)) if record.was_detached && !record.is_posted() => {
-            removal::request_reviews(&file, &record).await
+            removal::request_reviews(file, &record).await.map(|()| Some(record))
         }
         Err(error) if error.code == ErrorCode::QuotaExceeded => {
             tracing::warn!(%error, media = %file.id, "no room for another media reference, skipping it");
-            Ok(())
+            file.record().await
         }
-        changed => changed.map(drop),
+        changed => changed,
     }
 }

@@ -1,35 +1,30 @@
 //! Removes the files of an erased user, conversation or tenant, and purges unused files. Each
 //! region handles the files that it stores.
-//!
-//! Records are indexed neither by owner nor by conversation, so an erasure reads all of them.
 
 use std::sync::Arc;
 
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::TryStreamExt as _;
 use object_store::path::Path;
-use service::{Forget, legal_holds};
+use service::{Forget, Target, legal_holds};
 use wire::command::Refusal;
 use wire::{TenantId, ZoneId};
 
+use crate::index::{self, Entry};
 use crate::record::Record;
 use crate::shared::{File, Shared, not_found};
-use crate::storage::{AREAS, COPIES, DUE_MARKERS, record_tables};
+use crate::storage::{AREAS, DUE_MARKERS};
 use crate::sweeper::{self, CONCURRENT_REVIEWS_MAX};
 use crate::{consumer, removal, repair};
 
-const PAGE_RECORDS: u16 = 500;
-
 pub(crate) async fn forget(shared: &Arc<Shared>, request: &Forget) -> Result<(), Refusal> {
-    let Some(storage) = shared.existing_storage(request.zone).await? else { return Ok(()) };
-    // A file loses its marker only after it has a copy, so this order misses none.
-    let mut tables = record_tables(storage, DUE_MARKERS, &request.tenant).await?;
-    tables.extend(record_tables(storage, COPIES, &request.tenant).await?);
-    if tables.is_empty() {
+    let Forget { zone, tenant, target, .. } = request;
+    if shared.existing_storage(*zone).await?.is_none() {
         return Ok(());
     }
-    wait_for_references(shared, request.zone).await?;
-    let forget = |name| Box::pin(forget_in(shared, request, name));
-    stream::iter(tables).map(Ok).try_for_each_concurrent(CONCURRENT_REVIEWS_MAX, forget).await
+    wait_for_references(shared, *zone).await?;
+    let entries = Box::pin(index::entries(shared, *zone, tenant, target)).await?;
+    let forget = |entry| Box::pin(forget_file(entry, target));
+    entries.try_for_each_concurrent(CONCURRENT_REVIEWS_MAX, forget).await
 }
 
 pub(crate) async fn forget_tenant(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
@@ -70,27 +65,16 @@ async fn wait_for_references(shared: &Shared, zone: ZoneId) -> Result<(), Refusa
     shared.context.wait_for_consumers(zone, &[consumer::NAME, legal_holds::CONSUMER]).await
 }
 
-async fn forget_in(shared: &Arc<Shared>, request: &Forget, table: String) -> Result<(), Refusal> {
-    let (table, mut after) = (shared.context.table(&request.tenant, &table), None::<String>);
+/// Deletes the entry last, so that a later call resumes an unfinished removal.
+async fn forget_file(entry: Entry, target: &Target) -> Result<(), Refusal> {
     let forget = |record: &mut Record| {
-        record.forget(&request.target);
+        record.forget(target);
         Ok(())
     };
-    loop {
-        let page = table.page::<Record>("", after.as_deref(), PAGE_RECORDS).await?;
-        after = page.get(usize::from(PAGE_RECORDS) - 1).map(|(id, _)| id.clone());
-        for (id, mut record) in page {
-            // The second condition resumes a removal that an earlier call left unfinished.
-            if record.forget(&request.target) || (record.was_detached && !record.is_posted()) {
-                let file = shared.file(&request.tenant, &id)?;
-                file.update(forget).await?;
-                Box::pin(removal::review(&file)).await?;
-            }
-        }
-        if after.is_none() {
-            return Ok(());
-        }
+    if entry.file.update(forget).await?.is_some_and(|record| !record.is_posted()) {
+        Box::pin(removal::review(&entry.file)).await?;
     }
+    entry.delete().await
 }
 
 async fn purge_file(file: File) -> Result<(), Refusal> {

@@ -17,6 +17,7 @@ mod consumer;
 mod forget;
 mod healing;
 mod id;
+mod index;
 mod inspect;
 pub mod inventory;
 mod name;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use wire::command::Refusal;
 use wire::{ErrorCode, RegionId, TenantId};
 
+use crate::index::Entry;
 use crate::record::{Record, State};
 use crate::shared::{File, SERVICE, Shared, cutoff_ms};
 use crate::{access, quota};
@@ -18,7 +19,7 @@ pub(crate) const REVIEW: &str = "review";
 pub(crate) const MARK: &str = "mark.admin";
 /// Table of the files that a region must review because it was unreachable earlier, keyed by
 /// `REGION/STRIPE`. A value holds about 3,000 ids. When it is full, the consumer waits.
-const DEFERRED: &str = "media/deferred";
+pub(crate) const DEFERRED: &str = "media/deferred";
 /// Time for which the consumer waits for a review before deferring it.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -119,6 +120,9 @@ async fn delete_record(file: &File, expected: &Record) -> Result<bool, Refusal> 
     // The quota of a rejected file has already been released.
     if !matches!(expected.state, State::Rejected(_)) {
         quota::release(file, expected).await?;
+    }
+    for entry in Entry::of_record(file, expected) {
+        entry.delete().await?;
     }
     Ok(true)
 }

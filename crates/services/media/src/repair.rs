@@ -19,26 +19,25 @@ use crate::record::{Record, State};
 use crate::shared::{File, SERVICE, Shared, not_found, unavailable};
 use crate::storage::{COPIES, id_in_key};
 use crate::ticket::Variant;
-use crate::{healing, removal, replicas};
+use crate::{healing, index, removal, replicas, sweeper};
 
 pub(crate) const LIST: &str = "list_replicas.admin";
 /// Each stored file is verified once in this many days.
 const VERIFICATION_DAYS: u64 = 32;
 
 pub(crate) async fn run(shared: Arc<Shared>) {
-    let (world, region) = (&shared.context.world, shared.context.node.region);
     loop {
         // A fixed time of day keeps restarts from postponing the repair.
         let until_midnight = Duration::from_millis(DAY_MS - tasks::clock::unix_ms() % DAY_MS);
         let day = tasks::clock::unix_ms() / DAY_MS;
         let requested = shared.repair_requested.notified();
         let is_daily = tokio::time::timeout(until_midnight, requested).await.is_err();
-        for tenant in &world.current_tenants() {
-            if !world.zones_of(region).any(|zone| zone.id == tenant.zone) {
-                continue;
-            }
+        for tenant in &sweeper::tenants_with_media(&shared).await {
             if let Err(error) = Box::pin(repair_tenant(&shared, tenant)).await {
                 tracing::warn!(%error, tenant = %tenant.id, "media repair failed, retrying within a day");
+            }
+            if let Err(error) = Box::pin(index::rebuild(&shared, tenant.zone, &tenant.id)).await {
+                tracing::warn!(%error, tenant = %tenant.id, "media index rebuild failed, retrying within a day");
             }
             if is_daily && let Err(error) = Box::pin(verify_tenant(&shared, tenant, day)).await {
                 tracing::warn!(%error, tenant = %tenant.id, "media verification failed, skipping the rest");

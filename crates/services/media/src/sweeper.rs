@@ -4,6 +4,7 @@
 //! Markers in the storage list the pending work, so a sweep never reads the records of files that
 //! need none. Every node of a region sweeps, and the steps are idempotent.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,30 +13,54 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
 use objects::{Storage, failed};
 use topology::world::Tenant;
-use wire::TenantId;
 use wire::command::Refusal;
+use wire::{TenantId, ZoneId};
 
 use crate::pipeline;
 use crate::record::Record;
-use crate::removal::{review, review_deferred};
+use crate::removal::{DEFERRED, review, review_deferred};
 use crate::shared::{File, Shared, cutoff_ms};
-use crate::storage::{DUE_MARKERS, SCAN_MARKERS};
+use crate::storage::{COPIES, DUE_MARKERS, SCAN_MARKERS};
 
 pub(crate) const CONCURRENT_REVIEWS_MAX: usize = 8;
 
 pub(crate) async fn run(shared: Arc<Shared>) {
-    let (world, region) = (&shared.context.world, shared.context.node.region);
     loop {
         tokio::time::sleep(Duration::from_secs(shared.config.sweep_interval_s.into())).await;
         shared.bandwidth.evict_expired(std::time::Instant::now());
-        for tenant in &world.current_tenants() {
-            if world.zones_of(region).any(|zone| zone.id == tenant.zone)
-                && let Err(error) = sweep(&shared, tenant).await
-            {
+        for tenant in &tenants_with_media(&shared).await {
+            if let Err(error) = sweep(&shared, tenant).await {
                 tracing::warn!(%error, tenant = %tenant.id, "media sweep failed, retrying in the next sweep");
             }
         }
     }
+}
+
+/// Returns this region's tenants, except for those that are known to have no records and no objects.
+pub(crate) async fn tenants_with_media(shared: &Shared) -> Vec<Tenant> {
+    let (world, region) = (&shared.context.world, shared.context.node.region);
+    let zones: Vec<ZoneId> = world.zones_of(region).map(|zone| zone.id).collect();
+    let mut used = HashSet::new();
+    for zone in zones {
+        let listed = Box::pin(list_tenants(shared, zone)).await;
+        used.extend(listed.unwrap_or_else(|_| world.tenants_in(zone)));
+    }
+    let mut tenants = world.current_tenants();
+    tenants.retain(|tenant| used.contains(&tenant.id));
+    tenants
+}
+
+async fn list_tenants(shared: &Shared, zone: ZoneId) -> Result<Vec<TenantId>, Refusal> {
+    let Some(storage) = shared.existing_storage(zone).await? else { return Ok(Vec::new()) };
+    // After a restore, objects can exist without records.
+    let mut directories = HashSet::new();
+    for area in [COPIES, DUE_MARKERS, SCAN_MARKERS] {
+        directories.extend(storage.directories(&area.into()).await?);
+    }
+    let mut tenants = shared.context.world.tenants_in(zone);
+    tenants.retain(|it| directories.contains(&Path::from_iter([it.as_str()]).to_string()));
+    tenants.extend(shared.context.tenants_with_table(zone, DEFERRED).await?);
+    Ok(tenants)
 }
 
 async fn sweep(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {

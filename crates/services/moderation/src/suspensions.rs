@@ -12,7 +12,7 @@ use service::suspensions::{Suspension, Suspensions};
 use service::{Call, Reply, ServiceContext, audit, staff};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal};
-use wire::{ErrorCode, UserId};
+use wire::{ErrorCode, Part, UserId};
 
 use crate::text::check_reason;
 
@@ -94,11 +94,13 @@ fn check_target(moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
 struct Poll {
     /// The version of the list that the edge already has.
     known: Option<u64>,
+    #[serde(default)]
+    part: Part,
 }
 
 /// Handles an edge's poll. Responds with 204 if the edge's list is up to date.
 pub(crate) async fn poll(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
-    let Poll { known } = call.parameters()?;
+    let Poll { known, part } = call.parameters()?;
     let suspensions = Suspensions::new(context, &call.head.tenant);
     let version = suspensions.version().await?;
     if known == Some(version) {
@@ -106,9 +108,13 @@ pub(crate) async fn poll(context: &ServiceContext, call: Call) -> Result<Reply, 
     }
     // Skip the read if possible: a tenant's first request waits for this poll, and most tenants
     // have never suspended a user.
-    let list = if version == 0 { Vec::new() } else { suspensions.list(unix_ms()).await? };
+    let (list, is_split) = if version == 0 {
+        (Vec::new(), false)
+    } else {
+        suspensions.list_part(part, unix_ms()).await?
+    };
     let entry =
         |it: Suspension| (it.user_id, json!({"reason": it.reason, "until_ms": it.until_ms}));
     let users: BTreeMap<_, _> = list.into_iter().map(entry).collect();
-    Ok(Reply::json(200, &json!({"version": version, "users": users})))
+    Ok(Reply::json(200, &json!({"version": version, "users": users, "is_split": is_split})))
 }

@@ -3,8 +3,6 @@
 //! Registrations are stored per user, possibly in different regions, so no single write can move an
 //! address. Instead, every attempt checks the owner. The record holds only hashes.
 
-use std::collections::BTreeMap;
-
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use ring::hmac;
@@ -18,9 +16,8 @@ use wire::{DeviceId, Subject, TenantId};
 use crate::recipient::Recipient;
 use crate::registration::{Address, Device, Devices};
 
-/// The owners of the addresses whose hashes share a prefix. A key per address would let one user
-/// fill the tables, because deleted keys occupy space too.
-type Owners = BTreeMap<String, Owner>;
+/// The prefix of the names of the tables.
+pub(crate) const TABLE: &str = "push/owners";
 
 #[derive(Serialize, Deserialize)]
 struct Owner {
@@ -66,11 +63,13 @@ impl BlindedClaim {
     ) -> Result<(), Refusal> {
         let table = owners_table(context, tenant, self.table);
         let prefix = format!("{:x}", self.key_prefix);
-        for (key, owners) in table.list::<Owners>(&prefix).await? {
-            let Some(hash) = owners.into_keys().find(|hash| self.matches(hash)) else { continue };
+        for (key, _) in table.list::<Owner>(&prefix).await? {
+            if !self.matches(&key) {
+                continue;
+            }
             // A late retry must not take the address from a user who has registered it since.
             let is_earlier = |owner: &Owner| owner.claimed_ms <= self.claimed_ms;
-            Slot { table: table.clone(), key, hash }.remove_if(is_earlier).await?;
+            Slot { table: table.clone(), key }.remove_if(is_earlier).await?;
         }
         Ok(())
     }
@@ -81,27 +80,21 @@ impl BlindedClaim {
     }
 }
 
-/// The place of an address: one of 4,096 keys in one of 256 tables.
+/// The place of an address: a key in one of 256 tables, which spread the reads over the shards.
 struct Slot {
     table: Table,
     key: String,
-    hash: String,
 }
 
 impl Slot {
     /// This function and those that it calls are part of the storage format and must never change.
     fn new(context: &ServiceContext, tenant: &TenantId, hash: &AddressHash) -> Self {
-        let key = HEXLOWER.encode(hash)[2..5].to_owned();
-        Self { table: owners_table(context, tenant, hash[0]), key, hash: stored_part(hash) }
+        Self { table: owners_table(context, tenant, hash[0]), key: stored_part(hash) }
     }
 
     /// Removes the record if it matches.
     async fn remove_if(self, matches: impl Fn(&Owner) -> bool) -> Result<(), Refusal> {
-        let remove = |owners: Option<Owners>| {
-            let mut owners = owners.unwrap_or_default();
-            owners.retain(|hash, owner| *hash != self.hash || !matches(owner));
-            Ok((!owners.is_empty()).then_some(owners))
-        };
+        let remove = |owner: Option<Owner>| Ok(owner.filter(|owner| !matches(owner)));
         self.table.update(&self.key, remove).await.map(drop)
     }
 }
@@ -109,27 +102,22 @@ impl Slot {
 impl Recipient {
     /// Takes an address over from any other user of the tenant.
     pub(crate) async fn claim(&self, address: &Address) -> Result<Claim, Refusal> {
-        let Slot { table, key, hash } = self.slot(address);
+        let Slot { table, key } = self.slot(address);
         let claimed_ms = unix_ms();
-        let claim = |owners: Option<Owners>| {
-            let mut owners = owners.unwrap_or_default();
-            owners.insert(hash.clone(), Owner { subject: self.subject(), claimed_ms });
-            Ok(Some(owners))
-        };
+        let claim = |_| Ok(Some(Owner { subject: self.subject(), claimed_ms }));
         table.update(&key, claim).await?;
         Ok(Claim { hash: hash_of(address), claimed_ms })
     }
 
     /// Returns whether a registration is neither taken over nor revoked. A revoked one is deleted.
     pub(crate) async fn owns(&self, id: &DeviceId, device: &Device) -> Result<bool, Refusal> {
-        let Slot { table, key, hash } = self.slot(&device.registration.address);
-        let (owners, cutoffs) = tokio::try_join!(table.get::<Owners>(&key), self.cutoffs())?;
+        let Slot { table, key } = self.slot(&device.registration.address);
+        let (owner, cutoffs) = tokio::try_join!(table.get::<Owner>(&key), self.cutoffs())?;
         if let Some(cutoffs) = cutoffs.filter(|cutoffs| device.is_revoked(id, cutoffs)) {
             let remove = |all: &mut Devices| all.0.retain(|id, it| !it.is_revoked(id, &cutoffs));
             return Box::pin(self.update_devices(remove)).await.map(|()| false);
         }
-        let owners = owners.unwrap_or_default();
-        Ok(owners.get(&hash).is_some_and(|owner| owner.subject == self.subject()))
+        Ok(owner.is_some_and(|owner| owner.subject == self.subject()))
     }
 
     pub(crate) async fn cutoffs(&self) -> Result<Option<Cutoffs>, Refusal> {
@@ -174,11 +162,11 @@ impl Recipient {
 }
 
 fn owners_table(context: &ServiceContext, tenant: &TenantId, number: u8) -> Table {
-    context.table(tenant, &format!("push/owners/{number:02x}"))
+    context.table(tenant, &format!("{TABLE}/{number:02x}"))
 }
 
 fn stored_part(hash: &AddressHash) -> String {
-    HEXLOWER.encode(hash)[5..37].to_owned()
+    HEXLOWER.encode(hash)[2..37].to_owned()
 }
 
 fn hash_of(address: &Address) -> AddressHash {

@@ -20,11 +20,11 @@ use wire::command::Refusal;
 use wire::service::CallHead;
 use wire::{ErrorCode, RegionId, TenantId, UserId, ZoneId};
 
-use crate::owners::{BlindedClaim, Claim};
+use crate::owners::{self, BlindedClaim, Claim};
 use crate::recipient::Recipient;
 use crate::shared::retrying;
 
-/// Each tenant has its own records, so a claim costs a query for every other tenant.
+/// Each tenant has its own records, so a claim costs a query for every other one that uses push.
 const CONCURRENT_TENANTS_MAX: usize = 64;
 /// Maximum time by which other tenants can delay a registration.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -90,7 +90,7 @@ pub(crate) async fn serve(context: &ServiceContext, mut call: Call) -> Result<Re
     let request: Request = call.json().await?;
     match request {
         Request::Zone(claim) => {
-            let tenants = tenants_in_zone_of(context, &call.head.tenant);
+            let tenants = tenants_in_zone_of(context, &call.head.tenant).await?;
             apply(context, &tenants, &claim).await?;
         }
         Request::Tenant { tenant, claim } => {
@@ -127,9 +127,11 @@ async fn attempt(recipient: &Recipient, transfer: &mut Transfer) -> bool {
     let mut covered = transfer.finished.clone();
     let mut running = FuturesUnordered::new();
     // A call is routed by tenant, so one tenant represents each zone.
-    for tenant in context.world.current_tenants() {
-        if covered.insert(tenant.zone) {
-            let (zone, other) = (tenant.zone, tenant.id.clone());
+    for zone in &context.world.zones {
+        let zone = zone.id;
+        if let Some(other) = context.world.any_tenant_in(zone)
+            && covered.insert(zone)
+        {
             running.push(async move { send(context, own, &other, claim).await.then_some(zone) });
         }
     }
@@ -149,7 +151,7 @@ async fn send(
     let world = &context.world;
     let (Some(from), Some(to)) = (world.zone_of(own), world.zone_of(other)) else { return true };
     if from.id == to.id {
-        let mut neighbours = tenants_in_zone_of(context, own);
+        let Ok(mut neighbours) = tenants_in_zone_of(context, own).await else { return false };
         neighbours.retain(|tenant| tenant != own);
         return apply(context, &neighbours, claim).await.is_ok();
     }
@@ -199,13 +201,11 @@ async fn apply(
     }
 }
 
-fn tenants_in_zone_of(context: &ServiceContext, tenant: &TenantId) -> Vec<TenantId> {
-    let zone = context.world.zone_of(tenant).map(|zone| zone.id);
-    let mut tenants = Vec::new();
-    for other in context.world.current_tenants() {
-        if Some(other.zone) == zone {
-            tenants.push(other.id.clone());
-        }
-    }
-    tenants
+/// Omits the tenants that have never registered an address.
+async fn tenants_in_zone_of(
+    context: &ServiceContext,
+    tenant: &TenantId,
+) -> Result<Vec<TenantId>, Refusal> {
+    let Some(tenancy) = context.world.tenancy(tenant) else { return Ok(Vec::new()) };
+    context.tenants_with_table(tenancy.zone, owners::TABLE).await
 }

@@ -133,7 +133,7 @@ impl Indexer {
                     self.batch.is_commit_requested = true;
                     self.release_at = Some(Instant::now() + RELEASE_AFTER);
                 }
-                () = self.index.purge_requested.notified(), if !is_purging => self.advance_purge(),
+                () = self.index.purge_requested.notified(), if !is_purging => self.advance_purge().await?,
                 () = self.index.damaged.notified() => return Err(unavailable("a query found the index damaged")),
                 () = sleep_until_some(purge_at), if !is_purging => {
                     self.commit().await?;
@@ -166,11 +166,16 @@ impl Indexer {
     }
 
     /// Makes a scheduled purge due now.
-    fn advance_purge(&mut self) {
+    async fn advance_purge(&mut self) -> Result<(), EngineError> {
+        // The logs have been trimmed, so a restart with older cursors would scan the whole zone.
+        if self.batch.bytes > 0 && self.feed.disk_fault().is_none() {
+            self.commit().await?;
+        }
         match &mut self.checkpoint.purge_at_ms {
             Some(due_ms) => *due_ms = 0,
             None => self.progress.send_modify(|it| it.purged_as_of = Some(Instant::now())),
         }
+        Ok(())
     }
 
     fn add_to_batch(&mut self, step: Step) {

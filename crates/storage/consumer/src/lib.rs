@@ -13,6 +13,7 @@
 mod detached;
 mod lag;
 pub mod log_tail;
+mod mark_polls;
 mod pages;
 mod projected;
 pub mod rebuild;
@@ -32,6 +33,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use wire::command::{Actor, Answer, MeshCommand, Refusal};
 use wire::{ConversationId, ShardId, Slot, TenantId, UserId};
 
+pub use mark_polls::with_shared_polls;
 pub use projected::Projected;
 pub use stored_log::{TailedFrame, follow};
 
@@ -169,10 +171,10 @@ impl ConsumerContext {
     }
 
     /// Like [`ConsumerContext::request`], but follows redirects to the conversation's current shard
-    /// and retries retryable errors.
+    /// or to another part of a table, and retries retryable errors.
     pub async fn request_with_retry(
         &self,
-        conversation: ConversationId,
+        mut conversation: ConversationId,
         actor: Actor,
         command: MeshCommand,
     ) -> Result<Answer, Refusal> {
@@ -181,6 +183,7 @@ impl ConsumerContext {
             let (actor, command) = (actor.clone(), command.clone());
             match self.request_in(shard, conversation, actor, command).await {
                 Some(Response::Moved(home)) => shard = home.shard,
+                Some(Response::Answered(Ok(Answer::Split(child)))) => conversation = child,
                 Some(Response::Answered(Err(refusal))) if refusal.code.is_retryable() => {
                     tokio::time::sleep(REJECTED_BACKOFF).await;
                 }

@@ -42,6 +42,11 @@ pub fn mark_interval(origin: Instant, period: Duration) -> Interval {
     interval
 }
 
+/// Resumes a paused [`mark_interval`], so that it next ticks together with the others.
+pub fn skip_missed_tick(interval: &mut Interval) {
+    interval.tick().now_or_never();
+}
+
 /// The committed log of one shard during one term. Cheap to clone.
 #[derive(Clone)]
 pub struct CommittedLog {
@@ -127,6 +132,8 @@ pub struct LogTail {
     /// `None` if the term had already ended when this reader was opened.
     frames: Option<broadcast::Receiver<Arc<LogFrame>>>,
     tick: Interval,
+    /// Whether the stored cursor is at the end of the log, so that the timer is paused.
+    is_idle: bool,
 }
 
 /// The next action for a reader of the log.
@@ -176,6 +183,7 @@ impl LogTail {
             rebuild: None,
             frames: None,
             tick,
+            is_idle: false,
         };
         tail.seek(cursor);
         tail
@@ -213,6 +221,10 @@ impl LogTail {
             // A frame is published before the committed mark advances. If the mark is ahead and no
             // frame is queued, the ring buffer has dropped one.
             let behind = self.consumer.next_slot() < *self.log.committed.borrow_and_update();
+            if self.is_idle && (behind || self.written < Some(self.consumer.cursor())) {
+                self.is_idle = false;
+                skip_missed_tick(&mut self.tick);
+            }
             if has_room && behind && frames.is_empty() {
                 // Under load, a reader that uses only the store is always behind, but must still
                 // write its cursor.
@@ -222,7 +234,7 @@ impl LogTail {
             tokio::select! {
                 biased;
                 () = self.log.term_ended.cancelled() => return Next::Ended,
-                _ = self.tick.tick() => return Next::WriteCursor,
+                _ = self.tick.tick(), if !self.is_idle => return Next::WriteCursor,
                 frame = frames.recv(), if has_room => match frame {
                     Ok(frame) => return Next::Frame(frame),
                     Err(RecvError::Lagged(_)) => {}
@@ -332,6 +344,7 @@ impl LogTail {
     pub async fn write_cursor(&mut self, cursor: Position) {
         let Some(mark) = &self.mark else { return };
         if self.written.is_some_and(|written| written >= cursor) {
+            self.is_idle = cursor.slot >= *self.log.committed.borrow();
             return;
         }
         match self.log.store.write_mark(self.log.shard, mark, cursor).await {

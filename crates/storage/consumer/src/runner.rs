@@ -18,7 +18,7 @@ use wire::Position;
 
 use super::{Consumer, ConsumerContext, ConsumerError, ConsumerFactory, Consumers, Done};
 use crate::lag::Lag;
-use crate::log_tail::{CommittedLog, LogTail, Next, Page};
+use crate::log_tail::{CommittedLog, LogTail, Next, Page, mark_interval};
 use shard_client::ShardClient;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
@@ -105,8 +105,10 @@ enum Failure {
 impl Runner {
     async fn run(self) {
         let refresh = async {
+            let mut ticks = mark_interval(self.log.marks_origin, BLOCKED_LAG_INTERVAL);
+            ticks.tick().await;
             loop {
-                tokio::time::sleep(BLOCKED_LAG_INTERVAL).await;
+                ticks.tick().await;
                 let committed = *self.log.committed.borrow();
                 self.lag.lock().refresh(committed);
             }

@@ -25,15 +25,15 @@ use crate::Projected;
 use crate::retry::retry_read;
 
 /// Polling interval for a progress mark that a reader is waiting for.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Polling interval for quorum reads, which are needed because this region's replica may have
 /// missed a write.
-const QUORUM_POLL_INTERVAL: Duration = Duration::from_secs(3);
+pub(crate) const QUORUM_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Polling interval for the lease of a single-region shard, which detects a failover that this
 /// region would otherwise miss.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Polling interval while the store reports no new mark. It covers a write that was not reported.
-const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(15);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay before a row that failed to decode is read again.
 const CORRUPT_BACKOFF: Duration = Duration::from_secs(10);
 /// Maximum number of frames buffered for the reader of a stream. When the buffer is full, reading
@@ -224,8 +224,13 @@ impl StoredLog {
     }
 
     async fn poll_lease(&self) {
+        let mut written = self.local_store.watch_committed(self.log.shard);
         loop {
             sleep(LEASE_POLL_INTERVAL).await;
+            if let Some(written) = &mut written {
+                let is_other_term = written.wait_for(|at| at.epoch != self.log.epoch);
+                let _ = tokio::time::timeout(IDLE_POLL_INTERVAL, is_other_term).await;
+            }
             let lease = self.local_store.lease(self.log.shard).await;
             if lease.is_ok_and(|lease| lease.starts != self.log.starts) {
                 return;

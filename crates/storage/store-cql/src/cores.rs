@@ -11,9 +11,17 @@ use store::contract::{CoreKey, StoreError};
 use uuid::Uuid;
 use wire::{NodeId, RegionId, ZoneId};
 
+use super::coalesce::Coalescer;
 use super::handle::Handle;
 use super::lease::retry_read;
 use super::routing::{self, Routing};
+
+/// The operations that the claimants of all shards of a lost region repeat.
+#[derive(Default)]
+pub(super) struct Revocations {
+    pub(super) reads: Coalescer<(ZoneId, RegionId), Result<Vec<CoreLease>, StoreError>>,
+    pub(super) writes: Coalescer<(CoreKey, Beat), Result<Cas, StoreError>>,
+}
 
 /// The selected columns of a core lease row.
 #[derive(DeserializeRow)]

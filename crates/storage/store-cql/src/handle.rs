@@ -1,6 +1,6 @@
 //! Implements the store contract with CQL statements.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -12,8 +12,8 @@ use scylla::statement::bound::BoundStatement;
 use scylla::statement::prepared::PreparedStatement;
 use scylla::value::CqlValue;
 use smol_str::SmolStr;
-use store::contract::ROWS_MAX;
 use store::contract::{Log, Mark, Marks, Purge, PurgeOutcome, Store, StoreError, StoredRows};
+use store::contract::{ROWS_MAX, ShardGroup};
 use tokio::try_join;
 use wire::limits::SLOTS_PER_CHUNK;
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
@@ -24,9 +24,6 @@ use super::outages::ReplicaSet;
 use super::routing::{self, Routing};
 use super::stamp::write_time;
 use super::statements::Statements;
-
-/// Number of shards whose fences share a partition, so that they can be read together.
-const SHARDS_PER_GROUP: u16 = 64;
 
 /// One region's store handle. See [`Scylla::store`].
 pub(super) struct Handle {
@@ -194,7 +191,7 @@ impl Log for Handle {
     async fn write_fence(&self, shard: ShardId, epoch: Epoch) -> Result<(), StoreError> {
         let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
-        let group = i32::from(shard.n / SHARDS_PER_GROUP);
+        let group = i32::from(shard.n / ShardGroup::SHARDS);
         // The write timestamp is the epoch, so the highest epoch wins regardless of arrival order.
         let epoch = self.signed(epoch.0)?;
         let values = (epoch, epoch, home, class, group, n);
@@ -205,7 +202,7 @@ impl Log for Handle {
     async fn fence(&self, shard: ShardId) -> Result<Epoch, StoreError> {
         let (routing, statements) = self.routing(shard)?;
         let (home, class, n) = shard_key(shard);
-        let group = i32::from(shard.n / SHARDS_PER_GROUP);
+        let group = i32::from(shard.n / ShardGroup::SHARDS);
         let found = self
             .scylla
             .row(&routing, self.bind(&statements.fence, &(home, class, group, n))?)
@@ -317,6 +314,23 @@ impl Handle {
         };
         Ok(found.map(position))
     }
+
+    /// Returns the `id` and position of all marks in a partition that have the kind of `like`.
+    async fn select_marks(
+        &self,
+        shard: ShardId,
+        like: &Mark,
+    ) -> Result<Vec<(SmolStr, Position)>, StoreError> {
+        let (routing, statements) = self.routing(shard)?;
+        let (home, class, n) = shard_key(shard);
+        let (kind, _) = mark_key(shard, like);
+        let statement = self.bind(&statements.marks, &(home, class, n, kind))?;
+        let found = self.scylla.rows(&routing, statement, usize::MAX).await?;
+        let mark = |(id, epoch, slot): (String, i64, i64)| {
+            (id.into(), Position { epoch: Epoch(unsigned(epoch)), slot: Slot(unsigned(slot)) })
+        };
+        Ok(found.into_iter().map(mark).collect())
+    }
 }
 
 #[boxed_async]
@@ -327,38 +341,50 @@ impl Marks for Handle {
         mark: &Mark,
         at: Position,
     ) -> Result<(), StoreError> {
-        self.update_mark(shard, mark_key(mark), at).await
+        self.update_mark(mark_partition(shard, mark), mark_key(shard, mark), at).await
     }
 
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError> {
-        self.select_mark(shard, mark_key(mark)).await
+        self.select_mark(mark_partition(shard, mark), mark_key(shard, mark)).await
+    }
+
+    async fn committed_marks(
+        &self,
+        group: ShardGroup,
+    ) -> Result<BTreeMap<ShardId, Position>, StoreError> {
+        let found = self.select_marks(group.first(), &Mark::Committed).await?;
+        let marks = found.into_iter().map(|(id, at)| {
+            let n =
+                id.parse().map_err(|_| self.corrupt(format!("{id:?} is not a shard number")))?;
+            Ok((ShardId { n, ..group.first() }, at))
+        });
+        marks.collect()
     }
 
     async fn cursors(&self, shard: ShardId) -> Result<Vec<(SmolStr, Position)>, StoreError> {
-        let (routing, statements) = self.routing(shard)?;
-        let (home, class, n) = shard_key(shard);
-        let (kind, _) = mark_key(&Mark::Consumer(SmolStr::default()));
-        let statement = self.bind(&statements.cursors, &(home, class, n, kind))?;
-        let found = self.scylla.rows(&routing, statement, usize::MAX).await?;
-        let cursor = |(name, epoch, slot): (String, i64, i64)| {
-            (name.into(), Position { epoch: Epoch(unsigned(epoch)), slot: Slot(unsigned(slot)) })
-        };
-        Ok(found.into_iter().map(cursor).collect())
+        self.select_marks(shard, &Mark::Consumer(SmolStr::default())).await
     }
 
     async fn write_fresh_as_of(
         &self,
-        shard: ShardId,
+        shards: &[ShardId],
         region: RegionId,
         as_of_ms: u64,
     ) -> Result<(), StoreError> {
-        let (routing, statements) = self.routing(shard)?;
-        let (home, class, n) = shard_key(shard);
         // The write timestamp is the freshness time, so the latest time wins regardless of arrival
         // order.
         let as_of_ms = self.signed(as_of_ms)?;
-        let values = (as_of_ms, as_of_ms, home, class, n, i32::from(region.0));
-        self.scylla.write(&routing, self.bind(&statements.write_fresh_as_of, &values)?).await
+        for group in shards.chunk_by(|a, b| ShardGroup::of(*a) == ShardGroup::of(*b)) {
+            let (routing, statements) = self.routing(group[0])?;
+            let mut writes = Writes::default();
+            for shard in group {
+                let mut row = vec![CqlValue::BigInt(as_of_ms); 2];
+                row.extend(freshness_key(*shard, region));
+                writes.add(Writes::one(&statements.write_fresh_as_of, row, 0));
+            }
+            self.scylla.write_batch(&routing, &writes).await?;
+        }
+        Ok(())
     }
 
     async fn fresh_as_of(
@@ -367,17 +393,28 @@ impl Marks for Handle {
         region: RegionId,
     ) -> Result<Option<u64>, StoreError> {
         let (routing, statements) = self.routing(shard)?;
-        let (home, class, n) = shard_key(shard);
-        let values = (home, class, n, i32::from(region.0));
+        let values = freshness_key(shard, region);
         let found = self.scylla.row(&routing, self.bind(&statements.fresh_as_of, &values)?).await?;
         Ok(found.map(|(as_of_ms,): (i64,)| unsigned(as_of_ms)))
     }
 }
 
-fn mark_key(mark: &Mark) -> MarkKey {
+fn freshness_key(shard: ShardId, region: RegionId) -> Vec<CqlValue> {
+    let [home, class, n] = shard_values(shard);
+    let group = CqlValue::Int((shard.n / ShardGroup::SHARDS).into());
+    vec![home, class, group, n, CqlValue::Int(region.0.into())]
+}
+
+/// The committed marks of a group are in the partition of its first shard, so that one read returns
+/// them all.
+fn mark_partition(shard: ShardId, mark: &Mark) -> ShardId {
+    if *mark == Mark::Committed { ShardGroup::of(shard).first() } else { shard }
+}
+
+fn mark_key(shard: ShardId, mark: &Mark) -> MarkKey {
     match mark {
         Mark::Checkpoint => (0, String::new()),
-        Mark::Committed => (1, String::new()),
+        Mark::Committed => (1, shard.n.to_string()),
         Mark::Consumer(name) => (2, name.to_string()),
         Mark::Follower(region) => (3, region.0.to_string()),
         Mark::Opening => (6, String::new()),

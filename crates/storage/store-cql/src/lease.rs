@@ -198,7 +198,11 @@ impl Leases for Handle {
         zone: ZoneId,
         region: RegionId,
     ) -> Result<Vec<CoreLease>, StoreError> {
-        self.serial_cores(zone, region).await
+        self.scylla
+            .revocations
+            .reads
+            .run((zone, region), Box::pin(self.serial_cores(zone, region)))
+            .await
     }
 
     async fn core_lease(&self, core: CoreKey) -> Result<Option<CoreLease>, StoreError> {
@@ -225,7 +229,11 @@ impl Leases for Handle {
     }
 
     async fn break_core(&self, core: CoreKey, beat: Beat) -> Result<Cas, StoreError> {
-        self.break_core_lease(core, beat).await
+        self.scylla
+            .revocations
+            .writes
+            .run((core, beat), Box::pin(self.break_core_lease(core, beat)))
+            .await
     }
 
     async fn key_record(&self, zone: ZoneId) -> Result<Option<Vec<u8>>, StoreError> {

@@ -50,6 +50,7 @@ mod admission;
 mod batch;
 mod bulk;
 mod call;
+mod coalesce;
 mod cores;
 mod failed_over;
 mod handle;
@@ -249,6 +250,7 @@ pub struct Scylla {
     profiles: Arc<Profiles>,
     admission: Arc<Admission>,
     open_batches: Arc<batch::OpenBatches>,
+    revocations: Arc<cores::Revocations>,
     outages: Arc<Outages>,
     sender_budgets: Arc<senders::Budgets>,
 }
@@ -276,6 +278,7 @@ impl Scylla {
             profiles: Arc::new(profiles),
             admission: Arc::new(admission),
             open_batches: Arc::default(),
+            revocations: Arc::default(),
             outages: Arc::default(),
             sender_budgets: Arc::default(),
         })

@@ -33,7 +33,7 @@ pub(super) struct Statements {
     pub(super) append: PreparedStatement,
     pub(super) read_log: PreparedStatement,
     pub(super) deletes: LogDeletes,
-    pub(super) cursors: PreparedStatement,
+    pub(super) marks: PreparedStatement,
     pub(super) write_mark: PreparedStatement,
     pub(super) mark: PreparedStatement,
     pub(super) write_fresh_as_of: PreparedStatement,
@@ -114,7 +114,7 @@ impl Statements {
             RowStatements::prepare(session, &format!("{z}.{table}"), partition).await
         };
         let mark = format!("{SHARD} AND kind = ? AND id = ?");
-        let fresh = format!("{SHARD} AND region = ?");
+        let fresh = format!("{FENCE} AND region = ?");
         Ok(Self {
             control: Control::prepare(session, &ctl).await?,
             write_fence: put("shard_fence", "epoch", FENCE).await?,
@@ -131,7 +131,7 @@ impl Statements {
             )
             .await?,
             deletes: LogDeletes::prepare(session, &z).await?,
-            cursors: get("shard_mark", "id, epoch, slot", &format!("{SHARD} AND kind = ?")).await?,
+            marks: get("shard_mark", "id, epoch, slot", &format!("{SHARD} AND kind = ?")).await?,
             write_mark: put("shard_mark", "epoch = ?, slot", &mark).await?,
             mark: get("shard_mark", "epoch, slot", &mark).await?,
             write_fresh_as_of: put("fresh_as_of", "as_of_ms", &fresh).await?,

@@ -237,6 +237,15 @@ pub(crate) fn key_record_key(zone: ZoneId) -> Vec<u8> {
     [&zone.0.to_be_bytes()[..], &[0, 0, 4]].concat()
 }
 
+/// Returns whether a key or key prefix belongs to a core lease or a freshness time.
+pub(crate) fn is_heartbeat(table: Table, key: &[u8]) -> bool {
+    match table {
+        Table::Lease => key.get(4) == Some(&2),
+        Table::Mark => key.get(size_of::<ShardPrefix>()) == Some(&4),
+        Table::Log | Table::Fence | Table::Projection => false,
+    }
+}
+
 /// Extracts the incarnation from the key of a core lease.
 pub(crate) fn core_incarnation(key: &[u8]) -> Option<Nonce> {
     Some(Nonce(u128::from_be_bytes(*key.get(5..)?.first_chunk()?)))

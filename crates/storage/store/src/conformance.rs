@@ -12,6 +12,7 @@ mod projections;
 mod regions;
 mod removals;
 mod residency;
+mod user_index;
 mod votes;
 
 use std::sync::Arc;
@@ -65,6 +66,7 @@ pub async fn suite(subject: &dyn Subject) {
     projections::cases(&fixture).await;
     dedupe::a_send_is_recorded_with_its_log_position(&fixture).await;
     floors::cases(&fixture).await;
+    user_index::the_buckets_of_a_user_are_listed_until_removed(&fixture).await;
     channels::cases(&fixture).await;
     removals::cases(&fixture).await;
     residency::cases(&fixture).await;

@@ -36,7 +36,7 @@ use wire::{Position, RegionId, ShardId, ZoneId};
 pub use self::bulk::{Bulk, ExportPage, ExportedRow};
 pub use self::leases::{CoreKey, Leases};
 pub use self::log::Log;
-pub use self::marks::{Mark, Marks};
+pub use self::marks::{Mark, Marks, ShardGroup};
 pub use self::projections::{
     ConversationRef, Followers, Heads, InboxLine, Projections, ReactionKey, ReactorPage, ScanPage,
 };
@@ -68,7 +68,7 @@ pub trait Store: Leases + Log + Marks + Projections + 'static {
     }
 
     /// Returns the highest [`Mark::Committed`] that has been written since the store was opened, or
-    /// `None` if other processes may write it too. It is only a hint for when to read the mark: the
+    /// `None` if this handle does not track it. It is only a hint for when to read the mark: the
     /// write may have failed or still be replicating, and a cancelled write is not reported.
     fn watch_committed(&self, _shard: ShardId) -> Option<watch::Receiver<Position>> {
         None

@@ -9,6 +9,7 @@
 //! DIR/<region>/z<id>.keys copy of a zone's wrapped keys (`spare_keys`)
 //! DIR/<region>/damaged/   data that recovery truncated or moved aside, if any
 //! DIR/r<id>.witness       copy of `commits`, which reveals a deleted or replaced directory (`lineage`)
+//! DIR/replicated          the commits up to which the replicas are equal (`replicated`)
 //! ```
 //!
 //! A region's directory holds only data of zones that include the region, and is accessible only to
@@ -20,7 +21,7 @@
 //! it once the shard's quorum has ([`crate::quorum`]). Killing the process at any moment loses no
 //! confirmed write. Truncated files and flipped bits are detected when the store is opened: every
 //! commit is numbered and checksummed (`journal`, `highwater`), and every table file's checksum is
-//! verified (`tables`). Every row also has a checksum, which is verified on each read. A replica
+//! verified (`tables`, `verifier`). Every row's checksum is verified on each read. A replica
 //! that has lost confirmed data is repaired from the other replicas if they are guaranteed to have
 //! that data. Otherwise opening fails with an error that explains the cause and the options
 //! ([`OpenError::Destroyed`], `rebuild`). If the operator accepts the loss, the zone continues
@@ -41,19 +42,24 @@ mod files;
 mod format;
 mod generation;
 mod health;
+mod heartbeats;
 mod highwater;
+mod hint;
 mod idle_flush;
 mod journal;
 mod lineage;
 mod linger;
 mod merge;
 mod migrations;
+mod purged;
 mod queue;
 mod rebuild;
+mod recent;
 mod recover;
 mod region_replica;
 mod removal;
 mod repair;
+mod replicated;
 mod report;
 mod residency;
 mod salvage;
@@ -63,6 +69,7 @@ mod startup;
 mod tables;
 mod target;
 mod trims;
+mod verifier;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -76,7 +83,8 @@ use wire::{Epoch, RegionId, ShardId, ZoneId};
 
 use self::engine::Sizes;
 use self::files::Files;
-use self::region_replica::{RegionReplica, Shared};
+use self::region_replica::{RegionReplica, Scope, Shared};
+use self::replicated::Replicated;
 use self::settle::LossyZone;
 use self::startup::Startup;
 use crate::cell::Table;
@@ -132,8 +140,8 @@ pub struct EmbeddedOptions {
     /// startup, which replays memtables from the journal. Takes effect when a table is created.
     /// Default: 12 MiB.
     pub memtable_bytes: u64,
-    /// Whether to read and verify every file before opening the store. This takes about one second
-    /// per gigabyte. Default: true.
+    /// Whether to verify the table files. The first opening after the machine has booted then takes
+    /// about one second per gigabyte. Default: true.
     pub verify: bool,
     /// Regions whose replicas may open even though they have lost acknowledged records. It applies
     /// only to [`Embedded::open`]; see [`OpenReport::unsettled`]. Default: none.
@@ -207,16 +215,15 @@ pub struct Embedded {
     unsettled: BTreeMap<ZoneId, Epoch>,
 }
 
-/// A request to repair a region's replica, with an optional channel that receives the number of
+/// A request to repair a region's replica in full, with a channel that receives the number of
 /// repaired rows.
 struct RepairRequest {
     region: RegionId,
-    done: Option<oneshot::Sender<u64>>,
+    done: oneshot::Sender<u64>,
 }
 
 impl Embedded {
-    /// Verifies all replicas, repairs them where necessary, and opens them. Blocks while all files
-    /// are read.
+    /// Verifies all replicas, repairs them where necessary, and opens them. Blocks until done.
     ///
     /// # Errors
     /// On [`OpenError`], no replica is open. If the files alone revealed the loss, the rejected
@@ -228,13 +235,19 @@ impl Embedded {
         let recovery = |(region, name)| recovery_of(&options, region, name);
         let regions = options.regions.iter().map(|(region, name)| (*region, name.as_str()));
         let recoveries: Vec<_> = regions.map(recovery).collect();
-        let startup = Startup::run(&recoveries, &options.accept_loss, options.accept_rollback)?;
+        let startup = Startup::run(&recoveries, &options.accept_loss, options.accept_rollback);
+        if matches!(startup, Err(OpenError::Io { .. })) {
+            // A rebuild may have met a decayed file in one of its sources.
+            recoveries.iter().for_each(|it| _ = verifier::reset(&it.files.store()));
+        }
+        let startup = startup?;
         let unsettled = startup.unsettled();
         let mut report =
             OpenReport { regions: Vec::new(), unsettled: unsettled.keys().copied().collect() };
         let clean = startup.opened.iter().all(|(_, opened)| opened.clean);
         let (repairs, requests) = mpsc::sync_channel(REPAIR_QUEUE_MAX);
-        let shared = Arc::new(Shared::new(options.clone()));
+        let replicated = Replicated::resume(&options.dir, &startup);
+        let shared = Arc::new(Shared::new(options.clone(), replicated));
         for (recovery, opened) in startup.opened {
             let replica = shared.replica(recovery.region).expect("both come from the options");
             report.regions.push(RegionReport {
@@ -243,21 +256,15 @@ impl Embedded {
                 checked_bytes: opened.checked_bytes,
                 findings: opened.findings.clone(),
             });
+            // After a crash, unsynced projections and progress marks and writes that were still
+            // being replicated may exist on only some replicas.
             replica.behind.store(!clean, Ordering::Release);
             replica.start(opened, shared.linger, |_| true).map_err(recovery.io("starting"))?;
         }
         shared.check_health();
         spawn_repairs(&shared, requests)?;
         let conditional = Arc::new(ConditionalWrites::new(startup.boot));
-        let this = Self { shared, conditional, repairs, unsettled };
-        if !clean {
-            // After a crash, unsynced projections and progress marks and writes that were still
-            // being replicated may exist on only some replicas.
-            for replica in this.shared.replicas() {
-                this.request_repair(replica.region, None);
-            }
-        }
-        Ok((Arc::new(this), report))
+        Ok((Arc::new(Self { shared, conditional, repairs, unsettled }), report))
     }
 
     /// Makes a zone of [`OpenReport::unsettled`] usable, and returns what is left of it. `store` is
@@ -371,7 +378,7 @@ impl Embedded {
             })??;
         }
         let (done, repaired) = oneshot::channel();
-        self.request_repair(region, Some(done));
+        self.request_repair(region, done);
         Ok(repaired.await.unwrap_or(0))
     }
 
@@ -406,7 +413,7 @@ impl Embedded {
         }
     }
 
-    fn request_repair(&self, region: RegionId, done: Option<oneshot::Sender<u64>>) {
+    fn request_repair(&self, region: RegionId, done: oneshot::Sender<u64>) {
         if self.repairs.try_send(RepairRequest { region, done }).is_err()
             && let Some(replica) = self.shared.replica(region)
         {
@@ -451,9 +458,10 @@ fn spawn_repairs(
 ) -> Result<(), OpenError> {
     let shared = Arc::downgrade(shared);
     let work = move || {
-        // Finish any removal that the last shutdown interrupted.
+        // Finish any removal or replication that the last shutdown interrupted.
         if let Some(shared) = shared.upgrade() {
             shared.remove_trimmed();
+            shared.repair_lagging();
         }
         let mut last_check = Instant::now();
         loop {
@@ -463,14 +471,13 @@ fn spawn_repairs(
                 shared.check_health();
                 shared.remove_trimmed();
                 shared.flush_idle();
+                shared.verify_tables();
+                shared.replicated.step(&shared);
                 last_check = Instant::now();
             }
             match request {
                 Ok(RepairRequest { region, done }) => {
-                    let count = shared.repair(region);
-                    if let Some(done) = done {
-                        let _ = done.send(count);
-                    }
+                    _ = done.send(shared.repair(region, Scope::All));
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => shared.repair_lagging(),
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,

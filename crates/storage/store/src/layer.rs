@@ -5,7 +5,7 @@
 //! layer overrides the methods that it wants to change, and [`Layered`] turns it into a [`Store`].
 //! Every forwarded operation passes through [`Layer::run`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
@@ -30,7 +30,7 @@ use wire::{
 
 use crate::contract::{
     CoreKey, Followers, InboxLine, Leases, Log, Mark, Marks, Projections, Purge, PurgeOutcome,
-    ReactionKey, ReactorPage, ScanPage, Store, StoreError, StoredRows,
+    ReactionKey, ReactorPage, ScanPage, ShardGroup, Store, StoreError, StoredRows,
 };
 use crate::metered::Metered;
 
@@ -59,7 +59,7 @@ impl<L: Layer> Store for Layered<L> {
     }
 
     fn watch_committed(&self, shard: ShardId) -> Option<watch::Receiver<Position>> {
-        self.0.below().watch_committed(shard)
+        self.0.watch_committed(shard)
     }
 
     fn purged_before(&self, shard: ShardId) -> Position {
@@ -98,6 +98,11 @@ macro_rules! layer {
             /// See [`Store::zone_keys`].
             fn zone_keys(&self, zone: ZoneId) -> Option<Arc<ZoneKeys>> {
                 self.below().zone_keys(zone)
+            }
+
+            /// See [`Store::watch_committed`].
+            fn watch_committed(&self, shard: ShardId) -> Option<watch::Receiver<Position>> {
+                self.below().watch_committed(shard)
             }
 
             /// Runs a forwarded operation.
@@ -175,8 +180,9 @@ layer! {
     Marks to below {
         fn write_mark(shard: ShardId, mark: ref & Mark, at: Position) -> ();
         fn mark(shard: ShardId, mark: ref & Mark) -> Option<Position>;
+        fn committed_marks(group: ShardGroup) -> BTreeMap<ShardId, Position>;
         fn cursors(shard: ShardId) -> Vec<(SmolStr, Position)>;
-        fn write_fresh_as_of(shard: ShardId, region: RegionId, as_of_ms: u64) -> ();
+        fn write_fresh_as_of(shards: ref & [ShardId], region: RegionId, as_of_ms: u64) -> ();
         fn fresh_as_of(shard: ShardId, region: RegionId) -> Option<u64>;
     }
     Projections to projections {
@@ -186,6 +192,7 @@ layer! {
         fn segment(id: ConversationId, segment: u8) -> LoadedSegment;
         fn scrub_mark(id: ConversationId) -> Option<ScrubMarkRow>;
         fn outline(id: ConversationId) -> LoadedConversation;
+        fn last_activity(id: ConversationId) -> LoadedConversation;
         fn first_seq(id: ConversationId) -> u64;
         fn zone_conversations(
             like: ShardId,

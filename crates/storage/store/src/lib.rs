@@ -36,7 +36,7 @@ mod row_keys;
 mod rows;
 mod trimmed;
 
-pub use contract::{Bulk, ExportPage, ExportedRow, Purge, PurgeOutcome, SettledLog};
+pub use contract::{Bulk, ExportPage, ExportedRow, Purge, PurgeOutcome, SettledLog, ShardGroup};
 pub use contract::{
     ConversationRef, CoreKey, Followers, Heads, InboxLine, Leases, Log, Mark, Marks, Projections,
     ReactionKey, ReactorPage, ScanPage, Store, StoreError,

@@ -84,10 +84,20 @@ impl Purges {
             logs: request.logs.iter().map(|log| (shard_key(log.shard), log.clone())).collect(),
             drops_removals: request.has_all_logs,
             has_seen_removal: false,
+            kept: Kept::default(),
             request: request.clone(),
             purges: Arc::clone(self),
         }
     }
+}
+
+/// The cells that a purge has kept, but a later one may drop.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Kept {
+    /// Whether there is a frame, a removal or an unreadable row.
+    pub(crate) has_remains: bool,
+    /// The time of the oldest dedupe row.
+    pub(crate) oldest_dedupe_ms: Option<u64>,
 }
 
 /// Selects the cells that survive one purge.
@@ -95,6 +105,7 @@ pub(crate) struct Filter {
     pub(crate) request: Purge,
     /// A store must clear this unless every replica has all removals on disk.
     pub(crate) drops_removals: bool,
+    pub(crate) kept: Kept,
     has_seen_removal: bool,
     logs: HashMap<Vec<u8>, SettledLog>,
     purges: Arc<Purges>,
@@ -110,7 +121,9 @@ impl Filter {
             Table::Log => {
                 let shard = key.get(..size_of::<cell::ShardPrefix>());
                 let log = shard.and_then(|shard| self.logs.get(shard));
-                !log.zip(log_position(key)).is_some_and(|(log, at)| log.is_void(at))
+                let is_kept = !log.zip(log_position(key)).is_some_and(|(log, at)| log.is_void(at));
+                self.kept.has_remains |= is_kept;
+                is_kept
             }
             Table::Projection => match cell::peek(key, value) {
                 Ok((_, [])) => {
@@ -118,11 +131,16 @@ impl Filter {
                     let is_unsettled = self.is_unsettled(key);
                     // Checked second, because the key may be evicted in between.
                     self.drops_removals = self.drops_removals && !self.has_evicted_unsettled();
-                    !self.drops_removals || is_unsettled
+                    let is_kept = !self.drops_removals || is_unsettled;
+                    self.kept.has_remains |= is_kept;
+                    is_kept
                 }
-                Ok((_, bytes)) => !self.is_expired(key, bytes),
+                Ok((_, bytes)) => self.keeps_row(key, bytes),
                 // Dropping a corrupt row would hide the damage from readers.
-                Err(_) => true,
+                Err(_) => {
+                    self.kept.has_remains = true;
+                    true
+                }
             },
         }
     }
@@ -155,21 +173,28 @@ impl Filter {
         self.logs.get(&shard_key(shard)).is_none_or(|log| slot >= log.end.slot)
     }
 
-    fn is_expired(&self, key: &[u8], bytes: &[u8]) -> bool {
-        let Purge { decrypt, now_ms, .. } = &self.request;
-        let value = dedupe_id(key).and_then(|id| decrypt(&id, Bytes::copy_from_slice(bytes)));
-        value.and_then(|value| DedupeRow::read(&value)).is_some_and(|it| !it.is_live(*now_ms))
+    /// Keeps every row except expired dedupe rows.
+    fn keeps_row(&mut self, key: &[u8], bytes: &[u8]) -> bool {
+        if row_keys::parse(key).is_none_or(|(_, kind, _)| kind != Kind::Dedupe) {
+            return true;
+        }
+        match self.decode::<DedupeRow>(key, bytes) {
+            Some(entry) if !entry.is_live(self.request.now_ms) => return false,
+            Some(entry) => {
+                let oldest_ms = self.kept.oldest_dedupe_ms.get_or_insert(entry.ts_ms);
+                *oldest_ms = entry.ts_ms.min(*oldest_ms);
+            }
+            None => self.kept.has_remains = true,
+        }
+        true
     }
-}
 
-/// Parses the cell key of a dedupe row. Returns `None` for other kinds.
-fn dedupe_id(key: &[u8]) -> Option<RowId> {
-    let (partition, kind, key) = row_keys::parse(key)?;
-    (kind == Kind::Dedupe).then(|| RowId {
-        partition,
-        kind,
-        key: ClusteringKey::Encoded(key.into()),
-    })
+    /// Decrypts and decodes a row of the purged zone.
+    pub(crate) fn decode<T: Projection>(&self, key: &[u8], bytes: &[u8]) -> Option<T::Read> {
+        let (partition, kind, key) = row_keys::parse(key)?;
+        let id = RowId { partition, kind, key: ClusteringKey::Encoded(key.into()) };
+        T::read(&(self.request.decrypt)(&id, Bytes::copy_from_slice(bytes))?)
+    }
 }
 
 #[cfg(test)]

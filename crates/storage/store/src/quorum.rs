@@ -124,6 +124,9 @@ pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
 
     fn read_strategy(&self) -> ReadStrategy;
 
+    /// Observes a write before any replica receives it.
+    fn track(&self, _write: &Arc<Write>) {}
+
     /// Starts a write immediately. Dropping the future does not cancel the write.
     fn write(
         &self,
@@ -143,6 +146,16 @@ pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
         table: Table,
         key: &[u8],
     ) -> Result<Option<Stored>, ReplicaError>;
+
+    /// Like [`Replicas::get`] for each of the keys, in one request. Unlike a scan, it does not
+    /// visit the overwritten versions of a key.
+    async fn get_all(
+        &self,
+        from: RegionId,
+        to: RegionId,
+        table: Table,
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<Option<Stored>>, ReplicaError>;
 
     async fn scan(
         &self,
@@ -233,11 +246,14 @@ impl<R: Replicas> Coordinator<R> {
             });
         }
         let write = Arc::new(write);
+        self.replicas.track(&write);
         let writes: Vec<_> =
             quorum.members.iter().map(|&to| self.replicas.write(self.region, to, &write)).collect();
         for &to in &quorum.async_replicas {
             self.replicas.replicate_async(self.region, to, &write);
         }
+        // From here on, the write exists only while a replica is waiting for it.
+        drop(write);
         let confirmed = await_quorum(writes, quorum.needed).await;
         if !self.replicas.is_open(self.region) {
             return Err(StoreError::Closed);

@@ -61,6 +61,7 @@ pub(crate) fn parse(cell_key: &[u8]) -> Option<(Partition, Kind, &[u8])> {
         | Kind::Follower
         | Kind::Handshake => bucket(key)?,
         Kind::Reactor | Kind::Mention => bucket(split_user(key)?.1)?,
+        Kind::UserIndex => Partition::Bucket(id, u64::from_be_bytes(*key.first_chunk()?)),
         Kind::Delivered => DeliveredRow::partition_of(id),
         Kind::Member
         | Kind::Role
@@ -97,6 +98,7 @@ pub(crate) fn parse(cell_key: &[u8]) -> Option<(Partition, Kind, &[u8])> {
         | Kind::Listed
         | Kind::Entry
         | Kind::Closed
+        | Kind::Split
         | Kind::NewestReply
         | Kind::UserThread
         | Kind::UserMention

@@ -155,8 +155,8 @@ impl<S: Rows> Projections for S {
             // A direct conversation can have rows before it is opened, if one user has blocked the
             // other.
             ConversationKind::Direct => kinds.extend([Kind::Pins, Kind::Block]),
-            ConversationKind::People => kinds.push(Kind::Listed),
-            ConversationKind::Registry => kinds.push(Kind::Entry),
+            ConversationKind::People => kinds.extend([Kind::Listed, Kind::Split]),
+            ConversationKind::Registry => kinds.extend([Kind::Entry, Kind::Split]),
             ConversationKind::User => kinds.extend([
                 Kind::Inbox,
                 Kind::Activity,
@@ -192,6 +192,10 @@ impl<S: Rows> Projections for S {
 
     async fn outline(&self, id: ConversationId) -> Result<LoadedConversation, StoreError> {
         load(self, id, &[Kind::Facts, Kind::Head]).await
+    }
+
+    async fn last_activity(&self, id: ConversationId) -> Result<LoadedConversation, StoreError> {
+        load(self, id, &[Kind::LastMessage, Kind::Home]).await
     }
 
     async fn first_seq(&self, id: ConversationId) -> Result<u64, StoreError> {

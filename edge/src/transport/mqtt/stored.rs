@@ -176,7 +176,7 @@ impl Entry {
     ) -> Result<(Vec<Stored>, bool), Refusal> {
         let query = Query::Entries { prefix: prefix.into(), after: after.map(Into::into), limit };
         match self.shared.route.query(self.stream, Some(self.session.actor.clone()), query).await? {
-            Answer::Entries { entries, has_more } => Ok((entries, has_more)),
+            Answer::Entries { entries, has_more, .. } => Ok((entries, has_more)),
             _ => Err(internal()),
         }
     }

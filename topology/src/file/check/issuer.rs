@@ -1,5 +1,7 @@
 //! Validates identity providers: `[[issuer]]` sections and their short form inside `[[tenant]]`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use config::{Diagnostics, Located};
 use wire::service::TENANT_ROLES;
 
@@ -50,8 +52,49 @@ pub(super) fn from_tenant(
     None
 }
 
-/// Validates an `[[issuer]]` and adds it to its tenant.
-pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagnostics) {
+/// The claims that the providers with one URL require. In the usual case, in which one claim
+/// distinguishes all of them, they need not be compared in pairs.
+#[derive(Default)]
+struct Required {
+    providers: usize,
+    /// For each claim, the number of providers that require it, and all their values.
+    claims: BTreeMap<String, (usize, BTreeSet<String>)>,
+}
+
+impl Required {
+    /// Adds a provider. Returns whether one claim distinguishes it from all earlier ones.
+    fn insert(&mut self, require: &ClaimValues) -> bool {
+        let mut is_distinct = self.providers == 0;
+        for (claim, values) in require {
+            let (count, used) = self.claims.entry(claim.clone()).or_default();
+            is_distinct |= *count == self.providers && !values.iter().any(|it| used.contains(it));
+            *count += 1;
+            used.extend(values.iter().cloned());
+        }
+        self.providers += 1;
+        is_distinct
+    }
+}
+
+/// Validates each `[[issuer]]` and adds it to its tenant.
+pub(super) fn add_all(all: Vec<sections::Issuer>, tenants: &mut [Tenant], errors: &Diagnostics) {
+    let positions = tenants.iter().map(|tenant| tenant.id.to_string()).zip(0..).collect();
+    let mut required = BTreeMap::<String, Required>::new();
+    for provider in tenants.iter().flat_map(|tenant| &tenant.providers) {
+        required.entry(provider.issuer.clone()).or_default().insert(&provider.require);
+    }
+    for raw in all {
+        add(raw, tenants, &positions, &mut required, errors);
+    }
+}
+
+fn add(
+    raw: sections::Issuer,
+    tenants: &mut [Tenant],
+    positions: &BTreeMap<String, usize>,
+    required: &mut BTreeMap<String, Required>,
+    errors: &Diagnostics,
+) {
     let (Some(url), Some(tenant)) = (&raw.url, &raw.tenant) else { return };
     check_not_reserved(url, errors);
     let recipient = recipient(&raw, url.line, errors);
@@ -67,7 +110,25 @@ pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagno
         roles: raw.roles.into_iter().flatten().map(|name| role(name, errors)).collect(),
         client: public_client(raw.client, raw.name.as_ref().unwrap_or(tenant), true, errors),
     };
-    for other in &*tenants {
+    if !required.entry(provider.issuer.clone()).or_default().insert(&provider.require) {
+        check_distinct(&provider, tenants, url.line, errors);
+    }
+    match positions.get(&tenant.value) {
+        Some(&index) => {
+            check_prefix(&provider, &tenants[index], url.line, errors);
+            tenants[index].providers.push(provider);
+        }
+        None => unknown_name("tenant", tenant, positions.keys(), errors),
+    }
+}
+
+fn check_distinct(
+    provider: &IdentityProvider,
+    tenants: &[Tenant],
+    line: usize,
+    errors: &Diagnostics,
+) {
+    for other in tenants {
         let mut same_issuer = other.providers.iter().filter(|it| it.issuer == provider.issuer);
         if same_issuer.any(|it| !are_disjoint(&it.require, &provider.require)) {
             let problem = format!(
@@ -76,16 +137,8 @@ pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagno
             );
             let hint = "delete a repeated entry, use another `url`, or make both issuers `require` \
                         different values of the same claim";
-            errors.add(url.line, problem, hint);
+            errors.add(line, problem, hint);
         }
-    }
-    let names: Vec<String> = tenants.iter().map(|tenant| tenant.id.to_string()).collect();
-    match names.iter().position(|name| *name == tenant.value) {
-        Some(index) => {
-            check_prefix(&provider, &tenants[index], url.line, errors);
-            tenants[index].providers.push(provider);
-        }
-        None => unknown_name("tenant", tenant, names.iter(), errors),
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) fn check(dir: &Path, world: &World) -> anyhow::Result<Option<Founding
     let mut replicas: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     replicas.retain(|path| path.join("format").is_file());
     replicas.sort();
-    let mut copies = Vec::new();
+    let mut copies = Vec::<StoredCopy>::new();
     for parent in std::iter::once(dir).chain(replicas.iter().map(PathBuf::as_path)) {
         let path = parent.join(FILE);
         let place = path.display().to_string();
@@ -32,7 +32,10 @@ pub(crate) fn check(dir: &Path, world: &World) -> anyhow::Result<Option<Founding
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             bytes => bytes.with_context(|| format!("cannot read {place}"))?,
         };
-        copies.push(StoredCopy { place, text: String::from_utf8_lossy(&bytes).into_owned() });
+        // With many tenants, decoding a copy takes a noticeable part of a start.
+        if copies.iter().all(|copy| copy.text.as_bytes() != bytes) {
+            copies.push(StoredCopy { place, text: String::from_utf8_lossy(&bytes).into_owned() });
+        }
     }
     ensure!(
         !copies.is_empty() || replicas.is_empty(),

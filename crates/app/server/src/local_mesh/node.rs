@@ -169,6 +169,7 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
     if resources.site.is_some() && resources.world.nodes().len() == 2 {
         mesh.timings = Timings::without_failover();
     }
+    mesh.timings.origin = Some(resources.timer_origin);
     let others = resources.world.nodes().into_iter().filter(|other| other != id);
     mesh.peers = others.map(|other| (other.clone(), resources.ports.mesh(&other))).collect();
     let component = match id.role {

@@ -38,6 +38,8 @@ pub(super) struct Resources {
     /// The founding record and the world with the changes since the start.
     pub(super) record: Writer,
     pub(super) ports: Ports,
+    /// See [`mesh::Timings::origin`].
+    pub(super) timer_origin: tokio::time::Instant,
     /// `None` for a demo.
     pub(super) site: Option<Arc<Site>>,
     /// The edge that serves the site. The others stay on loopback.
@@ -177,6 +179,7 @@ impl Resources {
             world_file: settings.world_file.map(Path::to_owned),
             founding,
             ports,
+            timer_origin: tokio::time::Instant::now(),
             verifier,
             site: settings.site.clone(),
             public_edge,

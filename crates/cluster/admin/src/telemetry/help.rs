@@ -197,7 +197,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_tenant_sends_total", Counter, Edge, &[("tenant", Tenants), ("outcome", Fixed(SEND_OUTCOMES))], "Attempts to send a message, by tenant"),
     ("hearth_tenant_sessions", Gauge, Edge, &[("tenant", Tenants)], "Open client sessions, by tenant"),
     ("hearth_terms_fenced_total", Counter, Core, &[], "Ownership terms that ended because another core claimed the shard"),
-    ("hearth_user_updates_dropped_total", Counter, Core, &[], "Block and directory updates that were rejected, for example by a full directory"),
+    ("hearth_user_updates_dropped_total", Counter, Core, &[], "Block and directory updates that were rejected"),
     ("hearth_vote_fallbacks_total", Counter, Core, &[], "Requests for votes that took a second round trip, because too few cores of other regions responded"),
     ("hearth_websocket_request_seconds", Histogram, Edge, &[("operation", Operations(&WEBSOCKET))], "Time to handle WebSocket frames from clients"),
     ("hearth_websocket_requests_total", Counter, Edge, &[("operation", Operations(&WEBSOCKET)), ("outcome", Fixed(OUTCOMES))], "WebSocket frames from clients"),

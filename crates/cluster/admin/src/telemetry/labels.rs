@@ -41,6 +41,7 @@ pub(super) const QUEUES: &[&str] = &[
     "core_receipts",
     "core_replica_reads",
     "core_stream_requests",
+    "core_tables",
     "core_votes",
     "edge_body_bytes",
     "edge_connections",

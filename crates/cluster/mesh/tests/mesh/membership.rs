@@ -1,6 +1,6 @@
 //! Membership as seen by each node.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::support::{KillableNode, Rig, node, wait_members, wait_membership};
 
@@ -140,5 +140,29 @@ async fn all_nodes_of_a_failed_region_are_declared_down() {
     for mesh in &nodes {
         wait_members(mesh, &all[..6]).await;
         println!("{} detected the region's failure after {:?}", mesh.node(), killed.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn aligned_timers_detect_a_crash_within_the_same_virtual_time() {
+    let all = ["r1/core/1", "r2/core/1", "r3/core/1"];
+    for phase_ms in (0..1_000).step_by(130) {
+        for origin in [None, Some(tokio::time::Instant::now())] {
+            let (rig, mut nodes) = (Rig::new(), Vec::new());
+            for name in all {
+                let mut options = rig.options(name, &Vec::from_iter(&nodes));
+                options.timings.origin = origin;
+                nodes.push(hearth_mesh::Mesh::start(options).unwrap());
+                tokio::time::sleep(Duration::from_millis(70)).await;
+            }
+            tokio::time::sleep(Duration::from_millis(5_000 + phase_ms)).await;
+            wait_members(&nodes[0], &all).await;
+            nodes[2].crash();
+            let crashed = tokio::time::Instant::now();
+            wait_members(&nodes[0], &all[..2]).await;
+            println!("aligned: {}, {:?}", origin.is_some(), crashed.elapsed());
+            // One check to see the last packet, four of silence, and the grace period.
+            assert!(crashed.elapsed() <= Duration::from_millis(1_410));
+        }
     }
 }

@@ -3,9 +3,10 @@
 //! may have been active since its last note and could therefore belong on the page.
 //!
 //! The caller reads the heads that [`Search::heads_to_read`] returns, passes the results to
-//! [`Search::record_head`], and repeats until no more heads are needed.
+//! [`Search::record_head`], and repeats until no more heads are needed. If it already knows the
+//! time of a last message, that replaces the bound from the note, which may be a day too high.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -34,9 +35,12 @@ pub struct Search {
     inbox: Arc<Inbox>,
     after: Option<InboxCursor>,
     limit: usize,
-    /// The last candidate examined. All candidates before it in inbox order are in `entries`, have
-    /// been requested, or are not on the page.
+    /// The last candidate examined. All candidates before it in inbox order are in `entries` or
+    /// `deferred`, have been requested, or are not on the page.
     scanned_to: Option<SortKey>,
+    /// Candidates at the known time of their last message. They are read before they enter the
+    /// page, because that message may not be committed yet.
+    deferred: BinaryHeap<SortKey>,
     /// The best candidates so far, up to one more than the page size. Each has its last message
     /// once that has been read.
     entries: BTreeMap<SortKey, Option<Option<LastMessage>>>,
@@ -51,12 +55,27 @@ impl Search {
     pub fn new(inbox: Arc<Inbox>, after: Option<InboxCursor>, limit: usize) -> Self {
         let entries = BTreeMap::new();
         let (scanned_to, wanted_max, new_notes) = (None, limit + 1, Vec::new());
-        Self { inbox, after, limit, scanned_to, entries, wanted_max, new_notes }
+        Self {
+            inbox,
+            after,
+            limit,
+            scanned_to,
+            deferred: BinaryHeap::new(),
+            entries,
+            wanted_max,
+            new_notes,
+        }
     }
 
     #[must_use]
     pub fn inbox(&self) -> &Inbox {
         &self.inbox
+    }
+
+    /// Returns the page size.
+    #[must_use]
+    pub fn limit(&self) -> usize {
+        self.limit
     }
 
     /// Returns the time of the snapshot being paged. Messages sequenced later do not affect the
@@ -67,20 +86,36 @@ impl Search {
     }
 
     /// Returns the conversations whose heads must be read next. The list is empty once the page is
-    /// complete.
-    pub fn heads_to_read(&mut self) -> Vec<ConversationId> {
+    /// complete. `known_ms` returns the time of a conversation's last message, if it is known.
+    pub fn heads_to_read(
+        &mut self,
+        mut known_ms: impl FnMut(&ConversationId) -> Option<u64>,
+    ) -> Vec<ConversationId> {
         let mut wanted = Vec::new();
         let inbox = self.inbox.clone();
         let before = self.scanned_to.map_or(Bound::Unbounded, Bound::Excluded);
-        for &candidate in inbox.by_latest.range((Bound::Unbounded, before)).rev() {
-            if wanted.len() == self.wanted_max || self.is_full_before(candidate) {
+        let mut noted = inbox.by_latest.range((Bound::Unbounded, before)).rev().peekable();
+        while let Some(&candidate) = noted.peek().copied().max(self.deferred.peek()) {
+            let is_deferred = self.deferred.peek() == Some(&candidate);
+            // Deferred candidates are in their exact order, so one page of them is enough.
+            let wanted_max = if is_deferred { self.limit + 1 } else { self.wanted_max };
+            if wanted.len() >= wanted_max || self.is_full_before(candidate) {
                 break;
             }
-            self.scanned_to = Some(candidate);
             let id = candidate.conversation;
-            match self.locate(id, &inbox.joins[&id]) {
+            if is_deferred {
+                self.deferred.pop();
+                wanted.push(id);
+                continue;
+            }
+            self.scanned_to = noted.next().copied();
+            let join = &inbox.joins[&id];
+            match self.locate(id, join) {
                 SortPosition::At(key) => self.put(key, None),
-                SortPosition::Unknown => wanted.push(id),
+                SortPosition::Unknown => match known_ms(&id) {
+                    Some(ts_ms) => self.defer_join(id, join, ts_ms),
+                    None => wanted.push(id),
+                },
                 SortPosition::OffPage => {}
             }
         }
@@ -90,6 +125,24 @@ impl Search {
         }
         self.wanted_max = (self.wanted_max * 2).min(WANTED_MAX);
         wanted
+    }
+
+    /// Takes back a requested head, now that the time of its last message is known. It is requested
+    /// again if the page needs it.
+    pub fn defer(&mut self, id: ConversationId, ts_ms: u64) {
+        let inbox = self.inbox.clone();
+        if let Some(join) = inbox.get(&id) {
+            self.defer_join(id, join, ts_ms);
+        }
+    }
+
+    fn defer_join(&mut self, id: ConversationId, join: &Join, ts_ms: u64) {
+        // A note can arrive before the announcement of its message.
+        let ts_ms = ts_ms.max(join.last.map_or(0, |last| last.ts_ms));
+        let key = self.inbox.key(id, ts_ms.max(join.joined_ms));
+        if ts_ms > self.as_of_ms() || self.is_after_cursor(key) {
+            self.deferred.push(key);
+        }
     }
 
     /// Returns whether a full page plus one entry has been found, and all of those entries precede

@@ -8,7 +8,7 @@ use super::{
     ActivityRow, BlockRow, ClosedRow, ConfiguredRow, ConsentRow, EntryRow, FactsRow, FloorRow,
     HeadRow, HomeRow, InboxRow, InviteRow, Kind, LastMessageRow, ListedRow, MemberRow,
     MlsDeviceRow, MlsGroupRow, PinsRow, ProfileRow, Projection, RestrictionRow, RoleRow,
-    SettingRow, UserMentionRow, UserThreadRow,
+    SettingRow, SplitRow, UserMentionRow, UserThreadRow,
 };
 use crate::moving::Location;
 use crate::shard::Starts;
@@ -55,6 +55,8 @@ pub struct LoadedConversation {
     pub listed: Vec<ListedRow>,
     /// The table entries of a registry or user stream.
     pub entries: Vec<EntryRow>,
+    /// Present if this part of a table or a directory has split.
+    pub split: Option<SplitRow>,
     /// The MLS group of an encrypted conversation.
     pub mls_group: Option<MlsGroupRow>,
     /// Its devices, including former ones.
@@ -89,6 +91,7 @@ impl LoadedConversation {
             Kind::Configured => self.configured.push(ConfiguredRow::read(value)?),
             Kind::Listed => self.listed.push(ListedRow::read(value)?),
             Kind::Entry => self.entries.push(EntryRow::read(value)?),
+            Kind::Split => self.split = Some(SplitRow::read(value)?),
             Kind::MlsGroup => self.mls_group = Some(MlsGroupRow::read(value)?),
             Kind::MlsDevice => self.mls_devices.push(MlsDeviceRow::read(value)?),
             Kind::Message
@@ -112,6 +115,7 @@ impl LoadedConversation {
             | Kind::LastDeleted
             | Kind::LastReply
             | Kind::DeletedReply
+            | Kind::UserIndex
             | Kind::Mention => {}
         }
         Some(())
@@ -166,6 +170,7 @@ impl LoadedConversation {
             self.placement.as_ref().map(|row| row.at),
             self.pins.as_ref().map(|row| row.at),
             self.floor.map(|row| row.at),
+            self.split.map(|row| row.at),
             self.profile.as_ref().map(|row| row.at),
             self.mls_group.as_ref().map(|row| row.at),
         ];

@@ -96,12 +96,14 @@ pub enum Kind {
     ReactorIndex = 114,
     Floor = 115,
     ScrubMark = 116,
+    UserIndex = 117,
     Profile = 120,
     Block = 121,
     Configured = 122,
     Listed = 123,
     Entry = 124,
     Closed = 125,
+    Split = 126,
     MlsGroup = 130,
     MlsDevice = 131,
     Handshake = 132,
@@ -112,7 +114,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 48] = [
         Self::Facts,
         Self::Head,
         Self::LastMessage,
@@ -146,12 +148,14 @@ impl Kind {
         Self::ReactorIndex,
         Self::Floor,
         Self::ScrubMark,
+        Self::UserIndex,
         Self::Profile,
         Self::Block,
         Self::Configured,
         Self::Listed,
         Self::Entry,
         Self::Closed,
+        Self::Split,
         Self::MlsGroup,
         Self::MlsDevice,
         Self::Handshake,
@@ -206,6 +210,7 @@ impl Kind {
             | Self::Pins
             | Self::Floor
             | Self::ScrubMark
+            | Self::UserIndex
             | Self::Invite
             | Self::Restriction
             | Self::ReactorIndex
@@ -217,6 +222,7 @@ impl Kind {
             | Self::Configured
             | Self::Listed
             | Self::Closed
+            | Self::Split
             | Self::MlsGroup
             | Self::MlsDevice
             | Self::Handshake
@@ -240,6 +246,7 @@ impl Kind {
             | Self::LastDeleted
             | Self::NewestReply
             | Self::Closed
+            | Self::Split
             | Self::MlsGroup
             | Self::Profile => true,
             Self::Member
@@ -261,6 +268,7 @@ impl Kind {
             | Self::LastReply
             | Self::DeletedReply
             | Self::Setting
+            | Self::UserIndex
             | Self::Invite
             | Self::Restriction
             | Self::ReactorIndex
@@ -296,7 +304,7 @@ impl Partition {
     /// gaps.
     #[must_use]
     pub fn bucket(conversation: ConversationId, n: u64) -> Self {
-        Self::Bucket(conversation, n.saturating_sub(1) / SEQS_PER_BUCKET)
+        Self::Bucket(conversation, bucket_of(n))
     }
 
     /// Returns the partition of one segment of a channel's members.
@@ -318,14 +326,13 @@ impl Partition {
     /// Returns the first number in the bucket that contains `n`.
     #[must_use]
     pub fn first_of_bucket(n: u64) -> u64 {
-        n.saturating_sub(1) / SEQS_PER_BUCKET * SEQS_PER_BUCKET + 1
+        bucket_of(n) * SEQS_PER_BUCKET + 1
     }
 
     /// Returns the last number in the bucket that contains `n`.
     #[must_use]
     pub fn last_of_bucket(n: u64) -> u64 {
-        let bucket = n.saturating_sub(1) / SEQS_PER_BUCKET;
-        (bucket + 1).saturating_mul(SEQS_PER_BUCKET)
+        (bucket_of(n) + 1).saturating_mul(SEQS_PER_BUCKET)
     }
 
     #[must_use]
@@ -334,6 +341,11 @@ impl Partition {
             Self::Conversation(id) | Self::Bucket(id, _) | Self::Sender(id, _) => *id,
         }
     }
+}
+
+/// Returns the number of the bucket that contains a seq or `ver`.
+pub(crate) fn bucket_of(n: u64) -> u64 {
+    n.saturating_sub(1) / SEQS_PER_BUCKET
 }
 
 /// Identifies and orders a row among the rows of its kind in a partition.

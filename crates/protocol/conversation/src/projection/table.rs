@@ -25,3 +25,23 @@ impl WholeRow for EntryRow {
         ClusteringKey::Name(self.stored.key.clone())
     }
 }
+
+/// Marks a part of a table or a directory that has split.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SplitRow {
+    pub conversation: ConversationId,
+    /// See [`HeadRow::at`](super::HeadRow::at).
+    pub at: Position,
+}
+
+impl WholeRow for SplitRow {
+    const KIND: Kind = Kind::Split;
+
+    fn partition(&self) -> Partition {
+        Partition::Conversation(self.conversation)
+    }
+
+    fn key(&self) -> ClusteringKey {
+        ClusteringKey::Only
+    }
+}

@@ -244,6 +244,11 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     ]
 }
 
+fn split() -> LogFrame {
+    let split = wire::change::Split { next: wire::Part(3) };
+    frame(ConversationKind::Registry, vec![Event::Table(TableEvent::Split(split))])
+}
+
 fn mention_in_thread() -> LogFrame {
     use wire::change::{Mentioned, ThreadChanged, ThreadState};
     let conversation = id(ConversationKind::Group);
@@ -318,11 +323,14 @@ fn the_row_encoding_matches_the_golden_file() {
     // The scrubber writes this row directly.
     let conversation = frames()[0].1.changes[0].conversation;
     let mark = ScrubMarkRow { conversation, ver: 7, at: Position::default() };
+    let mut indexed = frame(ConversationKind::Group, vec![message(1, Body::Text("x".into()))]);
+    indexed.changes = vec![Change { ver: 200_000, ..(*indexed.changes[0]).clone() }.into()];
+    let index = ("index", user_index::all_rows(&[indexed]));
     let projected = frames()
         .into_iter()
-        .chain([commit, ("mention-in-thread", mention_in_thread())])
+        .chain([commit, ("mention-in-thread", mention_in_thread()), ("split", split())])
         .map(|(name, frame)| (name, project(&frame)));
-    for (name, rows) in projected.chain([("mark", vec![StampedRow::new(&mark, mark.at)])]) {
+    for (name, rows) in projected.chain([("mark", vec![StampedRow::new(&mark, mark.at)]), index]) {
         for StampedRow { id, value, .. } in rows {
             kinds.push(id.kind);
             let key = hex(&id.key.to_bytes());

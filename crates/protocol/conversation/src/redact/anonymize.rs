@@ -28,19 +28,54 @@ pub(crate) fn remove_user(event: &mut Event, ver: u64, user: &UserId) {
     Anonymizer::new(user).event(event, ver);
 }
 
+/// Returns every user whose erasure would change the event. The rules that replace an id also
+/// supply this list, so the index by user cannot miss a field.
+pub(crate) fn named_users(event: &Event) -> Vec<UserId> {
+    let erased = UserId::erased();
+    let mut anonymizer = Anonymizer { compared: Some(Vec::new()), ..Anonymizer::new(&erased) };
+    anonymizer.event(&mut event.clone(), 0);
+    anonymizer.compared.unwrap_or_default()
+}
+
+/// Like [`named_users`] for a message, without copying it.
+pub(crate) fn users_of_message(message: &Message) -> impl Iterator<Item = &UserId> {
+    let Message {
+        sender,
+        draft,
+        revision,
+        seq: _,
+        device: _,
+        unknown: _,
+        recovered: _,
+        reply_no: _,
+        withheld_from: _,
+    } = message;
+    std::iter::once(sender).chain(&draft.mentions).chain(revision.as_ref().map(|it| &it.by))
+}
+
 pub(crate) struct Anonymizer<'a> {
     pub(crate) user: &'a UserId,
     replaced: u32,
+    /// If set, collects every id in the event.
+    compared: Option<Vec<UserId>>,
 }
 
 impl<'a> Anonymizer<'a> {
     pub(crate) fn new(user: &'a UserId) -> Self {
-        Self { user, replaced: 0 }
+        Self { user, replaced: 0, compared: None }
+    }
+
+    /// Every id in an event must pass through this.
+    fn is_user(&mut self, id: &UserId) -> bool {
+        if let Some(compared) = &mut self.compared {
+            compared.push(id.clone());
+        }
+        id == self.user
     }
 
     /// Replaces the id if it is the user's, and returns whether it was.
     pub(crate) fn id(&mut self, id: &mut UserId) -> bool {
-        let is_user = id == self.user;
+        let is_user = self.is_user(id);
         if is_user {
             *id = UserId::erased();
             self.replaced += 1;
@@ -79,17 +114,17 @@ impl<'a> Anonymizer<'a> {
                 invites.iter_mut().for_each(|invite| _ = self.id(&mut invite.by));
             }
             Event::Followed(followed) => {
-                if followed.user == *self.user {
+                if self.is_user(&followed.user) {
                     *event = Event::Scrubbed(Scrubbed::default());
                 }
             }
             Event::Blocked(blocked) => {
-                if [&blocked.by, &blocked.user].contains(&self.user) {
+                if self.is_user(&blocked.by) || self.is_user(&blocked.user) {
                     *event = Event::Scrubbed(Scrubbed::default());
                 }
             }
             Event::Table(TableEvent::Listed(listed)) => {
-                if listed.user == *self.user {
+                if self.is_user(&listed.user) {
                     *event = Event::Scrubbed(Scrubbed::default());
                 }
             }
@@ -104,7 +139,7 @@ impl<'a> Anonymizer<'a> {
                 | UserEvent::ProfileChanged(_)
                 | UserEvent::Configured(_),
             )
-            | Event::Table(TableEvent::Stored(_)) => {}
+            | Event::Table(TableEvent::Stored(_) | TableEvent::Split(_)) => {}
             // The stored form of these names no user.
             Event::MovedOut(_)
             | Event::MovedIn(_)

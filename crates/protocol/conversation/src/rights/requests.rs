@@ -135,6 +135,7 @@ impl Action {
         Some(match query {
             Query::History { .. }
             | Query::Changes { .. }
+            | Query::ChangesOf { .. }
             | Query::Thread { .. }
             | Query::Receipts { .. }
             | Query::Reactors { .. }

@@ -109,7 +109,7 @@ impl Plan<'_> {
             Event::Created(created) => created.name.clone_from(&horizon.name),
             Event::SettingsChanged(it) => replace_content(&mut it.settings, &horizon.settings),
             Event::Message(message) if message.seq < first_seq => {
-                self.on_expired(message.seq);
+                self.on_expired(message.seq, change.ver);
                 self.touch(message.draft.thread.unwrap_or(message.seq));
                 return Event::expired_message(message.seq);
             }
@@ -159,10 +159,12 @@ impl Plan<'_> {
                 TableEvent::Stored(stored) if self.is_obsolete_write(stored) => {
                     return trace_of(change);
                 }
-                TableEvent::Listed(_) | TableEvent::Stored(_) => {}
+                TableEvent::Listed(_) | TableEvent::Stored(_) | TableEvent::Split(_) => {}
             },
             // An interrupted scrub may have left the message's rows.
-            Event::Unknown(_) => change.event.expired_seq().map_or((), |seq| self.on_expired(seq)),
+            Event::Unknown(_) => {
+                change.event.expired_seq().map_or((), |seq| self.on_expired(seq, change.ver))
+            }
             // These are current, or contain nothing that can be superseded.
             Event::Message(_)
             | Event::Pinned(_)
@@ -191,9 +193,10 @@ impl Plan<'_> {
         revision.is_some_and(|it| it.deleted && it.ts_ms <= self.horizon.ts_ms)
     }
 
-    fn on_expired(&mut self, seq: u64) {
+    fn on_expired(&mut self, seq: u64, ver: u64) {
         if seq < self.cursor.first_seq {
             self.cursor.expired_seq.get_or_insert(seq);
+            self.cursor.selection.expired_ver = ver;
             self.touch(seq);
         }
     }
@@ -290,7 +293,7 @@ fn without_anything(event: &Event) -> Event {
             | UserEvent::Mentioned(_),
         )
         | Event::User(UserEvent::ProfileChanged(_) | UserEvent::Configured(_))
-        | Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_))
+        | Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_) | TableEvent::Split(_))
         | Event::Unknown(_) => blank(),
     }
 }

@@ -6,7 +6,7 @@ use wire::change::{Change, Event, HandshakePart, MlsAction, MlsChanged};
 use wire::command::ScrubTarget;
 
 use super::Plan;
-use crate::projection::HandshakeRow;
+use crate::projection::{HandshakeRow, IndexedPart, RowId, UserIndexRow, bucket_of};
 use crate::redact::mls::has_credential;
 
 /// Returns the `ver` of the commit whose GroupInfo this change supersedes.
@@ -41,6 +41,10 @@ impl Plan<'_> {
         ];
         for (part, _) in parts.into_iter().filter(|(_, is_removed)| *is_removed) {
             self.remove(HandshakeRow::id(change.conversation, change.ver, part));
+        }
+        if group_info && UserIndexRow::covers(change.conversation, change.ver) {
+            let (part, bucket) = (IndexedPart::GroupInfo(change.ver), bucket_of(change.ver));
+            self.remove(RowId::of(&UserIndexRow::shared(change.conversation, part, bucket)));
         }
     }
 }

@@ -8,7 +8,7 @@ use wire::command::ScrubTarget;
 use wire::limits::LOG_FRAME_BYTES;
 use wire::{Position, UserId};
 
-use super::{Cursor, Horizon, PAGE_ROWS, Page, Scrub, Stage};
+use super::{Cursor, Horizon, PAGE_ROWS, Page, Pass, Scrub, Stage};
 use crate::moving::DecisionContext;
 use crate::projection::{Projection, RowId, StampedRow};
 use crate::shard::Starts;
@@ -60,22 +60,21 @@ impl<'a> Plan<'a> {
 
     /// Returns the event to commit, if any, and the next cursor unless the scrub is complete.
     pub(crate) fn decide(mut self) -> (Option<Scrubbed>, Option<Cursor>) {
+        let is_lookup = self.start_lookup();
         self.cursor.stage = match self.scrub.cursor.stage {
-            Stage::Changes(after) => match self.walk_changes(after) {
+            Stage::Changes(_) => match self.walk_changes() {
                 Some(after) => Stage::Changes(after),
                 None => self.end_changes(),
             },
-            Stage::Revocations(after) => {
-                self.walk_changes(after).map_or(FIRST_ROWS, Stage::Revocations)
+            Stage::Revocations(_) => self.walk_changes().map_or(FIRST_ROWS, Stage::Revocations),
+            Stage::Rows { pass, query, .. } => {
+                self.walk_rows(pass, query).unwrap_or_else(|| self.end_rows(pass))
             }
-            Stage::Rows { query, .. } => self.walk_rows(query).unwrap_or_else(|| {
-                self.require_head();
-                Stage::Confirm
-            }),
             Stage::Confirm => Stage::Confirm,
         };
-        let is_complete =
-            self.cursor.stage == Stage::Confirm && self.cursor.required_ver <= self.horizon.ver;
+        let is_complete = self.cursor.stage == Stage::Confirm
+            && self.cursor.required_ver <= self.horizon.ver
+            && !self.cursor.selection.is_outdated;
         let scrubbed = Scrubbed {
             user: self.scrub.user().cloned(),
             messages: self.messages.into_values().collect(),
@@ -83,11 +82,12 @@ impl<'a> Plan<'a> {
             anonymized: self.anonymized,
             ..Scrubbed::default()
         };
-        ((self.bytes > 0).then_some(scrubbed), (!is_complete).then_some(self.cursor))
+        ((self.bytes > 0 || is_lookup).then_some(scrubbed), (!is_complete).then_some(self.cursor))
     }
 
     /// Returns the `ver` after which to continue, or `None` after the last change.
-    fn walk_changes(&mut self, mut after: u64) -> Option<u64> {
+    fn walk_changes(&mut self) -> Option<u64> {
+        let (mut after, _) = self.scrub.changes();
         for entry in &self.page.entries {
             if self.bytes >= STEP_BYTES {
                 break;
@@ -95,7 +95,7 @@ impl<'a> Plan<'a> {
             self.forget_change(entry);
             after += 1;
         }
-        (after < self.scrub.last_ver()).then_some(after)
+        (self.scrub.skip_from(after) < self.scrub.last_ver()).then_some(after)
     }
 
     fn end_changes(&mut self) -> Stage {
@@ -108,25 +108,39 @@ impl<'a> Plan<'a> {
         self.cursor.deferred_ver.map_or(FIRST_ROWS, |ver| Stage::Revocations(ver - 1))
     }
 
+    fn end_rows(&mut self, pass: Pass) -> Stage {
+        match pass {
+            Pass::Lookup => Stage::Changes(0),
+            Pass::Content if self.scrub.has_query(Pass::Index, 0) => Stage::first(Pass::Index),
+            Pass::Content | Pass::Index => {
+                self.require_head();
+                Stage::Confirm
+            }
+        }
+    }
+
     /// Makes the next step wait until every region has this one.
     fn require_head(&mut self) {
         self.cursor.required_ver = self.scrub.head_ver + u64::from(self.bytes > 0);
     }
 
     /// Returns where to continue, or `None` after the last query.
-    fn walk_rows(&mut self, mut query: usize) -> Option<Stage> {
+    fn walk_rows(&mut self, pass: Pass, mut query: usize) -> Option<Stage> {
         for (read, rows) in self.scrub.queries().iter().zip(&self.page.rows) {
             let is_paged = read.is_paged();
             for (index, row) in rows.iter().enumerate() {
-                self.forget_row(row);
+                match pass {
+                    Pass::Lookup => self.select(row),
+                    Pass::Content | Pass::Index => self.forget_row(row),
+                }
                 if self.bytes >= STEP_BYTES || (is_paged && index + 1 == PAGE_ROWS) {
                     let from = [row.id.key.to_bytes(), vec![0]].concat();
-                    return Some(Stage::Rows { query, from });
+                    return Some(Stage::Rows { pass, query, from });
                 }
             }
             query += 1;
         }
-        self.scrub.has_query(query).then(|| Stage::Rows { query, from: Vec::new() })
+        self.scrub.has_query(pass, query).then(|| Stage::Rows { pass, query, from: Vec::new() })
     }
 
     pub(super) fn put<T: Projection>(&mut self, row: &T) {
@@ -151,4 +165,4 @@ impl<'a> Plan<'a> {
     }
 }
 
-const FIRST_ROWS: Stage = Stage::Rows { query: 0, from: Vec::new() };
+const FIRST_ROWS: Stage = Stage::Rows { pass: Pass::Content, query: 0, from: Vec::new() };

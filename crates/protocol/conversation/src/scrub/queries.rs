@@ -4,7 +4,7 @@ use wire::command::ScrubTarget;
 use wire::limits::{CHANNEL_SEGMENTS, SEQS_PER_BUCKET};
 use wire::{ConversationId, ConversationKind, Durability, UserId};
 
-use super::{Scrub, Stage};
+use super::{Pass, Scrub, Stage};
 use crate::projection::{ClusteringKey, DeliveredRow, Kind, Partition, RowId};
 
 /// Maximum number of queries per step.
@@ -48,7 +48,7 @@ enum Layout {
     BySeq,
     /// In the bucket of a message, with a user as key prefix.
     ByUser,
-    /// Found by walking the changes.
+    /// Found by walking the changes, or by a pass of their own.
     Walked,
 }
 
@@ -69,6 +69,7 @@ fn layout(kind: Kind) -> Layout {
         | Kind::LastDeleted
         | Kind::Setting
         | Kind::Pins
+        | Kind::Split
         | Kind::Profile
         | Kind::Activity
         | Kind::Consent
@@ -92,7 +93,7 @@ fn layout(kind: Kind) -> Layout {
         | Kind::Follower
         | Kind::DeletedReply => Layout::BySeq,
         Kind::Mention | Kind::Reactor => Layout::ByUser,
-        Kind::Change | Kind::Dedupe | Kind::Handshake => Layout::Walked,
+        Kind::Change | Kind::Dedupe | Kind::Handshake | Kind::UserIndex => Layout::Walked,
     }
 }
 
@@ -100,9 +101,9 @@ impl Scrub {
     /// Returns the queries of this step.
     #[must_use]
     pub fn queries(&self) -> Vec<RowQuery> {
-        let Stage::Rows { query, from } = &self.cursor.stage else { return Vec::new() };
+        let Stage::Rows { pass, query, from } = &self.cursor.stage else { return Vec::new() };
         let mut queries: Vec<RowQuery> =
-            self.all_queries().skip(*query).take(STEP_QUERIES).collect();
+            self.all_queries(*pass).skip(*query).take(STEP_QUERIES).collect();
         // Other queries are simply repeated. Rows that are already scrubbed cause no writes.
         if let Some(RowQuery::Range { keys: [start, _], .. }) = queries.first_mut()
             && *start < *from
@@ -112,16 +113,23 @@ impl Scrub {
         queries
     }
 
-    pub(super) fn has_query(&self, index: usize) -> bool {
-        self.all_queries().nth(index).is_some()
+    pub(super) fn has_query(&self, pass: Pass, index: usize) -> bool {
+        self.all_queries(pass).nth(index).is_some()
+    }
+
+    fn all_queries(&self, pass: Pass) -> Box<dyn Iterator<Item = RowQuery> + '_> {
+        match pass {
+            Pass::Lookup => Box::new(self.lookup_queries().into_iter()),
+            Pass::Content => Box::new(self.content_queries()),
+            Pass::Index => Box::new(self.index_queries().into_iter()),
+        }
     }
 
     /// The buckets come last, so that indexes stay valid while the conversation grows.
-    fn all_queries(&self) -> impl Iterator<Item = RowQuery> {
+    fn content_queries(&self) -> impl Iterator<Item = RowQuery> {
         let fixed = Kind::ALL.into_iter().flat_map(|kind| self.fixed_queries(kind));
         let sends = self.user().map(|user| RowQuery::Sends(self.id, user.clone()));
-        // Rows from the lost side of a fork may lie beyond the head.
-        let margin = if self.may_fork() { SEQS_PER_BUCKET } else { 0 };
+        let margin = self.margin();
         let seqs = match self.target {
             ScrubTarget::Contributions(_) => None,
             ScrubTarget::User(_) => Some((1, self.head_seq + margin)),
@@ -132,7 +140,7 @@ impl Scrub {
         let buckets = seqs.filter(|_| self.id.kind.is_chat()).into_iter().flat_map(|(from, to)| {
             (Partition::first_of_bucket(from)..=to).step_by(SEQS_PER_BUCKET as usize)
         });
-        let bucketed = buckets.flat_map(move |seq| {
+        let bucketed = buckets.filter(|seq| self.reads_rows_at(*seq)).flat_map(move |seq| {
             // Threads come first, because they need their roots before those are removed.
             let others = Kind::ALL.into_iter().filter(|kind| *kind != Kind::Thread);
             let kinds = std::iter::once(Kind::Thread).chain(others);
@@ -141,7 +149,12 @@ impl Scrub {
         fixed.chain(sends).chain(self.beyond_head()).chain(self.handshakes()).chain(bucketed)
     }
 
-    fn may_fork(&self) -> bool {
+    /// Returns how far beyond the head the rows from the lost side of a fork may lie.
+    pub(super) fn margin(&self) -> u64 {
+        if self.may_fork() { SEQS_PER_BUCKET } else { 0 }
+    }
+
+    pub(super) fn may_fork(&self) -> bool {
         self.id.shard.durability == Durability::Region
     }
 
@@ -232,7 +245,7 @@ impl Scrub {
     }
 }
 
-fn with_prefix(kind: Kind, bucket: Partition, prefix: &[u8]) -> RowQuery {
+pub(super) fn with_prefix(kind: Kind, bucket: Partition, prefix: &[u8]) -> RowQuery {
     RowQuery::Range { kind, bucket, keys: [prefix.to_vec(), end_of(prefix)] }
 }
 

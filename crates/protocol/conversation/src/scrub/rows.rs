@@ -8,7 +8,7 @@ use crate::projection::{
     ClusteringKey, DedupeRow, EntryRow, FactsRow, FollowerRow, HandshakeRow, InboxRow, InviteRow,
     Kind, MemberRow, MentionRow, MessageRow, MlsDeviceRow, Partition, PreviewRow, ReactorIndexRow,
     ReactorRow, ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, ThreadRow, WholeRow,
-    stamp_of_receipt,
+    bucket_of, stamp_of_receipt,
 };
 use crate::redact::anonymize::Anonymizer;
 
@@ -76,6 +76,7 @@ impl Plan<'_> {
             }
             Kind::Mention if user.is_none() => self.remove_ended_mention(row),
             Kind::Follower => self.remove_ended_follower(row),
+            Kind::UserIndex => self.forget_index_row(row),
             Kind::Reactor => self.remove_with_index(row),
             // A thread stays open after its root has expired.
             Kind::Thread if self.has_unexpired_reply(row) => self.keep_author_as_follower(row),
@@ -108,6 +109,7 @@ impl Plan<'_> {
             | Kind::LastDeleted
             | Kind::Setting
             | Kind::Pins
+            | Kind::Split
             | Kind::Profile
             | Kind::Activity
             | Kind::Consent
@@ -212,7 +214,9 @@ impl Plan<'_> {
     }
 
     fn remove_ended_follower(&mut self, row: &StampedRow) {
-        let Some(FollowerRow { user, .. }) = row.read::<FollowerRow>() else { return };
+        let Some(FollowerRow { user, root: root_seq, .. }) = row.read::<FollowerRow>() else {
+            return;
+        };
         let root = self.scrub.thread_to_check(row).and_then(|seq| self.page.annotated.get(&seq));
         let has_expired = root.is_some_and(|root| root.last_reply_seq < self.cursor.first_seq);
         let has_ended = match self.scrub.user() {
@@ -221,6 +225,8 @@ impl Plan<'_> {
         };
         if has_ended {
             self.remove(row.id.clone());
+        } else {
+            self.cursor.selection.followed.insert(bucket_of(root_seq));
         }
     }
 

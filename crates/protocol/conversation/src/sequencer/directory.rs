@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use smol_str::SmolStr;
 use wire::change::{Event, Listed, ListedKind, StreamPosition, TableEvent, UserEvent};
-use wire::command::{Actor, Refusal, TableWrite};
-use wire::directory::Catalog;
+use wire::command::{Actor, Answer, Refusal, TableWrite};
+use wire::directory::{Catalog, Match};
 use wire::limits::PEOPLE_PER_PART;
 use wire::person::ProfileChange;
 use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
@@ -106,6 +106,13 @@ impl Conversation {
         Ok(decision)
     }
 
+    /// Handles [`Query::People`](wire::command::Query::People).
+    #[must_use]
+    pub fn people(&self, query: &str, after: Option<&Match>, limit: u16) -> Answer {
+        let matches = self.directory.find(query, after, limit.into());
+        Answer::People { matches, is_split: self.is_split }
+    }
+
     /// Decides a note that changes or removes an entry of this part.
     pub(super) fn decide_listed(
         &self,
@@ -116,7 +123,7 @@ impl Conversation {
     ) -> Result<Decision, Refusal> {
         let part = catalog.part_of(&actor.tenant, &key);
         if self.id.kind != ConversationKind::People
-            || self.id.unique != ConversationId::directory_key(&actor.tenant, part)
+            || self.id.root().unique != ConversationId::directory_key(&actor.tenant, part)
         {
             return Err(Refusal::new(ErrorCode::BadRequest, "not the directory of this entry"));
         }
@@ -129,8 +136,8 @@ impl Conversation {
             Some(_) if catalog == Catalog::Users => ListedKind::User,
             Some(_) => ListedKind::Group,
         };
-        if known.is_none() && !self.directory.has_room(kind, PEOPLE_PER_PART) {
-            return Err(Refusal::new(ErrorCode::QuotaExceeded, "the directory is full"));
+        if known.is_none() && (self.is_split || self.directory.entry_count() >= PEOPLE_PER_PART) {
+            return self.redirect_to_child(context, key.as_str(), Vec::new());
         }
         let is_first = !self.directory.has_name(&key);
         let listed = Listed {
@@ -154,5 +161,6 @@ fn marker(key: &str, user: &UserId) -> TableWrite {
         etag: 1,
         if_match: None,
         expires_ms: None,
+        may_split: false,
     }
 }

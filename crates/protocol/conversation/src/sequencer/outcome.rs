@@ -1,7 +1,9 @@
 //! The kinds of response to a command.
 
 use wire::ConversationId;
-use wire::change::{Change, Event, Home, Invite, MembersChanged, StreamPosition, UserEvent};
+use wire::change::{
+    Change, Event, Home, Invite, MembersChanged, StreamPosition, TableEvent, UserEvent,
+};
 use wire::command::Ack;
 
 /// The kind of response to a command. [`answer`](super::Conversation::answer) builds the response
@@ -22,6 +24,8 @@ pub enum Outcome {
     Blocked(Option<StreamPosition>),
     /// Response to a change of a user's settings for a conversation.
     Configured(ConversationId),
+    /// Response to a write that belongs to this child of a table or a directory.
+    Split(ConversationId),
     /// Response to a move.
     Moving(Home),
     /// Response to a transfer offer.
@@ -51,6 +55,9 @@ impl Outcome {
                 }
                 _ => Self::Noted,
             },
+            Event::Table(TableEvent::Split(split)) => {
+                Self::Split(change.conversation.with_part(split.next))
+            }
             Event::MovedOut(out) => Self::Moving(out.to),
             Event::MovedIn(_) => Self::TransferAccepted,
             Event::User(UserEvent::ProfileChanged(_)) => Self::Person,
@@ -71,7 +78,7 @@ impl Outcome {
                 | UserEvent::ThreadChanged(_)
                 | UserEvent::Mentioned(_),
             )
-            | Event::Table(_)
+            | Event::Table(TableEvent::Listed(_) | TableEvent::Stored(_))
             | Event::Unknown(_) => Self::Noted,
         }
     }

@@ -10,8 +10,10 @@ use wire::{ClientMsgId, ConversationKind, Durability, ErrorCode, Position, UserI
 use super::{Conversation, Facts, LoadedConversation};
 use crate::inbox::Join;
 use crate::moving::{DecisionContext, stamp};
-use crate::projection::{ClusteringKey, HandshakeRow, Kind, Partition, RowId};
-use crate::scrub::{CurrentState, Cursor, Horizon, Page, Plan, Scrub, Stage, Step};
+use crate::projection::{ClusteringKey, HandshakeRow, Kind, Partition, RowId, UserIndexRow};
+use crate::scrub::{
+    CurrentState, Cursor, Horizon, Page, Pass, Plan, Scrub, Selection, Stage, Step,
+};
 use crate::shard::Starts;
 
 impl Conversation {
@@ -27,16 +29,18 @@ impl Conversation {
         target: &ScrubTarget,
         cursor: &[u8],
     ) -> Result<Scrub, Refusal> {
-        let (applies, after_ver) = match target {
+        let (applies, stage) = match target {
             ScrubTarget::Contributions(user) | ScrubTarget::User(user) => {
                 self.check_tenant(actor)?;
                 let has_users = self.id.kind.is_chat() || self.id.kind == ConversationKind::People;
-                (has_users && !user.is_erased(), 0)
+                let has_index = UserIndexRow::covers(self.id, self.head_ver);
+                let stage = if has_index { Stage::first(Pass::Lookup) } else { Stage::Changes(0) };
+                (has_users && !user.is_erased(), stage)
             }
-            ScrubTarget::Superseded { after_ver } => (true, *after_ver),
+            ScrubTarget::Superseded { after_ver } => (true, Stage::Changes(*after_ver)),
             ScrubTarget::Everything => {
                 self.check_tenant(actor)?;
-                (self.is_closed || self.head_ver == 0, 0)
+                (self.is_closed || self.head_ver == 0, Stage::Changes(0))
             }
         };
         if !applies {
@@ -52,9 +56,10 @@ impl Conversation {
         let cursor = codec::read::<Cursor>(cursor).ok().filter(|cursor| {
             (cursor.epoch == epoch || id.shard.durability == Durability::MultiRegion)
                 && cursor.required_ver <= head_ver
+                && !cursor.selection.is_outdated
         });
         let mut cursor = cursor.unwrap_or(Cursor {
-            stage: Stage::Changes(after_ver),
+            stage,
             epoch,
             start_ver: head_ver,
             first_seq: self.logged_first_seq,
@@ -62,6 +67,7 @@ impl Conversation {
             deferred_ver: None,
             expired_seq: None,
             touched: None,
+            selection: Selection::new(head_ver),
         });
         // This would copy the current name into rows that the erasure has already cleared.
         if self.is_closed && matches!(target, ScrubTarget::Superseded { .. }) {
@@ -116,9 +122,11 @@ impl Conversation {
         page: &Page,
     ) -> Step {
         let (mut events, done_ver) = self.withdrawals(context, scrub, page);
-        let next = if matches!(scrub.target, ScrubTarget::Contributions(_)) {
+        let is_walking = matches!(scrub.cursor.stage, Stage::Changes(_));
+        let next = if matches!(scrub.target, ScrubTarget::Contributions(_)) && is_walking {
             let stage = Stage::Changes(done_ver);
-            (done_ver < scrub.last_ver()).then(|| Cursor { stage, ..scrub.cursor.clone() })
+            (scrub.skip_from(done_ver) < scrub.last_ver())
+                .then(|| Cursor { stage, ..scrub.cursor.clone() })
         } else if events.is_empty() {
             let (scrubbed, next) = Plan::new(self, scrub, horizon, page, context).decide();
             events.extend(scrubbed.map(Event::Scrubbed));

@@ -2,15 +2,17 @@
 //! Writes are ordinary changes, so they have the same data residency and failover as messages.
 //!
 //! Each write also deletes some expired entries, so they never fill a table and no timer is needed.
+//! The limits apply to one conversation. A registry that reaches them may [split](super::split).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use smol_str::SmolStr;
-use wire::change::{Event, Lineage, Stored, StreamPosition, TableEvent};
+use wire::change::{Change, Event, Lineage, Stored, StreamPosition, TableEvent};
 use wire::command::{Actor, Answer, Refusal, TableWrite};
 use wire::{ConversationKind, ErrorCode};
 
+use super::split::table_full;
 use super::{Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
 
@@ -23,6 +25,8 @@ const ENTRIES_MAX: usize = 4 * KEYS_MAX;
 /// Maximum number of expired entries that one write deletes.
 const EXPIRIES_PER_WRITE: usize = 16;
 const TABLE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Entries never move, so those of a table that may split can grow in place up to this total.
+const GROWN_BYTES_MAX: usize = 4 * TABLE_BYTES_MAX;
 /// Target size of a page. The entry that reaches this size is the last on the page.
 const PAGE_BYTES: usize = 256 * 1024;
 /// Upper estimate of the size of an entry without its value.
@@ -94,7 +98,7 @@ impl Table {
             || self.entries.len() + writes.len() > ENTRIES_MAX
             || self.value_bytes + bytes > TABLE_BYTES_MAX
         {
-            return Err(Refusal::new(ErrorCode::QuotaExceeded, "the table is full"));
+            return Err(table_full());
         }
         Ok(())
     }
@@ -110,31 +114,23 @@ impl Table {
         entries.filter(|stored| stored.key != key).take(EXPIRIES_PER_WRITE).collect()
     }
 
-    /// Validates a write that also deletes `expired`, and returns whether it must be committed.
-    fn validate(&self, write: &TableWrite, expired: &[&Stored]) -> Result<bool, Refusal> {
-        let bytes = write.value.as_ref().map_or(0, |value| value.len());
-        if !(1..=KEY_BYTES_MAX).contains(&write.key.len()) || bytes > VALUE_BYTES_MAX {
-            return Err(Refusal::new(ErrorCode::TooLarge, "the entry or its key is too large"));
-        }
+    /// Returns the entry of a key unless it is deleted.
+    fn present(&self, key: &str) -> Option<&Stored> {
+        self.entries.get(key).filter(|stored| stored.value.is_some())
+    }
+
+    /// Returns whether a write that also deletes `expired` stays within the limits.
+    fn fits(&self, write: &TableWrite, expired: &[&Stored], may_split: bool) -> bool {
+        let Some(value) = &write.value else { return true };
         let existing = self.entries.get(&write.key);
-        if existing.is_some_and(|existing| existing.etag == write.etag) {
-            return Ok(false);
-        }
-        let present = existing.filter(|existing| existing.value.is_some());
-        if write.if_match.is_some_and(|etag| etag != present.map_or(0, |present| present.etag)) {
-            return Err(Refusal::new(ErrorCode::Conflict, "the entry was modified concurrently"));
-        }
-        if write.value.is_none() {
-            return Ok(present.is_some());
-        }
         let freed_bytes: usize = expired.iter().copied().chain(existing).map(value_bytes).sum();
-        if (present.is_none() && self.value_count - expired.len() >= KEYS_MAX)
-            || (existing.is_none() && self.entries.len() >= ENTRIES_MAX)
-            || self.value_bytes - freed_bytes + bytes > TABLE_BYTES_MAX
-        {
-            return Err(Refusal::new(ErrorCode::QuotaExceeded, "the table is full"));
+        let bytes = self.value_bytes - freed_bytes + value.len();
+        if self.present(&write.key).is_some() {
+            return bytes <= if may_split { GROWN_BYTES_MAX } else { TABLE_BYTES_MAX };
         }
-        Ok(true)
+        self.value_count - expired.len() < KEYS_MAX
+            && (existing.is_some() || self.entries.len() < ENTRIES_MAX)
+            && bytes <= TABLE_BYTES_MAX
     }
 }
 
@@ -151,10 +147,44 @@ impl Conversation {
         actor: &Actor,
         write: TableWrite,
     ) -> Result<Decision, Refusal> {
-        let expired = self.table.expired(&write.key, context.now_ms);
-        if !self.table.validate(&write, &expired)? {
+        let bytes = write.value.as_ref().map_or(0, |value| value.len());
+        if !(1..=KEY_BYTES_MAX).contains(&write.key.len()) || bytes > VALUE_BYTES_MAX {
+            return Err(Refusal::new(ErrorCode::TooLarge, "the entry or its key is too large"));
+        }
+        if self.table.entries.get(&write.key).is_some_and(|stored| stored.etag == write.etag) {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
+        let present = self.table.present(&write.key);
+        let expired = self.table.expired(&write.key, context.now_ms);
+        let redirect = || {
+            self.redirect_to_child(context, &write.key, self.expire_entries(context, 0, &expired))
+        };
+        if self.is_split && present.is_none() {
+            return redirect();
+        }
+        if write.if_match.is_some_and(|etag| etag != present.map_or(0, |present| present.etag)) {
+            return Err(Refusal::new(ErrorCode::Conflict, "the entry was modified concurrently"));
+        }
+        if write.value.is_none() && present.is_none() {
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
+        }
+        let may_split = write.may_split && self.can_split();
+        if !self.table.fits(&write, &expired, may_split) {
+            return if may_split && present.is_none() { redirect() } else { Err(table_full()) };
+        }
+        let mut decision = self.commit_write(context, actor, write)?;
+        if let Decision::Commit(changes) = &mut decision {
+            changes.extend(self.expire_entries(context, changes.len() as u64, &expired));
+        }
+        Ok(decision)
+    }
+
+    fn commit_write(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        write: TableWrite,
+    ) -> Result<Decision, Refusal> {
         let TableWrite { table, key, value, etag, expires_ms, .. } = write;
         let expires_ms = expires_ms.filter(|_| value.is_some());
         let tenant = actor.tenant.clone();
@@ -163,26 +193,43 @@ impl Conversation {
             let stored = Stored { tenant, table, key, value, etag, since, lineage, expires_ms };
             Event::Table(TableEvent::Stored(stored))
         };
-        let epoch = self.visible_epoch(context);
-        let position = |offset: u64| StreamPosition { epoch, ver: self.head_ver + 1 + offset };
-        let mut decision = if self.id.kind == ConversationKind::Registry || self.is_closed {
-            self.commit(context, event(position(0)))
-        } else {
-            self.check_own_stream(actor)?;
-            self.commit_own(context, actor, event)
-        };
-        if let Decision::Commit(changes) = &mut decision {
-            for stored in expired {
-                let offset = changes.len() as u64;
-                let since = position(offset);
-                let lineage = self.table.lineage(&stored.key, since.ver);
-                let deleted =
-                    Stored { value: None, expires_ms: None, since, lineage, ..stored.clone() };
-                let event = Event::Table(TableEvent::Stored(deleted));
-                changes.push(self.new_change(context, offset, event));
-            }
+        if self.id.kind == ConversationKind::Registry || self.is_closed {
+            return Ok(self.commit(context, event(self.write_position(context, 0))));
         }
-        Ok(decision)
+        self.check_own_stream(actor)?;
+        Ok(self.commit_own(context, actor, event))
+    }
+
+    /// Returns the deletions of expired entries, which follow `first` other changes of a decision.
+    fn expire_entries(
+        &self,
+        context: DecisionContext<'_>,
+        first: u64,
+        expired: &[&Stored],
+    ) -> Vec<Change> {
+        let delete = |(offset, stored): (u64, &Stored)| {
+            let since = self.write_position(context, offset);
+            let lineage = self.table.lineage(&stored.key, since.ver);
+            let deleted =
+                Stored { value: None, expires_ms: None, since, lineage, ..stored.clone() };
+            self.new_change(context, offset, Event::Table(TableEvent::Stored(deleted)))
+        };
+        (first..).zip(expired.iter().copied()).map(delete).collect()
+    }
+
+    fn write_position(&self, context: DecisionContext<'_>, offset: u64) -> StreamPosition {
+        StreamPosition { epoch: self.visible_epoch(context), ver: self.head_ver + 1 + offset }
+    }
+
+    /// Returns the used percentage of the nearest limit at which writes are rejected.
+    #[must_use]
+    pub fn table_percent_full(&self, may_split: bool) -> usize {
+        let Table { entries, value_count, value_bytes, .. } = &self.table;
+        if may_split && self.can_split() {
+            return value_bytes / (GROWN_BYTES_MAX / 100);
+        }
+        let of_keys = (100 * value_count / KEYS_MAX).max(100 * entries.len() / ENTRIES_MAX);
+        of_keys.max(value_bytes / (TABLE_BYTES_MAX / 100))
     }
 
     /// Returns the position of the last write or deletion of a key.
@@ -209,6 +256,6 @@ impl Conversation {
             bytes += ENTRY_BYTES + value_bytes(stored);
             entries.push(stored.clone());
         }
-        Answer::Entries { entries, has_more: rest.next().is_some() }
+        Answer::Entries { entries, has_more: rest.next().is_some(), is_split: self.is_split }
     }
 }

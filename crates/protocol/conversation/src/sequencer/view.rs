@@ -108,6 +108,7 @@ impl Conversation {
             Outcome::Configured(conversation) => {
                 Answer::Configured(self.inbox.settings(&conversation))
             }
+            Outcome::Split(child) => Answer::Split(child),
             Outcome::Moving(to) => Answer::Moving(to),
             // For a single-region shard, only the driver knows which regions have the slot. The
             // transfer is offered again until its arrival is replicated everywhere.

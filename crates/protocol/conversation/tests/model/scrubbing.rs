@@ -8,6 +8,7 @@
 //! | two scrubs, or a scrub and an edit, rewrite one row | `ReadsBeforeProjection`, `CacheKept` |
 //! | a zombie projects an old frame | `LastWriteWins` |
 
+mod index;
 mod properties;
 mod shard;
 mod targets;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use super::StreamPosition;
-use crate::ids::TenantId;
+use crate::ids::{Part, TenantId};
 
 /// See [`TableEvent::Stored`](super::TableEvent::Stored).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,4 +43,12 @@ pub struct Lineage {
     pub own: u64,
 }
 
-crate::record!(Stored);
+/// See [`TableEvent::Split`](super::TableEvent::Split).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct Split {
+    /// The child to which the request that caused this change is redirected.
+    pub next: Part,
+}
+
+crate::record!(Stored, Split);

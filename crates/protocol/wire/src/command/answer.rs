@@ -431,16 +431,25 @@ pub enum Answer {
     /// Response to [`UserCommand::Configure`](super::UserCommand::Configure): the complete new
     /// settings.
     Configured(ConversationSettings),
-    /// Response to [`Query::People`](super::Query::People): each key with the matching term, in
-    /// ascending order.
-    People(Vec<(SmolStr, UserId)>),
+    /// Response to [`Query::People`](super::Query::People).
+    People {
+        /// Each key with the matching term, in ascending order.
+        matches: Vec<(SmolStr, UserId)>,
+        /// Whether the children of this part may have further matches.
+        is_split: bool,
+    },
     /// Response to [`Query::Entries`](super::Query::Entries).
     Entries {
         /// The entries, excluding deleted ones.
         entries: Vec<Stored>,
         /// Whether more entries follow.
         has_more: bool,
+        /// Whether the children of this part may have further entries.
+        is_split: bool,
     },
+    /// A write to a table or a directory was not applied, because the part has split and does not
+    /// have the key. The sender must repeat it at this child.
+    Split(ConversationId),
     /// Response to [`MeshCommand::Scrub`](super::MeshCommand::Scrub).
     Scrubbed {
         /// The cursor for the next step, or `None` if the scrub is complete.
@@ -507,13 +516,14 @@ kinds! {
     120 => Person(person),
     121 => Blocked { since },
     122 => Configured(settings),
-    123 => People(users),
+    123 => People { matches, is_split },
     140 => Successors(users),
     180 => Threads { threads, next },
     181 => ThreadStates(states),
     182 => FollowedThreads { threads, next },
     183 => Mentions { mentions, next },
-    200 => Entries { entries, has_more },
+    200 => Entries { entries, has_more, is_split },
+    201 => Split(child),
     220 => Scrubbed { next, deleted, is_waiting },
     230 => MlsGroup { group, devices, head_ver, head_epoch, head_seq },
     231 => Handshake(handshake),

@@ -261,6 +261,10 @@ pub struct TableWrite {
     /// After this time, in Unix milliseconds, a later write to the table deletes the entry.
     #[serde(default)]
     pub expires_ms: Option<u64>,
+    /// Whether a full part splits. Otherwise, and always in a user stream, the write fails with
+    /// `quota_exceeded`.
+    #[serde(default)]
+    pub may_split: bool,
 }
 
 crate::record!(TableWrite);

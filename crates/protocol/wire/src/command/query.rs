@@ -29,6 +29,14 @@ pub enum Query {
         /// Maximum number of changes.
         limit: u16,
     },
+    /// Like [`Query::Changes`], but may skip changes that are not a message, edit or reaction of
+    /// this user. It never skips the last change. Edges may not send it.
+    ChangesOf {
+        /// The user whose changes are wanted.
+        user: UserId,
+        /// Exclusive lower bound.
+        after_ver: u64,
+    },
     /// The view of a conversation with one page of members.
     View {
         /// Exclusive lower bound on user ids.
@@ -285,6 +293,7 @@ kinds! {
     17 => ConversationCount,
     18 => Leaves { after_ms, until_ms },
     19 => InboxEntry { candidates },
+    49 => ChangesOf { user, after_ver },
     100 => Receipts { seq, since_ms },
     110 => Thread { root, before, after, limit },
     111 => Restrictions { after, limit },

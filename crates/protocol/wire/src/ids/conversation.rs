@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
 
+use super::part::root_key;
 use super::{BASE32, Durability, IdError, RegionId, ShardId, TenantId, UserId, ZoneId};
 use crate::code::ErrorCode;
 
@@ -79,6 +80,12 @@ impl ConversationId {
         derive(&["user", tenant.as_str(), user.as_str()])
     }
 
+    /// Derives the key of a user in this conversation's index by user.
+    #[must_use]
+    pub fn member_key(&self, user: &UserId) -> [u8; 16] {
+        derive(&["member", &self.to_string(), user.as_str()])
+    }
+
     /// Derives the unique part of the id of a group from its creator's idempotency key. `scope`
     /// names the other parts of the id, so that no two ids share a unique part.
     #[must_use]
@@ -89,7 +96,7 @@ impl ConversationId {
     /// Derives the unique part of the id of one part of a tenant's directory.
     #[must_use]
     pub fn directory_key(tenant: &TenantId, part: u8) -> [u8; 16] {
-        derive(&["directory", tenant.as_str(), &part.to_string()])
+        root_key(derive(&["directory", tenant.as_str(), &part.to_string()]))
     }
 
     /// Derives the unique part of the id of a tenant's default group.
@@ -101,7 +108,7 @@ impl ConversationId {
     /// Derives the unique part of the id of a tenant's table.
     #[must_use]
     pub fn table_key(tenant: &TenantId, table: &str) -> [u8; 16] {
-        derive(&["table", tenant.as_str(), table])
+        root_key(derive(&["table", tenant.as_str(), table]))
     }
 
     /// Derives the hash under which a tenant's external id is reserved.
@@ -212,7 +219,7 @@ impl ConversationId {
 
 /// SHA-256 truncated to 16 bytes. The parts are length-prefixed so that different lists never
 /// produce the same input.
-fn derive(parts: &[&str]) -> [u8; 16] {
+pub(super) fn derive(parts: &[&str]) -> [u8; 16] {
     let mut hash = Sha256::new();
     for part in parts {
         hash.update((part.len() as u64).to_be_bytes());

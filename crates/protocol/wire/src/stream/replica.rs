@@ -100,6 +100,8 @@ pub struct AnnouncedHead {
     pub preview_ver: Option<u64>,
     /// Whether the last change moves the conversation to another shard.
     pub has_moved_out: bool,
+    /// The time of the frame's last new message, if it has one.
+    pub last_message_ms: Option<u64>,
 }
 
 crate::record!(AsOf, AnnouncedHead);

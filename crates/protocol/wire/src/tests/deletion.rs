@@ -6,7 +6,7 @@ use super::samples;
 use crate::change::{Closed, Event, Message, Recounted, RowPartition, RowWrite, Scrubbed};
 use crate::client::event::MessagePayload;
 use crate::codec::to_frame;
-use crate::command::{Answer, Command, MeshCommand, ScrubTarget};
+use crate::command::{Answer, Command, MeshCommand, Query, ScrubTarget};
 use crate::{Position, UserId};
 
 #[test]
@@ -22,6 +22,7 @@ fn scrub_encoding_is_stable_and_extensible() {
         recounted: Some(Recounted { seq: 1, unchanged: vec![Position::default()] }),
     });
     let closed = Event::Closed(Closed { tenant });
+    let changes = Query::ChangesOf { user: user.clone(), after_ver: 4 };
     let scrub = MeshCommand::Scrub {
         target: ScrubTarget::User(user),
         cursor: "c".into(),
@@ -35,6 +36,7 @@ fn scrub_encoding_is_stable_and_extensible() {
         ("scrub", to_frame(&scrub)),
         ("close", to_frame(&close)),
         ("answer", to_frame(&answer)),
+        ("changes-of", to_frame(&changes)),
     ];
     check("deletion", cases.into_iter().map(|(name, bytes)| (name, bytes.to_vec())));
     assert_numbered_compat([scrubbed, closed]);

@@ -43,8 +43,13 @@ fn frames_for_the_latest_state_are_stable_and_tolerate_newer_fields() {
     let (shard, term, query) = (conversation.shard, Epoch(7), Query::ConversationCount);
     let read =
         ToReplica::ReadLatest { rid: 1, reader, conversation, shard, query, at_least_ver: 9 };
-    let head =
-        AnnouncedHead { conversation, ver: 300, preview_ver: Some(299), has_moved_out: false };
+    let head = AnnouncedHead {
+        conversation,
+        ver: 300,
+        preview_ver: Some(299),
+        has_moved_out: false,
+        last_message_ms: Some(1_700_000_000_000),
+    };
     let frame = Announcement::Frame { shard, term, heads: vec![head] };
     let terms = Announcement::Terms { terms: vec![(shard, term)] };
     let encoded = [

@@ -650,7 +650,7 @@ pub(super) fn answers() -> Vec<(&'static str, Answer)> {
         ("person", Answer::Person(Box::new(person()))),
         ("blocked", Answer::Blocked { since: Some(since()) }),
         ("configured", Answer::Configured(conversation_settings())),
-        ("people", Answer::People(vec![("ann".into(), user("ann"))])),
+        ("people", Answer::People { matches: vec![("ann".into(), user("ann"))], is_split: false }),
     ]
 }
 

@@ -35,6 +35,7 @@ fn table_encoding_is_stable_and_extensible() {
         etag: 7,
         if_match: Some(0),
         expires_ms: Some(9),
+        may_split: true,
     };
     let TableWrite { table, key, value, etag, .. } = write.clone();
     let stored = Stored {
@@ -47,13 +48,19 @@ fn table_encoding_is_stable_and_extensible() {
         expires_ms: Some(9),
         since: StreamPosition::default(),
     };
+    let split = crate::change::Split { next: crate::Part(3) };
+    assert_record_compat(&split);
     assert_record_compat(&write);
     assert_record_compat(&stored);
     let cases = [
         ("write", to_frame(&Command::Mesh(MeshCommand::Write(write)))),
         ("stored", to_frame(&Event::Table(TableEvent::Stored(stored.clone())))),
         ("query", to_frame(&Query::Entries { prefix: "k".into(), after: None, limit: 9 })),
-        ("entries", to_frame(&Answer::Entries { entries: vec![stored], has_more: true })),
+        (
+            "entries",
+            to_frame(&Answer::Entries { entries: vec![stored], has_more: true, is_split: true }),
+        ),
+        ("split", to_frame(&Event::Table(TableEvent::Split(split)))),
     ];
     check("table", cases.into_iter().map(|(name, bytes)| (name, bytes.to_vec())));
 }

@@ -116,7 +116,7 @@ async fn write_new(shared: &Shared, tenant: &TenantId, entries: Vec<Entry>) -> R
 /// Returns the era of the restore or loss that is being replayed, if any.
 #[boxed_async]
 async fn replaying_era(shared: &Shared, tenant: &TenantId) -> Result<Option<Era>, Refusal> {
-    if !shared.restores.contains(tenant) {
+    if !restores::is_unchecked(shared, tenant) {
         return Ok(None);
     }
     let markers = super::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;

@@ -106,6 +106,5 @@ async fn read_table(
 ) -> Result<Vec<Stored>, Blocked> {
     let _permit = permits.acquire().await;
     let id = shared.context.world.table_id(tenant, table).ok_or_else(no_tenant)?;
-    let rows = shared.context.store.conversation(id).await?.unwrap_or_default();
-    Ok(rows.entries.into_iter().map(|row| row.stored).collect())
+    Ok(service::table::stored_entries(&*shared.context.store, id).await?)
 }

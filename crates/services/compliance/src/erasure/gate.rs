@@ -16,7 +16,7 @@ use wire::{ErrorCode, Subject, TenantId};
 
 use super::records::{Records, Step};
 use super::scheduled::Pending;
-use crate::Shared;
+use crate::{Shared, restores};
 
 const SUBJECTS_PER_PAGE: usize = 100_000;
 const ENTRIES_PER_READ: u16 = 256;
@@ -192,7 +192,7 @@ pub(super) async fn poll(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refu
         });
     }
     drop(timeout(REFRESH_WAIT, reader.lock()).await);
-    if gate.rejects(tenant, cursor.as_deref()) {
+    if restores::is_zone_unchecked(shared, tenant) || gate.rejects(tenant, cursor.as_deref()) {
         return Err(Refusal::new(
             ErrorCode::HomeUnavailable,
             "the erasure ledger is being checked",

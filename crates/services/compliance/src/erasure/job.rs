@@ -162,7 +162,7 @@ impl Run<'_> {
             self.walk.close(target).await?;
             takeout::forget_conversation(self.shared, self.tenant, target).await?;
             self.secure().await?;
-            let messages = self.walk.count(target, None).await?;
+            let messages = self.walk.count(target).await?;
             self.job.progress.counts = Counts { conversations: 1, messages };
             return Ok(());
         }

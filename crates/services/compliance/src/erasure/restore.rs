@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{join, join_all};
+use futures_util::future::{BoxFuture, join, join_all};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use wire::command::Refusal;
@@ -17,7 +16,7 @@ use super::gate::StoreState;
 use super::ledger::{self, Listing, Milestone};
 use super::records::{Record, Records};
 use super::scheduled::Pending;
-use super::{catch_up, gate, no_tenant, stored};
+use super::{catch_up, gate, no_tenant};
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Job, Queue, table_name};
 use crate::jobs::retry;
@@ -25,30 +24,32 @@ use crate::{Shared, decisions, restores};
 
 const JOB_NAME: &str = "erasure-ledger";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const REFILL_INTERVAL: Duration = Duration::from_secs(3_600);
-const MARK_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const CONCURRENT_READS_MAX: usize = 32;
 
-/// Compares this region's ledger with the store. Edges withhold a tenant's data until its lost
-/// erasures are hidden again. Must be called before the node accepts calls.
-pub(crate) fn start(shared: &Arc<Shared>) {
-    let context = &shared.context;
-    let tenants = shared.local_tenants();
-    for tenant in &tenants {
+/// Marks the tenants as unchecked at once. The future compares their ledgers with the store.
+pub(crate) fn check_ledgers(shared: &Arc<Shared>, tenants: &[TenantId]) -> BoxFuture<'static, ()> {
+    let permits = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
+    let mut checks = Vec::new();
+    for tenant in tenants {
         shared.erasures.gate.set_state(tenant, StoreState::Unchecked);
         shared.erasures.gate.set_catching_up(tenant, true);
+        checks.push(check(shared.clone(), tenant.clone(), permits.clone()));
     }
-    context.is_restoring.store(true, Ordering::Relaxed);
-    let shared = shared.clone();
-    context.tasks.spawn_until_stop("erasure ledger", async move {
-        let permits = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
-        let checks = tenants.into_iter().map(|it| check(shared.clone(), it, permits.clone()));
-        join_all(checks).await;
-        shared.context.is_restoring.store(false, Ordering::Relaxed);
-        while stored::mark_checked(&shared.context).boxed().await.is_err() {
-            sleep(MARK_RETRY_INTERVAL).await;
+    join_all(checks).map(drop).boxed()
+}
+
+/// Runs [`maintain`] for the tenants whose check is complete.
+pub(crate) async fn maintain_ledgers(shared: &Shared, tenants: &[TenantId]) {
+    let permits = &Semaphore::new(CONCURRENT_READS_MAX);
+    let mut runs = Vec::new();
+    for tenant in tenants {
+        if shared.erasures.gate.state(tenant) == StoreState::Current {
+            runs.push(retry(shared, JOB_NAME, tenant, move || {
+                maintain(shared, tenant, permits).boxed()
+            }));
         }
-    });
+    }
+    join_all(runs).await;
 }
 
 async fn check(shared: Arc<Shared>, tenant: TenantId, permits: Arc<Semaphore>) {
@@ -69,9 +70,7 @@ async fn check(shared: Arc<Shared>, tenant: TenantId, permits: Arc<Semaphore>) {
     let tasks = shared.context.tasks.clone();
     tasks.spawn_until_stop("erasure ledger refill", async move {
         let maintain = || maintain(&shared, &tenant, &permits).boxed();
-        while retry(&shared, JOB_NAME, &tenant, maintain).await.is_some() {
-            sleep(REFILL_INTERVAL).await;
-        }
+        retry(&shared, JOB_NAME, &tenant, maintain).await;
     });
 }
 
@@ -160,8 +159,8 @@ async fn unfinished_locally(
     }
     let mut unfinished = Vec::new();
     for (table, ids) in tables {
-        let rows = shared.context.store.local().conversation(table).await?.unwrap_or_default();
-        let entries = rows.entries.into_iter().map(|row| (row.stored.key, row.stored.value));
+        let entries = service::table::stored_entries(&*shared.context.store.local(), table).await?;
+        let entries = entries.into_iter().map(|stored| (stored.key, stored.value));
         let mut entries: BTreeMap<_, _> = entries.collect();
         for id in ids {
             let value = entries.remove(id.to_string().as_str()).flatten();

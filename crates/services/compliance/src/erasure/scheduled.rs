@@ -46,7 +46,8 @@ impl Scheduled {
     }
 
     pub(super) fn table(shared: &Shared, tenant: &TenantId) -> Buckets<Self> {
-        Buckets::new(shared.context.table(tenant, TABLE))
+        // Edges hold the whole list, and compare it by the `ver` of the root.
+        Buckets::new(shared.context.table(tenant, TABLE).bounded())
     }
 
     pub(super) fn is_cancelled(&self) -> bool {

@@ -4,6 +4,7 @@
 //! must work without any optional service: token revocations and a tenant admin's membership changes.
 
 mod revocations;
+mod written;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +21,8 @@ use service::{
 };
 use tokio::time::timeout;
 use wire::command::Refusal;
-use wire::service::REPORT_APP_ACCESSES;
-use wire::{Era, TenantId, ZoneId};
+use wire::service::{REPORT_APP_ACCESSES, WRITTEN_LISTS};
+use wire::{Era, Part, TenantId, ZoneId};
 
 use super::no_tenant;
 use super::records::{INDEX, Listed, Step};
@@ -36,7 +37,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECKED_KEY: &str = "restore/checked-era";
 
 /// Records that the store has all decisions of this node's ledger, for each restored zone.
-pub(super) async fn mark_checked(context: &ServiceContext) -> Result<(), Blocked> {
+pub(crate) async fn mark_checked(context: &ServiceContext) -> Result<(), Blocked> {
     let zones: Vec<_> = context.world.zones_of(context.node.region).map(|zone| zone.id).collect();
     for zone in zones {
         let era = store::restore::last(&*context.store, zone).await?.era;
@@ -58,23 +59,27 @@ struct StoredLists(ServiceContext);
 #[derive(Deserialize)]
 struct PollQuery {
     cursor: Option<String>,
+    #[serde(default)]
+    part: Part,
 }
 
-/// The content of a table.
+/// The content of one part of a table.
 struct Snapshot<T> {
     ver: u64,
     values: Vec<T>,
+    is_split: bool,
 }
 
 #[boxed_async]
 impl Handler for StoredLists {
     async fn call(&self, call: Call) -> Result<Reply, Refusal> {
         let tenant = call.head.tenant.clone();
-        let PollQuery { cursor } = call.parameters()?;
+        let PollQuery { cursor, part } = call.parameters()?;
         let reply = match call.operation() {
             "erasure.poll" => self.erasures(&tenant, cursor).boxed(),
-            "poll_suspensions" => self.suspensions(&tenant).boxed(),
+            "poll_suspensions" => self.suspensions(&tenant, part).boxed(),
             REPORT_APP_ACCESSES => return service::audit::record_app_accesses(&self.0, call).await,
+            WRITTEN_LISTS => return written::serve(&self.0, call).await,
             "conversations" => return service::listing::serve(&self.0, call).await,
             "administer" => return administration::administer(&self.0, call).await,
             "administer_settings" => return administration::change_settings(&self.0, call).await,
@@ -126,9 +131,9 @@ impl StoredLists {
         let segment: u64 = cursor.and_then(|it| it.parse().ok()).unwrap_or(0);
         let name = format!("{INDEX}/{segment}");
         let (journal, schedule, replay) = tokio::try_join!(
-            self.read::<Listed>(tenant, &name),
-            self.read::<BTreeMap<ErasureId, Scheduled>>(tenant, erasure_grace::TABLE),
-            self.read::<restores::Progress>(tenant, restores::TABLE),
+            self.read::<Listed>(tenant, &name, Part::ROOT),
+            self.read::<BTreeMap<ErasureId, Scheduled>>(tenant, erasure_grace::TABLE, Part::ROOT),
+            self.read::<restores::Progress>(tenant, restores::TABLE, Part::ROOT),
         )?;
         let started = journal.values.iter().filter(|it| it.step != Step::Scheduled);
         let subjects: Vec<_> = started.filter_map(|it| it.id.rejected()).collect();
@@ -147,23 +152,25 @@ impl StoredLists {
         Ok(Reply::json(200, &page))
     }
 
-    async fn suspensions(&self, tenant: &TenantId) -> Result<Reply, Refusal> {
-        let all = self.read::<Suspension>(tenant, suspensions::TABLE).await?.values;
+    async fn suspensions(&self, tenant: &TenantId, part: Part) -> Result<Reply, Refusal> {
+        let Snapshot { values, is_split, .. } =
+            self.read::<Suspension>(tenant, suspensions::TABLE, part).await?;
         let entry =
             |it: Suspension| (it.user_id, json!({"reason": it.reason, "until_ms": it.until_ms}));
-        let users: BTreeMap<_, _> = all.into_iter().map(entry).collect();
+        let users: BTreeMap<_, _> = values.into_iter().map(entry).collect();
         // With this version, the edge replaces the list once it reaches the moderation service.
-        Ok(Reply::json(200, &json!({"version": 0, "users": users})))
+        Ok(Reply::json(200, &json!({"version": 0, "users": users, "is_split": is_split})))
     }
 
-    /// Reads a table without its owner, and skips the values of other types.
+    /// Reads a part of a table without its owner, and skips the values of other types.
     async fn read<T: DeserializeOwned>(
         &self,
         tenant: &TenantId,
         table: &str,
+        part: Part,
     ) -> Result<Snapshot<T>, Blocked> {
         let ServiceContext { world, store, .. } = &self.0;
-        let id = world.table_id(tenant, table).ok_or_else(no_tenant)?;
+        let id = world.table_id(tenant, table).ok_or_else(no_tenant)?.with_part(part);
         let rows = match timeout(QUORUM_TIMEOUT, store.conversation(id)).await {
             Ok(Ok(rows)) => rows,
             Ok(Err(_)) | Err(_) => store.local().conversation(id).await?,
@@ -171,6 +178,10 @@ impl StoredLists {
         let rows = rows.unwrap_or_default();
         let values = rows.entries.into_iter().filter_map(|row| row.stored.value);
         let values = values.filter_map(|value| serde_json::from_slice(&value).ok()).collect();
-        Ok(Snapshot { ver: rows.head.map_or(0, |head| head.head_ver), values })
+        Ok(Snapshot {
+            ver: rows.head.map_or(0, |head| head.head_ver),
+            values,
+            is_split: rows.split.is_some(),
+        })
     }
 }

@@ -61,7 +61,7 @@ pub(super) async fn count(walk: Walk<'_>) -> Result<Counts, Blocked> {
     chats.retain(|id| id.kind.is_chat());
     let mut counts = Counts { conversations: chats.len() as u64, messages: 0 };
     for batch in chats.chunks(READS_MAX) {
-        let reads: Vec<_> = batch.iter().map(|id| walk.count(*id, None)).collect();
+        let reads: Vec<_> = batch.iter().map(|id| walk.count(*id)).collect();
         counts.messages += try_join_all(reads).await?.iter().sum::<u64>();
     }
     Ok(counts)
@@ -170,7 +170,7 @@ async fn is_tenant_data(
     }
     if let Some(row) = rows.entries.first() {
         let table = row.stored.table.as_str();
-        return Ok(context.world.table_id(tenant, table) == Some(id) && !is_evidence(table));
+        return Ok(context.world.table_id(tenant, table) == Some(id.root()) && !is_evidence(table));
     }
     if !rows.listed.is_empty() {
         return Ok(context.world.is_directory_of(tenant, id));

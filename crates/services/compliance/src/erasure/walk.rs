@@ -2,13 +2,14 @@
 //! commands that erase it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use service::succession::Succession;
 use tokio::time::{Instant, sleep};
-use wire::change::{Event, Message};
+use wire::change::Event;
 use wire::command::{Actor, Answer, MeshCommand, Query, Refusal, ScrubTarget};
 use wire::limits::{CHANNEL_SEGMENTS, HISTORY_PAGE_MAX};
 use wire::{ConversationId, ConversationKind, ErrorCode, ShardId, TenantId, UserId};
@@ -17,6 +18,7 @@ use super::gate::StoreState;
 use crate::Shared;
 use crate::archive::found;
 use crate::barrier::{Blocked, require_regions};
+use crate::history::{Erasing, History};
 
 /// Number of conversations that a job processes between two saves of its position.
 pub(super) const CONVERSATIONS_AT_ONCE: usize = 128;
@@ -70,8 +72,8 @@ impl Walk<'_> {
         Ok(None)
     }
 
-    /// Returns the part of the directory that lists a user, and the direct conversations that have
-    /// recorded their blocks.
+    /// Returns the parts of the directory that may list a user, and the direct conversations that
+    /// have recorded their blocks.
     pub(super) async fn side_effects(
         self,
         stream: ConversationId,
@@ -91,8 +93,19 @@ impl Walk<'_> {
                 }
             }
         }
+        let listings = self.directory_parts(user).await?;
         let directs = blocked.iter().filter_map(|other| world.direct_id(self.tenant, user, other));
-        Ok(directs.chain(world.directory_id(self.tenant, user)).collect())
+        Ok(directs.chain(listings).collect())
+    }
+
+    async fn directory_parts(self, user: &UserId) -> Result<Vec<ConversationId>, Refusal> {
+        let (context, key) = (&self.shared.context, user.as_str());
+        let root = context.world.directory_id(self.tenant, user).ok_or_else(super::no_tenant)?;
+        // A directory has no table entries, so this lookup ends at a leaf. Unlike a search, it is
+        // never stale.
+        let (_, leaf) =
+            service::parts::find(root, key, |id, query| context.query(id, None, query)).await?;
+        Ok(std::iter::successors(Some(root), |id| (*id != leaf).then(|| id.child(key))).collect())
     }
 
     pub(super) async fn close(self, id: ConversationId) -> Result<(), Blocked> {
@@ -103,7 +116,15 @@ impl Walk<'_> {
     pub(super) async fn delete(self, id: ConversationId, user: &UserId) -> Result<u64, Blocked> {
         self.scrub(id, ScrubTarget::Contributions(user.clone())).await?;
         // The scrub's own count would omit the deletions of an interrupted attempt.
-        self.count(id, Some(user)).await
+        let erasing = Arc::new(Erasing::none(self.tenant));
+        let (mut history, mut count) = (History::of_author(id, user.clone(), erasing), 0);
+        while let Some(page) = history.next_page(&self.shared.context).await? {
+            count += page.iter().filter(|change| is_counted(&change.event, user)).count() as u64;
+            if !history.is_at_end() {
+                self.spend(STEP_COST).await;
+            }
+        }
+        Ok(count)
     }
 
     /// Removes a user's contributions from the conversations that are not in `visited` and whose
@@ -180,12 +201,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Counts the messages of one sender, or of all, that no user has deleted.
-    pub(super) async fn count(
-        self,
-        id: ConversationId,
-        sender: Option<&UserId>,
-    ) -> Result<u64, Blocked> {
+    /// Counts the messages that are not deleted.
+    pub(super) async fn count(self, id: ConversationId) -> Result<u64, Blocked> {
         let (mut count, mut after) = (0, Some(0));
         loop {
             let limit = HISTORY_PAGE_MAX;
@@ -197,7 +214,7 @@ impl Walk<'_> {
             };
             for change in &messages {
                 if let Event::Message(message) = &change.event {
-                    count += u64::from(is_counted(message, sender));
+                    count += u64::from(!message.is_deleted());
                     after = Some(message.seq);
                 }
             }
@@ -232,12 +249,11 @@ impl Walk<'_> {
     }
 }
 
-fn is_counted(message: &Message, sender: Option<&UserId>) -> bool {
+/// Returns whether the event sends a message of this user that no user has deleted.
+fn is_counted(event: &Event, sender: &UserId) -> bool {
+    let Event::Message(message) = event else { return false };
     let deleted_by = message.revision.as_ref().filter(|it| it.deleted).map(|it| &it.by);
-    match sender {
-        Some(sender) => message.sender == *sender && deleted_by.is_none_or(UserId::is_erased),
-        None => deleted_by.is_none(),
-    }
+    message.sender == *sender && deleted_by.is_none_or(UserId::is_erased)
 }
 
 fn unexpected() -> Blocked {

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use service::Table;
 use service::journal::{EntryId, Journal};
 use tasks::clock::unix_ms;
+use wire::TenantId;
 use wire::command::Refusal;
-use wire::{ErrorCode, TenantId};
 
 use super::TABLE;
 use crate::Shared;
@@ -65,11 +65,7 @@ impl<'a> Catalogue<'a> {
     pub(crate) async fn mark_lost(&self, key: &str) -> Result<(), Refusal> {
         tracing::error!(tenant = %self.tenant, key, "an object of a legal hold has no intact copy");
         let keep_first = |since_ms: Option<u64>| Ok(Some(since_ms.unwrap_or_else(unix_ms)));
-        match Box::pin(self.lost.update(key, keep_first)).await {
-            // The other entries show that the hold is incomplete.
-            Err(refusal) if refusal.code == ErrorCode::QuotaExceeded => Ok(()),
-            result => result.map(drop),
-        }
+        Box::pin(self.lost.update(key, keep_first)).await.map(drop)
     }
 
     pub(super) async fn unmark_lost(&self, key: &str) -> Result<(), Refusal> {

@@ -1,5 +1,5 @@
-//! The conversations that a hold covers. They are spread over many tables, so that their number is
-//! not limited by one table, and a shard's consumer loads its own with a few reads.
+//! The conversations that a hold covers. Each shard has its own tables, so that its consumer loads
+//! only its own conversations.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -107,6 +107,7 @@ pub(super) async fn write(
         Ok(Some(Entry { snapshot_after, ..earlier }))
     };
     let table = shared.context.table(tenant, &table_name(hold, id));
+    let table = if hold.is_whole_tenant { table.bounded() } else { table };
     match Box::pin(table.update(&id.to_string(), merge)).await {
         // Such a hold uses the entry only to avoid repeating a snapshot after an interruption.
         Err(refusal) if hold.is_whole_tenant && refusal.code == ErrorCode::QuotaExceeded => Ok(()),

@@ -57,15 +57,13 @@ pub(super) async fn of(
 }
 
 async fn run(shared: Arc<Shared>) {
+    let (world, region) = (&shared.context.world, shared.context.node.region);
+    let zones: Vec<ZoneId> = world.zones_of(region).map(|zone| zone.id).collect();
     loop {
-        let mut zones = HashMap::new();
-        for tenant in shared.local_tenants() {
-            zones.extend(
-                shared.context.world.zone_of(&tenant).map(|zone| (zone.id, tenant.clone())),
-            );
-        }
-        for (zone, tenant) in zones {
-            if let Err(error) = exchange(&shared, zone, &tenant).await {
+        for &zone in &zones {
+            if let Some(tenant) = world.any_tenant_in(zone)
+                && let Err(error) = exchange(&shared, zone, &tenant).await
+            {
                 tracing::debug!(%error, "failed to exchange the backup destinations");
             }
         }

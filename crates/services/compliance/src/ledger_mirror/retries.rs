@@ -41,8 +41,13 @@ pub(super) async fn add(
     Ok(())
 }
 
+/// Retries the copies that these tenants may have had pending before a restart.
+pub(crate) fn resume(shared: &Shared, tenants: &[TenantId]) {
+    shared.unmirrored.tenants.lock().extend(tenants.iter().cloned());
+    shared.unmirrored.added.notify_one();
+}
+
 pub(super) fn start(shared: &Arc<Shared>) {
-    shared.unmirrored.tenants.lock().extend(shared.local_tenants());
     shared.context.tasks.spawn_until_stop("ledger mirror", run(shared.clone()));
 }
 

@@ -40,7 +40,9 @@ impl Replay<'_> {
             let query = Query::Entries { prefix: SESSION_PREFIX.into(), after, limit: u16::MAX };
             let answer =
                 shared.context.query(stream, Some(self.actor(user.clone())), query).await?;
-            let Answer::Entries { entries, has_more } = answer else { return Err(incomplete()) };
+            let Answer::Entries { entries, has_more, .. } = answer else {
+                return Err(incomplete());
+            };
             for entry in &entries {
                 if entry.key.strip_prefix(SESSION_PREFIX).is_some_and(is_deleted) {
                     shared.context.user_table(tenant, &user).delete(&entry.key).await?;

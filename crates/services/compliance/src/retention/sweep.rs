@@ -16,9 +16,10 @@ use wire::change::Recorded;
 use wire::command::{Actor, Answer, MeshCommand, Refusal};
 use wire::{ConversationId, Durability, Epoch, ErrorCode, Position, ShardId, TenantId, UserId};
 
+use super::scan::{Chats, tenant_of_chat};
 use super::{Policy, Schedule};
 use crate::jobs::{self, Outcome};
-use crate::zone_scan::{self, unreadable};
+use crate::zone_scan::unreadable;
 use crate::{Shared, holds, restores};
 
 /// Maximum number of conversations that are swept concurrently.
@@ -50,16 +51,15 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     }
     let now_ms = unix_ms();
     let policy = schedule.in_force(now_ms);
-    let ids = if policy.keeps_unlisted() {
-        let listed: Vec<_> = policy.conversations.keys().copied().map(Ok).collect();
-        stream::iter(listed).boxed()
+    let Chats { ids, mut failure } = if policy.keeps_unlisted() {
+        Chats { ids: policy.conversations.keys().copied().collect(), failure: None }
     } else {
-        zone_scan::conversations(&shared.context, tenancy.zone)
+        shared.sweeps.chats(&shared.context, tenancy.zone, &tenant).await?
     };
     let sweep =
         Sweep { shared: &shared, tenant, policy, repeated: None, unavailable: Mutex::default() };
-    let mut results = ids.map(|id| Box::pin(sweep.visit(id))).buffer_unordered(CONCURRENCY);
-    let mut failure = None;
+    let mut results =
+        stream::iter(ids).map(|id| Box::pin(sweep.visit(id))).buffer_unordered(CONCURRENCY);
     while let Some(result) = results.next().await {
         // The conversation may have been erased.
         failure = failure.or(result.err().filter(|error| error.code != ErrorCode::NotFound));
@@ -67,6 +67,9 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     // The other half of `sweep_s` is the time that a sweep may take.
     let interval = Duration::from_secs(tenancy.sweep_s.into()) / 2;
     let mut delay = interval.saturating_sub(started.elapsed()).max(interval / 4);
+    // Sweeps with the same interval become due together, and share a scan.
+    let interval_ms = (interval.as_millis() as u64).max(1);
+    delay = delay.min(Duration::from_millis(interval_ms - unix_ms() % interval_ms));
     if now_ms < schedule.effective_ms {
         delay = delay.min(Duration::from_millis(schedule.effective_ms.saturating_sub(unix_ms())));
     }
@@ -99,7 +102,7 @@ pub(crate) async fn repeat_expiry(
         Schedule::load(shared, tenant).await?.in_force(unix_ms())
     };
     let (tenant, repeated) = (tenant.clone(), Some(expiry));
-    Sweep { shared, tenant, policy, repeated, unavailable: Mutex::default() }.visit(Ok(id)).await
+    Sweep { shared, tenant, policy, repeated, unavailable: Mutex::default() }.visit(id).await
 }
 
 struct Sweep<'a> {
@@ -125,17 +128,13 @@ struct Batch {
 }
 
 impl Sweep<'_> {
-    async fn visit(&self, id: Result<ConversationId, Refusal>) -> Result<(), Refusal> {
-        let (id, store) = (id?, &self.shared.context.store);
-        if !id.kind.is_chat() || self.unavailable.lock().contains(&id.shard) {
+    async fn visit(&self, id: ConversationId) -> Result<(), Refusal> {
+        let store = &self.shared.context.store;
+        let _permit = self.shared.sweeps.visits.acquire(self.tenant.clone(), ()).await;
+        if self.unavailable.lock().contains(&id.shard) {
             return Ok(());
         }
-        // The tenant never changes, so the rows of this region are good enough.
-        let mut outline = store.local().outline(id).await.map_err(unreadable)?;
-        if outline.facts.is_none() {
-            outline = store.outline(id).await.map_err(unreadable)?;
-        }
-        if outline.facts.as_ref().is_none_or(|facts| facts.tenant != self.tenant) {
+        if tenant_of_chat(&**store, id).await?.as_ref() != Some(&self.tenant) {
             return Ok(());
         }
         let floor = store.first_seq(id).await.map_err(unreadable)?;

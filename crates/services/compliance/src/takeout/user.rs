@@ -138,7 +138,7 @@ async fn gather(
     let store = |id: ConversationId| async move {
         let key = build.records_key(&id.to_string());
         if !gathered.contains(&key) {
-            let history = History::new(id, 0, erasing.clone());
+            let history = History::of_author(id, actor.user.clone(), erasing.clone());
             let records = own_records(build.shared.context.clone(), actor.clone(), history);
             build.archive.put_stream(&key, records).await?;
         }
@@ -147,7 +147,6 @@ async fn gather(
     stream::iter(ids.to_vec()).map(store).buffered(CONCURRENCY).try_collect().await
 }
 
-/// There is no index by sender, so this reads the whole conversation.
 fn own_records(context: ServiceContext, actor: Actor, history: History) -> Body {
     let pages =
         stream::try_unfold((context, actor, history), |(context, actor, mut history)| async {

@@ -133,7 +133,7 @@ impl Cursor {
             Kind::Tenant => own_table(&self.subscription),
             Kind::Resend { .. } => RESEND_TABLE.to_owned(),
         };
-        let stored = context.table(tenant, &name).update(&hash[..3], update).await?;
+        let stored = context.table(tenant, &name).bounded().update(&hash[..3], update).await?;
         Ok(stored.into_iter().flatten().find(|other| self.replaces(other)))
     }
 

@@ -107,7 +107,7 @@ pub(super) struct DeadLetters(Table);
 
 impl DeadLetters {
     pub(super) fn new(context: &ServiceContext, tenant: &TenantId, subscription: &str) -> Self {
-        Self(context.table(tenant, &format!("hooks/dead/{subscription}")))
+        Self(context.table(tenant, &format!("hooks/dead/{subscription}")).bounded())
     }
 
     /// Returns the entries under each key. Those of a conversation are adjacent and in `ver` order.

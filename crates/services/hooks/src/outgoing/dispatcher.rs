@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use parking_lot::Mutex;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
@@ -19,7 +19,7 @@ use super::announcer::Announcers;
 use super::cursor::{Cursor, Kind, RESEND_TABLE};
 use super::delivery::{Claimed, Handle, Wanted};
 use super::event::EventType;
-use super::{MESH_BACKOFF, Outgoing, retry_until_final};
+use super::{MESH_BACKOFF, Outgoing, retry_until_final, subscriptions};
 
 /// Deliveries by subscription and conversation. Their number is bounded by the size of the tenants'
 /// cursor tables.
@@ -31,17 +31,17 @@ type Key = (String, ConversationId, Kind);
 pub(crate) struct Dispatcher {
     outgoing: Arc<Outgoing>,
     deliveries: Arc<Mutex<Deliveries>>,
-    resuming: Vec<AbortOnDropHandle<()>>,
-    announcers: Announcers,
+    resuming: Option<AbortOnDropHandle<()>>,
+    announcers: Arc<Mutex<Announcers>>,
 }
 
 impl Dispatcher {
     pub(crate) fn new(outgoing: Arc<Outgoing>) -> Self {
         Self {
-            announcers: Announcers::new(outgoing.clone()),
+            announcers: Arc::new(Mutex::new(Announcers::new(outgoing.clone()))),
             outgoing,
             deliveries: Arc::default(),
-            resuming: Vec::new(),
+            resuming: None,
         }
     }
 
@@ -109,16 +109,21 @@ impl Consumer for Dispatcher {
     }
 
     fn begin(&mut self, consumer_context: &ConsumerContext) {
-        let (context, shard) = (&self.outgoing.context, consumer_context.shard());
-        for tenant in
-            context.world.current_tenants().iter().filter(|tenant| tenant.zone == shard.zone)
-        {
-            self.announcers.resume(&tenant.id, shard);
-            let deliveries = Arc::downgrade(&self.deliveries);
-            let resume = resume(self.outgoing.clone(), deliveries, tenant.id.clone(), shard);
-            let task = context.tasks.spawn_until_stop("resume webhooks", resume);
-            self.resuming.push(AbortOnDropHandle::new(task));
-        }
+        let (outgoing, shard) = (self.outgoing.clone(), consumer_context.shard());
+        let announcers = Arc::downgrade(&self.announcers);
+        let deliveries = Arc::downgrade(&self.deliveries);
+        let task = self.outgoing.context.tasks.spawn_until_stop("resume webhooks", async move {
+            let list = || outgoing.context.tenants_with_table(shard.zone, subscriptions::TABLE);
+            let tenants = tasks::retry::forever(MESH_BACKOFF, |_: &Refusal| true, list).await;
+            let mut resuming = Vec::new();
+            for tenant in tenants.unwrap_or_default() {
+                let Some(announcers) = announcers.upgrade() else { return };
+                announcers.lock().resume(&tenant, shard);
+                resuming.push(resume(outgoing.clone(), deliveries.clone(), tenant, shard));
+            }
+            join_all(resuming).await;
+        });
+        self.resuming = Some(AbortOnDropHandle::new(task));
     }
 
     async fn on_frame(
@@ -128,7 +133,7 @@ impl Consumer for Dispatcher {
     ) -> Result<Done, ConsumerError> {
         let mut claims = Vec::new();
         for change in &frame.changes {
-            self.announcers.on_change(change);
+            self.announcers.lock().on_change(change);
             self.start_resends(change);
             // A creation event contains the tenant. Caching it now saves a read for the first
             // message.

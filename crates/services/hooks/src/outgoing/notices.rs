@@ -182,7 +182,7 @@ impl Notice {
                 notices.pop().map(Entry::One)
             })
         };
-        context.table(tenant, queue.table()).update(&key, update).await.map(drop)
+        context.table(tenant, queue.table()).bounded().update(&key, update).await.map(drop)
     }
 }
 

@@ -43,6 +43,7 @@ const REVISION: &str = "revision";
 /// Key prefix of the entry that lists a user's subscriptions. With one entry per user, no user can
 /// exhaust the table's keys.
 const USER_PREFIX: &str = "user/";
+pub(super) const TABLE: &str = "hooks/subscriptions";
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Subscription {
@@ -381,7 +382,7 @@ impl Subscriptions {
     }
 
     fn table(&self, tenant: &TenantId) -> Table {
-        self.context.table(tenant, "hooks/subscriptions")
+        self.context.table(tenant, TABLE).bounded()
     }
 }
 

@@ -4,16 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use service::{Call, Reply};
+use futures_util::TryStreamExt as _;
+use service::{Call, Reply, Target};
 use wire::command::{Actor, Refusal};
 
-use crate::access;
-use crate::record::Record;
-use crate::shared::{Shared, not_found};
-use crate::storage::{DUE_MARKERS, record_tables};
+use crate::shared::{File, Shared, not_found};
+use crate::{access, index};
 
-const CONCURRENT_TABLES_MAX: usize = 4;
+const CONCURRENT_READS_MAX: usize = 16;
 
 /// File names by media id.
 type Names = BTreeMap<String, String>;
@@ -21,26 +19,24 @@ type Names = BTreeMap<String, String>;
 pub(super) async fn list(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let (owner, context) = (&call.actor()?, &shared.context);
     let zone = context.world.zone_of(&owner.tenant).ok_or_else(not_found)?.id;
-    let Some(storage) = shared.existing_storage(zone).await? else {
+    if shared.existing_storage(zone).await?.is_none() {
         return Ok(Reply::json(200, &Names::new()));
-    };
-    // Only a posted file loses its marker.
-    let tables = record_tables(storage, DUE_MARKERS, &owner.tenant).await?;
-    let reads = stream::iter(tables).map(|table| Box::pin(list_in(shared, owner, table)));
-    let names: Names = reads.buffer_unordered(CONCURRENT_TABLES_MAX).try_concat().await?;
+    }
+    let target = Target::User(owner.user.clone());
+    let entries = Box::pin(index::entries(shared, zone, &owner.tenant, &target)).await?;
+    let reads = entries.map_ok(|entry| Box::pin(name_of(entry.file, owner)));
+    let names: Names = reads.try_buffer_unordered(CONCURRENT_READS_MAX).try_concat().await?;
     Ok(Reply::json(200, &names))
 }
 
-async fn list_in(shared: &Arc<Shared>, owner: &Actor, table: String) -> Result<Names, Refusal> {
-    let mut names = Names::new();
-    for (id, record) in shared.context.table(&owner.tenant, &table).list::<Record>("").await? {
-        if record.owner != owner.user || record.content().is_none() || record.is_posted() {
-            continue;
-        }
+/// Returns the file's name if it is to be listed.
+async fn name_of(file: File, owner: &Actor) -> Result<Names, Refusal> {
+    let Some(record) = file.record().await? else { return Ok(Names::new()) };
+    let is_listed = record.owner == owner.user
+        && record.content().is_some()
+        && !record.is_posted()
+        && file.regions(record.content()).contains(&file.shared.context.node.region)
         // A deleted attachment or a replaced avatar may still be stored, but is hidden.
-        if !access::is_unused(&shared.file(&owner.tenant, &id)?, record.clone()).await? {
-            names.insert(id, record.declared.name);
-        }
-    }
-    Ok(names)
+        && !access::is_unused(&file, record.clone()).await?;
+    Ok(Names::from_iter(is_listed.then(|| (file.id.to_string(), record.declared.name))))
 }

@@ -13,6 +13,7 @@ use wire::command::{Actor, Refusal};
 use super::links::Links;
 use crate::config::ScannerConfig;
 use crate::id::MediaId;
+use crate::index::Entry;
 use crate::record::{Record, State, check_declared};
 use crate::shared::{File, Shared, not_found, random_hex};
 use crate::{name, pipeline, quota, scanner};
@@ -53,11 +54,18 @@ async fn register(file: &File, record: &Record) -> Result<(), Refusal> {
     storage.check_space(record.declared.bytes.saturating_mul(2)).await?;
     storage.mark(&file.keys.due_marker).await?;
     quota::reserve(file, record).await?;
-    let stored = file.table().put(&file.id.to_string(), record).await;
+    let stored = Box::pin(store(file, record)).await;
     if stored.is_err() {
         quota::release(file, record).await?;
     }
     stored
+}
+
+async fn store(file: &File, record: &Record) -> Result<(), Refusal> {
+    for entry in Entry::of_record(file, record) {
+        entry.write().await?;
+    }
+    file.table().put(&file.id.to_string(), record).await
 }
 
 /// `GET /v1/media/{id}/upload`

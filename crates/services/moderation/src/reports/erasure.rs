@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use service::journal::EntryId;
 use service::{Forget, Forgotten, ServiceContext, Target};
 use wire::command::Refusal;
-use wire::{ErrorCode, Subject, TenantId, UserId};
+use wire::{Subject, TenantId, UserId};
 
 use super::evidence::Evidence;
 use super::{Action, Reports, Row, State};
@@ -61,11 +61,7 @@ async fn store(
 ) -> Result<Row, Refusal> {
     let Forget { tenant, erasure_id, .. } = request;
     if expected.is_kept_by(request) {
-        match context.kept_reports(tenant, erasure_id).put(&id.to_string(), &true).await {
-            // A full table already shows that reports are kept.
-            Err(refusal) if refusal.code == ErrorCode::QuotaExceeded => {}
-            listed => listed?,
-        }
+        context.kept_reports(tenant, erasure_id).put(&id.to_string(), &true).await?;
     }
     let row = Reports::new(context, tenant).update(id, |row| _ = row.forget(request)).await?;
     if row.report.state() == State::Resolved {

@@ -29,7 +29,7 @@ pub(crate) async fn keep(
     let kept = call(context, tenant, "keep.admin", &[id.to_string()], &files).await;
     if kept.is_err() {
         // The entries protect the files until a retry succeeds. They are written only after a
-        // failure, because deleted keys also count towards the table's limit. If it is full, the
+        // failure, because deleted keys take room until the next purge. If this fails too, the
         // caller must still receive the retryable error.
         let _ = set_pending(context, tenant, (id, files.as_slice()), true).await;
         if !reports.row(id).await?.files.is_empty() {

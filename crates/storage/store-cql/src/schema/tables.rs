@@ -215,8 +215,8 @@ pub(super) const TABLES: &[Table] = &[
     // The write timestamp is the row's `as_of_ms`.
     table(
         "fresh_as_of",
-        "home int, class tinyint, n int, region int, as_of_ms bigint, \
-         PRIMARY KEY ((home, class, n), region)",
+        "home int, class tinyint, grp int, n int, region int, as_of_ms bigint, \
+         PRIMARY KEY ((home, class, grp), n, region)",
     ),
     // In the remaining tables, the write timestamp is the log position.
     table(

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use conversation::log::LogRow;
 use futures_util::future::join_all;
 use wire::limits::LOG_FRAME_BYTES;
-use wire::{Durability, Position, RegionId, Slot};
+use wire::{Durability, Position, RegionId, ShardId, Slot};
 
 use super::regions::{POLL_INTERVAL, REPLICATION_TIMEOUT};
 use super::{Fixture, REGIONS, at};
-use crate::contract::Mark;
+use crate::contract::{Mark, ShardGroup};
 
 pub(super) async fn cases(fixture: &Fixture<'_>) {
     an_append_may_be_repeated_and_every_region_reads_it(fixture).await;
@@ -20,6 +20,7 @@ pub(super) async fn cases(fixture: &Fixture<'_>) {
     a_trim_is_permanent_and_reaches_every_region(fixture).await;
     marks_grow_by_epoch_first(fixture).await;
     marks_do_not_mix(fixture).await;
+    shards_are_polled_in_groups(fixture).await;
     freshness_is_the_latest_time_written(fixture).await;
 }
 
@@ -200,6 +201,25 @@ async fn marks_do_not_mix(fixture: &Fixture<'_>) {
     }
 }
 
+async fn shards_are_polled_in_groups(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
+        // No other check uses these numbers. The first and the last are in neighbouring groups.
+        let shards = [6_399, 6_400, 6_463, 6_464].map(|n| ShardId { n, ..shard });
+        let (store, region) = (fixture.store(1), RegionId(2));
+        for (slot, shard) in (0..).zip(shards) {
+            store.write_mark(shard, &Mark::Committed, at(1, slot)).await.expect("written");
+            store.write_mark(shard, &Mark::Checkpoint, at(9, 9)).await.expect("written");
+        }
+        let marks = fixture.store(3).committed_marks(ShardGroup::of(shards[2])).await;
+        assert_eq!(marks, Ok([(shards[1], at(1, 1)), (shards[2], at(1, 2))].into()));
+        store.write_fresh_as_of(&shards, region, 7).await.expect("written");
+        store.write_fresh_as_of(&shards[2..], region, 8).await.expect("written");
+        for (shard, expected) in shards.into_iter().zip([7, 7, 8, 8]) {
+            assert_eq!(store.fresh_as_of(shard, region).await, Ok(Some(expected)));
+        }
+    }
+}
+
 async fn freshness_is_the_latest_time_written(fixture: &Fixture<'_>) {
     let [near, far] = [RegionId(2), RegionId(3)];
     for shard in fixture.shards() {
@@ -207,10 +227,10 @@ async fn freshness_is_the_latest_time_written(fixture: &Fixture<'_>) {
         assert_eq!(store.fresh_as_of(shard, near).await, Ok(None));
         // A realistic Unix time in milliseconds.
         for (write, expected) in [(1_790_000_000_500, 1_790_000_000_500), (7, 1_790_000_000_500)] {
-            store.write_fresh_as_of(shard, near, write).await.expect("written");
+            store.write_fresh_as_of(&[shard], near, write).await.expect("written");
             assert_eq!(fixture.store(2).fresh_as_of(shard, near).await, Ok(Some(expected)));
         }
-        store.write_fresh_as_of(shard, near, 1_790_000_000_501).await.expect("written");
+        store.write_fresh_as_of(&[shard], near, 1_790_000_000_501).await.expect("written");
         assert_eq!(store.fresh_as_of(shard, near).await, Ok(Some(1_790_000_000_501)));
         assert_eq!(store.fresh_as_of(shard, far).await, Ok(None), "another region");
         assert_eq!(

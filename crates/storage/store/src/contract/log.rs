@@ -47,6 +47,7 @@ pub trait Log: Send + Sync {
 
     /// Deletes from the files of all replicas of a zone what no read returns: trimmed and void log
     /// rows, overwritten and removed projection rows, and expired dedupe rows. The store keeps
-    /// serving. The time taken is proportional to its size.
+    /// serving. The time taken is proportional to its size. If nothing has been deleted or replaced
+    /// since the last purge, it may keep its files, and with them copies of live data.
     async fn purge(&self, request: &Purge) -> Result<PurgeOutcome, StoreError>;
 }

@@ -1,5 +1,7 @@
 //! Progress marks of a shard: one for each process that tracks a position in its log.
 
+use std::collections::BTreeMap;
+
 use boxed_async::boxed_async;
 use smol_str::SmolStr;
 use wire::{Position, RegionId, ShardId};
@@ -30,6 +32,32 @@ pub enum Mark {
     LowestBid,
 }
 
+/// Consecutive shards with the same zone, home and durability, which one request can poll.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct ShardGroup(ShardId);
+
+impl ShardGroup {
+    /// Number of shards in a group. It determines the partitions of the CQL store.
+    pub const SHARDS: u16 = 64;
+
+    /// Returns the group that contains the shard.
+    #[must_use]
+    pub fn of(shard: ShardId) -> Self {
+        Self(ShardId { n: shard.n - shard.n % Self::SHARDS, ..shard })
+    }
+
+    /// Returns the shard with the lowest number.
+    #[must_use]
+    pub fn first(self) -> ShardId {
+        self.0
+    }
+
+    /// Returns the group's shards, including those that the zone does not use.
+    pub fn shards(self) -> impl Iterator<Item = ShardId> {
+        (0..Self::SHARDS).map(move |offset| ShardId { n: self.0.n + offset, ..self.0 })
+    }
+}
+
 /// Monotonically increasing log positions.
 ///
 /// # Errors
@@ -44,15 +72,22 @@ pub trait Marks: Send + Sync {
     /// Returns the highest position of the progress mark known to the shard's quorum.
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError>;
 
+    /// Returns the [`Mark::Committed`] of every shard in the group that has one.
+    async fn committed_marks(
+        &self,
+        group: ShardGroup,
+    ) -> Result<BTreeMap<ShardId, Position>, StoreError>;
+
     /// Returns the name and position of every [`Mark::Consumer`] of the shard, ordered by name.
     async fn cursors(&self, shard: ShardId) -> Result<Vec<(SmolStr, Position)>, StoreError>;
 
-    /// Records that the follower in `region` holds everything that this single-region shard
+    /// Records that the follower in `region` holds everything that these single-region shards
     /// acknowledged before `as_of_ms` (milliseconds since the Unix epoch), as verified with the
-    /// serving region. An earlier time has no effect. Not fsynced.
+    /// serving region. An earlier time has no effect. It takes one request for each
+    /// [`ShardGroup`] if the shards are sorted. A restart of the store may lose it.
     async fn write_fresh_as_of(
         &self,
-        shard: ShardId,
+        shards: &[ShardId],
         region: RegionId,
         as_of_ms: u64,
     ) -> Result<(), StoreError>;

@@ -168,6 +168,9 @@ pub trait Projections: Send + Sync {
     /// Like [`Projections::conversation`], but loads only the facts and the head.
     async fn outline(&self, id: ConversationId) -> Result<LoadedConversation, StoreError>;
 
+    /// Like [`Projections::conversation`], but loads only the last message and the location.
+    async fn last_activity(&self, id: ConversationId) -> Result<LoadedConversation, StoreError>;
+
     /// Returns the retention floor: the seq before which all messages have expired.
     async fn first_seq(&self, id: ConversationId) -> Result<u64, StoreError>;
 

@@ -58,7 +58,7 @@ impl SettledLog {
 /// drop only together with the other regions, or through the operator's commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PurgeOutcome {
-    /// The regions whose files hold only live data.
+    /// The regions whose files hold nothing that was deleted or replaced, or has expired.
     pub purged: Vec<RegionId>,
     /// The regions that could not be purged, with the reason.
     pub failed: BTreeMap<RegionId, String>,

@@ -13,7 +13,8 @@ use super::highwater::HighWaterMark;
 use super::journal::{self, Journal};
 use super::lineage::Lineage;
 use super::report::Finding;
-use super::tables::{self, TableCheck};
+use super::tables::TableCheck;
+use super::verifier::Verifier;
 
 /// The result of inspecting a replica's files before opening it.
 #[derive(Debug)]
@@ -114,7 +115,7 @@ pub(super) fn assess(files: &Files, lineage: &Lineage, tables: bool) -> io::Resu
     if found.copied_in.is_some() {
         found.loss = Some(Loss::total(files.dir.clone(), "the directory is an older copy"));
     } else if tables {
-        match tables::check(&store)? {
+        match Verifier::load(&store).check()? {
             TableCheck::Intact(bytes) => found.checked_bytes = bytes,
             TableCheck::Damaged(file, detail) => found.loss = Some(Loss::total(file, detail)),
         }

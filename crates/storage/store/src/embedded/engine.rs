@@ -2,27 +2,30 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::config::{CompressionPolicy, PartitioningPolicy};
 use fjall::{
-    CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode,
+    AbstractTree as _, CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch,
+    PersistMode,
 };
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::commit::{self, Commit};
 use super::trims::Trims;
+use super::verifier::Verifier;
 use super::{files, versions};
 use crate::cell::{self, Cell, Stored, Table};
 use crate::quorum::{ReplicaError, Scan};
 
 /// Total journal size above which fjall flushes the tables that keep the oldest journals alive.
-/// Startup reads all journals.
-const JOURNAL_BYTES: u64 = 96 * 1024 * 1024;
+/// Startup reads all journals, so this is the minimum, which is the size of one.
+const JOURNAL_BYTES: u64 = 64 * 1024 * 1024;
 
 /// A compaction rewrites about this much at most: the first two levels of a table, or one file with
 /// those that it overlaps.
@@ -41,12 +44,18 @@ pub(super) struct Sizes {
     pub(super) memtable_bytes: u64,
 }
 
+/// fjall's sequence number of a commit. It has no meaning in another generation of the database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Seqno(pub(super) Option<u64>);
+
 /// An open database. Dropping the last reference closes it.
 pub(super) struct Engine {
+    pub(super) path: PathBuf,
     db: Database,
     tables: [Keyspace; 5],
     commits: Keyspace,
     pub(super) trims: Trims,
+    pub(super) verifier: Mutex<Verifier>,
     /// Dropped last, which signals that the files have been released.
     _open: (watch::Sender<()>, mpsc::SyncSender<()>),
 }
@@ -123,7 +132,8 @@ impl Engine {
         })?;
         let (open, closed) = Closed::pair();
         let trims = Trims::read(&tables[Table::Mark as usize])?;
-        Ok((Self { db, tables, commits, trims, _open: open }, closed))
+        let verifier = Mutex::new(Verifier::load(path));
+        Ok((Self { path: path.into(), db, tables, commits, trims, verifier, _open: open }, closed))
     }
 
     pub(super) fn table(&self, table: Table) -> &Keyspace {
@@ -146,6 +156,11 @@ impl Engine {
             Some(bytes) => Commit::from_bytes(&bytes)
                 .ok_or_else(|| ReplicaError::Damaged("invalid commit record".into())),
         }
+    }
+
+    /// Returns the sequence number of the last commit.
+    pub(super) fn seqno(&self) -> Seqno {
+        Seqno(self.commits.tree.get_highest_seqno())
     }
 
     /// Returns the highest boot number in the version of any lease row.
@@ -320,10 +335,10 @@ fn bad_row(table: Table, error: &cell::BadChecksum) -> ReplicaError {
 }
 
 #[cfg(all(test, target_os = "linux"))]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn bytes_read_by_this_thread() -> u64 {
+    pub(in crate::embedded) fn bytes_read_by_this_thread() -> u64 {
         let io = fs::read_to_string("/proc/thread-self/io").unwrap();
         io.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
     }

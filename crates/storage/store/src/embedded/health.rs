@@ -24,12 +24,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::RegionState;
 use super::files::HIGH_WATER;
 use super::rebuild::{Rebuild, Source};
 use super::recover::{OpenAttempt, Opened};
 use super::region_replica::{RegionReplica, Shared};
 use super::report::OpenError;
+use super::{RegionState, verifier};
 use crate::cell::Table;
 use crate::quorum::Write;
 
@@ -289,6 +289,20 @@ impl Shared {
         }
     }
 
+    /// Advances the [`verifier`] of every replica. One with a damaged file stops, and is rebuilt when
+    /// it reopens.
+    pub(super) fn verify_tables(&self) {
+        for replica in self.replicas().filter(|_| self.options.verify) {
+            let Ok(engine) = replica.engine() else { continue };
+            let damaged = engine.verifier.lock().step(&engine.keyspaces_largest_first());
+            if let Some(file) = damaged.filter(|_| replica.state() == RegionState::Open) {
+                let why = format!("{} is damaged", file.display());
+                tracing::error!(region = replica.region.0, why, "replica stopped, rebuilding it");
+                replica.kill(RegionState::Failed(why));
+            }
+        }
+    }
+
     fn retry_open(&self, replica: &RegionReplica, why: String) {
         let mut retry = replica.retry.lock();
         // Waiting for a purge would suspend the health checks.
@@ -334,6 +348,9 @@ impl Shared {
             return Ok(());
         }
         let recover = self.recovery_of(replica);
+        // A failed disk may have lost or damaged anything.
+        self.replicated.reset().map_err(recover.io("reopening"))?;
+        verifier::reset(&recover.files.store()).map_err(recover.io("reopening"))?;
         let mut lineage = recover.lineage()?;
         // The files may have been up to a second stale when the disk failed, or be gone.
         lineage.witness = replica.confirmed().or(lineage.witness);

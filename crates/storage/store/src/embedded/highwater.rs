@@ -10,7 +10,8 @@
 //! and on close. After a process crash it is exact. After a power failure it is up to a second
 //! stale, but never ahead. Later commits in the journal compensate for a stale file, because each
 //! records the last commit synced before it. A damaged commit after those counts as acknowledged,
-//! unless an interrupted write explains the damage.
+//! unless an interrupted write explains the damage. If no further commit follows, the last writes
+//! of the file are left to the kernel's writeback, which can take half a minute.
 //!
 //! The file holds two checksummed copies that are written alternately, so a torn write corrupts
 //! only one.

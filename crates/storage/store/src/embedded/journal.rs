@@ -12,6 +12,7 @@
 //! The file is preallocated, so zeros follow the last batch. Every batch that this store writes
 //! ends with a [`Commit`] record.
 
+use std::io::Read as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -25,6 +26,7 @@ const ITEM_HEAD: usize = 21;
 const BATCH_END: usize = 13;
 const MAGIC: &[u8; 4] = b"FJL\x03";
 const SECTOR_BYTES: usize = 512;
+const READ_BYTES: u64 = 256 * 1024;
 /// Longer than the runs of zeros in headers, keys and stamps.
 const UNWRITTEN_BYTES_MIN: usize = 32;
 const TRUNCATED: &str = "truncated batch";
@@ -70,8 +72,43 @@ pub(super) fn read_all(database: &Path) -> io::Result<Vec<Journal>> {
 }
 
 fn read(path: PathBuf) -> io::Result<Journal> {
+    if let Some(journal) = read_intact(&path)? {
+        return Ok(journal);
+    }
     let bytes = fs::read(&path)?;
     Ok(parse(path, &bytes))
+}
+
+/// Reads a journal without holding all of it in memory. Returns `None` if it is damaged.
+fn read_intact(path: &Path) -> io::Result<Option<Journal>> {
+    let file = fs::File::open(path)?;
+    let mut journal = parse(path.into(), &[]);
+    let mut unparsed = Vec::new();
+    let mut seqno = None;
+    let mut has_ended = false;
+    while (&file).take(READ_BYTES).read_to_end(&mut unparsed)? > 0 {
+        let mut offset = 0;
+        while !has_ended {
+            match batch(&unparsed, offset) {
+                Ok(batch) if Some(batch.seqno) > seqno => {
+                    seqno = Some(batch.seqno);
+                    journal.commits.push(batch.commit);
+                    offset = batch.end;
+                }
+                Err(TRUNCATED) => break,
+                Ok(_) | Err(_) => has_ended = true,
+            }
+        }
+        journal.valid_end += offset as u64;
+        unparsed.drain(..offset);
+        if has_ended {
+            if !without_zeros(&unparsed).is_empty() {
+                return Ok(None);
+            }
+            unparsed.clear();
+        }
+    }
+    Ok(unparsed.is_empty().then_some(journal))
 }
 
 /// Parses the content of a journal file.
@@ -274,6 +311,8 @@ fn u64_at(bytes: &[u8], offset: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::FileExt as _;
+
     use proptest::prelude::*;
     use wire::{Epoch, Position, Slot};
 
@@ -356,6 +395,26 @@ mod tests {
                 assert!(saved + 1 >= remaining, "byte {offset}: {saved} of {remaining}");
             }
         }
+    }
+
+    #[test]
+    fn a_journal_is_read_in_parts_up_to_its_last_byte() {
+        let dir = tempfile::tempdir().unwrap();
+        let sizes = Sizes { cache_bytes: 1 << 20, memtable_bytes: 8 << 20 };
+        let (engine, _) = Engine::open(dir.path(), sizes).unwrap();
+        for number in 1..=COMMITS {
+            let mut batch = engine.batch(2);
+            batch.insert(&Cell { value: vec![0; number as usize * 50_000].into(), ..row(number) });
+            batch.commit(Commit { number, synced_before: 0 }, false).unwrap();
+        }
+        drop(engine);
+        let path = dir.path().join("0.jnl");
+        let whole = parse(path.clone(), &fs::read(&path).unwrap());
+        let parts = read_intact(&path).unwrap().unwrap();
+        assert_eq!((parts.commits, parts.valid_end), (whole.commits, whole.valid_end));
+        let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
+        file.write_all_at(&[1], whole.valid_end + 3 * READ_BYTES).unwrap();
+        assert!(read_intact(&path).unwrap().is_none());
     }
 
     #[test]

@@ -20,10 +20,12 @@ use super::committer::{Committer, FinalMark};
 use super::engine::{Closed, Engine};
 use super::files::LABEL;
 use super::health::{Disk, Reserve, Retry};
+use super::heartbeats::Heartbeats;
 use super::highwater::HighWaterMark;
 use super::idle_flush::IdleFlush;
 use super::queue::Completion;
 use super::recover::Opened;
+use super::replicated::Replicated;
 use super::{EmbeddedOptions, RegionState, generation, migrations, recovery_of, repair};
 use crate::cell::Cell;
 use crate::purge::Purges;
@@ -52,6 +54,7 @@ pub(super) struct RegionReplica {
     /// True if the replica has missed a write and needs a repair.
     pub(super) behind: AtomicBool,
     idle_flush: Mutex<IdleFlush>,
+    heartbeats: Heartbeats,
 }
 
 enum State {
@@ -83,6 +86,7 @@ impl RegionReplica {
             async_writes: Arc::default(),
             behind: AtomicBool::new(false),
             idle_flush: Mutex::default(),
+            heartbeats: Heartbeats::default(),
         }
     }
 
@@ -139,6 +143,10 @@ impl RegionReplica {
             Ok(2 * unwritten + open.engine.deferred_bytes())
         };
         self.with(pending).unwrap_or(0)
+    }
+
+    fn is_busy(&self) -> bool {
+        self.with(|open| Ok(open.committer.queued_bytes() > 0)).unwrap_or(false)
     }
 
     pub(super) fn state(&self) -> RegionState {
@@ -259,6 +267,9 @@ impl RegionReplica {
     }
 
     pub(super) fn submit(&self, write: Arc<Write>, done: Completion) -> Result<(), ReplicaError> {
+        if Heartbeats::accepts(&write) {
+            return self.write_heartbeats(&write, done);
+        }
         self.disk.count(&write);
         let result = self.with(|replica| replica.committer.submit(write, done));
         if result.is_err() {
@@ -268,9 +279,18 @@ impl RegionReplica {
     }
 }
 
+/// The cells that a repair compares.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    All,
+    /// Those that are not known to be [`Replicated`].
+    Recent,
+}
+
 /// State shared by all handles.
 pub(super) struct Shared {
-    options: EmbeddedOptions,
+    pub(super) options: EmbeddedOptions,
+    pub(super) replicated: Replicated,
     pub(super) linger: Duration,
     replicas: BTreeMap<RegionId, RegionReplica>,
     pub(super) zones: HashMap<ZoneId, Arc<[RegionId]>>,
@@ -282,7 +302,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(options: EmbeddedOptions) -> Self {
+    pub(super) fn new(options: EmbeddedOptions, replicated: Replicated) -> Self {
         let replica = |(region, name): &(RegionId, String)| {
             (*region, RegionReplica::new(*region, name.clone(), options.dir.join(name)))
         };
@@ -293,7 +313,16 @@ impl Shared {
             .map(|(zone, regions)| (*zone, regions.as_slice().into()))
             .collect();
         let (purges, committed, maintenance) = Default::default();
-        Self { linger: options.linger, replicas, zones, options, purges, committed, maintenance }
+        Self {
+            linger: options.linger,
+            replicas,
+            zones,
+            options,
+            replicated,
+            purges,
+            committed,
+            maintenance,
+        }
     }
 
     pub(super) fn replicas(&self) -> impl Iterator<Item = &RegionReplica> {
@@ -326,17 +355,25 @@ impl Shared {
         for replica in self.replicas().filter(|replica| replica.state() == RegionState::Open) {
             // Waiting for a purge would suspend the health checks, which share this thread.
             if replica.behind.load(Ordering::Acquire) && !self.maintenance.is_locked() {
-                self.repair(replica.region);
+                self.repair(replica.region, Scope::Recent);
             }
         }
     }
 
     /// Copies the rows that a replica is missing from all other replicas, while it keeps serving.
     /// Returns the number of rows copied.
-    pub(super) fn repair(&self, region: RegionId) -> u64 {
+    pub(super) fn repair(&self, region: RegionId, scope: Scope) -> u64 {
         let Some(replica) = self.replica(region) else { return 0 };
         let _maintenance = self.maintenance.lock();
         replica.behind.store(false, Ordering::Release);
+        // A write that this replica has rejected may still be queued at the others.
+        for other in self.replicas().filter(|other| other.is_busy()) {
+            _ = other.write_blocking(ZoneId(0), Vec::new());
+        }
+        // It may also be on its way to them. If it does not arrive in time, the repair is repeated.
+        if !self.replicated.wait_for_writes() {
+            replica.behind.store(true, Ordering::Release);
+        }
         let mut count = 0;
         for (&zone, regions) in self.zones.iter().filter(|(_, regions)| regions.contains(&region)) {
             for other in regions
@@ -344,7 +381,7 @@ impl Shared {
                 .filter(|&&other| other != region)
                 .filter_map(|&other| self.replica(other))
             {
-                match self.repair_from(replica, other, zone) {
+                match self.repair_from(replica, other, zone, scope) {
                     Ok(rows) => count += rows,
                     Err(error) => {
                         replica.behind.store(true, Ordering::Release);
@@ -370,9 +407,14 @@ impl Shared {
         replica: &RegionReplica,
         other: &RegionReplica,
         zone: ZoneId,
+        scope: Scope,
     ) -> Result<u64, ReplicaError> {
         let (local, remote) = (replica.engine()?, other.engine()?);
-        repair::copy_missing(&local, &remote, zone, |cells| replica.write_blocking(zone, cells))
+        let sink = |cells| replica.write_blocking(zone, cells);
+        match self.replicated.sent_by(other.region).filter(|_| scope == Scope::Recent) {
+            Some(since) => repair::copy_recent(&local, &remote, zone, since, sink),
+            None => repair::copy_missing(&local, &remote, zone, sink),
+        }
     }
 
     pub(super) fn reserve(&self) -> Reserve {

@@ -3,14 +3,15 @@
 //! A zone's keys form one range of each table, so two replicas are compared by iterating over both
 //! ranges in step. A cell is copied if it wins against the local one. Nothing is deleted, but rows
 //! that either replica knows to be trimmed are not copied. Only zones that both replicas belong to
-//! are compared. The comparison reads all rows of the zone on both sides, which takes well under a
-//! second for 100,000 rows in memory. A store too large for that is also too large for one machine.
+//! are compared. If the replicas are known to have been [equal](super::replicated) at some point,
+//! only the cells that were written since are compared.
 
 use bytes::Bytes;
 use fjall::Slice;
 use wire::ZoneId;
 
-use super::engine::Engine;
+use super::engine::{Engine, Seqno};
+use super::versions;
 use crate::cell::{self, Cell, Table, zone_range};
 use crate::quorum::ReplicaError;
 
@@ -27,35 +28,82 @@ pub(super) fn copy_missing(
     local: &Engine,
     remote: &Engine,
     zone: ZoneId,
-    mut sink: impl FnMut(Vec<Cell>) -> Result<(), ReplicaError>,
+    sink: impl FnMut(Vec<Cell>) -> Result<(), ReplicaError>,
 ) -> Result<u64, ReplicaError> {
     let (from, to) = zone_range(zone);
-    let mut count = 0;
-    let mut chunk = Vec::new();
-    let mut bytes = 0;
+    let mut chunks = Chunks::new(sink);
     for table in Table::ALL {
         let mut local_rows = walk(local, table, &from, &to);
         for row in walk(remote, table, &from, &to) {
             let (key, value) = row?;
-            if local.trims.known().covers(table, &key) || remote.trims.known().covers(table, &key) {
-                continue;
-            }
-            if !is_missing(&mut local_rows, &key, &value)? {
-                continue;
-            }
-            count += 1;
-            bytes += key.len() + value.len();
-            chunk.push(Cell { table, key, value: Bytes::copy_from_slice(&value) });
-            if chunk.len() >= CHUNK_CELLS || bytes >= CHUNK_BYTES {
-                sink(std::mem::take(&mut chunk))?;
-                bytes = 0;
+            if !is_trimmed([local, remote], table, &key)
+                && wins(&key, &value, seek(&mut local_rows, &key)?)
+            {
+                chunks.push(table, &key, &value)?;
             }
         }
     }
-    if !chunk.is_empty() {
-        sink(chunk)?;
+    chunks.finish()
+}
+
+/// Like [`copy_missing`], for the keys that `remote` has written after `since`.
+pub(super) fn copy_recent(
+    local: &Engine,
+    remote: &Engine,
+    zone: ZoneId,
+    since: Seqno,
+    sink: impl FnMut(Vec<Cell>) -> Result<(), ReplicaError>,
+) -> Result<u64, ReplicaError> {
+    let mut chunks = Chunks::new(sink);
+    for table in Table::ALL {
+        remote.all_written_since(since, zone, table, |key, value| {
+            let key = versions::cell_key(table, key);
+            if !is_trimmed([local, remote], table, key)
+                && wins(key, value, local.raw(table, key)?)
+                && remote.raw(table, key)?.is_some_and(|newest| *newest == *value)
+            {
+                chunks.push(table, key, value)?;
+            }
+            Ok(true)
+        })?;
     }
-    Ok(count)
+    chunks.finish()
+}
+
+struct Chunks<F> {
+    sink: F,
+    cells: Vec<Cell>,
+    bytes: usize,
+    count: u64,
+}
+
+impl<F: FnMut(Vec<Cell>) -> Result<(), ReplicaError>> Chunks<F> {
+    fn new(sink: F) -> Self {
+        Self { sink, cells: Vec::new(), bytes: 0, count: 0 }
+    }
+
+    fn push(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), ReplicaError> {
+        self.count += 1;
+        self.bytes += key.len() + value.len();
+        let [key, value] = [key, value].map(Bytes::copy_from_slice);
+        self.cells.push(Cell { table, key, value });
+        if self.cells.len() >= CHUNK_CELLS || self.bytes >= CHUNK_BYTES {
+            (self.sink)(std::mem::take(&mut self.cells))?;
+            self.bytes = 0;
+        }
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<u64, ReplicaError> {
+        if !self.cells.is_empty() {
+            (self.sink)(self.cells)?;
+        }
+        Ok(self.count)
+    }
+}
+
+fn is_trimmed(engines: [&Engine; 2], table: Table, key: &[u8]) -> bool {
+    engines.iter().any(|engine| engine.trims.known().covers(table, key))
 }
 
 fn walk<'a>(engine: &'a Engine, table: Table, from: &[u8], to: &[u8]) -> Rows<'a> {
@@ -63,21 +111,21 @@ fn walk<'a>(engine: &'a Engine, table: Table, from: &[u8], to: &[u8]) -> Rows<'a
     rows.peekable()
 }
 
-/// Advances the local rows to `key`, and returns whether that key is missing locally or has a
-/// losing value.
-fn is_missing(local_rows: &mut Rows<'_>, key: &[u8], value: &[u8]) -> Result<bool, ReplicaError> {
+/// Advances the local rows to `key`, and returns its value.
+fn seek(local_rows: &mut Rows<'_>, key: &[u8]) -> Result<Option<Slice>, ReplicaError> {
     while local_rows.next_if(|row| row.as_ref().is_ok_and(|(local, _)| **local < *key)).is_some() {}
-    let local = match local_rows.peek() {
-        Some(Ok((local, value))) if **local == *key => Some(value.clone()),
-        Some(Err(error)) => return Err(error.clone()),
-        _ => None,
-    };
-    if local.as_ref().is_some_and(|local| **local == *value) {
-        return Ok(false);
+    match local_rows.peek() {
+        Some(Ok((local, value))) if **local == *key => Ok(Some(value.clone())),
+        Some(Err(error)) => Err(error.clone()),
+        _ => Ok(None),
     }
-    let Ok(remote) = cell::peek(key, value) else { return Ok(false) };
-    Ok(match local {
-        None => true,
-        Some(local) => cell::peek(key, &local).map_or(true, |local| cell::beats(remote, local)),
-    })
+}
+
+/// Returns whether a remote value is intact, and the local one is missing, corrupt or older.
+fn wins(key: &[u8], value: &[u8], local: Option<Slice>) -> bool {
+    if local.as_ref().is_some_and(|local| **local == *value) {
+        return false;
+    }
+    let Ok(remote) = cell::peek(key, value) else { return false };
+    local.is_none_or(|local| cell::peek(key, &local).map_or(true, |it| cell::beats(remote, it)))
 }

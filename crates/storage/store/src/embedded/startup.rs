@@ -23,6 +23,10 @@ pub(super) struct Startup<'a> {
     pub(super) opened: Vec<(&'a Recovery<'a>, Opened)>,
     /// The number of this run.
     pub(super) boot: u64,
+    /// See [`Owner::run_id`].
+    pub(super) run_id: u64,
+    /// The ID of the last run that each replica took part in.
+    pub(super) previous_runs: Vec<Option<u64>>,
 }
 
 impl<'a> Startup<'a> {
@@ -39,7 +43,9 @@ impl<'a> Startup<'a> {
         let boot = marks.iter().map(|mark| mark.boot).max().unwrap_or(0) + 1;
         let attempts =
             in_parallel(replicas.iter().zip(assessments), |(it, found)| it.open_intact(found))?;
-        let (mut this, mut rebuilds) = (Self { opened: Vec::new(), boot }, Vec::new());
+        let previous_runs = marks.iter().map(|mark| Some(mark.owner?.run_id)).collect();
+        let mut this = Self { opened: Vec::new(), boot, run_id: rand::random(), previous_runs };
+        let mut rebuilds = Vec::new();
         for (replica, attempt) in replicas.iter().zip(attempts) {
             match attempt {
                 OpenAttempt::Intact(opened) => this.opened.push((replica, opened)),
@@ -184,7 +190,7 @@ impl<'a> Startup<'a> {
         let stored = self.opened.iter().map(|(_, it)| it.engine.highest_boot().unwrap_or(0) + 1);
         self.boot = stored.fold(self.boot, u64::max);
         let known_id = self.marks().find_map(|mark| Some(mark.owner?.store_id));
-        let (store_id, run_id) = (known_id.unwrap_or_else(rand::random), rand::random());
+        let (store_id, run_id) = (known_id.unwrap_or_else(rand::random), self.run_id);
         let boot = self.boot;
         for (replica, opened) in &mut self.opened {
             let begin = |mark: &mut HighWaterMark| {

@@ -18,6 +18,9 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
 
+/// Returns whether a file is already known to have a checksum.
+type WasVerified<'a> = &'a dyn Fn(&Path, u128) -> bool;
+
 /// The result of verifying the table files.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum TableCheck {
@@ -27,8 +30,8 @@ pub(super) enum TableCheck {
     Damaged(PathBuf, String),
 }
 
-/// Verifies all tables of all keyspaces in the database.
-pub(super) fn check(database: &Path) -> io::Result<TableCheck> {
+/// Verifies all table lists of the database, and the tables that were not verified earlier.
+pub(super) fn check(database: &Path, was_verified: WasVerified<'_>) -> io::Result<TableCheck> {
     let mut bytes = 0;
     let keyspaces = database.join("keyspaces");
     let entries = match fs::read_dir(&keyspaces) {
@@ -40,7 +43,7 @@ pub(super) fn check(database: &Path) -> io::Result<TableCheck> {
     for entry in entries {
         let dir = entry?.path();
         if dir.is_dir() {
-            match check_keyspace(&dir)? {
+            match check_keyspace(&dir, was_verified)? {
                 TableCheck::Intact(verified) => bytes += verified,
                 damaged => return Ok(damaged),
             }
@@ -49,7 +52,7 @@ pub(super) fn check(database: &Path) -> io::Result<TableCheck> {
     Ok(TableCheck::Intact(bytes))
 }
 
-fn check_keyspace(dir: &Path) -> io::Result<TableCheck> {
+fn check_keyspace(dir: &Path, was_verified: WasVerified<'_>) -> io::Result<TableCheck> {
     let current = dir.join("current");
     // Without this file, fjall deletes the whole directory.
     let Some((list, sum)) = read_current(dir, &current)? else {
@@ -70,6 +73,9 @@ fn check_keyspace(dir: &Path) -> io::Result<TableCheck> {
     let mut bytes = 0;
     for (id, sum) in tables {
         let path = dir.join("tables").join(id.to_string());
+        if was_verified(&path, sum) {
+            continue;
+        }
         match checksum(&path)? {
             Some((found, length)) if found == sum => bytes += length,
             Some(_) => {
@@ -148,7 +154,7 @@ fn read<const N: usize>(reader: &mut impl Read) -> io::Result<[u8; N]> {
 }
 
 /// Returns the checksum and length of a file, or `None` if the file does not exist.
-fn checksum(path: &Path) -> io::Result<Option<(u128, u64)>> {
+pub(super) fn checksum(path: &Path) -> io::Result<Option<(u128, u64)>> {
     let mut file = match File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -1,6 +1,6 @@
 //! Implements the store contract in terms of cells.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use boxed_async::boxed_async;
@@ -19,7 +19,8 @@ use crate::cell::{
     trimmed_key,
 };
 use crate::contract::{
-    CoreKey, Leases, Log, Mark, Marks, Purge, PurgeOutcome, Store, StoreError, StoredRows,
+    CoreKey, Leases, Log, Mark, Marks, Purge, PurgeOutcome, ShardGroup, Store, StoreError,
+    StoredRows,
 };
 
 impl<R: Replicas> Coordinator<R> {
@@ -322,6 +323,21 @@ impl<R: Replicas> Marks for Coordinator<R> {
         Ok(found.map(|stored| stored.stamp))
     }
 
+    async fn committed_marks(
+        &self,
+        group: ShardGroup,
+    ) -> Result<BTreeMap<ShardId, Position>, StoreError> {
+        let quorum = self.quorum(group.first())?;
+        let keys: Vec<_> = group.shards().map(|shard| mark_key(shard, &Mark::Committed)).collect();
+        let read = |to| self.replicas.get_all(self.region, to, Table::Mark, &keys);
+        let replicas = self.read(&quorum, read).await?;
+        let marks = group.shards().enumerate().filter_map(|(index, shard)| {
+            let stored = replicas.iter().filter_map(|cells| cells[index].as_ref());
+            Some((shard, stored.map(|stored| stored.stamp).max()?))
+        });
+        Ok(marks.collect())
+    }
+
     async fn cursors(&self, shard: ShardId) -> Result<Vec<(SmolStr, Position)>, StoreError> {
         let from = mark_key(shard, &Mark::Consumer(SmolStr::default()));
         let scan = Scan { table: Table::Mark, to: after_prefix(&from), from, limit: usize::MAX };
@@ -332,15 +348,19 @@ impl<R: Replicas> Marks for Coordinator<R> {
 
     async fn write_fresh_as_of(
         &self,
-        shard: ShardId,
+        shards: &[ShardId],
         region: RegionId,
         as_of_ms: u64,
     ) -> Result<(), StoreError> {
         // The stamp is the time, so the latest time wins.
         let stamp = Position { epoch: Epoch(0), slot: Slot(as_of_ms) };
-        let cell =
-            Cell::new(Table::Mark, fresh_as_of_key(shard, region), stamp, &as_of_ms.to_be_bytes());
-        self.put(shard, vec![cell], Sync::Memory).await
+        let cell = |shard: &ShardId| {
+            Cell::new(Table::Mark, fresh_as_of_key(*shard, region), stamp, &as_of_ms.to_be_bytes())
+        };
+        for group in shards.chunk_by(|a, b| ShardGroup::of(*a) == ShardGroup::of(*b)) {
+            self.put(group[0], group.iter().map(cell).collect(), Sync::Memory).await?;
+        }
+        Ok(())
     }
 
     async fn fresh_as_of(

@@ -374,6 +374,19 @@ impl Replicas for Arc<Network> {
         self.deliver_read(from, to, |replica| replica.get(table, key)).await
     }
 
+    async fn get_all(
+        &self,
+        from: RegionId,
+        to: RegionId,
+        table: Table,
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<Option<Stored>>, ReplicaError> {
+        self.deliver_read(from, to, |replica| {
+            keys.iter().map(|key| replica.get(table, key)).collect()
+        })
+        .await
+    }
+
     async fn scan(
         &self,
         from: RegionId,

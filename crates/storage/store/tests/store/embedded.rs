@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
+use conversation::shard::{Beat, CoreLease, Nonce};
 use hearth_store::conformance::{self, REGIONS, Subject};
 use hearth_store::embedded::{Embedded, EmbeddedOptions, OpenError, RegionState};
-use hearth_store::{Store, StoreError};
+use hearth_store::{CoreKey, Store, StoreError};
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 fn options(dir: &Path) -> EmbeddedOptions {
@@ -254,4 +255,30 @@ async fn a_directory_of_another_format_is_rejected_and_left_unchanged() {
     std::fs::rename(aside.path().join("three"), absent).unwrap();
     std::fs::write(&format, original).unwrap();
     Embedded::open(options(dir.path())).unwrap();
+}
+
+#[tokio::test]
+async fn heartbeats_are_not_written_to_disk_but_survive_the_restart_of_every_replica() {
+    let dir = tempfile::tempdir().unwrap();
+    let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
+    let (zone, region, incarnation) = (ZoneId(1), RegionId(1), Nonce(7));
+    let (store, node) = (embedded.store(region), "r1/core/heartbeat".parse().unwrap());
+    let (shard, as_of_ms) = (shard(Durability::Region), 1_790_000_000_500);
+    store.register_core(zone, &node, incarnation).await.unwrap();
+    store.renew_core(zone, &node, incarnation, Beat(1)).await.unwrap();
+    store.break_core(CoreKey { zone, region, incarnation }, Beat(2)).await.unwrap();
+    store.write_fresh_as_of(&[shard], region, as_of_ms).await.unwrap();
+    assert!(!holds(dir.path(), b"heartbeat") && !holds(dir.path(), &as_of_ms.to_be_bytes()));
+
+    for other in &REGIONS[1..] {
+        embedded.kill(*other);
+    }
+    assert!(store.core_leases(zone, region).await.is_err(), "a lease needs a majority");
+    embedded.kill(region);
+    for region in REGIONS {
+        embedded.restore(region).await.unwrap();
+    }
+    let revoked = CoreLease { node, incarnation, beat: Beat(2), broken: true };
+    assert_eq!(store.core_leases(zone, region).await, Ok(vec![revoked]));
+    assert_eq!(store.fresh_as_of(shard, region).await, Ok(Some(as_of_ms)));
 }

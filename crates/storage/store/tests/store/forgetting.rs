@@ -4,10 +4,17 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use conversation::log::LogFrame;
+use conversation::projection::{UserIndexRow, project};
+use conversation::scrub::contribution_queries;
 use conversation::shard::{FenceMode, Nonce};
 use hearth_store::embedded::{Embedded, EmbeddedOptions, Finding};
 use hearth_store::{Mark, Purge, SettledLog};
-use wire::{Durability, Epoch, Era, Position, RegionId, ShardId, Slot, ZoneId};
+use wire::change::{Change, Event};
+use wire::{
+    ConversationId, ConversationKind, Durability, Epoch, Era, Position, RegionId, ShardId, Slot,
+    ZoneId,
+};
 
 use crate::healing::{
     LOCAL, MULTI_REGION, REGIONS, SOLE_REGION, at, create_filled, fill, healed, options, slots,
@@ -29,7 +36,10 @@ fn refusal(dir: &Path) -> String {
 }
 
 async fn run_again(dir: &Path, shard: ShardId) {
-    fill(&Embedded::open(options(dir)).unwrap().0, shard, 50..60).await;
+    let (embedded, _) = Embedded::open(options(dir)).unwrap();
+    // This waits for the repairs of the startup, without which the shutdown would not be clean.
+    embedded.restore(RegionId(1)).await.unwrap();
+    fill(&embedded, shard, 50..60).await;
 }
 
 #[tokio::test]
@@ -182,4 +192,24 @@ async fn an_external_witness_reveals_a_snapshot_of_the_same_run() {
     assert!(Embedded::open(EmbeddedOptions { accept_rollback: false, ..options.clone() }).is_err());
     drop(Embedded::open(options.clone()).unwrap());
     assert_eq!(Embedded::open(options).unwrap().1.unsettled, [ZoneId(1), ZoneId(2)]);
+}
+
+#[tokio::test]
+async fn an_accepted_loss_makes_erasures_read_the_buckets_that_the_index_may_lack() {
+    let dir = tempfile::tempdir().unwrap();
+    let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
+    let store = embedded.store(RegionId(1));
+    let id = ConversationId { kind: ConversationKind::Group, shard: MULTI_REGION, unique: [1; 16] };
+    let (epoch, event) = (Epoch(1), Event::hidden);
+    let change = |ver| Change { conversation: id, ver, epoch, ts_ms: 1, event: event() }.into();
+    let changes = (1..=2_049).map(change).collect();
+    let frame = LogFrame { epoch, slot: Slot(0), ts_ms: 1, changes, receipts: Vec::new() };
+    store.project(id.shard, project(&frame)).await.unwrap();
+    embedded.settle(ZoneId(1), store.clone(), &[MULTI_REGION]).await.unwrap();
+    let mut buckets = Vec::new();
+    for query in contribution_queries(id, &"anyone".parse().unwrap(), 1..=2_049).flatten() {
+        let rows = store.raw_rows(&query).await.unwrap();
+        buckets.extend(rows.iter().map(|row| row.read::<UserIndexRow>().unwrap().bucket));
+    }
+    assert_eq!(buckets, [0, 1]);
 }

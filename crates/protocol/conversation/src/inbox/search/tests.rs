@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
 use wire::change::{Configured, Joined, StreamPosition};
 use wire::person::ConversationSettings;
@@ -16,6 +18,8 @@ struct Chats {
     inbox: Arc<Inbox>,
     /// Number of heads read so far.
     reads: usize,
+    /// The conversations for which the time of the last message is known without a read.
+    known: BTreeSet<ConversationId>,
 }
 
 fn id(n: u16) -> ConversationId {
@@ -60,7 +64,8 @@ impl Chats {
     ) -> (Vec<InboxItem>, Option<InboxCursor>) {
         let mut search = Search::new(self.inbox.clone(), after, limit);
         loop {
-            let wanted = search.heads_to_read();
+            let wanted =
+                search.heads_to_read(|id| self.sent_ms[self.known.get(id)?].last().copied());
             if wanted.is_empty() {
                 break;
             }
@@ -110,9 +115,11 @@ proptest! {
         past in proptest::collection::vec((0..30_u16, 1..DAY_MS / 4, any::<bool>()), 1..200),
         meanwhile in proptest::collection::vec((0..40_u16, 1..DAY_MS / 40), 0..60),
         pinned in proptest::collection::vec(0..30_u16, 0..6),
+        known in proptest::collection::vec(0..40_u16, 0..80),
         limit in 1..9_usize,
     ) {
         let (mut chats, mut now_ms) = (Chats::default(), BEGIN_MS);
+        chats.known = known.into_iter().map(id).collect();
         let (before, after) = pinned.split_at(pinned.len() / 2);
         before.iter().for_each(|n| chats.pin(id(*n)));
         for (n, gap_ms, joins) in past {
@@ -205,5 +212,21 @@ fn heads_of_conversations_without_activity_notes_are_read_only_once() {
         let (items, _) = chats.page(None, 50, now_ms);
         assert_eq!(ids(&items), chats.order()[..50]);
         assert_eq!(chats.reads, reads, "page {page}");
+    }
+}
+
+#[test]
+fn every_page_of_five_thousand_active_conversations_reads_only_its_own_heads() {
+    let mut chats = Chats::default();
+    for n in 0..5_000 {
+        chats.join(id(n), BEGIN_MS);
+        (1..=3).for_each(|round| chats.send(id(n), BEGIN_MS + round * 10_000 + u64::from(n)));
+        chats.known.insert(id(n));
+    }
+    let mut after = None;
+    for expected in chats.order().chunks(50).take(5) {
+        let (items, next) = chats.page(after, 50, BEGIN_MS + 60_000);
+        assert_eq!((ids(&items), std::mem::take(&mut chats.reads)), (expected.to_vec(), 51));
+        after = next;
     }
 }

@@ -16,16 +16,16 @@ use wire::{ConversationKind, InviteKey, Position, RegionId, UserId, codec};
 
 use super::shard::{Rows, Shard, actor, amend, draft, user};
 
-const USERS: [&str; 4] = ["mallory", "ann", "bob", "zoe"];
+pub(super) const USERS: [&str; 4] = ["mallory", "ann", "bob", "zoe"];
 
 /// The kind of a request, its sender, the user that it names, and a number that selects a message.
-type Request = (u8, usize, usize, u64);
+pub(super) type Request = (u8, usize, usize, u64);
 
-fn histories() -> impl Strategy<Value = (bool, Vec<Request>)> {
+pub(super) fn histories() -> impl Strategy<Value = (bool, Vec<Request>)> {
     (any::<bool>(), prop::collection::vec((0..22_u8, 0..4_usize, 0..4_usize, 0..99_u64), 20..70))
 }
 
-fn start(is_channel: bool) -> Shard {
+pub(super) fn start(is_channel: bool) -> Shard {
     let kind = if is_channel { ConversationKind::Channel } else { ConversationKind::Group };
     let mut shard = Shard::group(kind, &USERS);
     shard.try_run(
@@ -37,7 +37,7 @@ fn start(is_channel: bool) -> Shard {
     shard
 }
 
-fn submit(shard: &mut Shard, (kind, by, other, n): Request) {
+pub(super) fn submit(shard: &mut Shard, (kind, by, other, n): Request) {
     let (by, other, head_seq) = (USERS[by], USERS[other], shard.owner.head_seq());
     let (id, seq) = (format!("{by}-{}", shard.log.len()), 1 + n % head_seq.max(1));
     let content = draft(&id, &format!("<{id}>"), &[other]);

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use hearth_conversation::log::LogFrame;
 use hearth_conversation::moving::DecisionContext;
 use hearth_conversation::projection::{
-    ChangeRow, ClusteringKey, DedupeRow, Kind, MessageRow, Partition, Projection, RowId,
-    StampedRow, project, with_messages,
+    ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, IndexCache, Kind, MessageRow, Partition,
+    Projection, RowId, StampedRow, project_with_index, with_messages,
 };
 use hearth_conversation::scrub::{PAGE_ROWS, Page, RowQuery, Scrub};
 use hearth_conversation::sequencer::{
@@ -44,25 +44,40 @@ pub(super) fn amend(id: &str, seq: u64, amendment: Amendment) -> UserCommand {
 
 pub(super) fn write(key: &str, value: Option<&'static str>, etag: u64) -> MeshCommand {
     let (table, key, value) = ("t".into(), key.into(), value.map(Bytes::from));
-    MeshCommand::Write(TableWrite { table, key, value, etag, if_match: None, expires_ms: None })
+    MeshCommand::Write(TableWrite {
+        table,
+        key,
+        value,
+        etag,
+        if_match: None,
+        expires_ms: None,
+        may_split: false,
+    })
 }
 
 /// The stamp and value of each row, including removed ones.
 #[derive(Clone, Default, Hash, PartialEq, Eq)]
-pub(super) struct Rows(pub(super) BTreeMap<(Kind, Partition, Vec<u8>), (Position, Bytes)>);
+pub(super) struct Rows {
+    cells: BTreeMap<(Kind, Partition, Vec<u8>), (Position, Bytes)>,
+    /// The stamps of bulk messages, which the loading of a message need not replay.
+    pub(super) padding: Vec<Position>,
+}
 
 impl Rows {
     pub(super) fn put(&mut self, row: StampedRow) {
         let key = (row.id.kind, row.id.partition, row.id.key.to_bytes());
         let rank = |(stamp, value): &(Position, Bytes)| (*stamp, value.is_empty(), value.clone());
         let new = (row.stamp, row.value);
-        if self.0.get(&key).is_none_or(|old| rank(old) < rank(&new)) {
-            self.0.insert(key, new);
+        if self.cells.get(&key).is_none_or(|old| rank(old) < rank(&new)) {
+            self.cells.insert(key, new);
         }
     }
 
     pub(super) fn live(&self) -> impl Iterator<Item = (&(Kind, Partition, Vec<u8>), &Bytes)> {
-        self.0.iter().map(|(key, (_, value))| (key, value)).filter(|(_, value)| !value.is_empty())
+        self.cells
+            .iter()
+            .map(|(key, (_, value))| (key, value))
+            .filter(|(_, value)| !value.is_empty())
     }
 
     /// Returns the kinds of the rows whose partition, key or value contains the marker.
@@ -102,7 +117,8 @@ impl Rows {
             // A store need not be able to list these.
             RowQuery::Sends(..) => return Vec::new(),
         };
-        let range = self.0.range((kind, partition.clone(), from)..(kind, partition.clone(), to));
+        let range =
+            self.cells.range((kind, partition.clone(), from)..(kind, partition.clone(), to));
         let rows =
             range.filter(|(_, (_, value))| !value.is_empty()).map(|((.., key), (stamp, value))| {
                 let (partition, key) = (partition.clone(), ClusteringKey::Encoded(key[..].into()));
@@ -115,13 +131,18 @@ impl Rows {
     fn messages(&self, id: ConversationId, seqs: &[u64]) -> Vec<Recorded> {
         let key =
             |seq: &u64| (Kind::Message, Partition::bucket(id, *seq), seq.to_be_bytes().to_vec());
-        seqs.iter().filter_map(|seq| MessageRow::read(&self.0.get(&key(seq))?.1)).collect()
+        seqs.iter().filter_map(|seq| MessageRow::read(&self.cells.get(&key(seq))?.1)).collect()
     }
 
     fn message(&self, id: ConversationId, needed: &RequiredMessage) -> LoadedMessage {
         let change = self.messages(id, &[needed.seq]).pop();
         let mut loaded = LoadedMessage { change, ..LoadedMessage::default() };
-        for (_, change) in self.changes() {
+        let cells = self.cells.iter().filter(|((kind, ..), (stamp, _))| {
+            *kind == Kind::Change && !self.padding.contains(stamp)
+        });
+        let entries: Vec<_> = cells.filter_map(|(_, (_, value))| ChangeRow::read(value)).collect();
+        let seqs: Vec<u64> = entries.iter().filter_map(ChangeEntry::seq).collect();
+        for (_, change) in with_messages(entries, self.messages(id, &seqs)) {
             loaded.replay(needed.seq, needed.user.as_ref(), &change);
         }
         loaded
@@ -130,15 +151,16 @@ impl Rows {
     pub(super) fn page(&self, id: ConversationId, scrub: &Scrub) -> Page {
         let (after, count) = scrub.changes();
         let key = |ver: u64| (Kind::Change, Partition::bucket(id, ver), ver.to_be_bytes().to_vec());
-        let entries =
-            (after + 1..).take(count).filter_map(|ver| ChangeRow::read(&self.0.get(&key(ver))?.1));
+        let entries = (after + 1..)
+            .take(count)
+            .filter_map(|ver| ChangeRow::read(&self.cells.get(&key(ver))?.1));
         let rows = scrub.queries().iter().map(|query| self.query(query)).collect();
         let mut page = Page { entries: entries.collect(), rows, ..Page::default() };
         page.messages = self.messages(id, &scrub.seqs(&page));
         let sends = scrub.sends(&page).into_iter().filter_map(|sent| {
             let key = sent.draft.client_msg_id.as_str().as_bytes().to_vec();
             let key = (Kind::Dedupe, Partition::Sender(id, sent.sender.clone()), key);
-            DedupeRow::read(&self.0.get(&key)?.1)
+            DedupeRow::read(&self.cells.get(&key)?.1)
         });
         page.sends = sends.collect();
         page.annotated =
@@ -154,14 +176,19 @@ pub(super) struct Shard {
     pub(super) epoch: Epoch,
     pub(super) log: Vec<LogFrame>,
     pub(super) rows: Rows,
+    pub(super) indexed: IndexCache,
 }
 
 impl Shard {
     pub(super) fn new(kind: ConversationKind, unique: [u8; 16]) -> Self {
         let mut id: ConversationId = "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6".parse().unwrap();
         (id.kind, id.unique, id.shard.durability) = (kind, unique, Durability::Region);
-        let owner = Conversation::empty(id);
-        Self { id, owner, epoch: Epoch(1), log: Vec::new(), rows: Rows::default() }
+        Self::with_id(id)
+    }
+
+    pub(super) fn with_id(id: ConversationId) -> Self {
+        let (owner, indexed) = (Conversation::empty(id), IndexCache::default());
+        Self { id, owner, epoch: Epoch(1), log: Vec::new(), rows: Rows::default(), indexed }
     }
 
     /// Creates a group or channel that is owned by the first user.
@@ -190,7 +217,8 @@ impl Shard {
         let slot = Slot(self.log.len() as u64);
         let frame = LogFrame { epoch: self.epoch, slot, ts_ms: 0, changes, receipts };
         frame.changes.iter().for_each(|change| self.owner.apply(change, frame.at()).unwrap());
-        project(&frame).into_iter().for_each(|row| self.rows.put(row));
+        let index = self.indexed.new_rows(&[&frame]);
+        project_with_index(&[&frame], index).into_iter().for_each(|row| self.rows.put(row));
         self.log.push(frame);
     }
 
@@ -221,19 +249,25 @@ impl Shard {
     pub(super) fn scrub(&mut self, target: &ScrubTarget) -> usize {
         let (mut next, mut read) = (Some(Bytes::new()), 0);
         while let Some(cursor) = next {
-            let (scrub, context) = (self.resume(target, &cursor), self.context());
-            let step = self.owner.remove_before_scrub(context, &scrub, &[]).unwrap_or_else(|| {
-                let page = self.rows.page(self.id, &scrub);
-                read += page.entries.len();
-                self.owner.decide_scrub(context, &scrub, &self.owner.horizon(), &page)
-            });
-            if !step.changes.is_empty() {
-                self.owner.clear_messages();
-                self.commit(step.changes, Vec::new());
-            }
-            next = step.next;
+            let (rest, changes) = self.step(target, &cursor);
+            (next, read) = (rest, read + changes);
         }
         read
+    }
+
+    /// Runs one step of a scrub. Returns the next cursor and the number of changes that it read.
+    pub(super) fn step(&mut self, target: &ScrubTarget, cursor: &[u8]) -> (Option<Bytes>, usize) {
+        let (scrub, context, mut read) = (self.resume(target, cursor), self.context(), 0);
+        let step = self.owner.remove_before_scrub(context, &scrub, &[]).unwrap_or_else(|| {
+            let page = self.rows.page(self.id, &scrub);
+            read += page.entries.len();
+            self.owner.decide_scrub(context, &scrub, &self.owner.horizon(), &page)
+        });
+        if !step.changes.is_empty() {
+            self.owner.clear_messages();
+            self.commit(step.changes, Vec::new());
+        }
+        (step.next, read)
     }
 
     pub(super) fn loaded(&self) -> Conversation {

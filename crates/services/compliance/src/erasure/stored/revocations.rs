@@ -14,7 +14,7 @@ use wire::revocation::{
     ADD_OPERATION, PARTITION_OPERATION, Partition, Request, TokenRevocation, VERSIONS_OPERATION,
     Versions,
 };
-use wire::{ErrorCode, Subject, TenantId};
+use wire::{ErrorCode, Part, Subject, TenantId};
 
 use super::StoredLists;
 
@@ -34,12 +34,13 @@ impl StoredLists {
             }
             VERSIONS_OPERATION => {
                 let (versions, _) =
-                    values::<(String, u64)>(self, &tenant, revocations::INDEX).await?;
+                    values::<(String, u64)>(self, &tenant, revocations::INDEX, Part::ROOT).await?;
                 Ok(Reply::json(200, &Versions::from_iter(versions)))
             }
             PARTITION_OPERATION => {
-                let table = revocations::table_name(call.path(0)?);
-                let (users, is_current) = values(self, &tenant, &table).await?;
+                let (table, part) = revocations::locate(call.path(0)?)
+                    .ok_or_else(|| service::bad_request("no such partition"))?;
+                let (users, is_current) = values(self, &tenant, &table, part).await?;
                 Ok(Reply::json(200, &Partition { users, is_current }))
             }
             _ => Err(call.unsupported()),
@@ -72,15 +73,16 @@ impl StoredLists {
     }
 }
 
-/// Returns the values of a table, and whether they came from its owner.
+/// Returns the values of a part of a table, and whether they came from its owner.
 async fn values<T: DeserializeOwned>(
     lists: &StoredLists,
     tenant: &TenantId,
     name: &str,
+    part: Part,
 ) -> Result<(Vec<T>, bool), Refusal> {
     let table = lists.0.table(tenant, name);
-    if let Ok(Ok(entries)) = timeout(OWNER_TIMEOUT, table.list::<T>("")).await {
-        return Ok((entries.into_iter().map(|(_, value)| value).collect(), true));
+    if let Ok(Ok((values, _))) = timeout(OWNER_TIMEOUT, table.list_part::<T>(part, "")).await {
+        return Ok((values, true));
     }
-    Ok((lists.read::<T>(tenant, name).await?.values, false))
+    Ok((lists.read::<T>(tenant, name, part).await?.values, false))
 }

@@ -8,6 +8,7 @@
 //! 4. The old database is deleted once its readers have finished.
 //!
 //! After a crash, the current generation has every confirmed write, and startup deletes the other.
+//! No replica is copied if all of them are still [`Purged`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,14 +18,15 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use wire::{RegionId, ZoneId};
 
-use super::super::engine::{Closed, Engine, damaged};
+use super::super::engine::{Closed, Engine, Seqno, damaged};
 use super::super::highwater::HighWaterMark;
+use super::super::purged::Purged;
 use super::super::target::{Recording, Target};
 use super::super::{files, generation};
-use super::{CLOSE_WAIT, RegionReplica, RegionState, Shared, State};
+use super::{CLOSE_WAIT, RegionReplica, RegionState, Scope, Shared, State};
 use crate::cell::{Cell, Table};
 use crate::contract::PurgeOutcome;
-use crate::purge::Filter;
+use crate::purge::{Filter, Kept};
 use crate::quorum::ReplicaError;
 
 /// Number of bytes that are scanned for each write to the copy.
@@ -41,6 +43,11 @@ impl Shared {
         let replicas: Vec<_> = regions.iter().filter_map(|&region| self.replica(region)).collect();
         let open: Vec<_> = replicas.iter().copied().filter(|it| it.is_open()).collect();
         let mut failed = BTreeMap::new();
+        if open.len() == replicas.len() && self.confirm_purged(&replicas, &mut filter).is_some() {
+            return filter.outcome(regions, failed);
+        }
+        // If its file remains, the barrier of a rewritten replica invalidates it.
+        _ = self.replicated.reset();
         for replica in &replicas {
             if let Err(error) = self.converge(replica, &open, filter.request.zone) {
                 failed.insert(replica.region, reason(error));
@@ -55,6 +62,28 @@ impl Shared {
         filter.outcome(regions, failed)
     }
 
+    /// Completes a purge without a rewrite. Returns `None` if any replica may need one.
+    fn confirm_purged(&self, replicas: &[&RegionReplica], filter: &mut Filter) -> Option<()> {
+        for replica in replicas {
+            replica.write_blocking(filter.request.zone, Vec::new()).ok()?;
+            let engine = replica.engine().ok()?;
+            let purged = Purged::renew(&engine, filter)?;
+            self.finish(replica, &[purged]).ok()?;
+        }
+        Some(())
+    }
+
+    /// Deletes the data outside the current database, and records the zones that it has purged.
+    fn finish(&self, replica: &RegionReplica, zones: &[Purged]) -> Result<(), ReplicaError> {
+        generation::remove_others(&replica.dir).map_err(io_error)?;
+        files::remove_dir(&self.recovery_of(replica).files.damaged()).map_err(io_error)?;
+        generation::sync(&replica.dir).map_err(io_error)?;
+        replica.edit_mark(|_| {})?;
+        let engine = replica.engine()?;
+        zones.iter().for_each(|purged| purged.save(&engine));
+        Ok(())
+    }
+
     /// Ensures that a replica has the removals and trim points of all open replicas on disk.
     fn converge(
         &self,
@@ -64,7 +93,7 @@ impl Shared {
     ) -> Result<(), ReplicaError> {
         replica.write_blocking(zone, Vec::new())?;
         for source in sources.iter().filter(|source| source.region != replica.region) {
-            self.repair_from(replica, source, zone)?;
+            self.repair_from(replica, source, zone, Scope::All)?;
         }
         // From now on, an earlier copy of this replica must not be merged with the others.
         replica.edit_mark(HighWaterMark::raise_barrier)
@@ -85,7 +114,7 @@ impl Shared {
         // The next start replaces a missing label.
         _ = std::fs::copy(label(next - 1), label(next));
         let rewrite = Rewrite { shared: self, replica, target, copy: Arc::new(engine) };
-        let switched = rewrite.copy_rows(filter).and_then(|()| rewrite.switch(next, &closed));
+        let switched = rewrite.run(filter, next, &closed);
         drop(rewrite);
         if switched.is_ok() && !old_closed.wait_blocking(CLOSE_WAIT) {
             return Err(ReplicaError::Damaged("the previous database is still in use".into()));
@@ -93,9 +122,7 @@ impl Shared {
         if !replica.is_open() {
             closed.wait_blocking(CLOSE_WAIT);
         }
-        switched.and(generation::remove_others(dir).map_err(io_error))?;
-        files::remove_dir(&recovery.files.damaged()).map_err(io_error)?;
-        generation::sync(dir).map_err(io_error)
+        self.finish(replica, &switched.inspect_err(|_| _ = generation::remove_others(dir))?)
     }
 }
 
@@ -126,6 +153,27 @@ struct Rewrite<'a> {
 }
 
 impl Rewrite<'_> {
+    /// Replaces the database, and returns the zones that have nothing left to remove in the copy.
+    fn run(
+        &self,
+        filter: &mut Filter,
+        next: u64,
+        closed: &Closed,
+    ) -> Result<Vec<Purged>, ReplicaError> {
+        let old = self.replica.engine()?;
+        // Under the lock, the last commit is complete and therefore visible to the copy.
+        let started = self.target.lock().engine.seqno();
+        filter.kept = Kept::default();
+        self.copy_rows(filter)?;
+        let switched = self.switch(next, closed)?;
+        let others = self.shared.zones.keys().filter(|zone| **zone != filter.request.zone);
+        let mut zones: Vec<_> = others.filter_map(|zone| Purged::load(&old, *zone)).collect();
+        zones.extend(Purged::new(filter, started));
+        zones.retain(|purged| purged.is_untouched(&old));
+        zones.iter_mut().for_each(|purged| purged.as_of = switched);
+        Ok(zones)
+    }
+
     fn copy_rows(&self, filter: &mut Filter) -> Result<(), ReplicaError> {
         self.target.lock().recording = Some(Recording::default());
         let source = self.replica.engine()?;
@@ -166,7 +214,8 @@ impl Rewrite<'_> {
         recording.replay(&self.copy, cells).map(|()| bytes)
     }
 
-    fn switch(&self, next: u64, closed: &Closed) -> Result<(), ReplicaError> {
+    /// Returns the last commit that was replayed.
+    fn switch(&self, next: u64, closed: &Closed) -> Result<Seqno, ReplicaError> {
         let Self { replica, copy, .. } = self;
         // All data now depends on the commits of the copy. Recovery must know that to judge a loss.
         replica.edit_mark(HighWaterMark::raise_barrier)?;
@@ -175,6 +224,7 @@ impl Rewrite<'_> {
         let mut target = self.target.lock();
         target.take_recording()?.replay(copy, &[])?;
         copy.sync()?;
+        let replayed = copy.seqno();
         generation::commit(&replica.dir).map_err(io_error)?;
         let old = std::mem::replace(&mut target.engine, Arc::clone(copy));
         match &mut *replica.state.write() {
@@ -189,7 +239,7 @@ impl Rewrite<'_> {
         // Closing a database is slow, so commits resume first.
         drop(target);
         drop(old);
-        synced.map_err(io_error)
+        synced.map(|()| replayed).map_err(io_error)
     }
 }
 

@@ -10,8 +10,8 @@ use futures_util::future::{BoxFuture, FutureExt, ready};
 use tokio::sync::{oneshot, watch};
 use wire::{Position, RegionId, ShardId, ZoneId};
 
-use super::{Completion, RegionReplica, RegionState, Shared};
-use crate::cell::{Stored, Table};
+use super::{Completion, Heartbeats, RegionReplica, RegionState, Shared};
+use crate::cell::{self, Stored, Table};
 use crate::contract::PurgeOutcome;
 use crate::purge::{Filter, Purges};
 use crate::quorum::{ReadStrategy, ReplicaError, Replicas, Scan, Sync, Write};
@@ -52,15 +52,79 @@ impl Shared {
     }
 }
 
+impl RegionReplica {
+    pub(super) fn write_heartbeats(
+        &self,
+        write: &Write,
+        done: Completion,
+    ) -> Result<(), ReplicaError> {
+        if self.state() != RegionState::Open {
+            return Err(ReplicaError::Unreachable);
+        }
+        self.heartbeats.write(write)?;
+        match done {
+            Completion::Notify(waiter) => _ = waiter.send(Ok(())),
+            Completion::Drop(guard) => drop(guard),
+        }
+        Ok(())
+    }
+
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Stored>, ReplicaError> {
+        // A stopped replica does not serve its heartbeats either.
+        let engine = self.engine()?;
+        if cell::is_heartbeat(table, key) {
+            Ok(self.heartbeats.get(table, key))
+        } else {
+            engine.get(table, key)
+        }
+    }
+}
+
 /// Guard that counts one asynchronously replicated write. It is dropped when the write completes or
 /// is lost.
 struct PendingCopy {
     count: Arc<AtomicUsize>,
+    /// Keeps the write [in flight](super::super::replicated).
+    _original: Arc<Write>,
 }
 
 impl Drop for PendingCopy {
     fn drop(&mut self) {
         self.count.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+/// A write that waits for the simulated latency. It is lost if its runtime stops meanwhile.
+struct Delayed {
+    shared: Arc<Shared>,
+    to: RegionId,
+    _original: Arc<Write>,
+    has_arrived: bool,
+    _delays_purge: Arc<()>,
+}
+
+impl Delayed {
+    fn new(shared: &Arc<Shared>, to: RegionId, write: &Arc<Write>) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            to,
+            _original: Arc::clone(write),
+            has_arrived: false,
+            _delays_purge: shared.purges.track_write(),
+        }
+    }
+
+    fn submit(mut self, write: Arc<Write>, done: Completion) -> Result<(), ReplicaError> {
+        self.has_arrived = true;
+        self.shared.find(self.to)?.submit(write, done)
+    }
+}
+
+impl Drop for Delayed {
+    fn drop(&mut self) {
+        if let Some(replica) = self.shared.replica(self.to).filter(|_| !self.has_arrived) {
+            replica.behind.store(true, Ordering::Release);
+        }
     }
 }
 
@@ -106,6 +170,12 @@ impl Replicas for Arc<Shared> {
         if self.has_latency() { ReadStrategy::Needed } else { ReadStrategy::OneByOne }
     }
 
+    fn track(&self, write: &Arc<Write>) {
+        if !Heartbeats::accepts(write) {
+            self.replicated.track(write);
+        }
+    }
+
     fn write(
         &self,
         from: RegionId,
@@ -123,12 +193,11 @@ impl Replicas for Arc<Shared> {
                 Err(error) => ready(Err(error)).boxed(),
             };
         };
-        let (shared, in_flight) = (Arc::clone(self), self.purges.track_write());
+        let (shared, delayed) = (Arc::clone(self), Delayed::new(self, to, &write));
         let task = tokio::spawn(async move {
             tokio::time::sleep(delay).await;
             let (done, written) = oneshot::channel();
-            shared.find(to)?.submit(write, Completion::Notify(done))?;
-            drop(in_flight);
+            delayed.submit(write, Completion::Notify(done))?;
             let result = written.await.unwrap_or(Err(ReplicaError::Unreachable));
             tokio::time::sleep(shared.delay(to, from).unwrap_or_default()).await;
             result
@@ -141,7 +210,8 @@ impl Replicas for Arc<Shared> {
         let copy =
             Arc::new(Write { zone: write.zone, cells: write.cells.clone(), sync: Sync::Memory });
         let before = replica.async_writes.fetch_add(1, Ordering::AcqRel);
-        let guard = PendingCopy { count: Arc::clone(&replica.async_writes) };
+        let guard =
+            PendingCopy { count: Arc::clone(&replica.async_writes), _original: Arc::clone(write) };
         if before >= ASYNC_WRITES_MAX {
             // The queue is full. Skip the write and leave it to the next repair.
             replica.behind.store(true, Ordering::Release);
@@ -151,13 +221,10 @@ impl Replicas for Arc<Shared> {
         match self.delay(from, to) {
             None => _ = replica.submit(copy, done),
             Some(delay) => {
-                let (shared, in_flight) = (Arc::clone(self), self.purges.track_write());
+                let delayed = Delayed::new(self, to, write);
                 tokio::spawn(async move {
                     tokio::time::sleep(delay).await;
-                    if let Some(replica) = shared.replica(to) {
-                        let _ = replica.submit(copy, done);
-                    }
-                    drop(in_flight);
+                    _ = delayed.submit(copy, done);
                 });
             }
         }
@@ -184,8 +251,19 @@ impl Replicas for Arc<Shared> {
         table: Table,
         key: &[u8],
     ) -> Result<Option<Stored>, ReplicaError> {
-        self.with_round_trip_delay(from, to, async { self.find(to)?.engine()?.get(table, key) })
-            .await
+        self.with_round_trip_delay(from, to, async { self.find(to)?.get(table, key) }).await
+    }
+
+    async fn get_all(
+        &self,
+        from: RegionId,
+        to: RegionId,
+        table: Table,
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<Option<Stored>>, ReplicaError> {
+        let replica = self.find(to)?;
+        let work = async { keys.iter().map(|key| replica.get(table, key)).collect() };
+        self.with_round_trip_delay(from, to, work).await
     }
 
     async fn scan(
@@ -196,6 +274,9 @@ impl Replicas for Arc<Shared> {
     ) -> Result<Vec<(Bytes, Stored)>, ReplicaError> {
         let work = async {
             let engine = self.find(to)?.engine()?;
+            if cell::is_heartbeat(scan.table, &scan.from) {
+                return Ok(self.find(to)?.heartbeats.scan(scan));
+            }
             if scan.limit <= SHORT_SCAN_ROWS {
                 return engine.scan(scan);
             }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use conversation::projection::{
-    ChangeContent, ChangeEntry, ChangeRow, Content, HeadRow, Partition, StampedRow,
+    ChangeContent, ChangeEntry, ChangeRow, Content, HeadRow, Partition, StampedRow, UserIndexRow,
 };
 use wire::change::{Change, Event, Recorded, Scrubbed};
 use wire::{ConversationId, Durability, Position, ShardId, Slot};
@@ -55,6 +55,9 @@ impl LossyZone<'_> {
 
         // This stamp wins against all earlier eras, and loses against every term of the new one.
         let stamp = Position { epoch: settlement.era.floor(), slot: Slot(0) };
+        let index = UserIndexRow::distrust(id, head.head_ver);
+        self.write(id.shard, &Vec::from_iter(index.map(|row| StampedRow::new(&row, stamp))))
+            .await?;
         let (mut at, mut page) = (head.at, Vec::new().into_iter());
         for ver in 1..=head.head_ver {
             if page.as_slice().is_empty() {
