@@ -105,6 +105,9 @@ test("a moderator opens a reported picture that its sender has deleted", async (
   await tab.checkWideAndNarrow("reported files");
   await image.click();
   await expect(image).toHaveJSProperty("naturalWidth", 800);
-  await tab.press("Dismiss", "Confirm");
+  // Other stories leave their reports in the list.
+  const report = tab.page.locator(".entry", { hasText: "graffiti.png" });
+  await report.getByRole("button", { name: "Dismiss" }).click();
+  await tab.press("Confirm");
   await expect(image).toHaveCount(0);
 });

@@ -28,6 +28,8 @@ test("a forwarded message keeps its files and mentions nobody", async ({ chat })
   await tab.press("Close");
   await tab.inboxRow("Kitchen").click();
   await expect(tab.message("Recipe")).toContainText("Forwarded");
+  // The list hides a row until it has measured it.
+  await expect(tab.message("Recipe")).toBeVisible();
   await tab.checkView("forwarded");
 });
 
