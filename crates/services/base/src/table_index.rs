@@ -1,5 +1,5 @@
 //! A zone's index of the tables that each tenant has written, so that background work and polls can
-//! skip the other tenants (decision 0046).
+//! skip the other tenants (decision 0044).
 //!
 //! An entry is committed before the first write, and is never removed. The index can therefore list
 //! an empty table, but never omits a written one. It is an append-only list in the zone's table, so a

@@ -1,5 +1,5 @@
 //! The index by user: the buckets of a conversation that may name a user. Erasures and takeouts
-//! read only those (decision 0049). [`scrub`](crate::scrub) looks the rows up and removes them.
+//! read only those (decision 0047). [`scrub`](crate::scrub) looks the rows up and removes them.
 //!
 //! The first bucket is always read, so its changes are not indexed and most conversations have no
 //! index at all.

@@ -1,5 +1,5 @@
 //! The parts of a table or a directory, which form a hash trie. See
-//! `docs/internals/decisions/0044-table-splits.md`.
+//! `docs/internals/decisions/0043-table-splits.md`.
 
 use std::ops::Range;
 
