@@ -1,12 +1,13 @@
 //! A tenant whose users may do nothing on their own, and have the lowest limits.
 
 use futures_util::future::join_all;
+use hearth_stories::e2ee::Offline;
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
 use serde_json::Value::Null;
 use serde_json::json;
 
-use super::{app, start, user};
+use super::{app, start, token, user};
 
 const SETTINGS: &str = "
 users_may = []
@@ -79,6 +80,34 @@ async fn an_archive_needs_no_create_group_and_cannot_become_a_group() {
     ] {
         let path = format!("/v1/groups/{id}{path}");
         assert_eq!(ann.code(method, &path, body).await, "forbidden", "{path}");
+    }
+    Box::pin(a_backup_needs_no_create_group(&mesh)).await;
+    Box::pin(a_group_cannot_become_an_archive(&mesh)).await;
+}
+
+async fn a_backup_needs_no_create_group(mesh: &Mesh) {
+    let edges = vec![mesh.edge(&mesh.regions()[0])];
+    let new_device = || Offline::with_token(edges.clone(), "dan", token("demo", "dan"));
+    let phone = new_device().connect().await;
+    let group = json!({"name": "Order", "members": ["dan"], "encryption": "mls"});
+    let id = app(mesh).create_group(group).await.parse().unwrap();
+    phone.send(id, "old").await;
+    let code = phone.device().back_up().await.unwrap();
+    phone.close().await;
+
+    let laptop = new_device().connect().await;
+    assert_eq!(laptop.device().restore(&code).await.unwrap(), 1);
+    assert_eq!(laptop.read(id).await, ["old"]);
+}
+
+async fn a_group_cannot_become_an_archive(mesh: &Mesh) {
+    let group = |name| json!({"name": name, "members": ["bob"], "encryption": "mls"});
+    let as_ann = app(mesh).acting_as("ann");
+    let path = format!("/v1/groups/{}", as_ann.create_group(group("Order")).await);
+    for name in ["hearth:archive", " hearth:archive "] {
+        let renamed = user(mesh, "ann").code("PATCH", &path, json!({"name": name})).await;
+        assert_eq!(renamed, "bad_request");
+        assert_eq!(as_ann.code("POST", "/v1/groups", group(name)).await, "bad_request");
     }
 }
 

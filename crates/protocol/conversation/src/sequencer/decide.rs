@@ -114,7 +114,7 @@ impl Conversation {
     fn is_archive(&self) -> bool {
         self.id.is_encrypted()
             && self.members.len() == 1
-            && self.facts.as_ref().is_some_and(|facts| facts.name.as_deref() == Some(archive::NAME))
+            && self.name().is_some_and(|name| name == archive::NAME)
     }
 
     fn decide_for_user(
@@ -125,6 +125,9 @@ impl Conversation {
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         let actor = caller.actor;
+        if self.id.is_encrypted() {
+            archive::check_name(&command)?;
+        }
         if self.is_archive() {
             archive::check_command(actor, &command)?;
         }
