@@ -7,7 +7,7 @@ use conversation::moving::order::{MoveCommand, MoveProgress, MoveRequest, MoveRe
 use mesh::Mesh;
 use store::Store;
 use tasks::Tasks;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use topology::World;
 use topology::placement::FailedOver;
 use wire::change::Home;
@@ -19,6 +19,7 @@ use crate::heads::Heads;
 use crate::intake::{self, Intake};
 use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
+use crate::owner::CORE_PRELOADS_MAX;
 use crate::ownership::{Ownership, OwnershipOptions, Restores};
 use crate::replication::failover::{Failover, FailoverError, FailoverReport};
 use crate::replication::follower::Followers;
@@ -104,6 +105,7 @@ impl Core {
         );
         let standby = Standby::default();
         let ownership_options = OwnershipOptions {
+            preload_permits: Arc::new(Semaphore::new(CORE_PRELOADS_MAX)),
             node: node.clone(),
             world: world.clone(),
             mesh: mesh.clone(),

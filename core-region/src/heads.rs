@@ -19,10 +19,11 @@ use mesh::Mesh;
 use parking_lot::Mutex;
 use store::Store;
 use tasks::Tasks;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use topology::World;
 use wire::stream::{Announcement, Purpose, ToReplica};
-use wire::{ConversationId, NodeId, NodeRole, ShardId};
+use wire::{ConversationId, ConversationKind, NodeId, NodeRole, ShardId};
 
 use self::announcer::Announcer;
 
@@ -33,6 +34,8 @@ const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The longest time from the announcement of a change until its rows are expected in this region.
 const ARRIVAL_MAX: Duration = Duration::from_millis(600);
+/// Reads stop waiting for a batch this long after the previous one, because its source may be down.
+const BATCH_WAIT_MAX: Duration = announcer::BATCH_INTERVAL.saturating_mul(5);
 /// Time between two checks for rows that are expected.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -57,6 +60,14 @@ struct State {
     known: KnownHeads,
     /// When the last frame of each open subscription arrived.
     heard: BTreeMap<NodeId, Instant>,
+    held: BTreeMap<NodeId, HeldBatch>,
+}
+
+/// The announcements that a busy source is holding back.
+struct HeldBatch {
+    deadline: Instant,
+    /// Dropped when they have arrived.
+    pending: watch::Sender<()>,
 }
 
 impl Heads {
@@ -70,6 +81,32 @@ impl Heads {
         let shared = Arc::new(Shared { world, mesh, store, local, started, state });
         tasks.spawn_until_stop("heads", subscribe_to_all(shared.clone()));
         Self { announcer: Announcer::new(), shared }
+    }
+
+    /// Waits for the held announcements that a read of this conversation may depend on. Afterwards,
+    /// the heads are as current as if every frame had been announced at once.
+    /// `shard` is where the conversation is expected if its head is unknown.
+    pub(crate) async fn catch_up(&self, id: &ConversationId, shard: ShardId) {
+        let shard = self.shared.state.lock().known.get(id).map_or(shard, |head| head.shard);
+        // An inbox shows the conversations of all shards.
+        self.wait_for_batches((id.kind != ConversationKind::User).then_some(shard)).await;
+    }
+
+    /// Like [`Self::catch_up`], for the conversations of all shards.
+    pub(crate) async fn catch_up_all(&self) {
+        self.wait_for_batches(None).await;
+    }
+
+    async fn wait_for_batches(&self, shard: Option<ShardId>) {
+        let batches: Vec<_> = {
+            let state = self.shared.state.lock();
+            let owner = shard.as_ref().and_then(|shard| state.known.source(shard));
+            let held = state.held.iter().filter(|(source, _)| owner.is_none_or(|it| it == *source));
+            held.map(|(_, batch)| (batch.deadline, batch.pending.subscribe())).collect()
+        };
+        for (deadline, mut pending) in batches {
+            let _ = tokio::time::timeout_at(deadline, pending.changed()).await;
+        }
     }
 
     /// Returns the head of a conversation, if it is known.
@@ -156,6 +193,12 @@ impl Shared {
                     terms.retain(|(shard, _)| may_serve(shard));
                     state.known.on_terms(source, &terms);
                 }
+                Announcement::Batch { is_holding: true } => {
+                    let deadline = Instant::now() + BATCH_WAIT_MAX;
+                    let batch = HeldBatch { deadline, pending: watch::Sender::new(()) };
+                    state.held.insert(source.clone(), batch);
+                }
+                Announcement::Batch { is_holding: false } => _ = state.held.remove(source),
                 Announcement::Unknown(unknown) if unknown.is_skippable() => {}
                 Announcement::Frame { .. } | Announcement::Unknown(_) => return None,
             }
@@ -166,6 +209,7 @@ impl Shared {
     fn forget(&self, source: &NodeId) {
         let mut state = self.state.lock();
         state.heard.remove(source);
+        state.held.remove(source);
         state.known.on_terms(source, &[]);
     }
 }

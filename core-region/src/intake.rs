@@ -7,6 +7,7 @@
 //! closes its channel. When a shard's queue is full, its readers wait, which applies backpressure
 //! through the mesh.
 
+mod commits;
 pub(crate) mod control;
 pub(crate) mod gate;
 mod replica;
@@ -71,6 +72,9 @@ pub(crate) async fn run(intake: Arc<Intake>) {
                 let span = tracing::debug_span!("voter", %shard, %peer);
                 let run = voter::run(intake, shard, voters, peer, channel);
                 tasks.spawn_until_stop("voter", run.instrument(span));
+            }
+            Purpose::Commits(shard) => {
+                tasks.spawn_until_stop("commits", commits::run(intake, shard, peer, channel));
             }
             // The mesh rejects unknown purposes. Cores do not serve the others, and dropping a
             // channel closes it.

@@ -14,9 +14,9 @@ use telemetry::queue;
 use telemetry::requests::{self, Timer};
 use tokio::sync::{Notify, Semaphore};
 use wire::change::Home;
-use wire::command::{Answer, Refusal};
+use wire::command::{Ack, Answer, Refusal};
 use wire::stream::StreamEnd;
-use wire::{ConversationId, NodeId};
+use wire::{ConversationId, NodeId, Position};
 
 /// The result of a request.
 pub(crate) type Outcome = Result<Answer, Refusal>;
@@ -30,6 +30,8 @@ pub(crate) enum Outgoing {
         /// Whether the request holds an admission permit, which is released with this reply.
         admitted: bool,
     },
+    /// Precedes the reply to an admitted request, so the permits bound these too.
+    Provisional { rid: u64, at: Position, ack: Ack },
     /// The conversation is in another shard.
     Moved {
         /// The admitted request that this responds to, or `None` if it ends a watch.
@@ -127,6 +129,11 @@ impl Outbox {
     /// Queues the reply to an admitted request.
     pub(crate) fn reply(&self, rid: u64, outcome: Outcome) {
         self.push(Outgoing::Reply { rid, outcome, admitted: true });
+    }
+
+    /// Queues the ack that an admitted send will get if the frame at `at` commits.
+    pub(crate) fn provisional(&self, rid: u64, at: Position, ack: Ack) {
+        self.push(Outgoing::Provisional { rid, at, ack });
     }
 
     /// Queues an error for a request that was not admitted.
@@ -264,6 +271,7 @@ impl Outbox {
                 rid.and_then(|rid| state.timers.remove(&rid)).zip(Some(requests::Outcome::Rejected))
             }
             Outgoing::Delivery(_)
+            | Outgoing::Provisional { .. }
             | Outgoing::Lagged(_)
             | Outgoing::Signal(_)
             | Outgoing::Unsupported(_)

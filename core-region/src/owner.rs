@@ -26,7 +26,8 @@
 //! | [`requests`] | The ordered request queue of each conversation |
 //! | [`cache`], [`entry`] | The in-memory conversations, bounded by count and bytes |
 //! | [`load`], [`dedupe_lookup`], [`message_lookup`], [`conflict_lookup`] | Store reads that requests wait for |
-//! | [`dedupe_preload`] | Preloads deduplication state, so that a sender's later sends need no store read |
+//! | [`dedupe_preload`] | Preloads deduplication state, so that sends need no quorum read |
+//! | [`prefetch`] | Selects the conversations to load at the start of a term |
 //! | [`dispatch`] | Routes a request to its handler |
 //! | [`decide`], [`query`], [`watch`] | The request handlers |
 //! | [`scrub`] | Reads and decides the steps of a scrub |
@@ -51,6 +52,7 @@ mod held_reads;
 mod load;
 mod message_lookup;
 mod moves;
+mod prefetch;
 mod query;
 mod receipt_times;
 mod receipts;
@@ -73,7 +75,7 @@ use futures_util::future::BoxFuture;
 use mesh::WallClock;
 use store::Store;
 use tasks::Tasks;
-use tokio::sync::{mpsc, watch as tokio_watch};
+use tokio::sync::{Semaphore, mpsc, watch as tokio_watch};
 use tokio::time::Instant;
 use topology::World;
 use wire::stream::StreamEnd;
@@ -89,6 +91,7 @@ use crate::votes::VoteCollector;
 use consumer::Consumers;
 use shard_client::ShardClient;
 
+pub(crate) use dedupe_preload::CORE_PRELOADS_MAX;
 pub(crate) use task::OwnerTask;
 pub(crate) use warmup::Warmup;
 
@@ -108,6 +111,8 @@ pub(crate) struct OwnerOptions {
     pub(crate) progress: Arc<Progress>,
     pub(crate) world: Arc<World>,
     pub(crate) heads: Heads,
+    /// One permit per page of deduplication state that this core is reading.
+    pub(crate) preload_permits: Arc<Semaphore>,
     pub(crate) restore: Restore,
     /// The time from which all shards of this core count the intervals of their progress marks, so
     /// that the store can batch the writes.

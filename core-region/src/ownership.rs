@@ -10,6 +10,7 @@ mod handover;
 mod isolation;
 mod restores;
 mod runner;
+mod turns;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,13 +18,14 @@ use std::time::Duration;
 
 use mesh::{Membership, Mesh};
 use tasks::Tasks;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use topology::World;
 use topology::placement::{self, FailedOver, LiveNodes, Owners};
 use wire::{NodeId, NodeRole, ShardId};
 
 pub(crate) use self::restores::Restores;
 use self::runner::{Runner, RunnerOptions};
+use self::turns::Turns;
 use crate::heads::Heads;
 use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
@@ -63,6 +65,8 @@ pub(crate) struct OwnershipOptions {
     pub(crate) shard_client: ShardClient,
     pub(crate) consumers: Consumers,
     pub(crate) heads: Heads,
+    /// One permit per page of deduplication state that this core is reading.
+    pub(crate) preload_permits: Arc<Semaphore>,
     pub(crate) standby: Standby,
     /// See [`OwnerOptions::marks_origin`](crate::owner::OwnerOptions::marks_origin).
     pub(crate) marks_origin: tokio::time::Instant,
@@ -88,6 +92,7 @@ impl Ownership {
         let mut progress = Vec::new();
         let mut desired_senders = HashMap::new();
         let mut desired_owners = HashMap::new();
+        let turns = Turns::default();
         for shard in servable(&options.world, &options.node) {
             let (state_sender, state) = watch::channel(ShardState::Starting);
             let (handoff_sender, handoff) = mpsc::channel(1);
@@ -107,6 +112,7 @@ impl Ownership {
                 handoff,
                 state: state_sender,
                 progress: progress_of_shard,
+                turns: turns.clone(),
             });
             options.tasks.spawn("shard", runner.run());
         }

@@ -98,6 +98,26 @@ pub(crate) enum Read {
     Receipts(Box<ReceiptsRead>),
 }
 
+impl Read {
+    fn uses_announced_heads(&self) -> bool {
+        match self {
+            Self::Heads { .. }
+            | Self::Recent(_)
+            | Self::Badges(_)
+            | Self::FollowedThreads(_)
+            | Self::Mentions(_) => true,
+            Self::History { .. }
+            | Self::Thread(_)
+            | Self::Reactors(_)
+            | Self::Changes { .. }
+            | Self::ChangesOf { .. }
+            | Self::Handshake(_)
+            | Self::Threads(_)
+            | Self::Receipts(_) => false,
+        }
+    }
+}
+
 /// Runs the reads of one shard, with bounded concurrency.
 #[derive(Clone)]
 pub(crate) struct Reads {
@@ -173,6 +193,11 @@ impl Reads {
                 is_stopped = waited.is_err();
                 if is_stopped {
                     return Err(unavailable());
+                }
+                if let Some(heads) = &pages.heads
+                    && read.uses_announced_heads()
+                {
+                    heads.catch_up_all().await;
                 }
                 let _turn = running.acquire(tenant, user).await;
                 pages.read(read).await
@@ -251,6 +276,9 @@ impl Pages {
         };
         answer.map_err(|error| {
             tracing::warn!(%error, "failed to read from the projections");
+            if matches!(error, StoreError::ColdUnavailable { .. }) {
+                return cold_unavailable();
+            }
             unavailable()
         })
     }
@@ -350,6 +378,12 @@ fn truncate(
         notes.thread_replies > 0 || !notes.reactions.is_empty()
     });
     messages.len() < before
+}
+
+pub(crate) fn cold_unavailable() -> Refusal {
+    let mut refusal = unavailable();
+    refusal.message = "the storage of old messages is unavailable; try again".into();
+    refusal
 }
 
 fn unavailable() -> Refusal {

@@ -1,4 +1,4 @@
-//! Collects the votes of regions for the owner or claimant of a multi-region shard (rules V1 to V6
+//! Collects the votes of regions for the owner or claimant of a multi-region shard (rules V1 to V8
 //! in `docs/internals/design-rules.md`).
 //!
 //! A vote is a write followed by a read. A core in the voting region, the *voter*, performs both,
@@ -102,6 +102,22 @@ impl VoteCollector {
     pub(crate) async fn reached(&self, phase: Phase) {
         // `self` owns the sender, so this cannot fail.
         let _ = self.phase.subscribe().wait_for(|current| *current >= phase).await;
+    }
+
+    /// Returns whether edges in `region` get provisional acks (V7). Their voter must learn of a
+    /// commit before this core does, and readers must find the term in the lease row.
+    pub(crate) fn acks_early_in(&self, region: RegionId) -> bool {
+        let link = self.regions.iter().find(|it| it.id == region).and_then(|it| it.link.as_ref());
+        link.is_some_and(|link| !link.is_near())
+            && self.voters.majority() == 2
+            && *self.phase.borrow() == Phase::Recorded
+    }
+
+    /// Waits for the first voter to connect, and returns whether it is far away.
+    pub(crate) async fn is_distant(&self) -> bool {
+        let mut links = FuturesUnordered::new();
+        links.extend(self.regions.iter().flat_map(|it| &it.link).map(Link::is_distant));
+        links.next().await == Some(true)
     }
 
     /// Returns the store handle for the term, on which progress marks wait for [`Phase::Recorded`].

@@ -323,6 +323,13 @@ groups:
           summary: Zone {{ $labels.zone }} has not been purged for three quarters of its purge_days
           runbook_url: docs/runbooks/purge-overdue.md
 
+      - alert: HearthColdHistoryFailing
+        expr: sum by (region) (increase(hearth_cold_history_failures_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Nodes in {{ $labels.region }} have failed to read or maintain cold history
+          runbook_url: docs/runbooks/cold-history-failing.md
+
       - alert: HearthRedisUnreachable
         expr: min by (region, zone) (hearth_region_cache_up) == 0
         for: 10m

@@ -2295,12 +2295,14 @@ paths:
     get:
       operationId: readSuspensions
       tags: [moderation]
-      summary: List active suspensions (moderators)
+      summary: List active suspensions, ordered by user ID (moderators)
       parameters:
+        - { name: limit, in: query, schema: { type: integer, format: int64, minimum: 1, maximum: 5000, default: 5000 } }
+        - { name: cursor, in: query, schema: { type: string } }
         - $ref: "#/components/parameters/HearthUser"
       responses:
         "200":
-          description: The complete list.
+          description: A page of suspensions. It can be short or empty even though more pages follow.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/SuspensionList" }
@@ -5257,12 +5259,13 @@ components:
     SuspensionList:
       type: "object"
       description: "Response to `GET /v1/moderation/suspensions`."
-      required: ["suspensions"]
+      required: ["suspensions", "next"]
       additionalProperties: true
       properties:
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
         suspensions: {"type": "array", "items": {"$ref": "#/components/schemas/Suspension"}}
       examples:
-        - {"suspensions": []}
+        - {"next": null, "suspensions": []}
     SyncDonePayload:
       type: "object"
       description: "Payload of `sync.done`."

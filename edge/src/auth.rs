@@ -13,7 +13,7 @@ mod spent_tokens;
 mod suspension_poll;
 mod suspensions;
 mod used_tickets;
-mod written_lists;
+pub(crate) mod written_lists;
 
 use std::sync::Arc;
 

@@ -7,6 +7,7 @@
 //! When a conversation moves, its new [home](homes) is cached. Its requests and watches are
 //! transferred to the new shard's link atomically, which preserves their order.
 
+mod early_acks;
 pub(crate) mod feed;
 mod feed_relay;
 pub(crate) mod homes;

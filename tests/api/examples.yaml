@@ -375,7 +375,7 @@ SuspendUser:
 Suspension:
   - {user_id: mal, reason: spam, by: ada, ts_ms: 1767225600000}
 SuspensionList:
-  - {suspensions: []}
+  - {suspensions: [], next: null}
 SyncDonePayload:
   - {heads: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 42}, vers: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 47}, unknown: {}}
 SyncPayload:

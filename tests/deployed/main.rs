@@ -15,6 +15,7 @@ mod lifecycle;
 mod losses;
 mod processes;
 mod regions;
+mod replicas;
 mod returning;
 mod upgrade;
 mod workers;

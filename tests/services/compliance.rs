@@ -1,6 +1,7 @@
 //! Deletion, erasure, retention, legal holds, takeouts, audit, residency and encryption at rest.
 
 mod audit;
+mod cold_history;
 pub(crate) mod deployed;
 mod edges;
 mod encryption;

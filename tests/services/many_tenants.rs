@@ -40,6 +40,9 @@ async fn an_unused_tenant_causes_no_reads_and_its_first_sanctions_still_end_sess
     User::new(&mesh, "eu-west", "demo", "ann").get("/v1/inbox").await;
     let at_start = reads(&mesh).await;
     assert!(at_start < TENANTS, "{at_start} reads");
+    mesh.purge("global");
+    let of_purge = reads(&mesh).await - at_start;
+    assert!(of_purge < TENANTS, "{of_purge} reads");
 
     let mut sessions = Vec::new();
     for tenant in 0..10 {

@@ -7,6 +7,7 @@
 //! new deployment.
 
 mod growth;
+mod large;
 mod moved;
 mod node;
 mod proxied;
@@ -283,6 +284,8 @@ impl Deployment {
             .map(|(region, server)| format!("{region} = {:?}", server.datacenter))
             .collect();
         let prefix = &self.prefix;
+        // The size of the smallest datacenter.
+        let replicas = self.cluster.nodes.len() / self.hosts.regions();
         let access = self.cluster.access.as_ref().map(|access| {
             let [password, ca, cert, key] = ["password", "ca.pem", "client.pem", "client.key.pem"]
                 .map(|name| access.file(name));
@@ -291,7 +294,7 @@ impl Deployment {
             if is_proxied { login } else { login + &tls }
         });
         format!(
-            "[store]\nkms_file = '../kms.toml'\ncontact_points = [{}]\ndatacenters = {{ {} }}\nreplication_factor = 1\nprefix = {prefix:?}\n{}",
+            "[store]\nkms_file = '../kms.toml'\ncontact_points = [{}]\ndatacenters = {{ {} }}\nreplication_factor = {replicas}\nprefix = {prefix:?}\n{}",
             points.join(", "),
             datacenters.join(", "),
             access.unwrap_or_default()

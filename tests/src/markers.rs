@@ -1,6 +1,6 @@
 //! Searches a directory for markers: unique strings that a test has stored through the API.
 //!
-//! Unlike `grep`, the search decompresses the LZ4 blocks of fjall and Cassandra, and finds bytes
+//! Unlike `grep`, the search decompresses cold history and the blocks of fjall and Cassandra, and finds bytes
 //! that were serialized as a JSON list of numbers. It does not decode the term dictionary of a
 //! search index. Tables omit the prefix that a key shares with the previous key, so markers that
 //! are used as ids should differ in their first character.
@@ -34,6 +34,10 @@ pub fn find(dir: &Path, markers: &[&str]) -> BTreeMap<String, Vec<PathBuf>> {
             contents.extend(sstable_data(&path, &bytes));
             let blocks = memmem::find_iter(&bytes, BLOCK_MAGIC);
             contents.extend(blocks.filter_map(|at| fjall_block(&bytes[at..])));
+            if path.ends_with("rows") {
+                let rows = cold_history::object::decode(&bytes).into_iter().flatten();
+                contents.extend(rows.map(|(_, (_, value))| value.to_vec()));
+            }
             contents.push(bytes);
         }
         for &marker in markers {

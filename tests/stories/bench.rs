@@ -85,6 +85,7 @@ fn the_latency_benchmark_covers_every_route_with_a_matching_control() {
     assert_eq!(summary("delivery", "network_ms"), [114.0]);
     assert_eq!(summary("ack at the home", "network_ms"), [68.0, 68.0, 124.0]);
     assert_eq!(summary("first send", "n"), [9.0]);
+    assert_eq!(summary("cold send", "n"), [9.0]);
     assert_eq!(summary("inbox", "items"), [6.0; 3]);
     assert_eq!(summary("history page", "items").iter().filter(|items| **items > 0.0).count(), 9);
     let page = std::fs::read_to_string(page).unwrap();
@@ -162,6 +163,7 @@ fn each_benchmark_starts_its_own_mesh_and_measures_a_control() {
     for (line, metric, control) in [
         ("throughput --seconds 0.2 --senders 2 --rate-max 200", "cpu_us", "control_cpu_us"),
         ("fanout --seconds 0.3 --receivers 20", "deliveries_per_s", "control_deliveries_per_s"),
+        ("fanout --seconds 0.1 --receivers 2 --control-replicas 3", "p50_ms", "control_p50_ms"),
         ("idle --receivers 10 --conversations 1 --tls", "sessions", "control_user_kib"),
         ("storm --receivers 40", "resumed_ms", "control_back_ms"),
         ("presence --seconds 0.5 --rate 20", "p50_ms", "control_p50_ms"),

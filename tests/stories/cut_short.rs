@@ -122,6 +122,8 @@ fn the_child_purges_while_it_writes() {
         println!("\nopened");
         let (store, request) =
             (embedded.store(RegionId(1)), Purge::new(ZoneId(1), vec![], true, 0));
+        // A new key record makes the purge copy the replicas.
+        store.swap_key_record(ZoneId(1), None, vec![7]).await.unwrap();
         let (outcome, ()) = tokio::join!(store.purge(&request), append(&store, 5..25));
         assert_eq!(outcome.unwrap().purged.len(), 3);
         append(&store, 25..27).await;

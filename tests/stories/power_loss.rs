@@ -96,6 +96,11 @@ impl Drill {
     /// Starts the round's command, and kills the mesh after `count` more acknowledgements.
     async fn kill_under_load(&mut self, round: usize, count: usize) {
         let Self { mesh, groups, .. } = self;
+        // A purge copies the replicas only if it has something to remove.
+        for Group { id, writer, .. } in groups.iter() {
+            let renamed = json!({"name": format!("round {round}")});
+            writer.request_ok("PATCH", &format!("/v1/groups/{id}"), renamed).await;
+        }
         let acknowledged = || groups.iter().map(|it| it.acknowledged.borrow().len()).sum::<usize>();
         let target = acknowledged() + count;
         let writers = groups.iter().flat_map(|group| {

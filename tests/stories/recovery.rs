@@ -117,7 +117,8 @@ async fn an_accepted_loss_keeps_the_readable_messages_and_counts_the_others() {
     for n in 1..=20 {
         send(&ann, &group, &format!("message {n} of ann")).await;
         if n == 10 {
-            // The earlier messages are then only in the projections.
+            // After a purge with something to remove, the messages are only in the projections.
+            ann.request_ok("PATCH", &format!("/v1/groups/{group}"), json!({"name": "new"})).await;
             mesh.purge("eu");
         }
     }

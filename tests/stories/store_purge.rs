@@ -12,6 +12,7 @@ use conversation::projection::{
 use hearth_stories::markers;
 use store::embedded::{Embedded, EmbeddedOptions};
 use store::{Purge, PurgeOutcome, SettledLog, Store};
+use wire::change::{Change, Event, Scrubbed};
 use wire::limits::DEDUPE_MS;
 use wire::{
     ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, Position, RegionId, ShardId,
@@ -160,6 +161,13 @@ fn rewrites(dir: &Path) -> usize {
     (1..99).find(|n| dir.join(format!("r1/store-{n}")).exists()).unwrap_or(0)
 }
 
+/// Returns the row of a change that hides data.
+fn deletion(ver: u64) -> StampedRow {
+    let event = Event::Scrubbed(Scrubbed::default());
+    let scrub = Change { conversation: GROUP, ver, epoch: Epoch(1), ts_ms: NOW_MS, event };
+    change(ver, Content::Change(scrub.to_bytes().into()))
+}
+
 fn change(ver: u64, content: Content) -> StampedRow {
     StampedRow::new(&ChangeRow { conversation: GROUP, ver, at: at(ver), content }, at(ver))
 }
@@ -174,9 +182,12 @@ async fn a_purge_rewrites_nothing_after_new_messages_a_restart_or_the_purge_of_a
         let rows = vec![message(seq, seq, "control"), change(seq, Content::Message(seq)), dedupe];
         store.project(SHARD, rows).await.unwrap();
         std::fs::create_dir(dir.path().join("r2/damaged")).unwrap();
+        if seq == 2 {
+            store.swap_key_record(SHARD.zone, None, vec![7]).await.unwrap();
+        }
         assert_eq!(purge(&*store, seq + 1).await.purged, REGIONS);
         store.purge(&Purge::new(OTHER_ZONE, Vec::new(), true, NOW_MS)).await.unwrap();
-        assert_eq!(rewrites(dir.path()), 2, "once for each zone");
+        assert_eq!(rewrites(dir.path()), usize::from(seq >= 2), "only for the new keys");
     }
     let (_embedded, store) = open(dir.path());
     purge_at(&*store, 4, NOW_MS + DEDUPE_MS - 2).await;
@@ -189,6 +200,7 @@ async fn anything_that_can_hide_data_makes_the_next_purge_rewrite() {
     let (embedded, store) = open(dir.path());
     store.project(SHARD, vec![message(1, 0, "first"), sent("ann", 0, NOW_MS)]).await.unwrap();
     store.append(SHARD, at(8), "not yet trimmed".into()).await.unwrap();
+    store.project(SHARD, vec![deletion(8)]).await.unwrap();
     purge(&*store, 8).await;
     let assert_rewrites = async |cause: &str| {
         let before = rewrites(dir.path());
@@ -199,7 +211,7 @@ async fn anything_that_can_hide_data_makes_the_next_purge_rewrite() {
     };
     assert_rewrites("a frame that the last purge kept").await;
     let (partition, key) = (Partition::Conversation(GROUP), ClusteringKey::Only);
-    let id = RowId { partition, kind: Kind::Profile, key };
+    let id = RowId { partition, kind: Kind::MlsGroup, key };
     for (cause, row) in [
         ("a second version", message(1, 1, "second-version")),
         ("a removal", removal("ann", 2)),
@@ -213,6 +225,9 @@ async fn anything_that_can_hide_data_makes_the_next_purge_rewrite() {
     assert_rewrites("wrapped keys").await;
     store.append(SHARD, Position { epoch: Epoch(0), slot: Slot(20) }, "void".into()).await.unwrap();
     assert_rewrites("a void frame").await;
+    store.append(SHARD, Position { epoch: Epoch(0), slot: Slot(9) }, "void".into()).await.unwrap();
+    store.trim_log(SHARD, Slot(10)).await.unwrap();
+    assert_rewrites("a void frame that was trimmed").await;
 
     embedded.kill(REGIONS[2]);
     store.project(SHARD, vec![message(1, 5, "third")]).await.unwrap();
@@ -222,4 +237,36 @@ async fn anything_that_can_hide_data_makes_the_next_purge_rewrite() {
     embedded.restore(REGIONS[2]).await.unwrap();
     assert_rewrites("an edit that a replica missed").await;
     assert!(markers::find(dir.path(), &["second-version"]).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_writes_during_a_rewrite_cause_another_only_if_they_hide_data() {
+    for (zone, hides) in
+        [(SHARD.zone, false), (SHARD.zone, true), (OTHER_ZONE, false), (OTHER_ZONE, true)]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let (_embedded, store) = open(dir.path());
+        store.swap_key_record(zone, None, vec![7]).await.unwrap();
+        let is_purged = AtomicBool::new(false);
+        let write = async {
+            let mut seq = 1;
+            while !is_purged.load(Ordering::Relaxed) {
+                store.append(SHARD, at(seq), "frame".into()).await.unwrap();
+                let row = if hides { deletion(seq) } else { change(seq, Content::Message(seq)) };
+                store.project(SHARD, vec![row]).await.unwrap();
+                seq += 1;
+            }
+            seq
+        };
+        let (end, ()) = tokio::join!(write, async {
+            if zone == SHARD.zone {
+                purge(&*store, 0).await;
+            } else {
+                store.purge(&Purge::new(zone, Vec::new(), true, NOW_MS)).await.unwrap();
+            }
+            is_purged.store(true, Ordering::Relaxed);
+        });
+        assert_eq!(purge(&*store, end).await.purged, REGIONS);
+        assert_eq!(rewrites(dir.path()), 1 + usize::from(hides), "{zone:?}");
+    }
 }

@@ -38,7 +38,8 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     ("shard-client", &["telemetry", "mesh", "tasks", "topology", "wire"]),
     ("encryption", &["wire"]),
     ("store", &["telemetry", "conversation", "encryption", "wire"]),
-    ("store-cql", &["conversation", "encryption", "store", "telemetry", "wire"]),
+    ("store-cql", &["conversation", "encryption", "store", "tasks", "telemetry", "wire"]),
+    ("cold-history", &["conversation", "limits", "store", "tasks", "wire"]),
     ("consumer", &["telemetry", "conversation", "shard-client", "store", "tasks", "wire"]),
     ("region-cache", &["limits", "tasks", "wire"]),
     ("auth", &["wire"]),
@@ -110,6 +111,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     (
         "compliance",
         &[
+            "cold-history",
             "config",
             "conversation",
             "export",
@@ -138,6 +140,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     (
         "backup",
         &[
+            "cold-history",
             "compliance",
             "conversation",
             "kms",
@@ -203,6 +206,7 @@ const SERVICE_DEPS: &[&str] = &[
 const ALL_CRATES: &[&str] = &[
     "accounts",
     "checker",
+    "cold-history",
     "consumer",
     "static-files",
     "admin",
@@ -267,7 +271,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("axum", &["edge", "admin", "server"]),
     // The two ends of the WebSocket, plus a simulated client and a load generator that share no
     // code with either.
-    ("tokio-tungstenite", &["edge", "client", "sim", "bench"]),
+    ("tokio-tungstenite", &["edge", "client", "sim", "bench", "server"]),
     ("turmoil-net", &["sim"]),
     // Only for the traits of the SDK and of other libraries. `boxed-async` compiles faster.
     ("async-trait", &["client", "control-api", "net", "objects", "sim", "store-cql"]),

@@ -37,6 +37,7 @@ const BARE_SERVER: (&str, &str) = (
     "crates/clients/bench/src/control/server.rs",
     "the control of the benchmarks, which must not use any Hearth code",
 );
+const BARE_REPLICAS: (&str, &str) = ("crates/clients/bench/src/control/replicas.rs", BARE_SERVER.1);
 const STDIN: (&str, &str) = (
     "crates/clients/control-api/src/interrupt.rs",
     "runtime shutdown would wait forever for this blocking read",
@@ -85,7 +86,7 @@ const BANS: &[Ban] = &[
     ban(("thread", "spawn"), &[], &[], "a supervised task, or `spawn_blocking` for blocking work"),
     ban(
         ("thread", "Builder"),
-        &[COMMITTER, HASHER, REPAIR, PURGE, SIMULATOR, STDIN],
+        &[BARE_REPLICAS, COMMITTER, HASHER, REPAIR, PURGE, SIMULATOR, STDIN],
         &[],
         "a supervised task, or `spawn_blocking` for blocking work",
     ),

@@ -134,6 +134,12 @@ impl Founding {
         self.revision += u64::from(is_new);
     }
 
+    /// Returns whether any tenant may be removed.
+    #[must_use]
+    pub fn has_erasures(&self) -> bool {
+        !self.erased.is_empty()
+    }
+
     /// Allows the same removals of tenants as another record.
     pub fn adopt_erasures(&mut self, other: &Self) {
         self.erased.clone_from(&other.erased);
@@ -176,8 +182,11 @@ impl Founding {
     pub fn for_region(&self, world: &World, region: RegionId) -> Self {
         let mut tenants = world.current_tenants();
         tenants.retain(|tenant| world.zones_of(region).any(|zone| zone.id == tenant.zone));
-        let mut copy = self.clone();
-        copy.sections.extend(tenant_sections(world, &tenants));
+        let mut sections = tenant_sections(world, &tenants);
+        for (kind, section) in &self.sections {
+            sections.entry(*kind).or_insert_with(|| section.clone());
+        }
+        let mut copy = Self { sections, erased: self.erased.clone(), ..*self };
         copy.erased.retain(|_, name| world.zones_of(region).any(|zone| zone.name == *name));
         copy
     }

@@ -97,6 +97,8 @@ pub struct Zone {
     pub log_kept: Duration,
     /// The time within which hidden data is removed from every file.
     pub purge_within: Duration,
+    /// The age at which history moves to object storage, or `None` if no more of it does.
+    pub archive_after: Option<Duration>,
     /// The retention period of backups.
     pub backups_kept: Duration,
     /// Whether the zone's data is encrypted at rest. This must not change once it stores data.

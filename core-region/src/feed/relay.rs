@@ -303,6 +303,8 @@ impl Relay {
             FromOwner::Unsupported { .. } | FromOwner::Unknown(_) => {
                 tracing::debug!("ignoring a frame from a shard owner that runs another version");
             }
+            // A relay sends no commands.
+            FromOwner::Provisional { .. } => {}
             // Handled by the caller.
             FromOwner::End(_) => {}
         }

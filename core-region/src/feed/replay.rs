@@ -99,9 +99,12 @@ async fn read_changes(
     limit: u64,
 ) -> Option<Vec<Recorded>> {
     let limit = usize::try_from(limit).map_or(PAGE, |limit| limit.min(PAGE));
-    let permit = read_permits.acquire().await.ok()?;
-    let page = retry_forever(|| store.changes(replay.conversation, after_ver, limit)).await;
-    drop(permit);
+    // An outage of cold history must not keep the permit from other reads.
+    let attempt = || async {
+        let _permit = read_permits.acquire().await;
+        store.changes(replay.conversation, after_ver, limit).await
+    };
+    let page = retry_forever(attempt).await;
     page.inspect_err(
         |error| tracing::warn!(%error, conversation = %replay.conversation, "failed to read changes for a replay"),
     )

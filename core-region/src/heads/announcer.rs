@@ -1,4 +1,7 @@
 //! Announces the frames of this core's shards to the subscribed cores.
+//!
+//! A packet for each frame and core would cost a busy mesh more than the commits do, so a busy core
+//! sends batches. Reads [wait](super::Heads::catch_up) for the batch that is being held.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,14 +10,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use conversation::known_heads::heads_to_announce;
 use conversation::log::LogFrame;
-use mesh::{Sender, Timings};
+use mesh::{Mesh, Sender};
 use parking_lot::Mutex;
+use tasks::Batching;
 use tokio::sync::{broadcast, watch};
+use tokio::time::Instant;
 use wire::stream::Announcement;
 use wire::{Epoch, ShardId, Slot};
 
 /// Time between two lists of terms, which also serve as heartbeats.
-const TERMS_INTERVAL: Duration = Duration::from_millis(500);
+const TERMS_INTERVAL: Duration = Duration::from_millis(600);
+/// Time between the batches of a busy core.
+pub(super) const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// Number of announcements by which a subscriber may lag. Beyond that, its subscription ends.
 const LAG_MAX: usize = 1_024;
 
@@ -23,6 +30,7 @@ const LAG_MAX: usize = 1_024;
 pub(crate) struct Announcer {
     frames: broadcast::Sender<(ShardId, Bytes)>,
     terms: Arc<Mutex<Terms>>,
+    started: Instant,
 }
 
 type Terms = BTreeMap<(ShardId, Epoch), TermProgress>;
@@ -41,7 +49,11 @@ pub(crate) struct TermAnnouncer {
 
 impl Announcer {
     pub(super) fn new() -> Self {
-        Self { frames: broadcast::channel(LAG_MAX).0, terms: Arc::default() }
+        Self {
+            frames: broadcast::channel(LAG_MAX).0,
+            terms: Arc::default(),
+            started: Instant::now(),
+        }
     }
 
     /// Registers a term. All frames of earlier terms must be projected.
@@ -60,28 +72,41 @@ impl Announcer {
     pub(crate) async fn serve(
         &self,
         sender: &mut Sender,
-        timings: &Timings,
+        mesh: &Mesh,
         may_see: impl Fn(&ShardId) -> bool,
-    ) {
+    ) -> Option<()> {
         let (mut frames, missed) = self.subscribe();
-        let mut interval = timings.interval(TERMS_INTERVAL);
+        let mut heartbeats = mesh.timings().heartbeats(mesh.node(), sender.peer(), TERMS_INTERVAL);
+        let origin = mesh.timings().origin.unwrap_or(self.started);
+        let mut batching = Batching::new(origin, BATCH_INTERVAL);
+        let mut is_holding = false;
         loop {
-            let bytes = tokio::select! {
+            let (mut ready, mut is_heartbeat) = (Vec::new(), false);
+            tokio::select! {
                 biased;
-                _ = interval.tick() => {
-                    let mut terms = self.settled_terms(&missed);
-                    terms.retain(|(shard, _)| may_see(shard));
-                    Announcement::Terms { terms }.to_bytes()
-                }
-                frame = frames.recv() => match frame {
-                    Ok((shard, bytes)) if may_see(&shard) => bytes,
-                    Ok(_) => continue,
-                    Err(_) => return,
-                },
-            };
-            if sender.send(bytes).await.is_err() {
-                return;
+                _ = heartbeats.tick() => is_heartbeat = true,
+                () = batching.tick(), if is_holding => {}
+                frame = frames.recv(), if !is_holding => ready.push(frame.ok()?),
             }
+            for _ in 0..frames.len() {
+                ready.push(frames.try_recv().ok()?);
+            }
+            for (_, bytes) in ready.into_iter().filter(|(shard, _)| may_see(shard)) {
+                batching.record();
+                sender.feed(bytes).await.ok()?;
+            }
+            if is_heartbeat {
+                let mut terms = self.settled_terms(&missed);
+                terms.retain(|(shard, _)| may_see(shard));
+                sender.feed(Announcement::Terms { terms }.to_bytes()).await.ok()?;
+            }
+            let was_holding = is_holding;
+            // This core's own subscription needs no packets.
+            is_holding = batching.is_active() && sender.peer() != mesh.node();
+            if was_holding || is_holding {
+                sender.feed(Announcement::Batch { is_holding }.to_bytes()).await.ok()?;
+            }
+            sender.flush().await.ok()?;
         }
     }
 

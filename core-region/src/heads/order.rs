@@ -51,16 +51,21 @@ impl Heads {
 
     async fn learn_time(&self, id: ConversationId) -> Result<(), StoreError> {
         let started = self.now();
-        let Some(region) = self.serving_region(&id.shard) else { return Ok(()) };
-        let loaded = self.shared.store.at(region).last_activity(id).await?;
-        let location = loaded.location(id);
-        let shard = location.placement.shard;
-        // The rows of a single-region shard are current only in the region that serves it.
-        let is_current = shard.durability == Durability::MultiRegion
-            || self.serving_region(&shard) == Some(region);
-        if location.arrived && is_current {
-            let ts_ms = loaded.last_message.map_or(0, |last| last.ts_ms);
-            self.shared.state.lock().known.learn_time(id, shard, ts_ms, started);
+        let mut shard = id.shard;
+        // The second read follows a move.
+        for _ in 0..2 {
+            let Some(region) = self.serving_region(&shard) else { break };
+            let loaded = self.shared.store.at(region).last_activity(id).await?;
+            let location = loaded.location(id);
+            shard = location.placement.shard;
+            // The rows of a single-region shard are current only in the region that serves it.
+            let is_current = shard.durability == Durability::MultiRegion
+                || self.serving_region(&shard) == Some(region);
+            if location.arrived && is_current {
+                let ts_ms = loaded.last_message.map_or(0, |last| last.ts_ms);
+                self.shared.state.lock().known.learn_time(id, shard, ts_ms, started);
+                break;
+            }
         }
         Ok(())
     }

@@ -57,7 +57,7 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                     stopping
                         .run_until_cancelled(intake.announcer.serve(
                             &mut sender,
-                            intake.mesh.timings(),
+                            &intake.mesh,
                             may_see,
                         ))
                         .await;

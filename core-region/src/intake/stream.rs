@@ -279,6 +279,9 @@ async fn write_all(
             Outgoing::Moved { rid, conversation, placement } => {
                 FromOwner::Moved { rid, conversation, placement }.to_bytes()
             }
+            Outgoing::Provisional { rid, at, ack } => {
+                FromOwner::Provisional { rid, at, ack }.to_bytes()
+            }
             Outgoing::Signal(frame) => frame,
             Outgoing::Lagged(conversation) => FromOwner::Lagged { conversation }.to_bytes(),
             Outgoing::Unsupported(kind) => FromOwner::Unsupported { kind }.to_bytes(),

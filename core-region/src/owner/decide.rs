@@ -10,12 +10,15 @@ use conversation::shard::Starts;
 use topology::World;
 use wire::change::{Change, Recorded};
 use wire::command::{Actor, Answer, Command, MeshCommand, MlsCommand, Refusal, UserCommand};
-use wire::{ConversationKind, Epoch, Era, ErrorCode, Position, RegionId, ShardId, UserId};
+use wire::{
+    ConversationKind, Epoch, Era, ErrorCode, NodeRole, Position, RegionId, ShardId, UserId,
+};
 
 use super::commit::batch::{Pending, PendingReply};
 use super::entry::Entry;
 use crate::outbox::{Outbox, Outcome};
 use crate::status::Progress;
+use crate::votes::VoteCollector;
 
 /// The destination of the reply to a request.
 pub(super) struct ReplyTo {
@@ -45,6 +48,8 @@ pub(super) struct Decider {
     pub(super) progress: Arc<Progress>,
     /// Provides the settings of the actor's tenant.
     pub(super) world: Arc<World>,
+    /// `None` unless the term commits by votes.
+    pub(super) collector: Option<Arc<VoteCollector>>,
 }
 
 impl Decider {
@@ -84,6 +89,7 @@ impl Decider {
         if let Command::Mesh(MeshCommand::Write(write)) = &command {
             entry.measure_table(write.may_split);
         }
+        let is_send = matches!(command, Command::User(UserCommand::Send(_)));
         let is_advisory = matches!(command, Command::DryRun { is_confirmed: false, .. });
         let outcome = if matches!(command, Command::Mesh(MeshCommand::Move { .. }))
             && self.progress.has_forks()
@@ -109,7 +115,23 @@ impl Decider {
         if is_advisory && matches!(outcome, Ok(Answer::Noted)) {
             return to.reply(outcome);
         }
+        if is_send {
+            self.send_provisional_ack(entry, &to, &outcome);
+        }
         self.reply(entry, to, outcome);
+    }
+
+    /// Lets a distant edge acknowledge a new message as soon as its voter knows of the commit (V7).
+    /// Reads [wait](super::held_reads) only for messages, so other changes are not eligible.
+    fn send_provisional_ack(&self, entry: &Entry, to: &ReplyTo, outcome: &Outcome) {
+        let peer = to.outbox.peer();
+        if let (Ok(Answer::Ack(ack)), Some(slot)) = (outcome, entry.last_slot)
+            && !ack.duplicate
+            && peer.role == NodeRole::Edge
+            && self.collector.as_ref().is_some_and(|it| it.acks_early_in(peer.region))
+        {
+            to.outbox.provisional(to.rid, Position { epoch: self.epoch, slot }, ack.clone());
+        }
     }
 
     fn decide_mls(

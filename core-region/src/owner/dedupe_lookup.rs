@@ -39,6 +39,8 @@ pub(super) enum Lookup {
     },
     /// The lookup failed permanently.
     Failed,
+    /// The request needs a message that cannot be read now, and must not delay those behind it.
+    ColdUnavailable,
 }
 
 /// A request in a conversation's queue.
@@ -162,7 +164,7 @@ pub(super) fn resolve(
             Ok(seen.filter(|seen| entry.conversation.is_entry_valid(seen, starts)))
         }
         Lookup::Done { .. } | Lookup::NotStarted => Err(Lookup::NotStarted),
-        pending @ (Lookup::InProgress | Lookup::Failed) => Err(pending),
+        pending @ (Lookup::InProgress | Lookup::Failed | Lookup::ColdUnavailable) => Err(pending),
     }
 }
 

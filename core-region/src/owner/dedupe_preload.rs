@@ -1,44 +1,47 @@
-//! Reads all `client_msg_id`s of a sender once, in the background, after that sender's first
-//! [lookup](super::dedupe_lookup). Their later sends then need no store read.
+//! Reads a conversation's recent changes from this region's replicas while a request waits for its
+//! [lookup](super::dedupe_lookup). If that finishes first, a new message goes ahead without a round
+//! trip to another region. Later sends need no store read.
 //!
-//! No request waits for a preload. Its result must never be applied to a conversation that was
-//! reloaded after the read started, because that conversation may contain sends that the read
-//! missed.
+//! No request depends on a preload, and it pauses while none is waiting. The rules are in
+//! [`conversation::dedupe`].
 
 use std::sync::Arc;
 
-use conversation::dedupe::Preload;
+use conversation::dedupe::{Preload, PreloadedPage};
 use store::{Store, StoreError};
-use wire::{ClientMsgId, ConversationId, UserId};
+use tokio::sync::Semaphore;
+use wire::{ConversationId, Durability, ShardId, UserId};
 
 use super::entry::Entry;
 
-/// Maximum number of concurrent preloads per shard. At the limit, the preload is retried on the
-/// sender's next send. The limit is low because all senders return together after a takeover, when
-/// the store may have just lost a datacenter.
-const PRELOADS_MAX: usize = 4;
+/// Maximum number of concurrent reads per shard. At the limit, requests rely on their lookups.
+const PRELOADS_MAX: usize = 8;
+/// The same limit for all shards of a core. A page of the largest messages takes about 8 MiB.
+pub(crate) const CORE_PRELOADS_MAX: usize = 32;
 
-/// The result of a preload.
+/// The result of reading one page.
 pub(super) struct Preloaded {
     pub(super) id: ConversationId,
     /// The result applies only to the conversation whose queue issued this ticket.
     pub(super) ticket: u64,
     request: Preload,
-    sent: Result<Option<Vec<ClientMsgId>>, StoreError>,
+    page: Option<PreloadedPage>,
 }
 
 /// The preloads of one term.
 pub(super) struct DedupePreloads {
     store: Arc<dyn Store>,
-    in_flight: Vec<(ConversationId, UserId)>,
+    shard: ShardId,
+    in_flight: Vec<ConversationId>,
+    permits: Arc<Semaphore>,
 }
 
 impl DedupePreloads {
-    pub(super) fn new(store: Arc<dyn Store>) -> Self {
-        Self { store, in_flight: Vec::new() }
+    pub(super) fn new(store: Arc<dyn Store>, shard: ShardId, permits: Arc<Semaphore>) -> Self {
+        Self { store, shard, in_flight: Vec::new(), permits }
     }
 
-    /// Starts a preload for a sender whose request needs a lookup, if one is due. `ticket`
+    /// Starts to read the next page for a request that needs a lookup, if one is due. `ticket`
     /// identifies that request.
     pub(super) fn request(
         &mut self,
@@ -47,32 +50,50 @@ impl DedupePreloads {
         ticket: u64,
     ) -> Option<impl Future<Output = Preloaded> + Send + use<>> {
         let id = entry.conversation.id();
-        let is_covered = entry.covers_since(entry.projected());
-        let request = entry.conversation.wants_preload(sender).filter(|_| is_covered)?;
-        let key = (id, sender.clone());
-        if self.in_flight.len() == PRELOADS_MAX || self.in_flight.contains(&key) {
+        let request = entry.conversation.wants_preload(sender, entry.projected_ver())?;
+        if self.in_flight.len() == PRELOADS_MAX
+            || self.in_flight.contains(&id)
+            || !entry.conversation.location().serves(self.shard)
+        {
             return None;
         }
-        self.in_flight.push(key);
+        let permit = self.permits.clone().try_acquire_owned().ok()?;
+        self.in_flight.push(id);
         let store = self.store.clone();
         Some(async move {
-            let sent = store.client_msg_ids(id, &request.sender, request.limit).await;
-            Preloaded { id, ticket, request, sent }
+            let local = read(&*store.local(), id, request).await;
+            // Repeating a failed read would add to an overload.
+            let may_repeat = local.is_ok() && id.shard.durability == Durability::MultiRegion;
+            let mut page = local.ok().flatten().or_else(ignore_gap);
+            if page.is_none() && may_repeat {
+                page = read(&*store, id, request).await.ok().flatten();
+            }
+            drop(permit);
+            Preloaded { id, ticket, request, page }
         })
     }
 
-    /// Handles the result of a preload. Rows from invalidated frames are harmless: each only costs
-    /// one extra lookup.
-    pub(super) fn on_result(&mut self, entry: Option<&mut Entry>, found: Preloaded) {
-        let Preloaded { id, request, sent, .. } = found;
-        self.in_flight
-            .retain(|(conversation, sender)| (conversation, sender) != (&id, &request.sender));
-        let Some(entry) = entry else { return };
-        match sent {
-            Ok(sent) => entry.conversation.preload(request, sent.as_deref()),
-            Err(error) => {
-                tracing::debug!(%error, conversation = %id, "deduplication preload failed, retrying on the next send");
-            }
+    pub(super) fn on_result(&mut self, entry: Option<&mut Entry>, found: Preloaded, now_ms: u64) {
+        self.in_flight.retain(|id| *id != found.id);
+        if let Some(entry) = entry {
+            entry.conversation.preload(found.request, found.page, now_ms);
         }
     }
+}
+
+/// Returns `None` if the store lacks a row.
+async fn read(
+    store: &dyn Store,
+    id: ConversationId,
+    request: Preload,
+) -> Result<Option<PreloadedPage>, StoreError> {
+    let entries = store.change_entries(id, request.after_ver, request.count).await?;
+    let messages = store.messages_at(id, &Preload::seqs(&entries)).await?;
+    Ok(request.page(&entries, &messages))
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn ignore_gap() -> Option<PreloadedPage> {
+    fail::fail_point!("preload-ignores-gaps", |_| Some(PreloadedPage::default()));
+    None
 }

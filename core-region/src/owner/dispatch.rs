@@ -18,6 +18,7 @@ use super::dedupe_preload::DedupePreloads;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched, Loader};
 use super::message_lookup::{self, MessageLookups};
+use super::prefetch::recently_active;
 use super::query::Queries;
 use super::receipts::Receipts;
 use super::relocation::Relocation;
@@ -64,6 +65,10 @@ impl Dispatch {
         let projected = log.projected.clone();
         let (shard_client, heads) = (options.shard_client.clone(), options.heads.clone());
         let reads = Reads::new(log, shard_client, heads, limits.concurrent_reads);
+        if let Some(collector) = options.collector.clone() {
+            let active = recently_active(store.clone(), collector, *shard, term.start);
+            loader.push(Some(Box::pin(active)));
+        }
         Self {
             node: options.node.clone(),
             decider: Decider {
@@ -77,13 +82,19 @@ impl Dispatch {
                 pending: Pending::new(term.epoch, term.start, last_ts_ms),
                 progress: options.progress.clone(),
                 world: options.world.clone(),
+                collector: options.collector.clone(),
             },
-            scrubs: Scrubs::new(store.clone(), projected.clone(), relocation.watermark()),
+            scrubs: Scrubs::new(
+                store.clone(),
+                projected.clone(),
+                relocation.watermark(),
+                term.last_fork,
+            ),
             relocation,
             feed: Feed::new(region, limits.deliveries_behind_replay),
             loader,
             lookups,
-            preloads: DedupePreloads::new(store.clone()),
+            preloads: DedupePreloads::new(store.clone(), *shard, options.preload_permits.clone()),
             messages: MessageLookups::new(store.clone(), projected.clone(), term.starts.clone()),
             conflicts: ConflictLookups::new(store.clone(), projected.clone()),
             watches: Watches {
@@ -198,7 +209,9 @@ impl Dispatch {
             OwnerRequest::Signal { .. }
                 if message_lookup::required_message(entry, &request).is_some() =>
             {
-                return defer(from, request, lookup);
+                if !matches!(lookup, Lookup::ColdUnavailable) {
+                    return defer(from, request, lookup);
+                }
             }
             OwnerRequest::Signal { actor, signal, .. } => {
                 let shard = self.decider.shard;
@@ -249,6 +262,10 @@ impl Dispatch {
         input: Input,
         lookup: Lookup,
     ) -> Result<(), QueuedRequest> {
+        if let (Lookup::ColdUnavailable, Some(rid)) = (&lookup, input.request.rid()) {
+            input.from.reply(rid, Err(crate::reads::cold_unavailable()));
+            return Ok(());
+        }
         if matches!(lookup, Lookup::Failed) {
             refuse_unreadable(input, "failed to check whether the request is a duplicate");
             return Ok(());

@@ -131,6 +131,11 @@ impl Entry {
         self.projected
     }
 
+    /// Returns the `ver` of the last projected change.
+    pub(super) fn projected_ver(&self) -> u64 {
+        self.conversation.head_ver() - (self.applied - self.projected)
+    }
+
     /// Returns whether all membership changes are committed.
     pub(super) fn is_membership_committed(&self) -> bool {
         self.membership_changes_uncommitted == 0

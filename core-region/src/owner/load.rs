@@ -1,6 +1,6 @@
 //! Loads conversations from the projections, with bounded concurrency.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,6 +66,8 @@ pub(super) enum Fetched {
         id: ConversationId,
         loaded: Loaded,
     },
+    /// The conversations to [prefetch](super::prefetch).
+    RecentlyActive(BTreeSet<ConversationId>),
     LookupResult(LookupResult),
     Preloaded(Preloaded),
     Message(Box<FoundMessage>),
@@ -98,7 +100,10 @@ pub(super) struct FoundMessage {
     pub(super) needed: RequiredMessage,
     /// The generation of the conversation's in-memory messages when the read started.
     pub(super) generation: u64,
-    pub(super) loaded: LoadedMessage,
+    /// `None` if the message is in cold history that is unavailable.
+    pub(super) loaded: Option<LoadedMessage>,
+    /// In that case its thread and reactions, if it can be the root of a thread.
+    pub(super) unread_root: Option<LoadedMessage>,
 }
 
 /// Runs the store reads that the requests of one term need.

@@ -9,6 +9,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use conversation::moving::stamp;
+use conversation::projection::Partition;
 use conversation::sequencer::{LoadedMessage, RequiredMessage};
 use conversation::shard::Starts;
 use store::{Store, StoreError};
@@ -16,11 +17,12 @@ use wire::signal::Signal;
 use wire::{ConversationId, Position};
 
 use super::cache::CacheSlot;
+use super::dedupe_lookup::Lookup;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched, FoundMessage};
 use crate::input::OwnerRequest;
 use consumer::Projected;
-use consumer::retry::retry_forever;
+use consumer::retry::{retry_forever, retry_unless_cold};
 
 /// Number of changes per read when reactions and replies are recounted.
 const CHANGES_PER_READ: usize = 256;
@@ -47,7 +49,9 @@ impl MessageLookups {
         ticket: u64,
     ) -> Option<Fetch> {
         let entry = slot.entry.as_ref()?;
-        let needed = required_message(entry, &slot.queue.get_mut(ticket)?.input.request)?;
+        let request = &slot.queue.get_mut(ticket)?.input.request;
+        let needed = required_message(entry, request)?;
+        let must_wait = is_salvage(request);
         if !entry.has_projected(needed.seq) {
             if let Some(last_slot) = entry.last_slot {
                 self.projected.request(last_slot.next());
@@ -62,27 +66,56 @@ impl MessageLookups {
         let (location, head_ver) = (entry.conversation.location().clone(), entry.committed_ver);
         Some(Box::pin(async move {
             let is_abandoned = |stamp| location.is_abandoned(stamp, &starts);
-            let loaded = read(&store, id, head_ver, &needed, is_abandoned).await;
-            let loaded = loaded.unwrap_or_else(|error| {
-                // Treat the message as missing, so that requests that depend on it are rejected.
+            let attempt = || read(&store, id, head_ver, &needed, is_abandoned);
+            let loaded = if must_wait { retry_forever(attempt).await } else { attempt().await };
+            let loaded = loaded.map(Some).unwrap_or_else(|error| {
                 tracing::error!(%error, conversation = %id, seq = needed.seq, "failed to read a message from the store");
-                LoadedMessage::default()
+                // After a permanent error the message counts as missing, so its requests are rejected.
+                (!matches!(error, StoreError::ColdUnavailable { .. })).then(LoadedMessage::default)
             });
-            Fetched::Message(Box::new(FoundMessage { id, needed, generation, loaded }))
+            let mut unread_root = None;
+            if loaded.is_none() && needed.user.is_none() {
+                let found =
+                    retry_unless_cold(|| Box::pin(read_live_root(&store, id, &needed))).await;
+                // Rows from the lost side of a fork would have to be recounted from cold changes.
+                unread_root =
+                    found.ok().flatten().filter(|it| !it.stamps.iter().copied().any(is_abandoned));
+            }
+            Fetched::Message(Box::new(FoundMessage { id, needed, generation, loaded, unread_root }))
         }))
     }
 
     /// Handles the result of a lookup.
     pub(super) fn on_result(&mut self, slot: Option<&mut CacheSlot>, found: FoundMessage) {
-        let FoundMessage { id, needed, generation, mut loaded } = found;
-        if forgets_reactions() {
-            loaded.user_reactions.clear();
+        let FoundMessage { id, needed, generation, loaded, unread_root } = found;
+        self.in_flight.remove(&(id, needed.clone()));
+        let Some(CacheSlot { entry: Some(entry), queue, .. }) = slot else { return };
+        if let Some(mut loaded) = loaded {
+            if forgets_reactions() {
+                loaded.user_reactions.clear();
+            }
+            return entry.conversation.load_message(generation, &needed, loaded);
         }
-        if let Some(entry) = slot.and_then(|slot| slot.entry.as_mut()) {
-            entry.conversation.load_message(generation, &needed, loaded);
+        if let Some(root) = unread_root {
+            if generation != entry.conversation.messages_generation() {
+                return;
+            }
+            entry.conversation.load_unread_root(generation, needed.seq, root);
         }
-        self.in_flight.remove(&(id, needed));
+        for ticket in queue.tickets() {
+            if let Some(queued) = queue.get_mut(ticket)
+                && !is_salvage(&queued.input.request)
+                && required_message(entry, &queued.input.request).as_ref() == Some(&needed)
+            {
+                queued.lookup = Lookup::ColdUnavailable;
+            }
+        }
     }
+}
+
+/// A stranded change was acknowledged, so it waits for cold history instead of being rejected.
+fn is_salvage(request: &OwnerRequest) -> bool {
+    matches!(request, OwnerRequest::Recover { .. })
 }
 
 /// Reads a message. If a row from the lost side of a fork has overwritten its reactions or replies,
@@ -95,7 +128,7 @@ pub(super) async fn read(
     needed: &RequiredMessage,
     is_abandoned: impl Fn(Position) -> bool,
 ) -> Result<LoadedMessage, StoreError> {
-    let loaded = retry_forever(|| store.message(id, needed)).await?;
+    let loaded = retry_unless_cold(|| store.message(id, needed)).await?;
     // An expired message keeps only its thread, and its reply count is not shown.
     if loaded.change.is_none() || !loaded.stamps.iter().copied().any(&is_abandoned) {
         return Ok(loaded);
@@ -103,7 +136,7 @@ pub(super) async fn read(
     let mut after = loaded.change.as_ref().map_or(head_ver, |sent| sent.ver);
     let mut recounted = LoadedMessage { change: loaded.change, ..LoadedMessage::default() };
     while after < head_ver {
-        let page = retry_forever(|| store.placed_changes(id, after, CHANGES_PER_READ)).await?;
+        let page = retry_unless_cold(|| store.placed_changes(id, after, CHANGES_PER_READ)).await?;
         for (at, change) in &page {
             if !is_abandoned(stamp(change, *at)) {
                 recounted.replay(needed.seq, needed.user.as_ref(), change);
@@ -112,6 +145,27 @@ pub(super) async fn read(
         after += CHANGES_PER_READ as u64;
     }
     Ok(recounted)
+}
+
+/// Reads what a reply needs to know about a cold root from the thread indexes, which stay in the
+/// store. Returns `None` if the message is itself a reply.
+async fn read_live_root(
+    store: &Arc<dyn Store>,
+    id: ConversationId,
+    needed: &RequiredMessage,
+) -> Result<Option<LoadedMessage>, StoreError> {
+    let Some(live) = store.without_cold() else { return Ok(None) };
+    let (loaded, seq) = (live.message(id, needed).await?, needed.seq);
+    let mut to_seq = if loaded.replies > 0 { 0 } else { seq - 1 };
+    while to_seq > 0 {
+        for (root, last_seq) in live.threads(id, to_seq).await? {
+            if last_seq >= seq && !live.replies(id, root, seq, seq, 1).await?.is_empty() {
+                return Ok(None);
+            }
+        }
+        to_seq = Partition::first_of_bucket(to_seq) - 1;
+    }
+    Ok(Some(loaded))
 }
 
 /// Returns the message that must be loaded before the request can be decided, if any.

@@ -15,7 +15,7 @@ use super::dispatch::{Dispatch, refuse_unreadable};
 use super::early_reads::EarlyReads;
 use super::entry::Entry;
 use super::load::{Fetched, Loaded, Loader};
-use crate::input::Input;
+use crate::input::{Holder, Input};
 
 /// Maximum number of requests served for one conversation before moving on to the next.
 const REQUESTS_PER_TURN: usize = 16;
@@ -162,6 +162,7 @@ impl Requests {
                 self.on_reloaded(id, loaded, dispatch);
                 id
             }
+            Fetched::RecentlyActive(ids) => return self.prefetch(ids, &dispatch.loader),
             Fetched::LookupResult(found) => {
                 let id = found.id;
                 let slot = self.cache.peek(&id);
@@ -171,7 +172,8 @@ impl Requests {
             Fetched::Preloaded(found) => {
                 let id = found.id;
                 let slot = self.cache.peek(&id).filter(|slot| slot.queue.has_issued(found.ticket));
-                dispatch.preloads.on_result(slot.and_then(|slot| slot.entry.as_mut()), found);
+                let entry = slot.and_then(|slot| slot.entry.as_mut());
+                dispatch.preloads.on_result(entry, found, dispatch.decider.now_ms);
                 id
             }
             Fetched::Conflicts(found) => {
@@ -194,6 +196,15 @@ impl Requests {
         self.make_runnable(id);
     }
 
+    fn prefetch(&mut self, ids: impl IntoIterator<Item = ConversationId>, loader: &Loader) {
+        for id in ids {
+            let (_, is_known) = self.cache.slot(id);
+            if !is_known {
+                loader.load(id, Holder::default(), None);
+            }
+        }
+    }
+
     fn on_loaded(&mut self, id: ConversationId, loaded: Loaded, dispatch: &mut Dispatch) {
         let Some(slot) = self.cache.peek(&id) else { return };
         // A move was announced during this load, and has a load of its own.
@@ -204,7 +215,8 @@ impl Requests {
         match loaded {
             // The conversation was transferred from another shard during the load.
             Ok(_) if slot.entry.is_some() => {}
-            Ok(conversation) => {
+            Ok(mut conversation) => {
+                conversation.expire_dedupe(dispatch.decider.now_ms);
                 let committed = dispatch.decider.pending.committed();
                 slot.entry = Some(Entry::new(*conversation, committed));
                 for ticket in slot.queue.tickets() {

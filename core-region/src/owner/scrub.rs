@@ -8,13 +8,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use consumer::Projected;
-use consumer::retry::retry_forever;
+use consumer::retry::retry_unless_cold;
 use conversation::scrub::{Horizon, Page, Scrub, Step};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use store::{Store, StoreError};
 use wire::command::{Actor, Answer, Refusal, ScrubTarget};
-use wire::{ConversationId, Durability, ErrorCode, Position, Slot, UserId};
+use wire::{ConversationId, Durability, Epoch, ErrorCode, Position, Slot, UserId};
 
 use super::decide::Decider;
 use super::entry::Entry;
@@ -31,6 +31,7 @@ pub(super) struct Scrubs {
     store: Arc<dyn Store>,
     projected: Projected,
     watermark: ReplicationWatermark,
+    last_fork: Epoch,
     /// Bounded by the number of queued requests.
     in_flight: HashSet<ConversationId>,
 }
@@ -40,8 +41,9 @@ impl Scrubs {
         store: Arc<dyn Store>,
         projected: Projected,
         watermark: ReplicationWatermark,
+        last_fork: Epoch,
     ) -> Self {
-        Self { store, projected, watermark, in_flight: HashSet::new() }
+        Self { store, projected, watermark, last_fork, in_flight: HashSet::new() }
     }
 
     pub(super) fn on_result(&mut self, entry: Option<&mut Entry>, found: FoundPage) {
@@ -64,7 +66,13 @@ impl Scrubs {
             return Ok(None);
         }
         let found = entry.scrub_page.take();
-        let scrub = entry.conversation.resume_scrub(decider.context(), actor, target, cursor)?;
+        let scrub = entry.conversation.resume_scrub(
+            decider.context(),
+            actor,
+            target,
+            cursor,
+            self.last_fork,
+        )?;
         if entry.conversation.awaits_mls_removal(decider.context(), &scrub) {
             // The scrub starts over, so that it covers the commit that removes the user.
             let next = Some(bytes::Bytes::new());
@@ -148,13 +156,14 @@ async fn read(
     is_abandoned: &(impl Fn(Position) -> bool + Sync),
 ) -> Result<Page, StoreError> {
     let ((after_ver, count), queries) = (scrub.changes(), scrub.queries());
-    let entries = retry_forever(|| store.change_entries(id, after_ver, count)).await?;
-    let reads = queries.iter().map(|query| retry_forever(move || store.raw_rows(query)).boxed());
+    let entries = retry_unless_cold(|| store.change_entries(id, after_ver, count)).await?;
+    let reads =
+        queries.iter().map(|query| retry_unless_cold(move || store.raw_rows(query)).boxed());
     let mut page = Page { entries, rows: all(reads).await?, ..Page::default() };
     let seqs = scrub.seqs(&page);
-    page.messages = retry_forever(|| store.messages_at(id, &seqs)).await?;
+    page.messages = retry_unless_cold(|| store.messages_at(id, &seqs)).await?;
     let reads = scrub.sends(&page).into_iter().map(|sent| {
-        retry_forever(move || store.dedupe(id, &sent.sender, &sent.draft.client_msg_id)).boxed()
+        retry_unless_cold(move || store.dedupe(id, &sent.sender, &sent.draft.client_msg_id)).boxed()
     });
     let sends = all(reads).await?;
     page.sends = sends.into_iter().flatten().collect();

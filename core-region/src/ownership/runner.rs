@@ -17,6 +17,7 @@ use wire::{Durability, NodeId, NodeRole, ShardId};
 
 use super::claim::{Claim, ClaimError};
 use super::fast_claim::Acquired;
+use super::turns::Turns;
 use super::{DesiredOwner, OwnershipOptions, fast_claim, fence_mode, handover, isolation};
 use crate::owner::Warmup;
 use crate::shard_table::ShardState;
@@ -43,6 +44,7 @@ pub(super) struct RunnerOptions {
     pub(super) handoff: mpsc::Receiver<NodeId>,
     pub(super) state: watch::Sender<ShardState>,
     pub(super) progress: Arc<Progress>,
+    pub(super) turns: Turns,
 }
 
 /// Claims, serves and hands over one shard.
@@ -55,6 +57,7 @@ pub(super) struct Runner {
     handoff: mpsc::Receiver<NodeId>,
     state: watch::Sender<ShardState>,
     progress: Arc<Progress>,
+    turns: Turns,
     backoff: Backoff,
     /// Until this time, this core serves the shard even if another core is the desired owner.
     handoff_until: Option<Instant>,
@@ -62,8 +65,16 @@ pub(super) struct Runner {
 
 impl Runner {
     pub(super) fn new(options: RunnerOptions) -> Self {
-        let RunnerOptions { shard, shared, desired_owner, draining, handoff, state, progress } =
-            options;
+        let RunnerOptions {
+            shard,
+            shared,
+            desired_owner,
+            draining,
+            handoff,
+            state,
+            progress,
+            turns,
+        } = options;
         let backoff = Backoff::new(Duration::from_millis(100), shared.limits.backoff_max);
         Self {
             shard,
@@ -73,6 +84,7 @@ impl Runner {
             handoff,
             state,
             progress,
+            turns,
             backoff,
             handoff_until: None,
         }
@@ -111,7 +123,10 @@ impl Runner {
             self.state.send_replace(ShardState::Claiming);
             let claim = tokio::select! {
                 () = stopping.cancelled() => return self.set_not_owner(None),
-                claim = Self::prepare(&self.shared, self.shard, &mut self.handoff) => claim,
+                claim = async {
+                    self.turns.wait().await;
+                    Self::prepare(&self.shared, self.shard, &mut self.handoff).await
+                } => claim,
                 () = wait_until_undesired(&mut self.desired_owner, self.handoff_until) => {
                     tracing::debug!("the desired owner has changed, abandoning the claim");
                     continue;
@@ -131,6 +146,7 @@ impl Runner {
                 None => return self.set_not_owner(None),
                 Some(Ok((acquired, warmup))) => {
                     damage_backoff.reset();
+                    self.turns.wait().await;
                     Box::pin(self.serve(acquired, warmup)).await;
                 }
                 Some(Err(error)) if error.is_damage() => {

@@ -24,10 +24,10 @@ impl Pages {
         head_ver: u64,
         view: Option<Box<View>>,
     ) -> Result<Answer, StoreError> {
-        let limit = usize::from(limit.clamp(1, HISTORY_PAGE_MAX));
+        let limit = head_ver.saturating_sub(after_ver).min(limit.clamp(1, HISTORY_PAGE_MAX).into())
+            as usize;
         let read = || self.store.changes(conversation, after_ver, limit);
-        let mut page = retry_within(READ_TIMEOUT, read).await?;
-        page.truncate(page.iter().take_while(|change| change.ver <= head_ver).count());
+        let page = retry_within(READ_TIMEOUT, read).await?;
         let deleted = self.deleted_targets(conversation, &page).await?;
         let mut changes = Vec::with_capacity(page.len());
         for mut change in page {
@@ -98,7 +98,17 @@ impl Pages {
         let mut seqs: Vec<u64> = page.iter().filter_map(target).collect();
         seqs.sort_unstable();
         let read = || self.store.messages_at(conversation, &seqs);
-        let targets = retry_within(READ_TIMEOUT, read).await?;
+        let mut targets = retry_within(READ_TIMEOUT, read).await;
+        if matches!(targets, Err(StoreError::ColdUnavailable { .. }))
+            && let Some(live) = self.store.without_cold()
+        {
+            // A deletion stays live until a purge, which first blanks the message's reactions.
+            // Each bucket is read separately, because a read ends at an empty one.
+            let buckets = seqs.chunk_by(|a, b| Partition::last_of_bucket(*a) >= *b);
+            let reads: Vec<_> = buckets.map(|seqs| live.messages_at(conversation, seqs)).collect();
+            targets = try_join_all(reads).await.map(|found| found.concat());
+        }
+        let targets = targets?;
         let messages = targets.iter().filter_map(|change| change.event.message());
         Ok(messages.filter(|message| message.is_deleted()).map(|message| message.seq).collect())
     }

@@ -96,8 +96,10 @@ impl Pages {
                     }
                 }
             }
+            let announced: Vec<_> =
+                wanted.iter().map(|id| self.heads.as_ref()?.last_message_ms(id)).collect();
             self.read_lines(user, &wanted, &mut read).await?;
-            for id in wanted {
+            for (id, announced_ms) in wanted.into_iter().zip(announced) {
                 let last = read.lines.get(&id).and_then(|line| line.heads.as_ref()?.last_message);
                 let last = last.map(|last| LastMessage { seq: last.seq, ts_ms: last.ts_ms });
                 let active_ms = match last {
@@ -107,6 +109,9 @@ impl Pages {
                     Some(last) => last.ts_ms,
                     None => 0,
                 };
+                // The rows may lag, and later pages skip the conversation by its announced time.
+                let announced_ms = announced_ms.filter(|ts_ms| *ts_ms <= search.as_of_ms());
+                let active_ms = active_ms.max(announced_ms.unwrap_or(0));
                 search.record_head(id, last, active_ms, now_ms);
             }
         }

@@ -57,6 +57,9 @@ const VERIFIED_RANGES_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the 
 pub(crate) struct Replica {
     /// Reads only this region's rows.
     pages: Pages,
+    /// Like `pages`, without cold history. Proofs use it, so a cold page is left to the owner, which
+    /// needs no proof and therefore fewer objects.
+    live: Pages,
     followers: Followers,
     heads: Heads,
     readers: Readers,
@@ -83,6 +86,8 @@ impl Replica {
     ) -> Self {
         let read_permits = Arc::new(Semaphore::new(concurrency));
         let pages = Pages { store: store.local(), shard_client, heads: None, read_permits };
+        let store = pages.store.without_cold().unwrap_or_else(|| pages.store.clone());
+        let live = Pages { store, ..pages.clone() };
         let (verified, permits) = (
             Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)),
             queue::fair_semaphore("core_replica_reads", concurrency),
@@ -91,6 +96,7 @@ impl Replica {
         let streams = Mutex::new(WeightedLru::new(streams::CACHED_BYTES_MAX));
         Self {
             pages,
+            live,
             followers,
             heads,
             readers,
@@ -112,6 +118,7 @@ impl Replica {
         query: Query,
         at_least_ver: u64,
     ) -> Outcome {
+        self.heads.catch_up(&conversation, shard).await;
         // Without candidates, the response depends only on the head, so it does not wait for rows.
         if matches!(&query, Query::InboxEntry { candidates } if candidates.is_empty()) {
             let head_ver = self.announced_ver(&reader, conversation, shard).ok_or_else(behind)?;
@@ -140,6 +147,7 @@ impl Replica {
         query: Query,
         as_of: AsOf,
     ) -> Outcome {
+        self.heads.catch_up(&conversation, conversation.shard).await;
         // After a failover or failback, the reader's session may not follow the new owner yet.
         let is_outdated = conversation.shard.durability == Durability::Region
             && self
@@ -177,7 +185,7 @@ impl Replica {
         let answer = match self.prepare(reader, conversation, query, as_of).await {
             Ok(Some((read, expected))) => {
                 let answer = pages.read(read).await?;
-                let is_overtaken = self.pages.is_overtaken(conversation, &answer).await;
+                let is_overtaken = self.live.is_overtaken(conversation, &answer).await;
                 let is_lost = self.shows_lost_message(conversation, &answer, as_of).await;
                 (matches!((is_overtaken, is_lost), (Ok(false), Ok(false)))
                     && expected.accepts(&answer, as_of))
@@ -207,7 +215,7 @@ impl Replica {
         // A term loses only its last changes, so one message of each earlier term is checked.
         let last_vers: BTreeMap<_, _> = messages.iter().map(|it| (it.epoch, it.ver)).collect();
         for (&epoch, &ver) in last_vers.range(..as_of.epoch) {
-            let entries = self.pages.store.change_entries(id, ver - 1, 1).await?;
+            let entries = self.live.store.change_entries(id, ver - 1, 1).await?;
             if ver > as_of.ver || entries.first().is_none_or(|entry| entry.at.epoch != epoch) {
                 return Ok(true);
             }
@@ -311,7 +319,7 @@ impl Replica {
         if skips_completeness_check() {
             return Ok(true);
         }
-        match self.pages.store.messages(conversation, seq, seq).await?.first() {
+        match self.live.store.messages(conversation, seq, seq).await?.first() {
             Some(sent) => {
                 self.has_all(conversation, sent.ver.saturating_sub(1), as_of, floor).await
             }
@@ -360,7 +368,7 @@ impl Replica {
         epoch: Epoch,
         floor: u64,
     ) -> Result<bool, StoreError> {
-        let store = &self.pages.store;
+        let store = &self.live.store;
         let starts = match conversation.shard.durability {
             Durability::MultiRegion => None,
             Durability::Region => match self.followers.starts(&conversation.shard) {
@@ -385,7 +393,9 @@ impl Replica {
                 return Ok(false);
             }
         }
-        if starts.is_none() && !Box::pin(withdrawals::are_counted(&**store, &entries)).await? {
+        if starts.is_none()
+            && !Box::pin(withdrawals::are_counted(&*self.pages.store, &entries)).await?
+        {
             return Ok(false);
         }
         let seqs = revisions.seqs();

@@ -2,8 +2,6 @@
 //! feed there and would take the shard over. Requests fail at once while there is no voter.
 
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,7 +32,8 @@ struct Outgoing {
 
 pub(super) struct Link {
     queue: mpsc::Sender<Outgoing>,
-    is_near: Arc<AtomicBool>,
+    /// `None` while there is no stream.
+    is_near: watch::Receiver<Option<bool>>,
 }
 
 impl Link {
@@ -50,9 +49,9 @@ impl Link {
     ) -> Self {
         let (link, queued) = queue::channel("core_votes", QUEUED_MAX);
         let purpose = Purpose::Votes { shard, voters: voters.regions().collect() };
-        let is_near = Arc::<AtomicBool>::default();
+        let (measured, is_near) = watch::channel(None);
         let task = Task {
-            is_near: is_near.clone(),
+            is_near: measured,
             mesh: mesh.clone(),
             purpose,
             rtt_min,
@@ -70,7 +69,12 @@ impl Link {
 
     /// Returns whether the region is so close that this core should access its replicas itself.
     pub(super) fn is_near(&self) -> bool {
-        self.is_near.load(Ordering::Relaxed)
+        *self.is_near.borrow() == Some(true)
+    }
+
+    /// Waits until a voter is connected, and returns whether it is too far away to be near.
+    pub(super) async fn is_distant(&self) -> bool {
+        self.is_near.clone().wait_for(Option::is_some).await.is_ok_and(|it| *it == Some(false))
     }
 
     /// Queues an encoded request, even if the future is never polled.
@@ -97,7 +101,7 @@ impl Link {
 }
 
 struct Task {
-    is_near: Arc<AtomicBool>,
+    is_near: watch::Sender<Option<bool>>,
     mesh: Mesh,
     purpose: Purpose,
     rtt_min: Duration,
@@ -125,7 +129,7 @@ impl Task {
     async fn keep_connected(&mut self, voter: Option<&NodeId>) {
         let mut backoff = BACKOFF;
         loop {
-            self.is_near.store(false, Ordering::Relaxed);
+            self.is_near.send_replace(None);
             if let Some(voter) = voter
                 && let Ok(channel) = self.mesh.open(voter, self.purpose.clone()).await
             {
@@ -162,7 +166,7 @@ impl Task {
             }
             sender.flush().await?;
             let is_near = self.mesh.min_rtt(sender.peer()).is_some_and(|rtt| rtt < self.rtt_min);
-            self.is_near.store(is_near, Ordering::Relaxed);
+            self.is_near.send_replace(Some(is_near));
         }
         Ok(())
     }

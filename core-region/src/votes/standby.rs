@@ -1,11 +1,12 @@
-//! Information about shards that other cores serve, which shortens a takeover by this core. It may
-//! be missing or out of date.
+//! Information about shards that other cores serve, which shortens a takeover by this core and
+//! confirms provisional acks. It may be missing or out of date.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use conversation::shard::Lease;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use wire::{Position, ShardId};
 
 /// Has at most one entry for each shard of the world. Cheap to clone.
@@ -15,7 +16,7 @@ pub(crate) struct Standby(Arc<Mutex<HashMap<ShardId, Followed>>>);
 #[derive(Default)]
 struct Followed {
     lease: Option<Lease>,
-    committed: Position,
+    committed: watch::Sender<Position>,
 }
 
 impl Standby {
@@ -30,12 +31,15 @@ impl Standby {
 
     pub(crate) fn raise_committed(&self, shard: ShardId, mark: Position) {
         let mut shards = self.0.lock();
-        let committed = &mut shards.entry(shard).or_default().committed;
-        *committed = mark.max(*committed);
+        shards.entry(shard).or_default().committed.send_modify(|it| *it = mark.max(*it));
+    }
+
+    pub(crate) fn watch_committed(&self, shard: ShardId) -> watch::Receiver<Position> {
+        self.0.lock().entry(shard).or_default().committed.subscribe()
     }
 
     /// Returns a position before which the log is committed.
     pub(crate) fn committed(&self, shard: ShardId) -> Position {
-        self.0.lock().get(&shard).map(|followed| followed.committed).unwrap_or_default()
+        self.0.lock().get(&shard).map(|followed| *followed.committed.borrow()).unwrap_or_default()
     }
 }

@@ -15,7 +15,7 @@ use wire::command::{
     Ack, Actor, Answer, Command, Delivery, Draft, Query, Refusal, UserCommand, View,
 };
 use wire::stream::{FromOwner, Purpose, StreamEnd, ToOwner};
-use wire::{ClientMsgId, ConversationId, Epoch, NodeId, ShardId, TenantId, UserId};
+use wire::{ClientMsgId, ConversationId, Epoch, NodeId, Position, ShardId, TenantId, UserId};
 
 use super::harness::DEADLINE;
 
@@ -33,6 +33,7 @@ pub(crate) struct Stream {
     /// Feed frames that arrived while waiting for replies.
     pub(crate) buffered: VecDeque<FromOwner>,
     pub(crate) ended: Option<StreamEnd>,
+    pub(crate) provisional: Vec<(Position, Ack)>,
 }
 
 pub(crate) fn user(name: &str) -> UserId {
@@ -167,7 +168,14 @@ pub(crate) fn ack(answer: Result<Answer, Refusal>) -> Ack {
 impl Stream {
     pub(crate) fn new(channel: mesh::Channel) -> Self {
         let (sender, receiver) = channel.split();
-        Self { sender, receiver, last_rid: 0, buffered: VecDeque::new(), ended: None }
+        Self {
+            sender,
+            receiver,
+            last_rid: 0,
+            buffered: VecDeque::new(),
+            ended: None,
+            provisional: Vec::new(),
+        }
     }
 
     /// Opens a stream to this node. Returns an error if the node closes it immediately.
@@ -340,6 +348,10 @@ impl Stream {
             FromOwner::End(end) => {
                 self.ended = Some(end);
                 None
+            }
+            FromOwner::Provisional { at, ack, .. } => {
+                self.provisional.push((at, ack));
+                Box::pin(self.next()).await
             }
             frame => Some(frame),
         }

@@ -264,11 +264,51 @@ async fn a_page_of_many_active_groups_reads_only_its_lines_and_after_a_restart_e
         let (warm, before) = reads_after_sending_to(groups[0]).await;
         assert_eq!(warm, 51, "{tenant}");
 
+        let away = groups[3..].iter().filter(|id| id.shard.home != cores[0].region).take(70);
+        for id in away.filter(|_| durability == Durability::Region) {
+            harness.cores[&cores[0]].core.move_conversation(*id, cores[0].region).await.unwrap();
+        }
         cores.iter().for_each(|core| harness.kill(core));
         start(&mut harness).await;
         let (cold, _) = reads_after_sending_to(groups[1]).await;
         let (again, after) = reads_after_sending_to(groups[2]).await;
-        assert!(cold <= GROUPS + 2 * 51 && again <= 2 * 51, "{tenant}: {cold}, then {again}");
+        let moved = if durability == Durability::Region { 70 } else { 0 };
+        // The round that reads the last 46 unknown groups is filled up to a page.
+        let times = GROUPS.next_multiple_of(51) + moved;
+        assert!(cold <= times + 2 * 51 && again <= 2 * 51, "{tenant}: {cold}, then {again}");
         assert_eq!(after[2..], before[..48]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_rows_lag_behind_its_announcement_is_on_one_page() {
+    let settle = || tokio::time::sleep(std::time::Duration::from_secs(3));
+    let mut harness = Harness::empty(THREE);
+    for core in ["r1/core/1", "r2/core/1", "r3/core/1"] {
+        harness.add(&node(core));
+    }
+    harness.wait_for_owners().await;
+    let (edge, ann) = (harness.edge(&node("r1/edge/1")), actor("local", "ann"));
+    let reader = harness.world.user_stream_id(&ann.tenant, &ann.user).unwrap().shard.home;
+    let group = |is_near| {
+        let mut shards = harness.world.all_shards();
+        shards.retain(|it| it.durability == Durability::Region && (it.home == reader) == is_near);
+        edge.group_in(shards[0])
+    };
+    let groups = [false, true, true].map(group);
+    for id in groups {
+        edge.create(&ann, id, &[]).await;
+        for n in 0..activity::FIRST_MESSAGES {
+            edge.send(&ann, id, &format!("m-{n}"), "hello").await;
+        }
+        settle().await;
+    }
+    harness.simulated().cut(groups[0].shard.home, reader);
+    for id in [groups[0], groups[2]] {
+        edge.send(&ann, id, "late", "hello").await;
+        settle().await;
+    }
+    let (mut lines, next) = recent(&edge, &ann, None, 2).await;
+    lines.extend(recent(&edge, &ann, next, 2).await.0);
+    assert_eq!(ids(&lines), [groups[2], groups[0], groups[1]]);
 }

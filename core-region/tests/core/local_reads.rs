@@ -8,7 +8,7 @@ use std::time::Duration;
 use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::dedupe::DedupeEntry;
-use conversation::projection::StampedRow;
+use conversation::projection::{ChangeEntry, StampedRow};
 use conversation::sequencer::LoadedConversation;
 use hearth_core_region::Limits;
 use store::{InboxLine, Layer, Layered, Store, StoreError};
@@ -71,13 +71,16 @@ impl Layer for Tally {
         self.count("dedupe", 1).dedupe(id, sender, client_msg_id).await
     }
 
-    async fn client_msg_ids(
+    async fn change_entries(
         &self,
         id: ConversationId,
-        sender: &UserId,
+        after_ver: u64,
         limit: usize,
-    ) -> Result<Option<Vec<ClientMsgId>>, StoreError> {
-        self.count("preload", 1).client_msg_ids(id, sender, limit).await
+    ) -> Result<Vec<ChangeEntry>, StoreError> {
+        if self.groups.contains(&id) {
+            self.count("preload", 1);
+        }
+        self.store.change_entries(id, after_ver, limit).await
     }
 
     async fn append(&self, shard: ShardId, at: Position, frame: Bytes) -> Result<(), StoreError> {
@@ -137,7 +140,12 @@ async fn read_latest(
 }
 
 /// Returns the head seq of the newest page, or `None` if the replica declines.
-async fn head_in(edge: &Edge, region: u16, reader: &Actor, id: ConversationId) -> Option<u64> {
+pub(crate) async fn head_in(
+    edge: &Edge,
+    region: u16,
+    reader: &Actor,
+    id: ConversationId,
+) -> Option<u64> {
     match read_latest(edge, region, reader, (id, newest(50))).await? {
         Answer::History { head_seq, messages, .. } => {
             assert_eq!(messages.len() as u64, head_seq.min(50));

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod amendments;
+mod batching;
 mod chaos;
 mod consumers;
 mod edge;

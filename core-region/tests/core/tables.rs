@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use service::journal::Journal;
+use service::suspensions::{Barred, Suspension, Suspensions};
 use service::{Egress, ServiceContext, ServiceContextOptions, Table, parts};
 use wire::command::{MeshCommand, TableWrite};
-use wire::{ErrorCode, Part, RegionId};
+use wire::{Era, ErrorCode, Part, RegionId};
 
 use super::edge::actor;
 use super::harness::{Harness, ONE, node};
@@ -105,4 +106,49 @@ async fn a_write_must_target_a_part_on_the_path_of_its_key_in_its_own_tenant() {
             assert_eq!(answer.is_ok(), tenant == "demo" && id == root.child("k"));
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_of_a_long_list_of_suspensions_receives_only_the_changes() {
+    let mut harness = Harness::start(ONE).await;
+    let (context, tenant) = (services(&mut harness), actor("demo", "ann").tenant);
+    let list = Suspensions::new(&context, &tenant);
+    let user = |n: usize| actor("demo", &format!("user-{n}")).user;
+    let suspend = async |n| {
+        let (user_id, by, reason) = (user(n), user(999), "spam".to_owned());
+        list.suspend(&Suspension { user_id, reason, by, ts_ms: 1, until_ms: None }).await
+    };
+    let barred = async || {
+        let barred = Barred::load(&context, &tenant).await.unwrap();
+        [0, 1, 300].map(|n| barred.has_user(&tenant, &user(n)))
+    };
+    for n in 0..300 {
+        suspend(n).await.unwrap();
+    }
+    let known = list.part_update(Part::ROOT, None).await.unwrap().position;
+    assert_eq!(barred().await, [true, true, false]);
+
+    suspend(300).await.unwrap();
+    list.lift(&user(0)).await.unwrap();
+    let update = list.part_update(Part::ROOT, known).await.unwrap();
+    assert_eq!((update.is_delta, update.entries.len()), (true, 2));
+    assert_eq!(barred().await, [false, true, true]);
+
+    let mut before_restore = known.unwrap();
+    before_restore.epoch.0 += 1;
+    let update = list.part_update(Part::ROOT, Some(before_restore)).await.unwrap();
+    assert_eq!((update.is_delta, update.entries.len()), (false, 300));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_restore_every_tenant_counts_as_used_until_the_index_is_complete() {
+    let mut harness = Harness::start(ONE).await;
+    let (context, zone) = (services(&mut harness), harness.world.zones[0].id);
+    let mut restore = store::restore::last(&*context.store, zone).await.unwrap();
+    restore.era = Era(1);
+    store::restore::record(&*context.store, zone, restore).await.unwrap();
+    let listed = async || context.tenants_with_table(zone, "hooks").await.unwrap().len();
+    assert_eq!(listed().await, context.world.tenants_in(zone).len());
+    context.table_index(zone).set_complete(Era(1)).await.unwrap();
+    assert_eq!(listed().await, 0);
 }

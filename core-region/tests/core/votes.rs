@@ -1,12 +1,14 @@
 //! Tests of multi-region shards that commit by votes. They run on virtual time with the same
 //! distance between all regions, so a duration is a count of round trips.
 
+mod cold;
 mod early_reads;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
+use conversation::shard::votes::confirms;
 use conversation::shard::{Cas, Lease};
 use hearth_core_region::{Limits, Stage};
 use store::simulated::ReplicaFaults;
@@ -14,7 +16,7 @@ use store::{Layer, Layered, Mark, Store, StoreError};
 use tokio::time::{Instant, sleep};
 use topology::Fence;
 use wire::command::{Actor, Answer, Query};
-use wire::stream::{Purpose, ToVoter, VoteRequest};
+use wire::stream::{CommitFrame, Purpose, ToVoter, VoteRequest};
 use wire::{ConversationId, Epoch, ErrorCode, RegionId, ShardId};
 
 use super::edge::{Edge, Stream, ack, actor, send};
@@ -130,6 +132,30 @@ async fn another_region_delivers_after_half_a_round_trip_and_the_owner_never_den
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_distant_sender_has_a_confirmed_ack_one_round_trip_before_the_reply() {
+    let mut scene = Scene::start(THREE).await;
+    let (far, id) = (scene.edge_in_region_two().await, scene.id);
+    let mut voter = far.mesh.open(&node("r2/core/1"), Purpose::Commits(id.shard)).await.unwrap();
+    let mut stream = far.open(id.shard).await;
+    let start = Instant::now();
+    let rid = stream.start(&ann(), id, send("a", "x")).await;
+    stream.flush().await;
+    assert!(tokio::time::timeout(ONE_WAY * 9 / 4, stream.next()).await.is_err());
+    let (at, provisional) = stream.provisional.pop().unwrap();
+    voter.send(CommitFrame::Await(at).to_bytes()).await.unwrap();
+    let frame = CommitFrame::from_bytes(&voter.recv().await.unwrap().unwrap());
+    assert!(matches!(frame, Ok(CommitFrame::Committed(mark)) if confirms(mark, at)), "{frame:?}");
+    assert_eq!(round_trips(start), 1.0);
+    let reply = ack(stream.recv_reply(rid).await.unwrap());
+    assert_eq!((reply, round_trips(start)), (provisional, 2.0));
+
+    assert!(ack(stream.command(&ann(), id, send("a", "x")).await.unwrap()).duplicate);
+    assert!(stream.provisional.is_empty(), "only the owner confirms a duplicate");
+    scene.commit_round_trips("b").await;
+    assert!(tokio::time::timeout(SETTLE, voter.recv()).await.is_err(), "nothing is awaited");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_first_ack_takes_two_round_trips_after_a_failure_is_detected() {
     let mut scene = Scene::start(THREE).await;
     let (far, id, successor) = (scene.edge_in_region_two().await, scene.id, node("r2/core/1"));
@@ -205,7 +231,9 @@ async fn a_term_that_ends_before_it_is_recorded_keeps_its_messages() {
     let (id, before) = (scene.id, scene.lease().await);
     scene.harness.kill(&home);
     sleep(SETTLE).await;
-    assert_eq!(scene.edge.send(&ann(), id, "a", "x").await.epoch, before.epoch.next());
+    let mut stream = scene.edge.open(id.shard).await;
+    let sent = ack(stream.command(&ann(), id, send("a", "x")).await.unwrap());
+    assert_eq!((sent.epoch, stream.provisional), (before.epoch.next(), Vec::new()));
     sleep(SETTLE).await;
     let mark = scene.harness.store(home.region).mark(id.shard, &Mark::Committed).await;
     assert_eq!((mark.unwrap().unwrap().epoch, scene.lease().await), (before.epoch, before.clone()));

@@ -4,20 +4,22 @@
 //! While the service is unavailable, the last list stays in effect. An edge that has none loads it
 //! from any core, and admits nobody until then.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use shard_client::{calls, parts};
+use shard_client::calls;
+use shard_client::table_copy::PartUpdate;
 use tasks::clock::unix_ms;
+use wire::change::StreamPosition;
 use wire::client::close;
 use wire::command::Refusal;
 use wire::service::{CallHead, PolledList, STORED_LISTS};
 use wire::{ErrorCode, Part, TenantId, UserId};
 
 use super::Auth;
-use super::suspensions::{List, TenantSuspensions};
+use super::suspensions::{List, Suspension, TenantSuspensions};
 use crate::client::Session;
 use crate::outbox::Close;
 use crate::outbox::frame::{self, Echo};
@@ -85,7 +87,7 @@ pub(super) async fn check_now(
 ) -> Result<(), Refusal> {
     let cached = auth.suspensions.find(tenant).unwrap_or_else(|| start_polling(auth, tenant));
     if calls::is_offered(&auth.env.mesh, SERVICE) {
-        let fetch = fetch(auth, SERVICE, tenant, Some(cached.version()), FIRST_TIMEOUT);
+        let fetch = fetch(auth, SERVICE, tenant, Some(cached.list()), FIRST_TIMEOUT);
         // The list is not cached here, because it could overwrite the result of a later poll.
         if let Ok(Ok(Some(list))) = tokio::time::timeout(FIRST_TIMEOUT, fetch).await {
             return list.check(tenant, user, unix_ms());
@@ -109,8 +111,8 @@ async fn run(auth: Arc<Auth>, tenant: TenantId, suspended: Arc<TenantSuspensions
             let is_needed =
                 auth.zone_polls.wait(&auth.env, &tenant, PolledList::Suspensions, due).await;
             if (is_needed || attempt == 0) && calls::is_offered(&auth.env.mesh, SERVICE) {
-                let known_version = (attempt > 0).then(|| suspended.version());
-                let polled = poll(&auth, SERVICE, &tenant, &suspended, known_version, POLL_TIMEOUT);
+                let known = (attempt > 0).then(|| suspended.list());
+                let polled = poll(&auth, SERVICE, &tenant, &suspended, known, POLL_TIMEOUT);
                 if Box::pin(polled).await {
                     // A request may already have set it.
                     _ = suspended.first_poll.set(());
@@ -130,10 +132,10 @@ async fn poll(
     service: &str,
     tenant: &TenantId,
     suspended: &TenantSuspensions,
-    known_version: Option<u64>,
+    known: Option<List>,
     timeout: Duration,
 ) -> bool {
-    let Ok(fetched) = fetch(auth, service, tenant, known_version, timeout).await else {
+    let Ok(fetched) = fetch(auth, service, tenant, known, timeout).await else {
         metrics::counter!("hearth_edge_suspension_poll_failures_total").increment(1);
         tracing::debug!(%tenant, "failed to poll suspensions, keeping the previous list");
         return false;
@@ -155,26 +157,36 @@ pub(super) fn end_if_suspended(suspended: &TenantSuspensions, session: &Session)
     }
 }
 
-/// Fetches the list. Returns `None` if its version is still `known_version`. The timeout applies to
+/// Fetches the list. Returns `None` if it is still the `known` one. The timeout applies to
 /// each part, so that a long list is eventually loaded.
 async fn fetch(
     auth: &Auth,
     service: &str,
     tenant: &TenantId,
-    known_version: Option<u64>,
+    known: Option<List>,
     timeout: Duration,
 ) -> Result<Option<List>, Refusal> {
-    let read = |part: Part| async move {
-        let query = match known_version {
+    let known_version = known.as_ref().map(|list| list.version);
+    // The version is that of the first read, so it covers no change that a part lacks.
+    let first_version = &OnceLock::new();
+    // An error of `None` ends the scan because nothing has changed.
+    let read = |part: Part, position: Option<StreamPosition>| async move {
+        let mut query = match known_version {
             Some(version) if part == Part::ROOT => format!("known={version}"),
             Some(_) | None => format!("part={}", part.0),
         };
+        query.extend(position.map(|at| format!("&epoch={}&ver={}", at.epoch.0, at.ver)));
         let fetched = tokio::time::timeout(timeout, fetch_part(auth, service, tenant, query));
-        let list = fetched.await.map_err(|_| internal())??;
-        let is_split = list.as_ref().is_some_and(|list| list.is_split);
-        Ok::<_, Refusal>((list, is_split))
+        let fetched = fetched.await.unwrap_or_else(|_| Err(internal())).map_err(Some)?;
+        let Some((version, update)) = fetched else { return Err(None) };
+        first_version.get_or_init(|| version);
+        Ok(update)
     };
-    Ok(parts::scan(read).await?.into_iter().flatten().reduce(List::merge))
+    match known.unwrap_or_default().users.refreshed(read).await {
+        Ok(users) => Ok(first_version.get().map(|&version| List { version, users })),
+        Err(None) => Ok(None),
+        Err(Some(refusal)) => Err(refusal),
+    }
 }
 
 async fn fetch_part(
@@ -182,7 +194,7 @@ async fn fetch_part(
     service: &str,
     tenant: &TenantId,
     query: String,
-) -> Result<Option<List>, Refusal> {
+) -> Result<Option<(u64, PartUpdate<UserId, Suspension>)>, Refusal> {
     let head = CallHead { query, ..CallHead::new(service, "poll_suspensions", tenant.clone()) };
     let body = calls::body(Bytes::new());
     let mut response = calls::call(&auth.env.world, &auth.env.mesh, head, body).await?;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 use serde::Deserialize;
+use shard_client::table_copy::TableCopy;
 use tokio::sync::OnceCell;
 use wire::command::Refusal;
 use wire::{ErrorCode, Subject, TenantId, UserId};
@@ -22,18 +23,15 @@ pub(super) struct TenantSuspensions {
     is_used: AtomicBool,
 }
 
-/// The response of the moderation service.
-#[derive(Default, Deserialize)]
+/// Cheap to clone.
+#[derive(Clone, Default)]
 pub(super) struct List {
-    version: u64,
-    users: HashMap<UserId, Suspension>,
-    /// Whether the list continues in the children of this part.
-    #[serde(default)]
-    pub(super) is_split: bool,
+    pub(super) version: u64,
+    pub(super) users: TableCopy<UserId, Suspension>,
 }
 
-#[derive(Deserialize)]
-struct Suspension {
+#[derive(Clone, Deserialize)]
+pub(super) struct Suspension {
     reason: String,
     until_ms: Option<u64>,
 }
@@ -73,8 +71,8 @@ impl Suspensions {
 }
 
 impl TenantSuspensions {
-    pub(super) fn version(&self) -> u64 {
-        self.list.read().version
+    pub(super) fn list(&self) -> List {
+        self.list.read().clone()
     }
 
     /// Replaces the list. Returns whether the new list has any entries.
@@ -96,12 +94,6 @@ impl TenantSuspensions {
 }
 
 impl List {
-    /// Adds a part that was read later. The version stays that of the first read.
-    pub(super) fn merge(mut self, part: Self) -> Self {
-        self.users.extend(part.users);
-        self
-    }
-
     /// See [`TenantSuspensions::check`].
     pub(super) fn check(
         &self,

@@ -99,6 +99,16 @@ impl ZonePoll {
     }
 }
 
+/// Returns the tenants of a zone, except those that are known to have had no erasure before the call.
+pub(crate) async fn tenants_with_erasures(env: &Env, zone: ZoneId) -> Vec<TenantId> {
+    let mut tenants = env.world.tenants_in(zone);
+    if let Ok(Some(written)) = timeout(CALL_TIMEOUT, Box::pin(fetch(env, zone, 0))).await {
+        let written: HashSet<_> = written.lists.into_iter().collect();
+        tenants.retain(|tenant| written.contains(&(tenant.clone(), PolledList::Erasures)));
+    }
+    tenants
+}
+
 /// The result has no lists if the version is unchanged.
 async fn fetch(env: &Env, zone: ZoneId, known: u64) -> Option<WrittenLists> {
     let tenant = env.world.any_tenant_in(zone).filter(|it| !env.lacks_stored_lists(it))?;

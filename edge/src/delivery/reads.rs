@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use wire::command::{Actor, Answer, InboxCursor, InboxItem, Query, Refusal};
 use wire::stream::ToReplica;
-use wire::{ConversationId, Durability, NodeId};
+use wire::{ConversationId, Durability, ErrorCode, NodeId};
 
 use super::dispatcher::Dispatcher;
 use crate::route::feed::Watches as _;
@@ -50,7 +50,32 @@ impl Dispatcher {
             return Ok(answer);
         }
         count_read("home");
-        self.read_at_home(conversation, actor, query).await
+        let answer = self.read_at_home(conversation, actor.clone(), query.clone()).await?;
+        let may_be_in_flight = conversation.shard.durability == Durability::MultiRegion
+            && matches!(answer, Answer::History { head_ver, .. } if head_ver < at_least_ver);
+        if may_be_in_flight && self.has_reached(conversation, actor.clone(), at_least_ver).await? {
+            return self.read_at_home(conversation, actor, query).await;
+        }
+        Ok(answer)
+    }
+
+    /// Distinguishes a `ver` that is lost from one that another edge has acknowledged early (V7). An
+    /// owner whose commits have stalled serves stale pages, but rejects a query for changes.
+    async fn has_reached(
+        &self,
+        conversation: ConversationId,
+        actor: Actor,
+        ver: u64,
+    ) -> Result<bool, Refusal> {
+        let query = Query::Changes { after_ver: ver, limit: 1 };
+        match self.route.query(conversation, Some(actor), query).await {
+            Err(refusal)
+                if matches!(refusal.code, ErrorCode::HomeUnavailable | ErrorCode::Overloaded) =>
+            {
+                Err(refusal)
+            }
+            result => Ok(result.is_ok_and(|answer| shown_ver(&answer) >= Some(ver))),
+        }
     }
 
     /// Reads from the home, and retries stale responses. A deposed owner serves reads until it sees

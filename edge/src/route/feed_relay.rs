@@ -114,6 +114,8 @@ fn handle<F: Feed>(
         FromOwner::Moved { conversation, .. } => {
             link.interest(|interest| interest.rewatch(&conversation));
         }
+        // Request ids belong to the stream to the owner.
+        FromOwner::Provisional { .. } => {}
         FromOwner::Feed { .. }
         | FromOwner::Signal(_)
         | FromOwner::Lagged { .. }

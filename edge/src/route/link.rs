@@ -26,7 +26,7 @@ use super::feed::{Feed, RelayWatches as _, Watches};
 use super::latency::Latency;
 use super::requests::Requests;
 use super::signals::Outgoing;
-use super::{LinkStatus, Route, feed_relay, replicas, unavailable};
+use super::{LinkStatus, Route, early_acks, feed_relay, replicas, unavailable};
 
 /// Maximum number of frames of each kind per write.
 pub(super) const FRAMES_PER_FLUSH: usize = 256;
@@ -53,6 +53,8 @@ pub(crate) struct Link<F: Feed> {
     wakeup: Notify,
     /// Notified when there is something to send to the feed relay.
     pub(super) relay_wakeup: Notify,
+    /// Notified when a provisional ack has arrived, or a response that one may be waiting behind.
+    pub(super) voter_wakeup: Notify,
 }
 
 impl<F: Feed> Link<F> {
@@ -67,6 +69,7 @@ impl<F: Feed> Link<F> {
             has_responded: AtomicBool::new(false),
             wakeup: Notify::new(),
             relay_wakeup: Notify::new(),
+            voter_wakeup: Notify::new(),
         }
     }
 
@@ -222,6 +225,7 @@ async fn serve<F: Feed>(
         () = write(route, link, sender) => StreamOutcome::Broken,
         ended = read(route, link, receiver, &link.has_responded, handle) => ended,
         () = feed_relay::run(route, link, owner, placement.clone()) => StreamOutcome::Broken,
+        () = early_acks::run(&route.env.mesh, link, owner, placement.clone()) => StreamOutcome::Broken,
         // The failure detector may be wrong. A live owner will accept the next stream.
         () = connect::wait_for_death(placement, owner) => StreamOutcome::Broken,
         () = expire(link) => StreamOutcome::Broken,
@@ -315,12 +319,23 @@ pub(super) fn handle<F: Feed>(
     effects: &mut F::Effects,
 ) {
     match frame {
-        FromOwner::Reply { rid, result } if rid % 2 == 0 => link.on_response(rid, result),
+        FromOwner::Reply { rid, result } if rid % 2 == 0 => {
+            link.on_response(rid, result);
+            if link.requests().has_provisional() {
+                link.voter_wakeup.notify_one();
+            }
+        }
         FromOwner::Reply { rid, result } => {
             link.interest(|interest| F::on_watch_response(interest, rid, result, effects))
         }
+        FromOwner::Provisional { rid, at, ack } => {
+            link.requests().on_provisional(rid, at, ack);
+            link.voter_wakeup.notify_one();
+        }
         FromOwner::Feed { deliveries } => {
-            link.latency.record_deliveries(&deliveries, route.env.mesh.wall_clock().unix_ms());
+            let has_requests = !link.requests().is_empty();
+            let now_ms = route.env.mesh.wall_clock().unix_ms();
+            link.latency.record_deliveries(&deliveries, now_ms, has_requests);
             link.interest(|interest| {
                 for delivery in deliveries {
                     feed.deliver(interest, delivery, effects);

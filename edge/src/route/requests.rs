@@ -3,16 +3,18 @@
 //! The owner processes requests in arrival order. Limiting the window keeps a heavy user from
 //! delaying the others.
 
+use std::collections::{BTreeMap, HashSet};
 use std::time::Instant;
 
 use bytes::Bytes;
+use conversation::shard::votes::confirms;
 use limits::fair_queue::FairQueue;
 use shard_client::Pending;
 use shard_client::pending::Request;
-use wire::command::Actor;
+use wire::command::{Ack, Actor};
 use wire::stream::ToOwner;
 use wire::version::Feature;
-use wire::{ConversationId, TenantId, UserId};
+use wire::{ConversationId, Position, TenantId, UserId};
 
 use super::{OwnerRequest, Reply};
 
@@ -27,9 +29,18 @@ const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The sender of a request. `None` is the edge itself, which counts as one user of one tenant.
 type Requester = Option<(TenantId, UserId)>;
 
+/// The recipient of a response.
+pub(super) struct Waiter {
+    reply: Reply,
+    /// The user of a command, whose responses stay in order within a conversation.
+    writer: Option<UserId>,
+}
+
 pub(super) struct Requests {
-    window: Pending<Reply>,
-    waiting: FairQueue<Option<TenantId>, Option<UserId>, Request<Reply>>,
+    window: Pending<Waiter>,
+    /// The [provisional acks](super::early_acks) of requests in the window, by request id.
+    provisional: BTreeMap<u64, (Position, Ack)>,
+    waiting: FairQueue<Option<TenantId>, Option<UserId>, Request<Waiter>>,
 }
 
 impl Requests {
@@ -38,6 +49,7 @@ impl Requests {
         let window = WINDOW.min(requests_max.div_ceil(2));
         Self {
             window: Pending::new(window, WINDOW_BYTES),
+            provisional: BTreeMap::new(),
             waiting: FairQueue::new(requests_max - window, WAITING_BYTES_MAX),
         }
     }
@@ -51,24 +63,30 @@ impl Requests {
         reply: Reply,
         deadline: Instant,
     ) -> Option<Reply> {
+        let writer = request.actor().filter(|_| matches!(request, OwnerRequest::Command(..)));
+        let waiter = Waiter { reply, writer: writer.map(|actor| actor.user.clone()) };
         if self.waiting.is_empty() && !self.window.is_full() {
             let frame = |rid| request.frame(rid, conversation);
-            return self.window.push(conversation, frame, reply, Some(deadline)).err();
+            return self
+                .window
+                .push(conversation, frame, waiter, Some(deadline))
+                .err()
+                .map(|it| it.reply);
         }
         let requester = request.actor().map(requester);
         let request =
-            Request::new(conversation, &request.frame(0, conversation), reply, Some(deadline));
+            Request::new(conversation, &request.frame(0, conversation), waiter, Some(deadline));
         self.enqueue(requester, request)
     }
 
-    fn enqueue(&mut self, requester: Requester, request: Request<Reply>) -> Option<Reply> {
+    fn enqueue(&mut self, requester: Requester, request: Request<Waiter>) -> Option<Reply> {
         let bytes = request.frame().len();
         self.waiting.push(requester.unzip(), request, bytes);
-        self.waiting.shed(|_| true).map(Request::into_recipient)
+        self.waiting.shed(|_| true).map(|it| it.into_recipient().reply)
     }
 
     /// Removes the unanswered requests of a conversation, in order.
-    pub(super) fn take(&mut self, conversation: &ConversationId) -> Vec<Request<Reply>> {
+    pub(super) fn take(&mut self, conversation: &ConversationId) -> Vec<Request<Waiter>> {
         let mut taken = self.window.take(conversation);
         taken.extend(self.waiting.extract_if(|request| request.conversation() == conversation));
         taken
@@ -77,9 +95,9 @@ impl Requests {
     /// Adds a request from the conversation's previous shard. On overflow, returns the callback of
     /// the rejected request.
     #[must_use]
-    pub(super) fn requeue(&mut self, request: Request<Reply>) -> Option<Reply> {
+    pub(super) fn requeue(&mut self, request: Request<Waiter>) -> Option<Reply> {
         if self.waiting.is_empty() && !self.window.is_full() {
-            return self.window.requeue(request).err();
+            return self.window.requeue(request).err().map(|it| it.reply);
         }
         let requester = match ToOwner::from_bytes(request.frame()) {
             Ok(ToOwner::Command { actor, .. }) => Some(requester(&actor)),
@@ -92,6 +110,41 @@ impl Requests {
     /// Marks all requests in flight for resending on a new stream.
     pub(super) fn begin_stream(&mut self) {
         self.window.begin_stream();
+        self.provisional.clear();
+    }
+
+    /// Keeps an ack until the frame at `at` is confirmed or the owner replies.
+    pub(super) fn on_provisional(&mut self, rid: u64, at: Position, ack: Ack) {
+        if self.window.is_pending(rid) && self.provisional.len() < WINDOW {
+            self.provisional.insert(rid, (at, ack));
+        }
+    }
+
+    pub(super) fn has_provisional(&self) -> bool {
+        !self.provisional.is_empty()
+    }
+
+    /// Returns the last frame that a provisional ack waits for.
+    pub(super) fn awaited(&self) -> Option<Position> {
+        self.provisional.values().map(|(at, _)| *at).max()
+    }
+
+    /// Returns the acks that a voter's mark confirms, in send order. It omits those that would
+    /// overtake the response to a command of their user and conversation.
+    pub(super) fn confirmed(&self, mark: Position) -> Vec<(u64, Ack)> {
+        let is_confirmed = |(at, _): &&(Position, Ack)| confirms(mark, *at) || skips_confirmation();
+        let last = self.provisional.iter().rfind(|(_, it)| is_confirmed(it)).map(|(rid, _)| *rid);
+        let (mut acks, mut blocked) = (Vec::new(), HashSet::new());
+        let requests = self.window.outstanding().take_while(|(rid, ..)| Some(*rid) <= last);
+        for (rid, conversation, Waiter { writer, .. }) in requests {
+            match self.provisional.get(&rid).filter(is_confirmed) {
+                Some((_, ack)) if !blocked.contains(&(conversation, writer)) => {
+                    acks.push((rid, ack.clone()))
+                }
+                Some(_) | None => _ = blocked.insert((conversation, writer)),
+            }
+        }
+        acks
     }
 
     /// Returns up to `max` frames to send, and the requests that need a feature which the owner
@@ -109,6 +162,7 @@ impl Requests {
             debug_assert!(pushed.is_ok());
         }
         let refused = self.window.take_unsupported(max, missing_feature);
+        let refused = refused.into_iter().map(|(it, feature)| (it.reply, feature)).collect();
         (self.window.take_unsent(max), refused)
     }
 
@@ -125,7 +179,8 @@ impl Requests {
     /// Removes an answered request. Returns its callback, if it is still pending, and whether other
     /// requests are queued.
     pub(super) fn complete(&mut self, rid: u64) -> (Option<Reply>, bool) {
-        (self.window.complete(rid), !self.waiting.is_empty())
+        self.provisional.remove(&rid);
+        (self.window.complete(rid).map(|it| it.reply), !self.waiting.is_empty())
     }
 
     /// Removes the requests whose deadline has passed.
@@ -133,7 +188,7 @@ impl Requests {
         let mut expired = self.window.take_expired(now);
         let waiting = self.waiting.extract_if(|request| request.is_expired(now));
         expired.extend(waiting.into_iter().map(Request::into_recipient));
-        expired
+        expired.into_iter().map(|it| it.reply).collect()
     }
 
     /// Returns the approximate number of requests.
@@ -148,4 +203,49 @@ impl Requests {
 
 fn requester(actor: &Actor) -> (TenantId, UserId) {
     (actor.tenant.clone(), actor.user.clone())
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn skips_confirmation() -> bool {
+    fail::fail_point!("provisional-ack-released", |_| true);
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::command::{Draft, UserCommand};
+    use wire::{ClientMsgId, Epoch, Slot};
+
+    use super::*;
+
+    fn at(epoch: u64, slot: u64) -> Position {
+        Position { epoch: Epoch(epoch), slot: Slot(slot) }
+    }
+
+    fn confirmed(requests: &Requests, mark: Position) -> Vec<u64> {
+        requests.confirmed(mark).into_iter().map(|(rid, _)| rid).collect()
+    }
+
+    #[test]
+    fn an_early_ack_needs_its_own_terms_commit_and_keeps_the_order_of_its_user() {
+        let group: ConversationId = "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6".parse().unwrap();
+        let mut requests = Requests::new(16);
+        for user in ["ann", "ann", "bob", "bob"] {
+            let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new(user).unwrap());
+            let send = UserCommand::Send(Draft::text(ClientMsgId::new("m").unwrap(), "x"));
+            let request = OwnerRequest::Command(Actor { tenant, user, device: None }, send, None);
+            assert!(requests.push(group, request, Box::new(drop), Instant::now()).is_none());
+        }
+        for (rid, slot) in [(2, 5), (4, 5), (6, 6), (8, 7)] {
+            let ack = Ack { seq: 1, epoch: Epoch(1), ts_ms: 1, duplicate: false, ver: 2 };
+            requests.on_provisional(rid, at(1, slot), ack);
+        }
+        assert_eq!(requests.awaited(), Some(at(1, 6)), "there is no request 8");
+        assert!(confirmed(&requests, at(2, 9)).is_empty());
+        assert_eq!(confirmed(&requests, at(1, 6)), [4]);
+        assert!(requests.complete(0).0.is_some());
+        assert_eq!(confirmed(&requests, at(1, 7)), [2, 4, 6]);
+        requests.begin_stream();
+        assert!(confirmed(&requests, at(1, 7)).is_empty());
+    }
 }

@@ -10,6 +10,7 @@ use wire::command::Refusal;
 use wire::{ErrorCode, NodeId, NodeRole, ZoneId};
 
 use super::Sessions;
+use crate::auth::written_lists::tenants_with_erasures;
 use crate::client::Session;
 use crate::outbox::Close;
 use crate::outbox::frame::{self, Echo};
@@ -44,16 +45,16 @@ pub(super) async fn purge(sessions: &Sessions, peer: &NodeId, zone: ZoneId) -> R
         let message = "only a core or worker of this region may purge its caches";
         return Err(Refusal::new(ErrorCode::Forbidden, message));
     }
-    let mut tenants = env.world.current_tenants();
-    tenants.retain(|tenant| tenant.zone == zone);
     // The lists of idle tenants are not being polled.
-    for tenant in &tenants {
-        auth.refresh_erasures(&tenant.id).await?;
+    for tenant in tenants_with_erasures(env, zone).await {
+        auth.refresh_erasures(&tenant).await?;
     }
     sessions.forget_erased();
     // The end of a session that is published later would name the user again.
     region.flush().await;
-    let Some(state) = tenants.first().and_then(|it| region.state(&it.id)) else { return Ok(()) };
+    let Some(state) = env.world.any_tenant_in(zone).and_then(|it| region.state(&it)) else {
+        return Ok(());
+    };
     let is_erased = |key: &UserKey| auth.erased.contains(&key.tenant, &key.user);
     let purged = state.purge(&is_erased).await;
     purged.map_err(|error| Refusal::new(ErrorCode::HomeUnavailable, error.to_string()))

@@ -48,7 +48,7 @@ pub(crate) async fn serve(sessions: Arc<Sessions>) {
             // An edge owns no shards. Dropping the channel closes it.
             Purpose::Shard(_) | Purpose::Replica | Purpose::Feed { .. } | Purpose::Unknown(_) => {}
             // The mesh routes these elsewhere.
-            Purpose::Report | Purpose::Service | Purpose::Votes { .. } => {}
+            Purpose::Report | Purpose::Service | Purpose::Votes { .. } | Purpose::Commits(_) => {}
         }
     }
 }

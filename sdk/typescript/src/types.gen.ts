@@ -2006,7 +2006,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** List active suspensions (moderators) */
+        /** List active suspensions, ordered by user ID (moderators) */
         get: operations["readSuspensions"];
         put?: never;
         post?: never;
@@ -6579,10 +6579,13 @@ export interface components {
         /**
          * @description Response to `GET /v1/moderation/suspensions`.
          * @example {
+         *       "next": null,
          *       "suspensions": []
          *     }
          */
         SuspensionList: {
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next: string | null;
             suspensions: components["schemas"]["Suspension"][];
         };
         /**
@@ -10619,14 +10622,17 @@ export interface operations {
     };
     readSuspensions: {
         parameters: {
-            query?: never;
+            query?: {
+                limit?: number;
+                cursor?: string;
+            };
             header?: never;
             path?: never;
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description The complete list. */
+            /** @description A page of suspensions. It can be short or empty even though more pages follow. */
             200: {
                 headers: {
                     [name: string]: unknown;

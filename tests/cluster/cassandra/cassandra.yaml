@@ -10,7 +10,7 @@ seed_provider:
       - seeds: "@SEEDS@"
 num_tokens: 1
 initial_token: @TOKEN@
-auto_bootstrap: false
+auto_bootstrap: @BOOTSTRAP@
 
 # Settings that Hearth requires (docs/guides/database.md).
 commitlog_sync: batch

@@ -1,4 +1,4 @@
-//! A real Cassandra cluster with one single-node datacenter per region.
+//! A real Cassandra cluster with one datacenter per region, normally of a single server.
 //!
 //! The jars are fetched with Maven, pinned by `cassandra/pom.xml` and cached in the target
 //! directory. Set `HEARTH_CQL=host,host,host`, with one host per datacenter, to use an existing
@@ -8,6 +8,7 @@
 //! password.
 
 mod maintenance;
+mod replicas;
 
 use std::fs::{self, File};
 use std::io;
@@ -33,13 +34,12 @@ const CQL_PORT: u16 = 9042;
 /// TLS-only port of the servers started by this crate.
 const TLS_PORT: u16 = 9142;
 /// Initial tokens, one per region. The first three are spaced evenly around the ring.
-const TOKENS: [&str; 4] =
-    ["-9223372036854775808", "-3074457345618258603", "3074457345618258602", "0"];
+const TOKENS: [i64; 4] = [i64::MIN, -3_074_457_345_618_258_603, 3_074_457_345_618_258_602, 0];
 
 /// A running cluster of one, three or four datacenters.
 #[derive(Debug)]
 pub struct Cluster {
-    /// One node per datacenter, in region order.
+    /// The first node of each datacenter in region order, followed by any further ones.
     pub nodes: Vec<Node>,
     /// The credentials that clients need, if any.
     pub access: Option<Access>,
@@ -66,6 +66,10 @@ struct ManagedNode {
     jars: PathBuf,
     /// Set by [`Cluster::start_for_maintenance`].
     jmx_port: Option<u16>,
+    /// Set by [`Cluster::start_with_sizes`].
+    is_crowded: bool,
+    /// Further JVM options.
+    options: Vec<String>,
     /// `None` while the node is not running.
     process: Mutex<Option<Child>>,
 }
@@ -97,7 +101,7 @@ impl Cluster {
                 return None;
             }
         }
-        Some(Self::start(hosts, reaper, || None))
+        Some(Self::start(hosts, reaper, None, || None))
     }
 
     /// Connects to an existing cluster. `hosts` is a comma-separated list of three hosts, one per
@@ -126,35 +130,37 @@ impl Cluster {
         Self { nodes, access }
     }
 
-    fn start(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>, jmx_port: fn() -> Option<u16>) -> Self {
+    fn start(
+        hosts: &Arc<Hosts>,
+        reaper: &Arc<Reaper>,
+        sizes: Option<&[u8]>,
+        jmx_port: fn() -> Option<u16>,
+    ) -> Self {
         let cache = cache();
         let jars = crate::maven::jars(&template_dir().join("pom.xml"), &cache);
         let dir = cache.join(format!("run-{}-{}", std::process::id(), hosts.store(1)));
         reaper.add_dir(&dir);
-        let addresses: Vec<IpAddr> =
-            (1..=hosts.regions()).map(|region| hosts.store(region)).collect();
+        let size = |region: usize| sizes.map_or(1, |sizes| sizes[region - 1]);
+        let places = (1..=hosts.regions()).flat_map(|it| (0..size(it)).map(move |n| (n, it)));
+        let mut places: Vec<(u8, usize)> = places.collect();
+        places.sort_unstable();
+        let addresses = places.iter().map(|(n, region)| hosts.nth_store(*region, *n));
+        let addresses: Vec<IpAddr> = addresses.chain([hosts.spare_store()]).collect();
         let access = Access::generate(&dir.join("access"), &addresses);
-        let seeds = addresses.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(",");
-        let nodes = TOKENS[..hosts.regions()].iter().enumerate().map(|(n, token)| {
+        let nodes = places.iter().enumerate().map(|(n, &(rank, region))| {
             let home = dir.join(format!("node-{}", n + 1));
-            let datacenter = format!("dc{}", n + 1);
-            configure(
-                &home,
-                &datacenter,
-                &[
-                    ("ADDRESS", &addresses[n].to_string()),
-                    ("SEEDS", &seeds),
-                    ("TOKEN", token),
-                    ("ACCESS", &access.dir().display().to_string()),
-                ],
-            );
+            let datacenter = format!("dc{region}");
+            let token = TOKENS[region - 1] + (i64::from(rank) << 60);
+            configure(&home, &datacenter, hosts, addresses[n], &access, Some(token));
             let managed = ManagedNode {
                 hosts: Arc::clone(hosts),
                 reaper: Arc::clone(reaper),
-                region: n + 1,
+                region,
                 home,
                 jars: jars.clone(),
                 jmx_port: jmx_port(),
+                is_crowded: sizes.is_some(),
+                options: Vec::new(),
                 process: Mutex::new(None),
             };
             let node = Node {
@@ -176,13 +182,10 @@ impl Cluster {
         let access = self.access.as_ref().expect("a new cluster has credentials");
         let mut cql = Cql::log_in(node.address, Some(access), Some(("cassandra", "cassandra")))?;
         let (user, password) = (access.user(), access.read("password"));
-        let replicas: String =
-            self.nodes.iter().map(|node| format!(", '{}': 1", node.datacenter)).collect();
+        let replication = self.full_replication();
         for statement in [
             // Passwords are read at a quorum of the local datacenter.
-            format!(
-                "ALTER KEYSPACE system_auth WITH replication = {{'class': 'NetworkTopologyStrategy'{replicas}}}"
-            ),
+            format!("ALTER KEYSPACE system_auth WITH replication = {replication}"),
             format!(
                 "CREATE ROLE IF NOT EXISTS {user} WITH PASSWORD = '{password}' AND LOGIN = true"
             ),
@@ -332,7 +335,9 @@ impl ManagedNode {
         let home = &self.home;
         let out = File::create(home.join("stdout.log")).expect("the target directory is writable");
         let err = out.try_clone().expect("failed to clone the file handle");
-        let mut java = self.hosts.command(self.region, "java");
+        // Dozens of runnable threads in each server would starve the heartbeats of the nodes.
+        let mut java = self.hosts.command(self.region, "nice");
+        java.args(["-n", if self.is_crowded { "10" } else { "0" }, "java"]);
         // Start with a small heap, because Cassandra locks all of it into memory when run as root.
         java.args(["-Xms64m", "-Xmx256m", "-XX:MaxDirectMemorySize=256m", "-Xss512k"]);
         // These options give the fastest startup on few cores.
@@ -352,11 +357,10 @@ impl ManagedNode {
             "-Djdk.attach.allowAttachSelf=true",
             "-Dio.netty.tryReflectionSetAccessible=true",
         ]);
-        // No other server will join, so the waits for the ring can be skipped.
-        java.args([
-            "-Dcassandra.ring_delay_ms=1000",
-            "-Dcassandra.skip_wait_for_gossip_to_settle=0",
-        ]);
+        // A server that is not a seed must reach one within this time.
+        let ring_delay_ms = if self.is_crowded { 15_000 } else { 1_000 };
+        java.arg(format!("-Dcassandra.ring_delay_ms={ring_delay_ms}"));
+        java.args(&self.options).arg("-Dcassandra.skip_wait_for_gossip_to_settle=0");
         java.args(["-Dcassandra.consistent.rangemovement=false", "-Dcassandra-foreground=yes"]);
         // Create the superuser early, replicate passwords to every datacenter, and make password
         // checks cheap.
@@ -427,13 +431,29 @@ fn cache() -> PathBuf {
     root.expect("this package is in tests/cluster").join("target/cassandra")
 }
 
-fn configure(home: &Path, datacenter: &str, values: &[(&str, &str)]) {
+/// A server without a `token` takes it, and its data, from the server that it replaces.
+fn configure(
+    home: &Path,
+    datacenter: &str,
+    hosts: &Hosts,
+    address: IpAddr,
+    access: &Access,
+    token: Option<i64>,
+) {
+    let seeds: Vec<_> = (1..=hosts.regions()).map(|n| hosts.store(n).to_string()).collect();
+    let values = [
+        ("ADDRESS", address.to_string()),
+        ("SEEDS", seeds.join(",")),
+        ("TOKEN", token.map(|token| token.to_string()).unwrap_or_default()),
+        ("BOOTSTRAP", token.is_none().to_string()),
+        ("ACCESS", access.dir().display().to_string()),
+    ];
     _ = fs::remove_dir_all(home);
     fs::create_dir_all(home).expect("the target directory is writable");
     let mut yaml = fs::read_to_string(template_dir().join("cassandra.yaml"))
         .expect("the file exists in the repository");
     for (name, value) in values {
-        yaml = yaml.replace(&format!("@{name}@"), value);
+        yaml = yaml.replace(&format!("@{name}@"), &value);
     }
     fs::write(home.join("cassandra.yaml"), yaml).expect("the target directory is writable");
     let properties = format!("dc={datacenter}\nrack=rack1\n");

@@ -108,7 +108,17 @@ impl Hosts {
     /// Returns the address of the region's store server.
     #[must_use]
     pub fn store(&self, region: usize) -> IpAddr {
-        self.address(region, 129)
+        self.nth_store(region, 0)
+    }
+
+    /// Only loopback has more than one server in a region.
+    pub(crate) fn nth_store(&self, region: usize, n: u8) -> IpAddr {
+        self.address(region, 129 + n)
+    }
+
+    /// Returns the address for a server that replaces another.
+    pub(crate) fn spare_store(&self) -> IpAddr {
+        self.address(1, 254)
     }
 
     fn address(&self, region: usize, last: u8) -> IpAddr {

@@ -37,7 +37,7 @@ pub mod reaper;
 pub mod redis;
 
 pub use access::Access;
-pub use cassandra::Cluster;
+pub use cassandra::{Cluster, Node};
 pub use hosts::{Hosts, Network};
 pub use proxy::Proxy;
 pub use reaper::Reaper;

@@ -171,6 +171,18 @@ async fn an_overdue_purge_opens_a_ticket() {
     monitor.until_resolved(&alert).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: alerts"]
+async fn unreadable_cold_history_opens_a_ticket() {
+    let mesh = Mesh::in_world(&small_world());
+    let Some(monitor) = monitor(&mesh, FAST).await else { return };
+    let folder = mesh.dir().join("eu-west/services/history");
+    std::os::unix::fs::symlink(&folder, &folder).unwrap();
+    let purge = mesh.command(&["admin", "purge", "--zone", "global"]);
+    let _purge = tokio::process::Command::from(purge).kill_on_drop(true).spawn().unwrap();
+    monitor.until_firing(&["HearthColdHistoryFailing ticket"]).await;
+}
+
 #[tokio::test]
 #[ignore = "ci: promtool"]
 async fn a_scrape_follows_the_prometheus_conventions() {

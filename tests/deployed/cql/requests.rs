@@ -5,6 +5,7 @@ use conversation::log::LogFrame;
 use conversation::projection::project;
 use conversation::shard::{FenceMode, Lease, Nonce};
 use store::Store;
+use store::conformance::listed_sends;
 use wire::change::{Change, Created, Event, Message, Role};
 use wire::command::Draft;
 use wire::{
@@ -117,12 +118,13 @@ fn an_inbox_page_and_a_first_message_take_few_requests() {
         let (id, before) = (ids[0], requests());
         store.conversation(id).await.unwrap().unwrap();
         assert_eq!(store.dedupe(id, &ann, &client_msg_id(6)).await, Ok(None));
-        assert_eq!(store.client_msg_ids(id, &ann, 4_096).await.unwrap().unwrap().len(), 5);
+        assert_eq!(store.change_entries(id, 0, 6).await.unwrap().len(), 6);
+        assert_eq!(store.messages_at(id, &[1, 2, 3, 4, 5]).await.unwrap().len(), 5);
         let sent = frame(id, 7..=7);
         store.append(id.shard, sent.at(), sent.to_bytes()).await.unwrap();
         store.fence(id.shard).await.unwrap();
         store.project(id.shard, project(&sent)).await.unwrap();
-        assert_eq!(requests() - before, 6);
+        assert_eq!(requests() - before, 7);
 
         every_send_is_found_after_an_overflow(&world).await;
         // Channels keep the rows of their members in another table.
@@ -138,7 +140,7 @@ async fn every_send_is_found_after_an_overflow(world: &World) {
     for first in (1..1_200).step_by(100) {
         put(store, id, first..=first + 99).await;
     }
-    assert_eq!(store.client_msg_ids(id, &ann, 4_096).await, Ok(None), "some rows are not listed");
+    assert_eq!(listed_sends(store, id, &ann).await, None, "some rows are not listed");
     for seq in (1..1_200).step_by(97).chain(1_180..1_200) {
         let found = world.handle(2).dedupe(id, &ann, &client_msg_id(seq)).await.unwrap();
         assert_eq!(found.map(|entry| entry.seq), Some(seq));

@@ -8,6 +8,7 @@ use conversation::projection::{ClusteringKey, Kind, StampedRow, project};
 use conversation::scrub::RowQuery;
 use futures_util::{StreamExt as _, stream};
 use scylla::client::session::Session;
+use store::conformance::listed_sends;
 use store::{Bulk, Store, StoreError};
 use store_cql::{Scylla, ScyllaOptions};
 use test_cluster::{Cluster, Hosts, Reaper};
@@ -132,7 +133,7 @@ async fn reads_of_one_partition_cross_its_tombstones(store: &dyn Store) {
     assert_eq!(store.messages(id, 3, 2_000).await.unwrap().len(), 8);
     assert_eq!(store.raw_rows(&RowQuery::State(id, Kind::Member)).await.unwrap().len(), 2);
     assert!(store.conversation(id).await.unwrap().is_some());
-    assert_eq!(store.client_msg_ids(id, &ann, 4_096).await.unwrap().unwrap().len(), 10);
+    assert_eq!(listed_sends(store, id, &ann).await.unwrap().len(), 10);
 }
 
 async fn remove(store: &dyn Store, rows: Vec<StampedRow>) {
@@ -145,7 +146,7 @@ async fn remove(store: &dyn Store, rows: Vec<StampedRow>) {
 async fn an_erasure_leaves_no_row_that_names_a_fast_sender(store: &dyn Store, session: &Session) {
     let (id, ann) = (group(60), UserId::new("ann").unwrap());
     store.project(id.shard, project(&frame(id, 1..=1_200))).await.unwrap();
-    assert_eq!(store.client_msg_ids(id, &ann, 4_096).await, Ok(None));
+    assert_eq!(listed_sends(store, id, &ann).await, None);
     for seq in (1..1_200).step_by(23) {
         let request = wire::ClientMsgId::new(format!("m-{seq}")).unwrap();
         assert_eq!(store.dedupe(id, &ann, &request).await.unwrap().unwrap().seq, seq);

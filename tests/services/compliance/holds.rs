@@ -34,14 +34,14 @@ fn people(mesh: &Mesh) -> [User; 4] {
         .map(|(name, role)| User::with_roles(mesh, "demo", name, role.as_slice()))
 }
 
-async fn download(user: &User, takeout: &str) -> Takeout {
+pub(super) async fn download(user: &User, takeout: &str) -> Takeout {
     let url = user.until_job(takeout, "ready").await["url"].take();
     let response = fetch("GET", &url, &[], b"").await;
     assert_eq!(response.status(), 200, "{response:?}");
     Takeout::open(url, response.body())
 }
 
-async fn copy_of(officer: &User, hold: &str) -> Takeout {
+pub(super) async fn copy_of(officer: &User, hold: &str) -> Takeout {
     let takeout = officer.start_job("takeout", json!({"legal_hold_id": id_of(hold)})).await;
     download(officer, &takeout).await
 }
@@ -67,7 +67,7 @@ async fn until_gone(path: &Path) {
 }
 
 /// Makes every access to a directory fail until the returned function is called.
-fn obstruct(directory: &Path) -> impl FnOnce() + use<> {
+pub(super) fn obstruct(directory: &Path) -> impl FnOnce() + use<> {
     let (directory, aside) = (directory.to_owned(), directory.with_extension("aside"));
     fs::create_dir_all(&directory).unwrap();
     fs::rename(&directory, &aside).unwrap();
@@ -79,6 +79,20 @@ fn obstruct(directory: &Path) -> impl FnOnce() + use<> {
     }
 }
 
+pub(super) fn replace(source: &Path, target: &Path) {
+    if target.exists() {
+        fs::remove_dir_all(target).unwrap();
+    }
+    assert!(
+        std::process::Command::new("cp")
+            .arg("-a")
+            .args([source, target])
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
 async fn until_increased(mesh: &Mesh, series: &str, by: u64) {
     let read = || async { hearth_stories::http::counter(&mesh.admin(EU), series).await };
     let before = read().await;
@@ -86,7 +100,7 @@ async fn until_increased(mesh: &Mesh, series: &str, by: u64) {
 }
 
 /// A downloaded archive whose manifest has been verified.
-struct Takeout {
+pub(super) struct Takeout {
     url: Value,
     manifest: Value,
     entries: BTreeMap<String, String>,
@@ -113,7 +127,7 @@ impl Takeout {
     }
 
     /// Returns the non-empty texts of a conversation's messages, edits and reactions, in order.
-    fn texts(&self, conversation: &str) -> Vec<String> {
+    pub(super) fn texts(&self, conversation: &str) -> Vec<String> {
         let text = |line| {
             let record: Value = serde_json::from_str(line).unwrap();
             let text = record["payload"]["body"].as_str().or(record["payload"]["emoji"].as_str())?;

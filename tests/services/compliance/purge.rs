@@ -136,7 +136,9 @@ async fn a_purge_waits_for_a_region_that_is_down_and_runs_by_itself_when_it_is_d
     markers::assert_absent(mesh.dir(), &GONE, CONTROL);
 
     // Without something to remove, the purge would keep the database.
-    ann.request_ok("PATCH", "/v1/users/me", json!({"status_text": "away"})).await;
+    for status in ["away", "back"] {
+        ann.request_ok("PATCH", "/v1/users/me", json!({"status_text": status})).await;
+    }
     mesh.kill_9();
     let last_purge = mesh.dir().join("eu-west/services/last-purge-1");
     std::fs::write(&last_purge, "0").unwrap();
@@ -155,12 +157,13 @@ async fn a_purge_keeps_the_database_until_something_is_hidden() {
     let purged_generation = |mesh: &Mesh| {
         let report = mesh.purge(&text(&mesh.ready["tenants"][0]["zone"]));
         assert_eq!(report["purged"], json!([region]));
-        std::fs::read_to_string(mesh.dir().join(&region).join("generation")).unwrap()
+        std::fs::read_to_string(mesh.dir().join(&region).join("generation")).ok()
     };
     let ann = User::new(&mesh, &region, "demo", "ann");
     let group = ann.group(&["bob"]).await;
     send(&ann, &group, "1", json!({"body": CONTROL})).await;
     let first = purged_generation(&mesh);
+    assert_eq!(first, None, "a new group and its messages hide nothing");
     send(&ann, &group, "2", json!({"body": "gonedraft"})).await;
     assert_eq!(purged_generation(&mesh), first, "after a message");
     mesh.kill_9();
@@ -172,4 +175,22 @@ async fn a_purge_keeps_the_database_until_something_is_hidden() {
     ann.request_ok("PATCH", &format!("/v1/conversations/{group}/messages/2"), edit).await;
     assert_ne!(purged_generation(&mesh), first);
     markers::assert_absent(mesh.dir(), &["gonedraft"], CONTROL);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "soak: compliance"]
+async fn a_group_name_that_one_purge_has_kept_is_removed_after_a_rename_or_an_erasure() {
+    let mesh = Mesh::for_load("one-region");
+    let ann = User::with_roles(&mesh, "demo", "ann", &["tenant_admin", "compliance"]);
+    let mut groups = Vec::new();
+    for name in ["gonerenamed", "goneerased"] {
+        let body = json!({"name": name, "members": ["bob"]});
+        groups.push(text(&ann.request_ok("POST", "/v1/groups", body).await["conversation_id"]));
+    }
+    mesh.purge("eu");
+    ann.request_ok("PATCH", &format!("/v1/groups/{}", groups[0]), json!({"name": CONTROL})).await;
+    let erasure = ann.start_job("erasure", json!({"conversation_id": groups[1]})).await;
+    ann.until_job(&erasure, "hidden").await;
+    mesh.purge("eu");
+    markers::assert_absent(mesh.dir(), &["gonerenamed", "goneerased"], CONTROL);
 }

@@ -45,6 +45,9 @@ async fn refusals_are_audited_and_planted_data_is_found() {
         fs::create_dir_all(&target).unwrap();
         fs::rename(mesh.dir().join("eu-west").join(dir), target).unwrap();
     }
+    let history = format!("services/{}", cold_history::object::zone_directory(ZoneId(2)));
+    fs::create_dir_all(mesh.dir().join("ap-south").join(&history)).unwrap();
+    fs::write(mesh.dir().join("ap-south").join(&history).join("rows"), "").unwrap();
     let ledger = mesh.dir().join("ap-south/ledger/demo-eu");
     fs::create_dir_all(&ledger).unwrap();
     fs::write(ledger.join("entry"), "").unwrap();
@@ -52,9 +55,9 @@ async fn refusals_are_audited_and_planted_data_is_found() {
     mesh.start();
     let (is_ok, line) = inspect(&mesh);
     let foreign = line["foreign"].as_array().unwrap();
-    assert!(!is_ok && foreign.len() == 4, "{line}");
+    assert!(!is_ok && foreign.len() == 5, "{line}");
     assert_eq!(foreign[0], json!({"region": "us-east", "place": "store table log"}));
-    for (found, dir) in foreign[1..].iter().zip(["ledger/demo-eu", moved[0], moved[1]]) {
+    for (found, dir) in foreign[1..].iter().zip(["ledger/demo-eu", &history, moved[0], moved[1]]) {
         assert!(found["region"] == "ap-south" && found["place"].as_str().unwrap().ends_with(dir));
     }
 }

@@ -81,7 +81,10 @@ async fn suspensions_beyond_one_part_of_the_table_are_enforced() {
     };
     stream::iter(0..USERS).for_each_concurrent(30, suspend).await;
     suspend(USERS).await;
-    assert_eq!(moderator.list(SUSPENSIONS, "suspensions").await.len(), USERS + 1);
+    assert_eq!(
+        moderator.list(&format!("{SUSPENSIONS}?limit=5000"), "suspensions").await.len(),
+        USERS + 1
+    );
     let users = [0, USERS].map(|n| User::with_roles(&mesh, "demo", &format!("user-{n}"), &[]));
     until_status(&users[1], 403).await;
 
@@ -114,4 +117,28 @@ async fn until_status(user: &User, status: u16) {
         (user.request("GET", "/v1/limits", Value::Null).await.status == status).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_long_list_has_pages_and_edges_follow_its_changes() {
+    const USERS: usize = 300;
+    let mesh = Mesh::for_load("one-region");
+    let moderator = &User::with_roles(&mesh, "demo", "mod", &["moderator"]);
+    let user = |n| User::with_roles(&mesh, "demo", &format!("user-{n}"), &[]);
+    let suspend = |n| async move {
+        let path = format!("{SUSPENSIONS}/user-{n}");
+        moderator.request_ok("PUT", &path, json!({"reason": "spam"})).await;
+    };
+    stream::iter(0..USERS).for_each_concurrent(16, suspend).await;
+    let first_page = format!("{SUSPENSIONS}?limit=70");
+    assert_eq!(moderator.get(&first_page).await["suspensions"].as_array().unwrap().len(), 70);
+    assert_eq!(moderator.list(&first_page, "suspensions").await.len(), USERS);
+    for n in [USERS, USERS + 1] {
+        suspend(n).await;
+        until_status(&user(n), 403).await;
+    }
+    moderator.delete(&format!("{SUSPENSIONS}/user-0")).await;
+    until_status(&user(0), 200).await;
+    until_status(&user(1), 403).await;
 }

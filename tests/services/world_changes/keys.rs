@@ -61,6 +61,7 @@ const EDITS: &[(Effect, &str, &[&str])] = &[
             "fence = 'read'",
             "max_rpo_s = 60",
             "purge_days = 20",
+            "archive_after_days = 90",
             "backup_days = 1",
         ],
     ),

@@ -252,12 +252,17 @@ impl Node {
         }
     }
 
+    /// Returns the process id.
+    ///
+    /// # Panics
+    /// Panics if the node is not running.
+    #[must_use]
+    pub fn pid(&self) -> u32 {
+        self.process().as_ref().map(Child::id).unwrap_or_else(|| panic!("{} is dead", self.name))
+    }
+
     fn signal(&self, name: &str) {
-        let pid = self
-            .process()
-            .as_ref()
-            .map(Child::id)
-            .unwrap_or_else(|| panic!("{} is dead", self.name));
+        let pid = self.pid();
         let status = Command::new("kill").arg(format!("-{name}")).arg(pid.to_string()).status();
         assert!(
             status.is_ok_and(|status| status.success()),
@@ -274,11 +279,7 @@ impl Node {
     pub fn cpu_seconds(&self) -> f64 {
         // /proc reports times in hundredths of a second on all Linux platforms.
         const TICKS: f64 = 100.0;
-        let pid = self
-            .process()
-            .as_ref()
-            .map(Child::id)
-            .unwrap_or_else(|| panic!("{} is dead", self.name));
+        let pid = self.pid();
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process is running");
         // Skip the process name, which may contain any character.
         let fields: Vec<&str> =

@@ -96,6 +96,9 @@ struct Explore {
     /// Duration of the exploration in minutes
     #[arg(long)]
     minutes: f64,
+    /// Stop after this many seeds
+    #[arg(long)]
+    count: Option<usize>,
     /// First seed; later runs use consecutive seeds [default: derived from the current time]
     #[arg(long)]
     from: Option<u64>,
@@ -212,7 +215,8 @@ fn explore_random(options: &Explore) -> anyhow::Result<bool> {
         move |seed| (draw::from_seed(seed), RunOptions { seed, mutant, ..RunOptions::default() });
     let command = |seed: u64| report::replay_command(None, seed);
     let (jobs, deadline) = (options.jobs.unwrap_or_else(cores), Some(in_minutes(options.minutes)));
-    let tally = explore::explore(first.., jobs, deadline, scenario_of, |result, tally| {
+    let seeds = (first..).take(options.count.unwrap_or(usize::MAX));
+    let tally = explore::explore(seeds, jobs, deadline, scenario_of, |result, tally| {
         show::result(result, tally, &bar, options.json, &command);
         false
     })?;

@@ -132,6 +132,10 @@ pub enum Mutant {
     FreezeStopsSalvage,
     /// An owner commits the dry run that accompanies a send check.
     DryRunCommits,
+    /// An edge releases a provisional ack that its voter has not confirmed.
+    ProvisionalAckReleased,
+    /// An owner preloads deduplication state from a replica that has missed changes.
+    PreloadIgnoresGaps,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.
@@ -184,6 +188,8 @@ impl Mutant {
             Self::SalvageDropsFreeze => Some("salvage-drops-freeze"),
             Self::FreezeStopsSalvage => Some("freeze-stops-salvage"),
             Self::DryRunCommits => Some("dry-run-commits"),
+            Self::ProvisionalAckReleased => Some("provisional-ack-released"),
+            Self::PreloadIgnoresGaps => Some("preload-ignores-gaps"),
             _ => None,
         }
     }

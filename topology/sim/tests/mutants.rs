@@ -74,14 +74,15 @@ fn detect(mutant: Mutant) -> Option<String> {
                 without_votes(in_small_world(include_str!("slow-claims.toml")))
             }
             Mutant::TailReadBeforeFence => in_small_world(include_str!("competing-owners.toml")),
-            Mutant::VoteBeforeWrite | Mutant::DeliveredWithoutMajority => {
-                in_small_world(include_str!("slow-claims.toml"))
-            }
+            Mutant::VoteBeforeWrite
+            | Mutant::DeliveredWithoutMajority
+            | Mutant::ProvisionalAckReleased => in_small_world(include_str!("slow-claims.toml")),
             Mutant::OpeningIgnored => in_small_world(include_str!("torn-tails.toml")),
             Mutant::EditOvertakesDelete | Mutant::ReactionCountedTwice => {
                 in_small_world(include_str!("second-thoughts.toml"))
             }
             Mutant::EarlyReadUncorrected => in_small_world(include_str!("handovers.toml")),
+            Mutant::PreloadIgnoresGaps => in_small_world(include_str!("missed-rows.toml")),
             Mutant::AnswerUnfenced => in_small_world(include_str!("stale-answers.toml")),
             Mutant::SalvageOverwrites => in_small_world(include_str!("stranded-edits.toml")),
             Mutant::SalvageRepublishes | Mutant::ReusedSeqInherits => {

@@ -326,3 +326,23 @@ fn a_zone_that_has_grown_from_one_region_to_three_survives_the_loss_of_the_first
         assert!(outcome.incidents[0].takeover_ms > Some(0), "no other region took over");
     }
 }
+
+#[test]
+fn the_ack_of_a_distant_sender_takes_one_round_trip() {
+    let text = include_str!("../worlds/explore.toml");
+    let equidistant = ["= 12", "= 55", "= 62"].iter().fold(text.to_owned(), |text, delay| {
+        text.replace(&format!("delay_ms {delay}"), "delay_ms = 100")
+    });
+    let world = |_: &str| Ok(topology::World::parse(&equidistant).unwrap());
+    let scenario = r#"
+        name = "distant-senders"
+        world = "equidistant"
+        seconds = 6
+        load = { clients = 2, groups = 1, directs = 0, probes_per_s = 0, edits_per_s = 0, amendments_per_s = 0, resend = 0 }
+    "#;
+    let outcome = run_seed(&Scenario::parse(scenario, &world).unwrap(), 1);
+    assert_passed(&outcome);
+    // The only group is multi-region, so the median is that of one route in each region.
+    let round_trips = outcome.clients.iter().map(|it| (it.latency[0].p50_ms / 200.0).round());
+    assert_eq!(round_trips.collect::<Vec<_>>(), [1.0; 3], "{:?}", outcome.clients);
+}

@@ -179,6 +179,7 @@ fn zone(raw: Located<sections::Zone>, names: &Names, errors: &Diagnostics) -> Zo
         max_rpo: raw.max_rpo_s.map(|seconds| Duration::from_secs(seconds.into())),
         log_kept: days(raw.log_days),
         purge_within: days(purge_days(raw.purge_days, raw.log_days, errors)),
+        archive_after: raw.archive_after_days.map(days),
         backups_kept: days(raw.backup_days),
         is_encrypted: raw.encryption == sections::Switch::On,
         founding_regions,

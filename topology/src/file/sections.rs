@@ -84,6 +84,9 @@ section! {
         /// Days within which deleted, replaced, expired and erased data is removed from every file.
         /// Must be more than `log_days`. Defaults to 30, or to 31 if `log_days` is 30.
         purge_days: Option<Located<u16>> = optional("30") in 2..=3650,
+        /// Age in days after which a purge moves full buckets of 2,048 messages from the database to
+        /// the storage of the compliance service. 0 moves them at any age. If unset, no more are moved.
+        archive_after_days: Option<u16> = optional("90") in 0..=36500,
         /// Days for which you keep backups. Erasure attestations state when the last backup that
         /// may contain the data expires.
         backup_days: u16 = default("35") in 0..=3650,

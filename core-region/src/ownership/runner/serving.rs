@@ -61,7 +61,9 @@ impl Runner {
         let (reason_tx, mut reason) = watch::channel(StopReason::Stopping);
         let mesh = self.shared.mesh.clone();
         let drain = async {
-            reason_tx.send_replace(self.wait_for_stop().await);
+            let reason = self.wait_for_stop().await;
+            self.turns.wait().await;
+            reason_tx.send_replace(reason);
             // A successor needs a full claim unless the term is recorded.
             if let Some(collector) = &collector {
                 collector.reached(Phase::Recorded).await;
@@ -171,6 +173,7 @@ impl Runner {
             world: self.shared.world.clone(),
             consumers: self.shared.consumers.clone(),
             heads: self.shared.heads.clone(),
+            preload_permits: self.shared.preload_permits.clone(),
             restore: self.shared.restores.loaded(self.shard.zone),
             marks_origin: self.shared.marks_origin,
             wall_clock: self.shared.mesh.wall_clock(),

@@ -138,7 +138,7 @@ impl Replica {
             let entries = {
                 let holder = holder(Some(actor));
                 let _permit = self.permits.acquire(holder.tenant, holder.user).await;
-                self.pages.store.change_entries(id, reader.ver, count).await.ok()?
+                self.live.store.change_entries(id, reader.ver, count).await.ok()?
             };
             reader = reader.advance(actor, &entries, starts.as_ref());
             if reader.ver < head.ver {

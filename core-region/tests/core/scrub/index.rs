@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use boxed_async::boxed_async;
-use conversation::projection::ChangeEntry;
+use conversation::projection::{ChangeEntry, MentionRow};
 use hearth_core_region::Limits;
 use store::{Layer, Layered, Store, StoreError};
 use wire::Position;
@@ -12,7 +12,7 @@ use wire::change::Recorded;
 use wire::command::Actor;
 
 use super::*;
-use crate::harness::ONE;
+use crate::harness::THREE;
 
 #[derive(Default)]
 struct Counts {
@@ -126,15 +126,17 @@ impl Job {
 
 /// Returns the requests and rows of a takeout, an erasure and a full read, for a user with one
 /// message in the middle of a group.
-async fn costs(messages: usize) -> [[usize; 2]; 3] {
-    let (mut harness, counts) = (Harness::empty(ONE), Arc::<Counts>::default());
-    for name in ["r1/core/1", "r1/core/2"] {
-        let store = Layered(Counting(harness.store(HOME), counts.clone()));
-        harness.add_with(&node(name), Arc::new(store), Limits::default());
+async fn costs(messages: usize, durability: Durability) -> [[usize; 2]; 3] {
+    let (mut harness, counts) = (Harness::empty(THREE), Arc::<Counts>::default());
+    let store = Layered(Counting(harness.store(HOME), counts.clone()));
+    harness.add_with(&node("r1/core/1"), Arc::new(store), Limits::default());
+    for name in ["r2/core/1", "r3/core/1"] {
+        harness.add(&node(name));
     }
     harness.wait_for_owners().await;
     let [edge, worker] = ["r1/edge/1", "r1/worker/1"].map(|name| harness.edge(&node(name)));
-    let (ann, id) = (actor("demo", "ann"), edge.group_in(harness.shard(1, 0)));
+    let (ann, id) =
+        (actor("demo", "ann"), edge.group_in(ShardId { durability, ..harness.shard(1, 0) }));
     let (target, cursor) = (ScrubTarget::Everything, Bytes::new());
     let mut job = Job { worker, tenant: "demo", id, shard: id.shard, target, cursor, deleted: 0 };
     edge.create(&ann, id, &["bob"]).await;
@@ -158,18 +160,22 @@ async fn costs(messages: usize) -> [[usize; 2]; 3] {
 
 #[tokio::test(start_paused = true)]
 async fn takeout_and_erasure_read_no_more_in_a_longer_group() {
-    let (short, long) = (costs(4_200).await, costs(8_200).await);
-    for (short, long) in std::iter::zip(short[..2].concat(), long[..2].concat()) {
-        assert!(long <= short + 2, "{long} against {short}");
+    for durability in [Durability::Region, Durability::MultiRegion] {
+        let (short, long) = (costs(4_200, durability).await, costs(8_200, durability).await);
+        for (short, long) in std::iter::zip(short[..2].concat(), long[..2].concat()) {
+            assert!(long <= short + 2, "{long} against {short}");
+        }
     }
 }
 
 #[tokio::test(start_paused = true)]
 #[ignore = "soak: compliance"]
 async fn takeout_and_erasure_read_at_most_twice_as_much_in_a_group_of_200_000_messages() {
-    let (short, long) = (costs(10_000).await, costs(200_000).await);
-    for (short, long) in std::iter::zip(short[..2].concat(), long[..2].concat()) {
-        assert!(long <= 2 * short, "{long} against {short}");
+    for durability in [Durability::Region, Durability::MultiRegion] {
+        let (short, long) = (costs(10_000, durability).await, costs(200_000, durability).await);
+        for (short, long) in std::iter::zip(short[..2].concat(), long[..2].concat()) {
+            assert!(long <= 2 * short, "{long} against {short}");
+        }
     }
 }
 
@@ -208,4 +214,34 @@ async fn the_index_lists_the_bucket_into_which_a_message_is_salvaged() {
     assert_eq!(job.count(true).await, 1);
     job.erase().await;
     assert_eq!(traces(&harness, id).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_finds_an_unindexed_row_after_its_fork_is_closed_and_after_a_move() {
+    for is_moved in [false, true] {
+        let (mut harness, edge, _, id) = setup_group("local", Durability::Region).await;
+        let mut job = Job::new(&mut harness, "local", id);
+        settle().await;
+        // Only this row of a lost message has left the home region, and salvage finds no frame.
+        let lost = MentionRow { conversation: id, user: user("bob"), seq: 2_049 };
+        let rows = vec![StampedRow::new(&lost, Position::default())];
+        harness.store(AWAY).project(id.shard, rows).await.unwrap();
+        harness.simulated().cut(HOME, AWAY);
+        lose_home(&mut harness).await;
+        harness.simulated().heal(HOME, AWAY);
+        let core = node("r1/core/1");
+        harness.add(&core);
+        edge.send(&actor("local", "bob"), id, "only", "x").await;
+        for region in [HOME, AWAY] {
+            harness.simulated().repair(region);
+        }
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        if is_moved {
+            let core = harness.cores[&core].core.clone();
+            job.shard = core.move_conversation(id, AWAY).await.unwrap().shard;
+        }
+        job.erase().await;
+        let query = RowQuery::One(StampedRow::new(&lost, Position::default()).id);
+        assert_eq!(harness.store(AWAY).raw_rows(&query).await.unwrap(), []);
+    }
 }

@@ -3,6 +3,8 @@
 //! process with the whole mesh ([`crate::local_mesh`]).
 
 mod commands;
+#[cfg(test)]
+mod cost;
 mod verifier;
 
 use std::net::SocketAddr;
@@ -88,11 +90,14 @@ impl Node {
     pub(crate) async fn start(plan: Plan) -> anyhow::Result<Self> {
         let Plan { world, mesh: mut options, mut component } = plan;
         if let ComponentPlan::Core(core) | ComponentPlan::Worker(core) = &mut component {
-            core.store = store::metered(Arc::clone(&core.store));
             core.services.advertise(&mut options.features);
         }
         let (id, net) = (options.node.clone(), Arc::clone(&options.net));
         let mesh = Mesh::start(options)?;
+        if let ComponentPlan::Core(core) | ComponentPlan::Worker(core) = &mut component {
+            let client = service::ServiceClient::new(world.clone(), mesh.clone());
+            core.store = store::metered(compliance::cold::through_mesh(core.store.clone(), client));
+        }
         let (component, services) = match component {
             ComponentPlan::Core(CorePlan { mesh_id, founding, store, limits, services }) => {
                 let (service_context, consumers) = services

@@ -211,10 +211,12 @@ pub(crate) async fn add_files(
                 ));
                 continue;
             };
-            let (name, prefixes) =
-                (format!("{region_name}/{service}"), prefixes(zone, files.areas)?);
-            zone.places.push(Place { name, storage, prefixes });
-            zone.ledgers.extend((service == "compliance").then_some(ledger));
+            let mut prefixes = prefixes(zone, files.areas)?;
+            if service == "compliance" {
+                prefixes.push(cold_history::object::zone_directory(zone.zone.id).into());
+                zone.ledgers.push(ledger);
+            }
+            zone.places.push(Place { name: format!("{region_name}/{service}"), storage, prefixes });
         }
     }
     Ok(warnings)

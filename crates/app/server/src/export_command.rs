@@ -7,13 +7,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use admin::LogFormat;
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use control_api::discovery::{DataDir, LocalMesh};
 use control_api::interrupt::{Interrupted, Interrupts};
 use export::{Access, CursorFile, Mechanism, Sink, Source, ZoneLog};
+use objects::Storage;
 use tasks::Tasks;
+use topology::World;
 use topology::addresses::HostPort;
+use wire::{RegionId, ZoneId};
 
 use self::local::LocalLog;
 use crate::node_process::config::CoreConfig;
@@ -156,8 +159,8 @@ async fn open_deployment(file: &Path, zone: &str, hosts: &[String]) -> anyhow::R
     let config = CoreConfig::read(file)?;
     let world = Arc::new(context::read_world(&config.common.who.world)?);
     let region = world.parse_node_name(&config.common.who.node)?.region;
-    let zone =
-        Services::read(config.services.file.as_deref())?.exportable_zone(&world, zone, hosts)?;
+    let services = Services::read(config.services.file.as_deref())?;
+    let zone = services.exportable_zone(&world, zone, hosts)?;
     if !zone.regions.contains(&region) {
         let (file, region) = (file.display(), world.region_name(region));
         bail!(
@@ -170,7 +173,26 @@ async fn open_deployment(file: &Path, zone: &str, hosts: &[String]) -> anyhow::R
     let (cluster, _) = store::connect_checked(&options, &config, &world).await?;
     let kms = store::kms(&config, &world)?;
     let store = kms::unlock(cluster.store().await?, &world, region, &kms).await?;
+    let copies = Vec::from_iter(cold_storage(&services, &world, zone.id, region).await?);
+    let store = compliance::cold::through_storage(store, zone.id, copies);
     Ok(ZoneLog { zone: zone.id, store, world, tasks: Tasks::new("export") })
+}
+
+/// Opens the storage with a region's copy of cold history, if this machine has access to it.
+async fn cold_storage(
+    services: &Services,
+    world: &World,
+    zone: ZoneId,
+    region: RegionId,
+) -> anyhow::Result<Option<Storage>> {
+    for (service, id, config) in services.buckets(world, region) {
+        if service == "compliance" && id == zone {
+            let bucket = objects::open_bucket(config, &services.egress_client(world)?, zone);
+            return bucket.map(Some).map_err(|error| anyhow!("{config:?}: {error}"));
+        }
+    }
+    let dir = services.data_dir();
+    Ok(if dir.exists() { Some(Storage::local(dir, 0).await?) } else { None })
 }
 
 impl Destination {

@@ -66,7 +66,7 @@ fn compare(copies: &[StoredCopy], world: &World) -> anyhow::Result<Option<Foundi
     for (_, record) in intact.iter().filter(|(_, it)| it.revision == newest.revision) {
         record.check(world)?;
     }
-    Ok(Some(newest.clone()))
+    Ok(Some(intact.swap_remove(0).1))
 }
 
 /// Compares a world with the backups that are to be restored, and returns the new record.

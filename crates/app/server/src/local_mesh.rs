@@ -263,6 +263,7 @@ fn open(
         control.block_on(schedule.check_owner(&resources))?;
     }
     control.block_on(losses::settle(&mut resources, &report, accept_loss))?;
+    control.block_on(losses::warn_of_unserved_history(&resources));
     if let Some(schedule) = &schedule {
         control.block_on(schedule.attach(&resources))?;
     } else if let Some(hint) = schedule::resumption_hint(data.dir()) {

@@ -69,9 +69,12 @@ fn one_sender(
         acks.push(acked.complete.mean().unwrap());
     }
     let (control, commit, ack) = (median(control), median(commits), median(acks));
-    println!("  sequential, {pause:?} apart: two raw statements {control:.2} ms");
-    println!("    append + fence + ack, in the core   {commit:>8.2} ms ({:.2}x)", commit / control);
-    println!("    send + ack, at the client           {ack:>8.2} ms ({:.2}x)", ack / control);
+    println!(
+        "  sequential, {pause:?} apart: commit {commit:.2} ms ({:.2}x), ack {ack:.2} ms ({:.2}x), \
+         two raw statements {control:.2} ms",
+        commit / control,
+        ack / control
+    );
 }
 
 /// Measures acknowledged messages per second, and the CPU time that the nodes spend on them.
@@ -89,10 +92,9 @@ fn many_senders(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare
         costs.push(acked.cpu_ms_per_1000);
     }
     let (control, rate) = (median(control), median(rates));
-    println!("  {CONCURRENCY} concurrent: {control:.0} pairs of raw statements per second");
     println!(
-        "    acknowledged messages per second    {rate:>8.0} ({:.2}x)  p99 {:.1} ms  CPU of \
-         all nodes {:.0} ms per 1,000",
+        "  {CONCURRENCY} concurrent: {rate:.0} acks/s ({:.2}x), p99 {:.1} ms, {:.0} CPU ms per 1,000; \
+         {control:.0} pairs of raw statements/s",
         rate / control,
         median(p99s),
         median(costs)
@@ -115,6 +117,7 @@ fn takeovers(deployment: &Deployment, runtime: &tokio::runtime::Runtime, bare: &
         all.count,
         mean / round_trip
     );
+    println!("\n  steps of a takeover:");
     for step in
         ["prepare", "read_lease", "claim", "fence", "marks", "tail", "rewrite", "seal", "project"]
     {

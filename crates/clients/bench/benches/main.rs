@@ -23,6 +23,8 @@
 //! | `external-id` | creating the Nth group by `external_id`, against the first in a fresh mesh |
 //! | `mqtt` | send to ack and memory per idle session over MQTT, against WebSocket |
 //! | `channel` | a channel with 100,000 members, against one with only the connected members |
+//! | `sessions` | 100,000 sessions on eight edge processes of which one is killed, against bare servers |
+//! | `zone` | reads in a zone of 10 million messages, against a small zone |
 //! | `deployed` | node processes on three Cassandra datacenters, against bare CQL statements |
 
 #![allow(clippy::unwrap_used, reason = "a failing benchmark should panic at the point of failure")]
@@ -47,7 +49,9 @@ mod push;
 mod receipts;
 mod restart;
 mod rounds;
+mod sessions;
 mod tls;
+mod zone;
 
 use std::process::Command;
 
@@ -71,12 +75,19 @@ const BENCHMARKS: &[(&str, Benchmark)] = &[
     ("external-id", app::external_id),
     ("mqtt", |_| mqtt::run()),
     ("channel", |_| channel::run()),
+    ("sessions", sessions::run),
+    ("zone", zone::run),
     ("deployed", |_| deployed::run()),
 ];
 
 fn main() {
     // cargo adds `--bench`.
     let args: Vec<_> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
+    if let [command, setup] = &args[..]
+        && command == sessions::generator::COMMAND
+    {
+        return sessions::generator::run(setup);
+    }
     if args.is_empty() {
         BENCHMARKS.iter().for_each(|(_, run)| run(&[]));
     }
@@ -85,6 +96,11 @@ fn main() {
         let (_, run) = find(&group[0]).unwrap_or_else(|| panic!("unknown benchmark {}", group[0]));
         run(&group[1..]);
     }
+}
+
+/// Parses an optional argument.
+fn number(args: &[String], index: usize, default: usize) -> usize {
+    args.get(index).map_or(default, |arg| arg.parse().unwrap())
 }
 
 /// CPU seconds used by this process.

@@ -73,11 +73,11 @@ async fn latency() {
         mqtt.record(started.elapsed());
         client.receive().await;
     }
-    for (name, of) in [("p50", Samples::p50 as fn(&_) -> _), ("p99", Samples::p99)] {
+    let [p50, p99] = [Samples::p50, Samples::p99].map(|of| {
         let [websocket, mqtt] = [&websocket, &mqtt].map(|samples| of(samples).unwrap());
-        let ratio = mqtt / websocket;
-        println!("  send to ack, {name}: {mqtt:.3} ms against {websocket:.3} ms, ratio {ratio:.2}");
-    }
+        format!("{mqtt:.3} ms against {websocket:.3} ms ({:.2}x)", mqtt / websocket)
+    });
+    println!("  send to ack: p50 {p50}, p99 {p99}");
 }
 
 /// Returns the growth of a fresh mesh in KiB per session, including its core and store. `mqtt` is

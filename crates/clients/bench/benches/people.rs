@@ -1,10 +1,10 @@
 //! Helpers that create tokens and conversations for many users.
 
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use hearth_stories::http;
-use serde_json::json;
+use serde_json::{Value, json};
 use wire::{TenantId, UserId};
 
 /// Issues a token like `hearth token` does, without starting a process.
@@ -47,4 +47,25 @@ pub(crate) fn wait_for_inbox(base: &str, token: &str, conversations: usize) {
         let inbox = http::get(base, "/v1/inbox", token).await;
         (inbox.body["conversations"].as_array()?.len() >= conversations).then_some(())
     }));
+}
+
+/// Sends an idempotent request, and retries at the next edge while one is down or overloaded.
+pub(crate) async fn post(
+    edges: &[String],
+    first: usize,
+    path: &str,
+    token: &str,
+    body: &Value,
+) -> Value {
+    const ATTEMPTS_MAX: usize = 50;
+    for attempt in 0..ATTEMPTS_MAX {
+        let edge = &edges[(first + attempt) % edges.len()];
+        match http::try_call("POST", edge, path, token, body).await {
+            Ok(response) if response.status < 300 => return response.body,
+            Ok(response) => assert_eq!(response.status, 503, "{}", response.body),
+            Err(_) => {}
+        }
+        tokio::time::sleep(Duration::from_millis(100) * attempt as u32).await;
+    }
+    panic!("no edge accepts {path}");
 }

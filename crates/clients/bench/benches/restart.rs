@@ -19,47 +19,45 @@ const PAUSE: Duration = Duration::from_secs(15);
 pub(crate) fn run(args: &[String]) {
     let messages: usize = args.first().map_or(200_000, |it| it.parse().unwrap());
     let world = args.get(1).map_or("three-regions", String::as_str);
-    println!("restart: one group in {world}; {}", crate::machine());
+    let control = messages / 20;
+    println!("restart: {messages} messages against {control} in {world}; {}", crate::machine());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    for messages in [messages / 20, messages] {
-        println!("  {messages} messages");
+    let [short, long] = [control, messages].map(|messages| {
         let mut mesh = Mesh::for_load(world);
         runtime.block_on(fill(&mesh, messages));
         std::thread::sleep(PAUSE);
-        restart(&mut mesh);
-        purge(&mesh, "first purge");
-        purge(&mesh, "empty purge");
+        let [ready, later] = restart(&mut mesh);
+        [ready, later, purge(&mesh), purge(&mesh)]
+    });
+    for (n, label) in ["ready", "later", "first purge", "empty purge"].iter().enumerate() {
+        println!("  {label}: {} (control: {})", long[n], short[n]);
     }
 }
 
-fn restart(mesh: &mut Mesh) {
+fn restart(mesh: &mut Mesh) -> [String; 2] {
     mesh.kill_9();
     let started_at = Instant::now();
     mesh.start();
-    let report = |label| {
-        println!(
-            "    {label}: {:.1} s, {:.1} CPU s, {:.0} MB read, peak memory {:.0} MiB",
+    let report = || {
+        format!(
+            "{:.1} s, {:.1} CPU s, {:.0} MB read, peak memory {:.0} MiB",
             started_at.elapsed().as_secs_f64(),
             cpu_s(mesh.pid()),
             counter(mesh, "io", "rchar:") / 1e6,
-            counter(mesh, "status", "VmHWM:") / 1024.0,
-        );
+            counter(mesh, "status", "VmHWM:") / 1024.0
+        )
     };
-    report("ready");
+    let ready = report();
     std::thread::sleep(PAUSE);
-    report("later");
+    [ready, report()]
 }
 
-fn purge(mesh: &Mesh, label: &str) {
+fn purge(mesh: &Mesh) -> String {
     let totals = || (cpu_s(mesh.pid()), counter(mesh, "io", "wchar:") / 1e6);
     let (cpu_before_s, before_mb) = totals();
     mesh.purge(&text(&mesh.ready["tenants"][0]["zone"]));
     let (cpu_after_s, after_mb) = totals();
-    println!(
-        "    {label}: {:.1} CPU s, {:.1} MB written",
-        cpu_after_s - cpu_before_s,
-        after_mb - before_mb
-    );
+    format!("{:.1} CPU s, {:.1} MB written", cpu_after_s - cpu_before_s, after_mb - before_mb)
 }
 
 /// Reads a number from one of Linux's files about the mesh's process.

@@ -2,6 +2,8 @@
 //! by `hearth bench`. The output lists its assumptions.
 
 mod curve;
+mod limits;
+mod text;
 
 use std::path::PathBuf;
 
@@ -12,13 +14,12 @@ use serde::Serialize;
 use serde_json::Value;
 
 use self::curve::Curve;
+use self::limits::{Fit, SHARDS_PER_CORE};
 use super::range_parser;
 
 const DAY_S: f64 = 86_400.0;
 /// Default value of a zone's `log_days`.
 const LOG_DAYS: f64 = 14.0;
-/// Default value of a zone's `shards`.
-const SHARDS_MIN: f64 = 4.0;
 /// A region has at least two nodes per role, so that one can fail.
 const NODES_MIN: f64 = 2.0;
 /// The assumed limit of one shard, whose projections wait for a quorum in other regions.
@@ -29,11 +30,13 @@ const SHARD_FRAMES_PER_S: f64 = 100.0;
 const STORE_REQUESTS_PER_MESSAGE: f64 = 3.0;
 /// Store requests that every region makes for a frame: one write and one read of the fence.
 const STORE_REQUESTS_PER_FRAME: f64 = 2.0;
+/// Store requests that a shard makes each second without any messages.
+const STORE_REQUESTS_PER_SHARD: f64 = 3.0;
 
-/// Estimate the nodes, memory, disk and bandwidth that each region of a deployment needs
-#[derive(clap::Args, Debug, Serialize)]
+/// Estimate the zones, nodes, memory, disk and bandwidth that a deployment needs
+#[derive(clap::Args, Clone, Debug, Serialize)]
 #[command(after_help = "Examples:\n  hearth capacity --users 500e6 --messages-per-day 40e9\n  \
-    hearth bench throughput --json > mine.json; hearth capacity --users 1e6 --messages-per-day 5e7 --costs mine.json")]
+    hearth bench throughput --json > mine.json; hearth capacity --users 1e6 --messages-per-day 2e7 --costs mine.json")]
 pub struct Options {
     /// Total number of users in all regions
     #[arg(long, value_name = "N", value_parser = range_parser(1.0, 1e11))]
@@ -54,10 +57,28 @@ pub struct Options {
     /// of one
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u8).range(1..=64))]
     regions: u8,
-    /// Message retention in days
+    /// Days of messages that are stored
     #[arg(long, value_name = "DAYS", default_value_t = 365.0, value_parser = range_parser(1.0, 36_500.0))]
     history_days: f64,
-    /// CPU cores per node
+    /// Assume that no tenant has a retention policy
+    #[arg(long)]
+    no_retention: bool,
+    /// Messages that a full backup copies per second
+    #[arg(long, value_name = "N", default_value_t = 28_900.0, value_parser = range_parser(1.0, 1e9))]
+    backup_rate: f64,
+    /// Number of tenants
+    #[arg(long, value_name = "N", default_value_t = 1.0, value_parser = range_parser(1.0, 1e9))]
+    tenants: f64,
+    /// Stored conversations, divided by the number of users
+    #[arg(long, value_name = "X", default_value_t = 2.0, value_parser = range_parser(0.0, 1e6))]
+    conversations: f64,
+    /// Share of the messages that are in direct conversations, from 0 to 1
+    #[arg(long, value_name = "X", default_value_t = 0.5, value_parser = range_parser(0.0, 1.0))]
+    direct: f64,
+    /// The number of shards with which each zone is founded
+    #[arg(long, value_name = "N", default_value_t = 64.0, value_parser = range_parser(1.0, 1_024.0))]
+    founding_shards: f64,
+    /// CPUs per node
     #[arg(long, value_name = "N", default_value_t = 16.0, value_parser = range_parser(1.0, 1_024.0))]
     node_cpus: f64,
     /// Maximum sessions per edge (its `sessions` limit)
@@ -75,6 +96,38 @@ pub struct Options {
     #[arg(long)]
     #[serde(skip)]
     json: bool,
+    /// The number of zones that share the load and the nodes.
+    #[arg(skip = 1.0)]
+    #[serde(skip)]
+    zones: f64,
+}
+
+impl Options {
+    /// Returns the messages per second of all regions at the peak.
+    fn peak_per_s(&self) -> f64 {
+        self.messages_per_day / DAY_S * self.peak
+    }
+
+    /// Returns the number of durability classes, each of which has its own shards.
+    fn classes(&self) -> f64 {
+        if self.regions == 1 { 1.0 } else { 2.0 }
+    }
+
+    /// Returns the number of shards in the mesh for a value of each zone's `shards`.
+    fn mesh_shards(&self, shards: f64) -> f64 {
+        shards * self.zones * f64::from(self.regions) * self.classes()
+    }
+
+    /// Returns one of `parts` equal parts of the plan. Each of its zones needs a tenant.
+    fn part(&self, parts: f64, zones: f64) -> Self {
+        Self {
+            users: self.users / parts,
+            messages_per_day: self.messages_per_day / parts,
+            tenants: (self.tenants / parts).ceil().max(zones),
+            zones,
+            ..self.clone()
+        }
+    }
 }
 
 /// Unit costs per message, per delivery or per session.
@@ -104,7 +157,7 @@ fn measured() -> Costs {
     }
 }
 
-/// Requirements of one region while it also carries its share of a failed region's load.
+/// Requirements of a mesh in one region while it carries its share of a failed region's load.
 #[derive(Debug, PartialEq, Serialize)]
 struct Requirements {
     messages_per_s: f64,
@@ -129,7 +182,7 @@ struct Requirements {
 /// Prints the estimate.
 ///
 /// # Errors
-/// Fails if a `--costs` file is not the output of `hearth bench`.
+/// Fails if a `--costs` file is not the output of `hearth bench`, or no mesh can hold one zone.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let mut costs = measured();
     for file in &options.costs {
@@ -145,13 +198,14 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
             }
         }
     }
-    let requirements = estimate(options, &costs);
+    let fit = Fit::new(options, &costs)?;
+    let requirements = estimate(&fit.mesh(options), &costs);
     if options.json {
-        out::json(
-            &serde_json::json!({"region": requirements, "assumed": options, "costs": costs}),
-        )?;
+        out::json(&serde_json::json!({
+            "fit": fit, "region": requirements, "assumed": options, "costs": costs,
+        }))?;
     } else {
-        out::line(to_text(options, &costs, &requirements))?;
+        out::line(format_args!("{}", text::report(&fit, options, &costs, &requirements)))?;
     }
     Ok(())
 }
@@ -196,23 +250,24 @@ fn nodes_for(options: &Options, rate: f64, at_least: f64, cost_us: impl Fn(f64) 
 fn estimate(options: &Options, costs: &Costs) -> Requirements {
     let others = f64::from(options.regions - 1);
     let share = 1.0 / others.max(1.0);
-    let zone_per_s = options.messages_per_day / DAY_S * options.peak;
-    let messages_per_s = zone_per_s * share;
+    let mesh_per_s = options.peak_per_s();
+    let messages_per_s = mesh_per_s * share;
     let sessions = options.users * options.online * share;
     let deliveries_us = options.receivers * costs.delivery_cpu_us;
     let for_sessions = (sessions / options.edge_sessions).ceil();
     let edges = nodes_for(options, messages_per_s, for_sessions, |rate| {
         costs.edge_cpu_us.cost_us(rate) + deliveries_us
     });
+    let for_shards = (options.mesh_shards(options.founding_shards) / SHARDS_PER_CORE).ceil();
     let cores =
-        nodes_for(options, messages_per_s, NODES_MIN, |rate| costs.core_cpu_us.cost_us(rate));
+        nodes_for(options, messages_per_s, for_shards, |rate| costs.core_cpu_us.cost_us(rate));
     let edge_cpu_us = costs.edge_cpu_us.cost_us(messages_per_s / edges);
     let core_cpu_us = costs.core_cpu_us.cost_us(messages_per_s / cores);
     // A failed region's shards move with their load, so a failure does not raise a shard's rate.
     let regions = f64::from(options.regions);
-    let shards = (zone_per_s / regions / SHARD_MESSAGES_PER_S / options.utilisation).ceil();
-    let shards = shards.max(cores).max(SHARDS_MIN);
-    let frames_per_s = zone_per_s.min(regions * shards * SHARD_FRAMES_PER_S);
+    let shards = (mesh_per_s / regions / SHARD_MESSAGES_PER_S / options.utilisation).ceil();
+    let shards = (shards.max(cores) / options.zones).ceil().max(options.founding_shards);
+    let frames_per_s = mesh_per_s.min(regions * options.zones * shards * SHARD_FRAMES_PER_S);
     let stored = costs.history_bytes * options.history_days + costs.log_bytes * LOG_DAYS;
     let gbit_per_s = |bytes: f64| messages_per_s * bytes * 8.0 / 1e9;
     Requirements {
@@ -226,7 +281,8 @@ fn estimate(options: &Options, costs: &Costs) -> Requirements {
         core_cpu_us,
         shards,
         store_requests_per_s: messages_per_s * STORE_REQUESTS_PER_MESSAGE
-            + frames_per_s * STORE_REQUESTS_PER_FRAME,
+            + frames_per_s * STORE_REQUESTS_PER_FRAME
+            + options.mesh_shards(shards) / regions * STORE_REQUESTS_PER_SHARD,
         session_memory_gib: sessions * costs.session_kib / 2_f64.powi(20),
         disk_tib: options.messages_per_day * stored / 2_f64.powi(40),
         egress_gbit_per_s: gbit_per_s((options.receivers + 1.0) * costs.delivery_bytes),
@@ -236,48 +292,6 @@ fn estimate(options: &Options, costs: &Costs) -> Requirements {
     }
 }
 
-fn to_text(options: &Options, costs: &Costs, requirements: &Requirements) -> String {
-    let Options {
-        peak, online, receivers, regions, history_days, node_cpus, edge_sessions, ..
-    } = options;
-    let Requirements { edge_cpu_us, core_cpu_us, shards, store_requests_per_s, .. } = requirements;
-    let Costs { delivery_cpu_us, session_kib, .. } = costs;
-    let Costs { delivery_bytes, crossing_bytes, history_bytes, log_bytes, .. } = costs;
-    let Requirements { messages_per_s, sessions, edge_cpus, core_cpus, edges, cores, .. } =
-        requirements;
-    let Requirements { session_memory_gib, disk_tib, egress_gbit_per_s, ocean_gbit_per_s, .. } =
-        requirements;
-    let (mean, percent) = (options.messages_per_day / DAY_S, options.utilisation * 100.0);
-    let heading = match regions {
-        1 => "Requirements for a single region".into(),
-        _ => format!(
-            "Requirements for each of {regions} regions, allowing for the loss of one region"
-        ),
-    };
-    format!(
-        "{heading}:
-  load      {messages_per_s:.0} messages per second, {sessions:.0} sessions
-  edges     {edges} nodes, {edge_cpus:.1} CPUs in use
-  cores     {cores} nodes, {core_cpus:.1} CPUs in use
-  shards    {shards} per home region
-  store     {store_requests_per_s:.0} requests per second
-  memory    {session_memory_gib:.1} GiB for sessions, across all edges
-  disk      {disk_tib:.2} TiB per store replica
-  egress    {egress_gbit_per_s:.3} Gbit/s to clients
-  WAN       {ocean_gbit_per_s:.3} Gbit/s to other regions
-
-Assumptions:
-  {mean:.0} messages per second on average, {peak} times that at peak; {receivers} receivers per message, spread over all regions
-  {online} sessions per user, {edge_sessions} per edge; {node_cpus} CPUs per node at {percent:.0} % utilisation; {history_days} days of history
-  per message: {edge_cpu_us:.0} us of edge CPU, {core_cpu_us:.0} us of core CPU at each node's rate; {history_bytes:.0} bytes of history, {log_bytes:.0} of log, {crossing_bytes:.0} per cross-region transfer
-  per delivery: {delivery_cpu_us:.1} us, {delivery_bytes:.0} bytes; per session: {session_kib:.1} KiB
-  store: {STORE_REQUESTS_PER_MESSAGE} requests per message, and {STORE_REQUESTS_PER_FRAME} per frame in every region; per shard: up to {SHARD_MESSAGES_PER_S} messages and {SHARD_FRAMES_PER_S} frames per second
-
-Not included: the CPUs of database servers, core caches, reads, receipts, presence and services.
-The built-in costs were measured on a machine with two CPUs and the embedded store."
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use clap::{Args as _, FromArgMatches as _};
@@ -285,7 +299,7 @@ mod tests {
 
     use super::*;
 
-    fn options(line: &str) -> Options {
+    pub(super) fn options(line: &str) -> Options {
         let command = Options::augment_args(clap::Command::new("capacity")).no_binary_name(true);
         Options::from_arg_matches(&command.get_matches_from(line.split(' '))).unwrap()
     }
@@ -321,10 +335,12 @@ mod tests {
     #[test]
     fn messages_share_frames_only_in_busy_shards() {
         for (per_day, shards, frames) in [("864e3", 4.0, 15.0), ("1555.2e6", 10.0, 3_000.0)] {
-            let options = options(&format!("--users 1 --messages-per-day {per_day}"));
+            let options =
+                options(&format!("--users 1 --messages-per-day {per_day} --founding-shards 4"));
             let needs = estimate(&options, &measured());
-            let for_frames =
-                needs.store_requests_per_s - needs.messages_per_s * STORE_REQUESTS_PER_MESSAGE;
+            let for_frames = needs.store_requests_per_s
+                - needs.messages_per_s * STORE_REQUESTS_PER_MESSAGE
+                - 2.0 * shards * STORE_REQUESTS_PER_SHARD;
             assert_eq!((needs.shards, for_frames), (shards, frames * STORE_REQUESTS_PER_FRAME));
         }
     }

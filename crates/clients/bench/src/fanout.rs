@@ -78,7 +78,8 @@ pub(super) async fn run(
     measured
         .open(&tenant.trust, &(0..receivers).map(login).collect::<Vec<_>>(), Role::Receiver)
         .await?;
-    let bare = BareServer::start(run, target).await?;
+    let bare = BareServer::start_with(run, target, &options.control).await?;
+    bare.describe(report);
     bare.open(&mut control_sessions, senders, Role::Sender).await?;
     bare.open(&mut control_sessions, receivers, Role::Receiver).await?;
 

@@ -5,6 +5,7 @@
 //! every region send to all groups in turn, in a single open loop, so every route is measured under
 //! the same load and noise.
 
+mod cold;
 mod reads;
 
 use std::collections::BTreeMap;
@@ -12,7 +13,6 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use control_api::client::Control;
 use serde_json::json;
 use wire::{ConversationId, Durability};
 
@@ -81,6 +81,8 @@ struct Route {
 struct Times {
     /// The ack of a sender's first message since the group was created or loaded.
     first_ack: Samples,
+    /// The ack of the first message to a group that has history and was just loaded.
+    cold_ack: Samples,
     ack: Samples,
     /// Delivery times, indexed by the receiver's region.
     deliver: Vec<Samples>,
@@ -147,6 +149,10 @@ pub(super) async fn run(
     let outcome = outcome.await;
     let traffic = Traffic::per_message(target.admins.traffic().await, traffic, outcome.sent);
     let after = probe.measure(run, &mut sessions).await;
+
+    if let Err(error) = workload.send_cold(run, target, &mut sessions, &mut times, report).await {
+        report.note(format!("Cold sends were not measured: {error:#}."));
+    }
 
     report.control_spread(after.as_ref().map(|after| before.spread(after)));
     report.check("latency", &outcome);
@@ -235,30 +241,6 @@ impl Workload {
         Ok(())
     }
 
-    /// Gives each group some history, then moves it to another region and back, so that its owner
-    /// loads it from the store.
-    async fn reload(
-        &self,
-        run: &Run<'_>,
-        target: &Target,
-        sessions: &mut Sessions,
-    ) -> anyhow::Result<()> {
-        let regions = &target.tenant().regions;
-        let local = target.local.as_ref().filter(|_| regions.len() > 1);
-        let control =
-            Control::open(&local.context("--reloaded requires at least two regions")?.dir)?;
-        let (name, none) = ("sending to each group", Duration::ZERO);
-        let load =
-            Load { name, flows: &self.flows, pace: Pace::Once, warm_up: none, duration: none };
-        load.run(run, sessions, drop).await;
-        run.progress.step("moving each group to another region and back");
-        let moves = self.groups.iter().map(async |(id, home)| {
-            control.move_conversation(id, &regions[(home + 1) % regions.len()].name).await?;
-            control.move_conversation(id, &regions[*home].name).await
-        });
-        futures_util::future::try_join_all(moves).await.map(drop)
-    }
-
     /// Sends the first round of the shuffled flows, which has one message for each route.
     async fn send_first(
         &self,
@@ -340,12 +322,17 @@ fn add_summary(report: &mut Report, target: &Target, path: &Path, times: &BTreeM
         }
         add("ack", None, from, &times.ack);
         add("first send", None, from, &times.first_ack);
+        if times.cold_ack.p50().is_some() {
+            add("cold send", None, from, &times.cold_ack);
+        }
         if from == home {
             add("ack at the home", Some(home), home, &times.ack);
         }
     }
+    let has_cold_sends = rows.keys().any(|(.., what)| *what == "cold send");
     for ((tenant, durability, region, what), routes) in rows {
         let is_headline = tenant == 0
+            && !(has_cold_sends && what == "first send")
             && durability == target.tenant().strongest()
             && region.is_none_or(|home| home == 0);
         let tenant = &target.tenants[tenant];

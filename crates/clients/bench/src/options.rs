@@ -103,6 +103,17 @@ pub(super) struct BareServerOptions {
     /// Serve clients over TLS
     #[arg(long)]
     pub(super) tls: bool,
+    /// Number of log files
+    #[arg(long)]
+    pub(super) replicas: Option<u8>,
+}
+
+#[derive(clap::Args, Debug, Default)]
+pub(super) struct ControlOptions {
+    /// Make the control as durable as a mesh: it writes every message to N files, and waits until a
+    /// majority has synced it
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=9))]
+    pub(super) control_replicas: Option<u8>,
 }
 
 #[derive(clap::Args, Debug)]
@@ -205,6 +216,8 @@ pub(super) struct Throughput {
     #[arg(long, value_name = "N", default_value_t = 1e6, value_parser = range_parser(0.1, 1e6))]
     pub(super) rate_max: f64,
     #[command(flatten)]
+    pub(super) control: ControlOptions,
+    #[command(flatten)]
     common: Common,
 }
 
@@ -213,6 +226,8 @@ pub(super) struct Fanout {
     /// Number of messages in flight. Use --rate to send at a fixed rate instead
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=64))]
     pub(super) window: u16,
+    #[command(flatten)]
+    pub(super) control: ControlOptions,
     #[command(flatten)]
     common: Common,
 }

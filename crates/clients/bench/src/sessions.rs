@@ -77,16 +77,17 @@ pub struct Sessions {
     tasks: JoinSet<()>,
 }
 
-pub(super) struct Connected {
-    socket: WebSocketStream<net::Stream>,
-    pub(super) hello: Hello,
+/// A socket that has received its `hello`.
+pub struct Connected {
+    pub socket: WebSocketStream<net::Stream>,
+    pub hello: Hello,
     deferrals: u64,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Hello {
+pub struct Hello {
     pub(super) region: String,
-    resume: String,
+    pub resume: String,
 }
 
 impl Default for Sessions {
@@ -156,7 +157,10 @@ impl Sessions {
 }
 
 /// Connects and waits for `hello`. Retries if the edge responds with 503 and `Retry-After`.
-pub(super) async fn dial(trust: &Trust, login: &Login) -> anyhow::Result<Connected> {
+///
+/// # Errors
+/// See [`Sessions::open`].
+pub async fn dial(trust: &Trust, login: &Login) -> anyhow::Result<Connected> {
     let attempts = async {
         let mut deferrals = 0;
         let mut socket = loop {

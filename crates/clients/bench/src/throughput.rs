@@ -81,7 +81,8 @@ pub(super) async fn run(
     let (allowed, duration) = (tenant.max_rate(senders), run.common.duration_or(SECONDS));
     report.set_load(json!({"senders": senders, "seconds": duration.as_secs_f64(), "durability": tenant.strongest()}));
     run.progress.step("creating groups and sessions");
-    let bare = BareServer::start(run, target).await?;
+    let bare = BareServer::start_with(run, target, &options.control).await?;
+    bare.describe(report);
     let mut sides = subjects(target, &bare, senders).await?;
     let start_ms = tasks::clock::unix_ms();
 

@@ -245,6 +245,12 @@ pub struct PurgeStatus {
     /// Why a missing or damaged copy of a legal hold could not be replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold_repair_error: Option<String>,
+    /// Why old messages could not be moved to cold history, or a copy of it could not be replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cold_history_error: Option<String>,
+    /// The number of message and change rows that moved, if the zone has cold history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived_rows: Option<u64>,
 }
 
 /// A tenant's permitted regions, and its data that was found outside them.

@@ -29,7 +29,12 @@ use crate::wall_clock::WallClock;
 
 /// Maximum number of incoming channels, including loopback channels, waiting to be accepted.
 /// Further channels are reset as busy.
-pub(crate) const ACCEPT_QUEUE: usize = 256;
+///
+/// After a change of membership, every peer opens a channel for each shard at once. A core that
+/// waits for a handover takes the shard by force if its channel is reset.
+pub(crate) const ACCEPT_QUEUE: usize = 16_384;
+/// The same for service calls, and for console requests.
+pub(crate) const CALL_QUEUE: usize = 256;
 /// Maximum number of channels that this node relays concurrently. Further channels are reset as
 /// busy.
 pub(crate) const RELAYED_MAX: usize = 1024;

@@ -64,7 +64,8 @@ impl Gossip {
         let region =
             Pool::new(Scope::Region(ctx.node.region), me.clone(), &ctx.timings.region, seed);
         let wide = Pool::new(Scope::Wide, me, &ctx.timings.wide, seed.wrapping_add(1));
-        let mut gossip = Self { ctx, pools: [region, wide], membership };
+        let pools = [region, wide].map(|pool| pool.aligned_with(ctx.timings.origin));
+        let mut gossip = Self { ctx, pools, membership };
         gossip.publish();
         gossip
     }

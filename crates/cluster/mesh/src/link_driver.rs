@@ -19,9 +19,6 @@ use crate::streams;
 /// Interval between checks of a silent link, so that a peer that resumes can use its whole grace
 /// period. Also the minimum interval between reports that a link's activity has changed.
 const URGENT_INTERVAL: Duration = Duration::from_millis(25);
-/// Number of health checks between link reports to the peer. A report is also sent at the first
-/// check after a link changes.
-const CHECKS_PER_REPORT: u32 = 5;
 /// A gap of more than this many check intervals means that this node was suspended, not that the
 /// peer was silent.
 const SUSPENDED_CHECKS: u32 = 3;
@@ -62,7 +59,7 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
     let mut changes = ctx.peers.changes();
     let mut world = ctx.world.subscribe();
     let mut ticks = ctx.timings.interval(ctx.timings.health_check);
-    let mut reports = ctx.timings.interval(ctx.timings.health_check * CHECKS_PER_REPORT);
+    let mut reports = ctx.timings.heartbeats(&ctx.node, &link.peer, ctx.timings.link_report);
     let mut urgent = tokio::time::interval(URGENT_INTERVAL);
     urgent.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut activity, mut must_report) = (ctx.peers.activity.subscribe(), false);

@@ -21,7 +21,7 @@ use wire::version::{Feature, Features};
 use crate::admission::Admission;
 use crate::ca::Identity;
 use crate::channel::Channel;
-use crate::context::{ACCEPT_QUEUE, Arrival, NodeContext, RELAYED_MAX};
+use crate::context::{ACCEPT_QUEUE, Arrival, CALL_QUEUE, NodeContext, RELAYED_MAX};
 use crate::error::{OpenError, StartError};
 use crate::gossip::Gossip;
 use crate::gossip_handle::GossipHandle;
@@ -111,8 +111,8 @@ impl Mesh {
         let (gossip, events) = GossipHandle::new();
         let (membership_out, membership) = watch::channel(Arc::default());
         let (arrival_tx, arrivals) = queue::channel("mesh_accept", ACCEPT_QUEUE);
-        let (call_tx, calls) = queue::channel("mesh_accept", ACCEPT_QUEUE);
-        let (report_tx, reports) = queue::channel("mesh_accept", ACCEPT_QUEUE);
+        let (call_tx, calls) = queue::channel("mesh_accept", CALL_QUEUE);
+        let (report_tx, reports) = queue::channel("mesh_accept", CALL_QUEUE);
         let ctx = Arc::new(NodeContext {
             peers: table,
             node,
@@ -196,7 +196,7 @@ impl Mesh {
     }
 
     /// Waits for the next incoming channel and returns it with the authenticated peer and its
-    /// purpose. Returns `None` once the mesh has stopped. Cancel safe. Up to 256 channels are
+    /// purpose. Returns `None` once the mesh has stopped. Cancel safe. Up to 16,384 channels are
     /// queued, and further ones are reset as busy.
     pub async fn accept(&self) -> Option<(NodeId, Purpose, Channel)> {
         let mut arrivals = self.handle.arrivals.lock().await;

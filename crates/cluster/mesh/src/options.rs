@@ -87,9 +87,10 @@ pub struct Timings {
     pub wide: PoolTimings,
     /// Interval between keep-alive packets on an idle link.
     pub keep_alive: Duration,
-    /// Interval between checks for silent links and nodes. Must be below 800 ms, or the link
-    /// reports that accompany every fifth check expire.
+    /// Interval between checks for silent links and nodes.
     pub health_check: Duration,
+    /// Interval between reports of unchanged links to each peer. Reports expire after 4 s.
+    pub link_report: Duration,
     /// Silence after which a link is unhealthy, so that new channels prefer another route. Must be
     /// more than twice `keep_alive`.
     pub link_silent: Duration,
@@ -134,6 +135,16 @@ impl Timings {
         interval
     }
 
+    /// Like [`Timings::interval`], for periodic frames on a link. The timers of its two ends are one
+    /// keep-alive interval apart, so that their frames replace keep-alives instead of adding packets.
+    /// That works best if `period` is an even multiple of that interval.
+    #[must_use]
+    pub fn heartbeats(&self, from: &NodeId, to: &NodeId, period: Duration) -> Interval {
+        let lead = if from < to { self.keep_alive } else { Duration::ZERO };
+        let origin = self.origin.and_then(|origin| origin.checked_sub(lead));
+        Self { origin, ..self.clone() }.interval(period)
+    }
+
     /// Returns timings that use little CPU and detect failures slowly, for a mesh in which no node
     /// can take over from another.
     #[must_use]
@@ -150,6 +161,7 @@ impl Timings {
             wide: pool,
             keep_alive: Duration::from_secs(2),
             health_check: Duration::from_millis(750),
+            link_report: Duration::from_millis(3750),
             link_silent: Duration::from_secs(6),
             link_idle: Duration::from_secs(10),
             ..defaults
@@ -175,6 +187,7 @@ impl Default for Timings {
             },
             keep_alive: ms(300),
             health_check: ms(200),
+            link_report: ms(1200),
             link_silent: ms(750),
             silence_grace: ms(400),
             link_idle: ms(3000),

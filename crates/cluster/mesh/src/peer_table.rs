@@ -21,7 +21,7 @@ use crate::routes::{Detour, RelayCandidate, detours};
 const REPORT_AGE_MAX: Duration = Duration::from_secs(4);
 /// Maximum number of known nodes. Further nodes are ignored. A mesh has hundreds of nodes, so this
 /// only guards against flooding.
-const NODES_MAX: usize = 4096;
+pub const NODES_MAX: usize = 4096;
 
 /// The peers of one node.
 pub(crate) struct PeerTable {

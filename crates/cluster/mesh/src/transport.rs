@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use quinn::congestion::CubicConfig;
 use quinn::{
-    ConnectionId, ConnectionIdGenerator, EndpointConfig, IdleTimeout, MtuDiscoveryConfig,
-    ServerConfig, TransportConfig, VarInt,
+    AckFrequencyConfig, ConnectionId, ConnectionIdGenerator, EndpointConfig, IdleTimeout,
+    MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
 };
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -45,6 +45,11 @@ const INITIAL_RTT: Duration = Duration::from_millis(100);
 /// several round trips to the pause.
 const INITIAL_WINDOW_BYTES: u64 = 256 * 1024;
 
+/// Number of packets that a peer may leave unacknowledged for up to 25 ms. With QUIC's default of
+/// one, a third of the packets on a link with small frames are acknowledgements. A higher number
+/// would slow down a link whose congestion window has shrunk.
+const UNACKNOWLEDGED_PACKETS: VarInt = VarInt::from_u32(3);
+
 /// The accepting end of a link sends its keep-alives this much earlier. With equal intervals, both
 /// ends of a short link would send one, although its acknowledgement serves the same purpose.
 const KEEP_ALIVE_LEAD: Duration = Duration::from_millis(10);
@@ -55,7 +60,11 @@ pub(crate) fn transport(timings: &Timings) -> Arc<TransportConfig> {
     let idle = IdleTimeout::try_from(timings.link_idle).unwrap_or_else(|_| VarInt::MAX.into());
     let mut congestion = CubicConfig::default();
     congestion.initial_window(INITIAL_WINDOW_BYTES);
+    let mut acks = AckFrequencyConfig::default();
+    // As in RFC 9000, a gap is acknowledged at once.
+    acks.ack_eliciting_threshold(UNACKNOWLEDGED_PACKETS).reordering_threshold(VarInt::from_u32(1));
     config
+        .ack_frequency_config(Some(acks))
         .congestion_controller_factory(Arc::new(congestion))
         .max_idle_timeout(Some(idle))
         .keep_alive_interval(Some(timings.keep_alive))

@@ -389,6 +389,7 @@ async fn receive(receiver: &mut Receiver) -> Received {
             FromOwner::Moved { rid: None, .. }
             | FromOwner::Feed { .. }
             | FromOwner::Lagged { .. }
+            | FromOwner::Provisional { .. }
             | FromOwner::Signal(_)
             | FromOwner::Unsupported { .. }
             | FromOwner::Unknown(_),

@@ -8,6 +8,7 @@
 //! | [`pending`] | ordered queue of outstanding requests, matched by id and resent on the next stream; no I/O |
 //! | [`client`] | the client used by cores, which resends commands until they receive a response |
 //! | [`parts`] | lookups and scans in a table or a directory that may have split |
+//! | [`table_copy`] | a copy of a table that is refreshed with its changes |
 //! | [`calls`] | finds a node that runs a service and calls it |
 //!
 //! An edge has its own driver on top of the first three modules, because its streams also carry the
@@ -24,6 +25,7 @@ pub mod connect;
 pub mod owner_view;
 pub mod parts;
 pub mod pending;
+pub mod table_copy;
 
 pub use client::{Request, Response, ShardClient, system_actor};
 pub use owner_view::OwnerView;

@@ -255,6 +255,13 @@ impl<T> Pending<T> {
         Some(self.entries.get(self.index(rid)?)?.conversation)
     }
 
+    /// Returns the id, conversation and recipient of each outstanding request, in send order.
+    pub fn outstanding(&self) -> impl Iterator<Item = (u64, ConversationId, &T)> {
+        let numbered = (self.first..).zip(&self.entries);
+        numbered
+            .filter_map(|(number, it)| Some((number * 2, it.conversation, it.recipient.as_ref()?)))
+    }
+
     /// Completes the request with this id and returns its recipient, if the request was still
     /// outstanding.
     pub fn complete(&mut self, rid: u64) -> Option<T> {

@@ -3,7 +3,9 @@
 //! Each conversation keeps the results of its sends for 30 days. The most recent are cached in
 //! memory, and all of them are in the store's projection.
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+mod preload;
+
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +15,9 @@ use wire::limits::DEDUPE_MS;
 use wire::message::Message;
 use wire::{ClientMsgId, Epoch, Position, UserId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use self::preload::Unread;
+pub use self::preload::{Preload, PreloadedPage};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DedupeEntry {
@@ -116,19 +121,13 @@ pub fn fingerprint_of_removal(seq: u64, emoji: &str, of: &Reactors) -> u64 {
 /// Number of recent sends per conversation whose results are cached in memory.
 pub const DEDUPE_RECENT: usize = 512;
 /// Maximum number of send hashes kept per conversation (8 bytes each, plus table overhead). When
-/// the set is full, only the recent sends are kept and senders must be preloaded again.
-pub const DEDUPE_KNOWN: usize = 65_536;
-/// Maximum number of sends preloaded per sender. For a sender with more, every send requires a
-/// store lookup.
-pub const PRELOAD_SENDS: usize = 4_096;
-/// Maximum number of sends preloaded across all senders, where each sender counts as one extra.
-/// This ensures that preloading alone never fills the set of hashes.
-const PRELOADED_MAX: usize = DEDUPE_KNOWN / 2;
+/// the set is full, only the recent sends are kept and the others must be preloaded again.
+pub const DEDUPE_KNOWN: usize = 448 * 1_024;
 
 /// The in-memory deduplication cache: the results of the most recent sends, and hashes of earlier
 /// ones.
 ///
-/// If the hashes for a sender are complete, a send that is not among them is certainly new and
+/// If the hashes are complete, a send that is not among them is certainly new and
 /// needs no store lookup. A hash collision costs only one extra lookup.
 #[derive(Clone, Debug)]
 pub struct Dedupe {
@@ -138,28 +137,8 @@ pub struct Dedupe {
     order: VecDeque<u64>,
     /// Key hashes of known sends. Always includes those in `recent`.
     known: HashSet<u64, IdentityHash>,
-    /// `None` while `known` is complete for all senders.
-    preloaded: Option<Preloaded>,
-}
-
-/// The senders whose earlier sends were read from the store.
-#[derive(Clone, Debug, Default)]
-struct Preloaded {
-    /// For each sender, whether all of their sends are in `known`.
-    senders: BTreeMap<UserId, bool>,
-    /// Number of preloaded entries, up to [`PRELOADED_MAX`].
-    count: usize,
-    /// Number of times `known` has overflowed.
-    generation: u64,
-}
-
-/// A request to read a sender's `client_msg_id`s from the store.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Preload {
-    pub sender: UserId,
-    /// Maximum number of ids to read.
-    pub limit: usize,
-    generation: u64,
+    /// `None` while `known` covers every change.
+    unread: Option<Unread>,
 }
 
 impl Dedupe {
@@ -167,48 +146,26 @@ impl Dedupe {
     #[must_use]
     pub fn complete() -> Self {
         let (recent, known) = (HashMap::default(), HashSet::default());
-        Self { recent, order: VecDeque::new(), known, preloaded: None }
+        Self { recent, order: VecDeque::new(), known, unread: None }
     }
 
-    /// Creates the cache for a conversation whose earlier sends are only in the store.
+    /// Creates the cache for a conversation whose changes up to `head_ver` are only in the store.
     #[must_use]
-    pub fn partial() -> Self {
-        Self { preloaded: Some(Preloaded::default()), ..Self::complete() }
+    pub fn partial(head_ver: u64) -> Self {
+        Self { unread: Some(Unread::up_to(head_ver)), ..Self::complete() }
     }
 
-    /// Returns whether this sender has certainly never used this id, so that no store lookup is
-    /// needed.
+    /// Returns whether this sender has certainly not used this id within the deduplication window,
+    /// so that no store lookup is needed.
     #[must_use]
     pub fn is_surely_new(&self, sender: &UserId, client_msg_id: &ClientMsgId) -> bool {
-        let is_complete = |preloaded: &Preloaded| preloaded.senders.get(sender) == Some(&true);
-        self.preloaded.as_ref().is_none_or(is_complete)
+        self.unread.is_none_or(|unread| unread.has_expired)
             && !self.known.contains(&key_hash(sender, client_msg_id))
     }
 
-    /// Returns the read that would make further store lookups for this sender unnecessary, if any.
-    /// Call this only while every send missing from the store is among the last [`DEDUPE_RECENT`]
-    /// sends.
-    #[must_use]
-    pub fn wants_preload(&self, sender: &UserId) -> Option<Preload> {
-        let Preloaded { senders, count, generation } = self.preloaded.as_ref()?;
-        let limit = PRELOADED_MAX.saturating_sub(*count).min(PRELOAD_SENDS);
-        let preload = || Preload { sender: sender.clone(), limit, generation: *generation };
-        (limit > 0 && !senders.contains_key(sender)).then(preload)
-    }
-
-    /// Records the result of a preload. `sent` is `None` if the sender has more sends than the
-    /// limit.
-    pub fn preload(&mut self, request: Preload, sent: Option<&[ClientMsgId]>) {
-        // If the generation changed, sends made during the read may have been evicted.
-        let Some(preloaded) =
-            self.preloaded.as_mut().filter(|it| it.generation == request.generation)
-        else {
-            return;
-        };
-        let ids = sent.unwrap_or_default();
-        self.known.extend(ids.iter().map(|id| key_hash(&request.sender, id)));
-        preloaded.count += 1 + ids.len();
-        preloaded.senders.insert(request.sender, sent.is_some());
+    /// Like [`Dedupe::is_surely_new`], regardless of the window.
+    pub(crate) fn was_never_used(&self, sender: &UserId, client_msg_id: &ClientMsgId) -> bool {
+        self.unread.is_none() && self.is_surely_new(sender, client_msg_id)
     }
 
     /// Returns an upper estimate of the memory used, in bytes.
@@ -217,12 +174,10 @@ impl Dedupe {
         // Heap space for ids that are too long to be stored inline.
         const ID_HEAP_BYTES: usize = 96;
         let recent = size_of::<(u64, (UserId, ClientMsgId, DedupeEntry))>() + 1;
-        let senders = self.preloaded.as_ref().map_or(0, |preloaded| preloaded.senders.len());
         self.recent.capacity() * recent
             + self.recent.len() * ID_HEAP_BYTES
             + self.order.capacity() * size_of::<u64>()
             + self.known.capacity() * (size_of::<u64>() + 1) * 8 / 7
-            + senders * (2 * size_of::<(UserId, bool)>() + ID_HEAP_BYTES)
     }
 
     /// Returns the result of this send if it is cached.
@@ -257,9 +212,7 @@ impl Dedupe {
     pub fn insert(&mut self, sender: &UserId, client_msg_id: &ClientMsgId, entry: DedupeEntry) {
         let hash = key_hash(sender, client_msg_id);
         if self.known.len() >= DEDUPE_KNOWN {
-            self.known = self.order.iter().copied().collect();
-            let generation = self.preloaded.as_ref().map_or(0, |it| it.generation) + 1;
-            self.preloaded = Some(Preloaded { generation, ..Preloaded::default() });
+            self.forget_hashes(entry.ver);
         }
         self.known.insert(hash);
         // Cloning an id copies inline text or increments a reference count. It does not allocate.
@@ -340,58 +293,15 @@ mod tests {
     #[test]
     fn a_partial_or_overflowed_cache_treats_no_send_as_new() {
         let (sender, id) = send_key(999_999);
-        assert!(!Dedupe::partial().is_surely_new(&sender, &id));
+        assert!(!Dedupe::partial(1).is_surely_new(&sender, &id));
         let mut dedupe = Dedupe::complete();
-        for n in 0..=DEDUPE_KNOWN {
+        dedupe.known.extend((0..DEDUPE_KNOWN - DEDUPE_RECENT).map(|n| xxh3_64(&n.to_le_bytes())));
+        for n in 0..=DEDUPE_RECENT {
             let (sender, id) = send_key(n);
             dedupe.insert(&sender, &id, entry(1));
         }
         assert!(!dedupe.is_surely_new(&sender, &id));
         assert!(dedupe.recent.len() <= DEDUPE_RECENT && dedupe.order.len() <= DEDUPE_RECENT);
-    }
-
-    #[test]
-    fn a_preload_covers_sends_made_before_and_during_the_read() {
-        let mut dedupe = Dedupe::partial();
-        let ((ann, before), (_, during), (_, new)) = (send_key(0), send_key(3), send_key(6));
-        let request = dedupe.wants_preload(&ann).unwrap();
-        dedupe.insert(&ann, &during, entry(2));
-        dedupe.preload(request, Some(std::slice::from_ref(&before)));
-        assert!(dedupe.is_surely_new(&ann, &new));
-        assert!(!dedupe.is_surely_new(&ann, &before) && !dedupe.is_surely_new(&ann, &during));
-        let (bob, id) = send_key(1);
-        assert!(!dedupe.is_surely_new(&bob, &id), "another sender");
-        dedupe.preload(dedupe.wants_preload(&bob).unwrap(), None);
-        assert!(!dedupe.is_surely_new(&bob, &id), "the sender exceeds the preload limit");
-        assert_eq!((dedupe.wants_preload(&ann), dedupe.wants_preload(&bob)), (None, None));
-    }
-
-    #[test]
-    fn a_preload_started_before_an_overflow_is_ignored() {
-        let mut dedupe = Dedupe::partial();
-        let (ann, first) = send_key(0);
-        let stale = dedupe.wants_preload(&ann).unwrap();
-        for n in 0..=DEDUPE_KNOWN {
-            let (sender, id) = send_key(n);
-            dedupe.insert(&sender, &id, entry(1));
-        }
-        dedupe.preload(stale, Some(&[]));
-        assert!(!dedupe.is_surely_new(&ann, &first));
-        dedupe.preload(dedupe.wants_preload(&ann).unwrap(), Some(&[]));
-        let (_, unprojected) = send_key(DEDUPE_KNOWN - 1);
-        assert!(!dedupe.is_surely_new(&ann, &unprojected), "recent sends are still known");
-    }
-
-    #[test]
-    fn the_total_size_of_preloads_is_bounded() {
-        let mut dedupe = Dedupe::partial();
-        let senders = (0..).map(|n| UserId::new(format!("u{n}")).unwrap());
-        for sender in senders {
-            let Some(request) = dedupe.wants_preload(&sender) else { break };
-            let sent: Vec<_> = (0..request.limit).map(|n| send_key(n).1).collect();
-            dedupe.preload(request, Some(&sent));
-        }
-        assert!(dedupe.known.len() <= PRELOADED_MAX);
     }
 
     #[test]

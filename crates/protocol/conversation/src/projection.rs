@@ -16,6 +16,7 @@
 
 mod activity;
 mod change;
+mod cold;
 mod consent;
 mod dedupe;
 mod facts;
@@ -74,6 +75,7 @@ pub use self::activity::ActivityRow;
 pub use self::change::{
     ChangeContent, ChangeEntry, ChangeRow, Content, with_messages, with_unexpired_messages,
 };
+pub use self::cold::{ColdObjectRow, ColdState};
 pub use self::consent::ConsentRow;
 pub use self::dedupe::DedupeRow;
 pub use self::facts::FactsRow;

@@ -45,6 +45,9 @@ pub use queries::RowQuery;
 /// Maximum number of changes per step, and of rows per range query.
 pub const PAGE_ROWS: usize = 512;
 
+/// The name of a zone's own table. It lists nodes and tables, and has no content of any tenant.
+pub const ZONE_TABLE: &str = "zone";
+
 /// One step of a scrub, for a conversation with the given heads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scrub {
@@ -331,4 +334,33 @@ pub fn superseded_after(change: &Change) -> Option<u64> {
         | Event::Unknown(_) => None,
     };
     first_ver.map(|ver| ver.saturating_sub(1))
+}
+
+/// Returns whether a change only adds data. Its frame and the rows that it replaces then contain
+/// nothing that the rows of the changes do not, so it gives a purge nothing to remove.
+#[must_use]
+pub fn hides_nothing(change: &Change) -> bool {
+    match &change.event {
+        Event::User(UserEvent::Joined(_)) => true,
+        Event::Table(TableEvent::Stored(stored)) if stored.table == ZONE_TABLE => true,
+        Event::Created(_)
+        | Event::Message(_)
+        | Event::MembersChanged(_)
+        | Event::Reacted(_)
+        | Event::SettingsChanged(_)
+        | Event::Pinned(_)
+        | Event::InvitesChanged(_)
+        | Event::Followed(_)
+        | Event::Blocked(_)
+        | Event::User(_)
+        | Event::Table(_) => superseded_after(change).is_none(),
+        Event::Revised(_)
+        | Event::Scrubbed(_)
+        | Event::Closed(_)
+        | Event::Expired(_)
+        | Event::Mls(_)
+        | Event::MovedOut(_)
+        | Event::MovedIn(_)
+        | Event::Unknown(_) => false,
+    }
 }

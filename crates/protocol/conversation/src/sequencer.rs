@@ -241,7 +241,7 @@ impl Conversation {
         let head_seq = rows.last_message.map_or(0, |last| last.seq);
         // Without messages or commits, the store has no dedupe rows, so the cache is complete.
         let is_empty = head_seq == 0 && rows.mls_group.is_none();
-        let dedupe = if is_empty { Dedupe::complete() } else { Dedupe::partial() };
+        let dedupe = if is_empty { Dedupe::complete() } else { Dedupe::partial(head.head_ver) };
         let mut inbox = Inbox::load(rows.inbox, &rows.activity, &rows.configured, &rows.consents);
         inbox.notify = rows.profile.as_ref().map(|row| row.settings.notify).unwrap_or_default();
         rows.threads.iter().for_each(|row| inbox.put_thread(row.index, row.state));

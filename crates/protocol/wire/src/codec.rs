@@ -25,6 +25,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// Flag for a kind that a reader may ignore if it does not recognize it.
 pub const SKIPPABLE: u8 = 1;
 
+/// Initial size of the temporary buffer for a nested value. Most messages fit.
+pub const SCRATCH_BYTES: usize = 512;
+
 /// A decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
@@ -295,7 +298,7 @@ macro_rules! record {
             }
             impl serde::Serialize for $type {
                 fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                    let mut fields = Vec::with_capacity(128);
+                    let mut fields = Vec::with_capacity($crate::codec::SCRATCH_BYTES);
                     $crate::codec::Record::write_fields(self, &mut fields);
                     to.serialize_bytes(&fields)
                 }
@@ -378,7 +381,7 @@ pub(crate) fn serialize_numbered<T: Numbered, S: Serializer>(
     value: &T,
     to: S,
 ) -> Result<S::Ok, S::Error> {
-    let mut fields = Vec::with_capacity(128);
+    let mut fields = Vec::with_capacity(SCRATCH_BYTES);
     let Head { kind, flags } = value.pack(&mut fields);
     (kind, flags, AsBytes(&fields)).serialize(to)
 }
@@ -390,7 +393,8 @@ pub(crate) fn deserialize_numbered<'de, T: Numbered, D: Deserializer<'de>>(
     T::read(Head { kind, flags }, fields).map_err(de::Error::custom)
 }
 
-struct AsBytes<'a>(&'a [u8]);
+/// Encodes like a slice of `u8`, but with one copy instead of a call for each byte.
+pub(crate) struct AsBytes<'a>(pub(crate) &'a [u8]);
 
 impl Serialize for AsBytes<'_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

@@ -93,7 +93,7 @@ fn opaque(text: &str) -> Result<(), &'static str> {
     if text.len() > limits::NAME_BYTES {
         return Err("longer than 128 bytes");
     }
-    if text.chars().any(is_unprintable) {
+    if !text.bytes().all(|byte| byte.is_ascii_graphic()) && text.chars().any(is_unprintable) {
         return Err("contains a control character, bidirectional control or noncharacter");
     }
     Ok(())

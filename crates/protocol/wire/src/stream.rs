@@ -6,6 +6,7 @@
 //! | shard | [`ToOwner`]: commands, queries, watches | [`FromOwner`]: replies and the feed |
 //! | feed, to or from a relay | [`ToOwner`]: watches | [`FromOwner`]: the feed |
 //! | votes, between cores | [`ToVoter`] | [`FromVoter`] |
+//! | commits, from an edge to a voter | [`CommitFrame::Await`] | [`CommitFrame::Committed`] |
 //! | control | [`NodeRequest`] | [`NodeReply`] |
 //! | presence, between edges | [`ToPresenceHub`] | [`FromPresenceHub`] |
 //! | replica | [`ToReplica`]: queries of region-local data | [`FromOwner`]: the reply, or [`Announcement`]s |
@@ -37,7 +38,7 @@ pub use presence::{
 pub use replica::{AnnouncedHead, Announcement, AsOf, ToReplica};
 pub use service::CallFrame;
 pub use to_owner::ToOwner;
-pub use voter::{FromVoter, Promise, ToVoter, Vote, VoteRequest};
+pub use voter::{CommitFrame, FromVoter, Promise, ToVoter, Vote, VoteRequest};
 
 /// The kind of `Unsupported` in every direction.
 const UNSUPPORTED: u16 = 0;

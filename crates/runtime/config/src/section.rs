@@ -131,9 +131,19 @@ impl Table<'_> {
     /// Reads the table as `T` and rejects keys that `T` does not declare.
     #[must_use]
     pub fn read<T: Section>(&self) -> Option<T> {
-        self.reject_unknown(&leaves(T::FIELDS).iter().map(|field| field.key).collect::<Vec<_>>());
+        if !self.keys().all(|key| declares(T::FIELDS, key)) {
+            self.reject_unknown(
+                &leaves(T::FIELDS).iter().map(|field| field.key).collect::<Vec<_>>(),
+            );
+        }
         T::read(self)
     }
+}
+
+fn declares(fields: &[Field], key: &str) -> bool {
+    fields.iter().any(|field| {
+        if let Kind::Inline(inner) = field.kind { declares(inner, key) } else { field.key == key }
+    })
 }
 
 impl Kind {

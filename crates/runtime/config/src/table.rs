@@ -2,7 +2,10 @@
 
 use std::ops::{Deref, Range};
 
-use serde::de::value::{Error as ValueError, I64Deserializer, StrDeserializer, UnitDeserializer};
+use serde::de::value::{
+    BoolDeserializer, Error as ValueError, I64Deserializer, SeqDeserializer, StrDeserializer,
+    UnitDeserializer,
+};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
@@ -176,13 +179,8 @@ impl<'a> Table<'a> {
         let Kind::Default(toml) = field.kind else {
             return T::deserialize(UnitDeserializer::<ValueError>::new()).ok();
         };
-        // Most defaults are numbers, and the TOML parser would dominate the time for a large world.
-        if let Ok(number) = toml.parse()
-            && let Ok(default) = T::deserialize(I64Deserializer::<ValueError>::new(number))
-        {
-            return Some(default);
-        }
-        let default = ValueDeserializer::parse(toml).and_then(T::deserialize);
+        let default = plain_value(toml)
+            .map_or_else(|| ValueDeserializer::parse(toml).and_then(T::deserialize), Ok);
         Some(default.expect("a declared default has the type of its field"))
     }
 
@@ -270,6 +268,23 @@ impl<'a> Table<'a> {
     pub fn location(&self) -> String {
         if self.path.is_empty() { String::new() } else { format!(" in {}", self.header()) }
     }
+}
+
+/// Reads the usual kinds of default without the TOML parser, which would dominate the time for a
+/// world with many tenants.
+fn plain_value<T: DeserializeOwned>(toml: &str) -> Option<T> {
+    let value: Result<T, ValueError> = if let Ok(number) = toml.parse() {
+        T::deserialize(I64Deserializer::new(number))
+    } else if let Ok(flag) = toml.parse() {
+        T::deserialize(BoolDeserializer::new(flag))
+    } else if toml == "[]" {
+        T::deserialize(SeqDeserializer::new(std::iter::empty::<()>()))
+    } else {
+        let text =
+            toml.strip_prefix('"')?.strip_suffix('"').filter(|it| !it.contains(['"', '\\']))?;
+        T::deserialize(StrDeserializer::new(text))
+    };
+    value.ok()
 }
 
 fn example_hint(field: &Field) -> String {

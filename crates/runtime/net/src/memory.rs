@@ -1,4 +1,4 @@
-//! An in-memory UDP network for tests that run on tokio's paused clock.
+//! An in-memory network for tests that run on tokio's paused clock.
 //!
 //! A paused clock advances whenever every task is idle, so it would skip past datagrams that are
 //! still inside the kernel. Here a datagram in flight is a timer, which the clock does wait for.
@@ -12,9 +12,11 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep};
 
 use crate::conditions::{Conditions, Delivery, Gate};
+use crate::tcp::VirtualListener;
 use crate::{Listener, Net, Stream, Udp, VirtualUdp};
 
 /// The minimum latency. Without it, two nodes that keep answering each other would stop the clock.
@@ -23,7 +25,13 @@ const LATENCY_MIN: Duration = Duration::from_millis(1);
 /// The receive queue of every socket in this process.
 static INBOXES: Mutex<BTreeMap<SocketAddr, Inbox>> = Mutex::new(BTreeMap::new());
 
-/// Creates the in-memory UDP sockets of one region. TCP and name lookups are not supported.
+/// The accept queue of every listener in this process.
+static LISTENERS: Mutex<BTreeMap<SocketAddr, mpsc::Sender<Stream>>> = Mutex::new(BTreeMap::new());
+const BACKLOG: usize = 128;
+const STREAM_BUFFER_BYTES: usize = 64 * 1024;
+
+/// Creates the in-memory sockets of one region. TCP has no latency or faults, and name lookups
+/// are not supported.
 #[derive(Clone, Debug)]
 pub struct MemoryNet {
     conditions: Conditions,
@@ -35,6 +43,12 @@ impl MemoryNet {
     #[must_use]
     pub fn new(conditions: Conditions, region: u16) -> Self {
         Self { conditions, region }
+    }
+
+    /// Returns the number of datagrams that have been sent to a socket.
+    #[must_use]
+    pub fn datagrams_to(address: SocketAddr) -> u64 {
+        INBOXES.lock().get(&address).map_or(0, |inbox| inbox.count)
     }
 }
 
@@ -56,16 +70,38 @@ impl Net for MemoryNet {
         Ok(Udp::Virtual(Box::new(Socket { address: bind, gate })))
     }
 
-    async fn listen(&self, _: SocketAddr) -> io::Result<Listener> {
-        Err(io::ErrorKind::Unsupported.into())
+    async fn listen(&self, address: SocketAddr) -> io::Result<Listener> {
+        let (sender, backlog) = mpsc::channel(BACKLOG);
+        LISTENERS.lock().insert(address, sender);
+        Ok(Listener::virtual_listener(Acceptor { address, backlog }))
     }
 
-    async fn connect(&self, _: SocketAddr) -> io::Result<Stream> {
-        Err(io::ErrorKind::Unsupported.into())
+    async fn connect(&self, to: SocketAddr) -> io::Result<Stream> {
+        let (near, far) = tokio::io::duplex(STREAM_BUFFER_BYTES);
+        let queued = LISTENERS.lock().get(&to).and_then(|it| it.try_send(Stream::boxed(far)).ok());
+        queued.ok_or(io::ErrorKind::ConnectionRefused)?;
+        Ok(Stream::boxed(near))
     }
 
     async fn lookup(&self, _: &str, _: u16) -> io::Result<Vec<SocketAddr>> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+struct Acceptor {
+    address: SocketAddr,
+    backlog: mpsc::Receiver<Stream>,
+}
+
+#[async_trait::async_trait]
+impl VirtualListener for Acceptor {
+    async fn accept(&mut self) -> io::Result<(Stream, SocketAddr)> {
+        let stream = self.backlog.recv().await.ok_or(io::ErrorKind::AddrInUse)?;
+        Ok((stream, (Ipv4Addr::LOCALHOST, 0).into()))
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.address)
     }
 }
 

@@ -28,6 +28,11 @@ const ATTEMPTS_MAX: u32 = 5;
 /// A chain is extended for at most this long, which bounds the log that a restore replays.
 const CHAIN_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
+/// The backup may lack both a row and the object to which it has moved. Another attempt can succeed.
+#[derive(Debug, thiserror::Error)]
+#[error("a purge has changed the zone's cold history during the backup")]
+struct ColdHistoryChanged;
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CreateOptions {
     /// See [`new_id`]. The zones of one command share it.
@@ -96,20 +101,22 @@ pub async fn create(
         Some(_) => None,
         None => Box::pin(owner::left_behind(zone, repository, identity)).await?,
     };
-    let mut attempts = 1;
+    let (mut attempts, mut pauses_purges) = (1, false);
     let backup = loop {
         let attempt =
             Attempt { zone, repository, identity, id: &options.id, parent: parent.as_ref() };
-        let error = match Box::pin(attempt.run(options, settings)).await {
+        let error = match Box::pin(attempt.run_pausing(pauses_purges, options, settings)).await {
             Ok(backup) => break backup,
             Err(error) => error,
         };
         // If this fails too, pruning removes the segments.
         let is_discarded =
             Box::pin(discard(repository, &options.id, &error)).await.unwrap_or(false);
-        if !is_discarded || !error.is::<LogChanged>() || attempts == ATTEMPTS_MAX {
+        let has_changed = error.is::<LogChanged>() || error.is::<ColdHistoryChanged>();
+        if !is_discarded || !has_changed || attempts == ATTEMPTS_MAX {
             return Err(error);
         }
+        pauses_purges |= error.is::<ColdHistoryChanged>();
         (parent, attempts) = (None, attempts + 1);
     };
     repository.put(LATEST, options.id.clone().into()).await?;
@@ -202,6 +209,7 @@ async fn find_parent(
     let age = Duration::from_millis(clock::unix_ms().saturating_sub(newest.manifest().base_ms));
     let is_usable = age < CHAIN_AGE_MAX.min(zone.zone.backups_kept / 2)
         && newest.chain.len() < CHAIN_LENGTH_MAX
+        && newest.manifest().cold_revision == zone.cold_revision().await?
         && status::is_source_of(zone, &newest).await?;
     Ok(is_usable.then_some(newest))
 }
@@ -215,11 +223,30 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
+    /// With `pauses_purges`, cold history stays unchanged during the attempt.
+    async fn run_pausing(
+        &self,
+        pauses_purges: bool,
+        options: &CreateOptions,
+        settings: &Settings,
+    ) -> anyhow::Result<Backup> {
+        let revision = compliance::cold::revision(&self.zone.raw, &self.zone.zone);
+        tokio::select! {
+            biased;
+            never = revision.hold(), if pauses_purges => match never {},
+            result = Box::pin(self.run(options, settings)) => result,
+        }
+    }
+
     async fn run(&self, options: &CreateOptions, settings: &Settings) -> anyhow::Result<Backup> {
         let &Self { zone, repository, identity, id, parent } = self;
         let unlocked = zone.unlocked().await?;
         let mut manifest = Manifest {
             era: zone.era().await?,
+            cold_revision: match parent {
+                Some(parent) => parent.manifest().cold_revision,
+                None => zone.cold_revision().await?,
+            },
             directory: options.directory.clone(),
             id: id.to_owned(),
             zone: zone.zone.name.clone(),
@@ -268,6 +295,7 @@ impl Attempt<'_> {
             // A file that was deleted just after that cut is not part of a later one.
             cut = Box::pin(self.cut(&unlocked, &mut files, &mut inventory)).await?;
         }
+        ensure!(zone.cold_revision().await? == manifest.cold_revision, ColdHistoryChanged);
         let (created_ms, cuts) = cut;
         files.finish(&inventory, &mut manifest).await?;
         manifest.inventory = inventory.finish().await?;

@@ -14,9 +14,8 @@ use std::time::Duration;
 use anyhow::bail;
 use conversation::log::{LogFrame, LogRow};
 use conversation::shard::{Lease, Starts};
-use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use store::votes::{PROMISE_ROWS_MAX, in_region};
+use store::votes::{in_region, read_voted};
 use store::{Mark, Store, StoreError};
 use tasks::clock;
 use wire::change::{Change, Event, UserEvent};
@@ -227,8 +226,7 @@ impl ShardCut {
         Ok(rows)
     }
 
-    /// Returns the contiguous frames that a majority of the voters has from a slot on. A fast
-    /// takeover projects a frame once it has its votes (T5), even if the zone's quorum lacks it.
+    /// Returns the contiguous frames that a majority of the voters has from a slot on (V8).
     async fn read_voted(
         &mut self,
         store: &Arc<dyn Store>,
@@ -236,20 +234,9 @@ impl ShardCut {
     ) -> Result<Vec<LogRow>, StoreError> {
         let Some(voters) = self.lease.voters() else { return Ok(Vec::new()) };
         let shard = self.shard;
-        let read = |region: RegionId| async move {
-            let replica = in_region(&**store, region);
-            (region, retry(|| replica.read_log(shard, from, PROMISE_ROWS_MAX)).await)
-        };
-        let mut pending: FuturesUnordered<_> = voters.regions().map(read).collect();
-        let (mut needed, mut rows) = (voters.majority(), BTreeMap::new());
-        while needed > 0
-            && let Some((region, page)) = pending.next().await
-        {
-            if page.is_err() && pending.len() >= needed {
-                continue;
-            }
-            needed -= 1;
-            for row in page? {
+        let mut rows = BTreeMap::new();
+        for (region, page) in retry(|| read_voted(&**store, shard, voters, from)).await? {
+            for row in page {
                 if self.lease.starts.owns(row.at) {
                     self.voted.insert(row.at.slot, region);
                     rows.insert(row.at.slot, row);
@@ -285,7 +272,7 @@ impl ShardCut {
         loop {
             let (mut rows, has_more) =
                 read_page(&*replica, shard, &self.lease.starts, next).await?;
-            if !has_more && pass == Pass::All {
+            if !has_more && pass != Pass::OnlyCauses {
                 let from = rows.last().map_or(next, |row| row.at.slot.next());
                 rows.extend(self.read_voted(store, from).await?);
             }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use compliance::inventory::Item as Kept;
 use conversation::log::LogFrame;
+use data_encoding::HEXLOWER;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use media::inventory::{Headers, ReadyFile, ReadyObject};
 use objects::ShortHash;
@@ -26,11 +27,13 @@ use crate::segment::{Segment, Writer};
 use crate::zone::{ZoneAccess, retry};
 
 const CONCURRENT_TABLES_MAX: usize = 8;
+const CONCURRENT_CHATS_MAX: usize = 64;
 
 #[derive(PartialEq, Serialize, Deserialize)]
 enum Item {
     File(ReadyFile),
     Compliance(Kept),
+    ColdHistory { key: String, hash: ShortHash },
 }
 
 /// An object that at least one region should have.
@@ -70,19 +73,23 @@ impl<'a> Inventory<'a> {
         Ok(())
     }
 
-    /// Reads all tables of the zone. `store` must decrypt rows.
+    /// Reads all tables of the zone, and the lists of its cold history. `store` must decrypt rows.
     pub(crate) async fn read_tables(
         &mut self,
         zone: &ZoneAccess,
         store: &Arc<dyn Store>,
     ) -> anyhow::Result<()> {
         let store = &store.at(zone.region);
+        let has_cold_history = zone.cold_revision().await? > 0;
         let classes: BTreeMap<_, _> =
             zone.shards().into_iter().map(|it| (it.durability, it)).collect();
         for like in classes.into_values() {
             let mut after = None;
             loop {
                 let (mut ids, next) = retry(|| store.zone_conversations(like, after)).await?;
+                if has_cold_history {
+                    Box::pin(self.read_cold_history(store, ids.clone())).await?;
+                }
                 ids.retain(|id| id.kind == ConversationKind::Registry);
                 let reads = stream::iter(ids).map(|id| retry(move || store.conversation(id)));
                 let mut tables = reads.buffered(CONCURRENT_TABLES_MAX);
@@ -96,6 +103,24 @@ impl<'a> Inventory<'a> {
                     break;
                 }
             }
+        }
+        Ok(())
+    }
+
+    async fn read_cold_history(
+        &mut self,
+        store: &Arc<dyn Store>,
+        mut ids: Vec<ConversationId>,
+    ) -> anyhow::Result<()> {
+        ids.retain(|id| id.kind.is_chat());
+        let reads =
+            stream::iter(ids).map(|id| retry(move || cold_history::catalogue::active(store, id)));
+        for object in reads.buffered(CONCURRENT_CHATS_MAX).try_concat().await? {
+            let key = cold_history::object::key(&object);
+            let hash = ShortHash::new(&HEXLOWER.encode(&object.sha256));
+            let item = Some(Item::ColdHistory { key: key.clone(), hash });
+            self.changes.push(&(&key, &item)).await?;
+            self.set(key, item);
         }
         Ok(())
     }
@@ -199,6 +224,14 @@ impl<'a> Inventory<'a> {
                         let (hash, message) = (Some(*hash), file.message);
                         objects.push(Expected { key, hash, message, is_optional: false });
                     }
+                }
+                Item::ColdHistory { key, hash } => {
+                    objects.push(Expected {
+                        key,
+                        hash: Some(*hash),
+                        message: None,
+                        is_optional: false,
+                    });
                 }
                 Item::Compliance(kept) => {
                     let (key, hash, is_optional) = match kept {

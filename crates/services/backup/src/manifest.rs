@@ -43,6 +43,8 @@ pub struct Manifest {
     /// The time at which the chain's full backup started. Data deleted before it is not included.
     pub(crate) base_ms: u64,
     pub(crate) highest_epoch: Epoch,
+    /// The revision of the zone's cold history, which is the same for a whole chain.
+    pub(crate) cold_revision: u64,
     /// The mesh that wrote the backup.
     pub(crate) writer: Identity,
     /// The zone's era. Unlike that of `writer`, it also rises with a rollback or an accepted loss.

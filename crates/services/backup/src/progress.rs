@@ -28,6 +28,7 @@ pub(crate) struct Progress {
     /// The store has this number too, unless it is another store or an older copy.
     saves: u64,
     region: RegionId,
+    cold_revision: u64,
     /// See [`Manifest::base_ms`](crate::Manifest::base_ms).
     pub(crate) base_ms: u64,
     /// Each shard's projected position when the copy started.
@@ -69,6 +70,7 @@ impl Progress {
             id: id.to_owned(),
             saves: 0,
             region: zone.region,
+            cold_revision: zone.cold_revision().await?,
             base_ms,
             marks,
             files: Vec::new(),
@@ -96,6 +98,7 @@ impl Progress {
         let age = Duration::from_millis(clock::unix_ms().saturating_sub(self.base_ms));
         if age >= UNFINISHED_AGE_MAX.min(zone.zone.backups_kept / 2)
             || self.region != zone.region
+            || self.cold_revision != zone.cold_revision().await?
             || status::checkpoints(zone, &self.id).await? < self.saves
         {
             return Ok(false);

@@ -125,9 +125,12 @@ async fn write(zone: &ZoneAccess, backup: &Backup, state: State) -> anyhow::Resu
     let unlocked = zone.unlocked().await?;
     let has_hashed_keys = Box::pin(rows::import(zone, backup)).await?;
     logs::replay(zone, &unlocked, backup, &state.shards).await?;
-    if has_hashed_keys {
-        Box::pin(rows::import_hashed(zone, &*unlocked, backup)).await?;
-    }
     let headers = inventory::headers(backup).await?;
-    files::restore(backup, &zone.places, &headers).await
+    files::restore(backup, &zone.places, &headers).await?;
+    let revision = compliance::cold::revision(&zone.raw, &zone.zone);
+    revision.raise_to(backup.manifest().cold_revision).await?;
+    if has_hashed_keys {
+        Box::pin(rows::import_hashed(zone, &*zone.with_cold_history(unlocked), backup)).await?;
+    }
+    Ok(())
 }

@@ -49,6 +49,21 @@ impl ZoneAccess {
         Ok(retry(|| store::restore::last(&*self.raw, self.zone.id)).await?.era)
     }
 
+    /// Returns the [revision](cold_history::catalogue::Revision) of the zone's cold history.
+    pub(crate) async fn cold_revision(&self) -> Result<u64, StoreError> {
+        let revision = compliance::cold::revision(&self.raw, &self.zone);
+        retry(|| revision.read()).await
+    }
+
+    /// Adds the cold history in the places to a store that has the zone's keys.
+    #[must_use]
+    pub fn with_cold_history(&self, store: Arc<dyn Store>) -> Arc<dyn Store> {
+        let directory = Path::from(cold_history::object::zone_directory(self.zone.id));
+        let places = self.places.iter().filter(|place| place.prefixes.contains(&directory));
+        let copies = places.map(|place| place.storage.clone()).collect();
+        compliance::cold::through_storage(store, self.zone.id, copies)
+    }
+
     /// Returns the store with the keys of this zone. Those of other zones must not be touched,
     /// because unlocking an empty zone creates its key.
     pub(crate) async fn unlocked(&self) -> anyhow::Result<Arc<dyn Store>> {

@@ -1,6 +1,7 @@
 //! The node resources that services use.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -8,10 +9,14 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use consumer::TailedFrame;
+use conversation::scrub::ZONE_TABLE;
 use futures_util::stream::BoxStream;
+use lru::LruCache;
 use mesh::{Membership, Mesh};
 use net::Net;
+use parking_lot::Mutex;
 use shard_client::calls::{self, Body, Response};
+use shard_client::table_copy::TableCopy;
 use smol_str::SmolStr;
 use store::Store;
 use tasks::{Backoff, Tasks};
@@ -21,8 +26,8 @@ use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Command, Query, Refusal};
 use wire::service::CallHead;
 use wire::{
-    ConversationId, Durability, ErrorCode, NodeId, NodeRole, Position, RegionId, ShardId, TenantId,
-    UserId, ZoneId,
+    ConversationId, Durability, ErrorCode, NodeId, NodeRole, Position, RegionId, ShardId, Subject,
+    TenantId, UserId, ZoneId,
 };
 
 use crate::cache::Cache;
@@ -40,6 +45,10 @@ const EXTERNAL_IDS_MAX: usize = 16_384;
 /// An external id never changes, but it is erased with its group.
 const EXTERNAL_ID_TTL: Duration = Duration::from_secs(60);
 const ERASURE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+const SUSPENSION_LISTS_MAX: NonZeroUsize = NonZeroUsize::new(16).expect("it is not zero");
+
+/// The subject and the end of each suspension, by a hash of its key.
+type Suspended = TableCopy<Subject, (Subject, Option<u64>)>;
 
 /// Write access to the [founding record](topology::founding), which is kept outside the store.
 #[boxed_async]
@@ -89,6 +98,8 @@ pub struct ServiceContext {
     pub(crate) mesh: Mesh,
     /// The store for readers of the logs, which share their polls.
     pub(crate) log_store: Arc<dyn Store>,
+    /// The copies of the long lists of suspensions.
+    pub(crate) suspended: Arc<Mutex<LruCache<TenantId, Suspended>>>,
     owners: Arc<Owners>,
     table_indexes: Arc<BTreeMap<ZoneId, Arc<TableIndex>>>,
     tenants: Arc<Cache<ConversationId, TenantId>>,
@@ -123,6 +134,7 @@ impl ServiceContext {
             log_store,
             owners,
             table_indexes: Arc::default(),
+            suspended: Arc::new(Mutex::new(LruCache::sparse(SUSPENSION_LISTS_MAX))),
             tenants,
             external_ids: Arc::new(Cache::new(EXTERNAL_IDS_MAX, EXTERNAL_ID_TTL)),
         };
@@ -242,7 +254,7 @@ impl ServiceContext {
     #[must_use]
     pub fn zone_table(&self, zone: ZoneId) -> Table {
         let id = self.world.zone_table_id(zone);
-        Table::new(self.owners.clone(), id, shard_client::system_actor(), "zone").bounded()
+        Table::new(self.owners.clone(), id, shard_client::system_actor(), ZONE_TABLE).bounded()
     }
 
     /// Returns the tenant's table with this name. The first write creates it.
@@ -263,22 +275,6 @@ impl ServiceContext {
     #[must_use]
     pub fn table_index(&self, zone: ZoneId) -> &Arc<TableIndex> {
         &self.table_indexes[&zone]
-    }
-
-    /// Returns the current tenants of a zone that may have written a table before the call.
-    ///
-    /// # Errors
-    /// `home_unavailable` after 10 s.
-    pub async fn tenants_with_table(
-        &self,
-        zone: ZoneId,
-        table: &str,
-    ) -> Result<Vec<TenantId>, Refusal> {
-        let index = self.table_index(zone);
-        index.refresh().await?;
-        let mut tenants = index.tenants(table);
-        tenants.retain(|tenant| self.world.tenancy(tenant).is_some());
-        Ok(tenants)
     }
 
     /// Returns the table of the reports that the media service has not recorded yet, keyed by
@@ -332,7 +328,8 @@ impl ServiceContext {
     #[boxed_async]
     pub async fn tenant_of_chat(&self, id: ConversationId) -> Result<TenantId, Refusal> {
         let load = async {
-            let read = self.read_tenant(id);
+            // Boxed, because every consumer would otherwise copy this large future for every message.
+            let read = Box::pin(self.read_tenant(id));
             tokio::time::timeout(REQUEST_TIMEOUT, read).await.map_err(|_| unavailable())
         };
         self.tenants.get(id, load).await

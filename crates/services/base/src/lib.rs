@@ -35,6 +35,7 @@ pub mod audit;
 pub mod bots;
 pub mod cache;
 pub mod call;
+mod client;
 pub mod context;
 pub mod decisions;
 mod edges;
@@ -54,16 +55,19 @@ mod progress;
 pub mod revocations;
 pub mod server;
 pub mod staff;
+mod stored_tenant;
 pub mod succession;
 pub mod suspensions;
 pub mod table;
 pub mod table_index;
+mod used_tenants;
 mod worker;
 
 use std::sync::Arc;
 
 pub use cache::Cache;
 pub use call::{Call, Forget, Forgotten, Handler, Reply, Target, bad_request};
+pub use client::ServiceClient;
 pub use consumer::{
     Consumer, ConsumerContext, ConsumerError, Consumers, Done, TailedFrame, follow,
     with_shared_polls,
@@ -73,8 +77,10 @@ pub use conversation::folding;
 pub use egress::{Egress, EgressError, UrlSource, retry_after};
 pub use forget::Unfinished;
 pub use nodes::registers;
-pub use shard_client::calls::{Body, CHUNK_BYTES, body};
+pub use progress::log_end;
+pub use shard_client::calls::{Body, CHUNK_BYTES, body, read as read_body};
 pub use shard_client::parts;
+pub use stored_tenant::stored_tenant;
 pub use table::Table;
 pub use worker::Worker;
 

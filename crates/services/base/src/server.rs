@@ -189,10 +189,12 @@ fn secret(head: &CallHead) -> Option<&String> {
     head.path.first().filter(|_| head.caller.is_none() && !head.public_url.is_empty())
 }
 
-/// Returns whether an operation is part of an admin command. A compromised edge must not be able to
-/// obtain an attestation, for example.
+/// Returns whether an operation is reserved for cores and workers. A compromised edge must not be
+/// able to obtain an attestation, for example.
 fn is_operators(operation: &str) -> bool {
-    operation.starts_with("purge.") || operation.ends_with(".admin")
+    operation.starts_with("purge.")
+        || operation.starts_with("cold.")
+        || operation.ends_with(".admin")
 }
 
 fn check_zone(

@@ -3,11 +3,16 @@
 
 use std::collections::HashSet;
 
+use boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
+pub use shard_client::table_copy::PartUpdate;
+use wire::change::StreamPosition;
 use wire::command::Refusal;
 use wire::{ConversationId, Part, Subject, TenantId, UserId};
 
 use crate::bots;
+use crate::call::Reply;
 use crate::context::ServiceContext;
 use crate::erasure_grace::Targets;
 use crate::table::Table;
@@ -49,6 +54,13 @@ impl Suspension {
         named.unwrap_or_else(|| Subject::of(tenant, user))
     }
 
+    /// Returns the response to an edge's poll, which omits the moderators.
+    #[must_use]
+    pub fn poll_reply(version: u64, update: PartUpdate<UserId, Self>) -> Reply {
+        let shown = |it: Self| json!({"reason": it.reason, "until_ms": it.until_ms});
+        Reply::json(200, &(version, update.map(|user| user, shown)))
+    }
+
     #[must_use]
     pub fn is_in_force(&self, now_ms: u64) -> bool {
         self.until_ms.is_none_or(|until_ms| now_ms < until_ms)
@@ -67,11 +79,10 @@ pub struct Barred {
 
 impl Barred {
     pub async fn load(context: &ServiceContext, tenant: &TenantId) -> Result<Self, Refusal> {
-        let suspensions = Suspensions::new(context, tenant);
-        let suspended = suspensions.list(tasks::clock::unix_ms());
+        let suspended = suspended_subjects(context, tenant);
         let (suspended, erasing) = tokio::try_join!(suspended, Targets::load(context, tenant))?;
         let Targets { has_tenant, mut users, conversations } = erasing;
-        users.extend(suspended.iter().map(|it| Suspension::subject_of(tenant, &it.user_id)));
+        users.extend(suspended);
         Ok(Self { has_tenant, users, conversations })
     }
 
@@ -108,6 +119,32 @@ impl Barred {
     pub fn has_conversation(&self, id: ConversationId) -> bool {
         self.has_tenant || self.conversations.contains(&id)
     }
+}
+
+#[boxed_async]
+async fn suspended_subjects(
+    context: &ServiceContext,
+    tenant: &TenantId,
+) -> Result<Vec<Subject>, Refusal> {
+    let suspensions = &Suspensions::new(context, tenant);
+    let read = |part, known| async move {
+        let update = suspensions.part_update(part, known).await?;
+        // A user and their placeholder have separate entries, but the same subject.
+        let key = |user| Subject::of(tenant, &user);
+        let value = |it: Suspension| (Suspension::subject_of(tenant, &it.user_id), it.until_ms);
+        Ok::<_, Refusal>(update.map(key, value))
+    };
+    let old = context.suspended.lock().get(tenant).cloned().unwrap_or_default();
+    let new = old.refreshed(read).await?;
+    let now_ms = tasks::clock::unix_ms();
+    let in_force = new.values().filter(|(_, until_ms)| until_ms.is_none_or(|ms| now_ms < ms));
+    let subjects = in_force.map(|(subject, _)| subject.clone()).collect();
+    if new.is_reusable() {
+        context.suspended.lock().put(tenant.clone(), new);
+    } else {
+        context.suspended.lock().pop(tenant);
+    }
+    Ok(subjects)
 }
 
 /// A tenant's list of suspensions. Its methods return the same errors as those of [`Table`].
@@ -158,21 +195,29 @@ impl Suspensions {
         Ok(stored.filter(|it| it.is_in_force(now_ms)))
     }
 
-    /// Returns the suspensions that are in force, ordered by user id.
-    pub async fn list(&self, now_ms: u64) -> Result<Vec<Suspension>, Refusal> {
-        let all = self.table.list::<Suspension>(USER_PREFIX).await?.into_iter();
-        Ok(all.map(|(_, it)| it).filter(|it| it.is_in_force(now_ms)).collect())
+    /// Returns all suspensions, including some that have ended.
+    pub async fn list(&self) -> Result<Vec<Suspension>, Refusal> {
+        Ok(self.table.list(USER_PREFIX).await?.into_iter().map(|(_, it)| it).collect())
     }
 
-    /// Like [`Self::list`], for one part of the table. Also returns whether that part has split.
-    pub async fn list_part(
+    /// Returns a page of the suspensions after a user, in the order of the ids. Some may have ended.
+    pub async fn page(
+        &self,
+        after: Option<&UserId>,
+        limit: u16,
+    ) -> Result<Vec<Suspension>, Refusal> {
+        let after = after.map(|user| format!("{USER_PREFIX}{user}"));
+        let page = self.table.page(USER_PREFIX, after.as_deref(), limit).await?;
+        Ok(page.into_iter().map(|(_, suspension)| suspension).collect())
+    }
+
+    /// Returns the update for a copy of one part of the list. Some suspensions may have ended.
+    pub async fn part_update(
         &self,
         part: Part,
-        now_ms: u64,
-    ) -> Result<(Vec<Suspension>, bool), Refusal> {
-        let (mut all, is_split) = self.table.list_part::<Suspension>(part, USER_PREFIX).await?;
-        all.retain(|it| it.is_in_force(now_ms));
-        Ok((all, is_split))
+        known: Option<StreamPosition>,
+    ) -> Result<PartUpdate<UserId, Suspension>, Refusal> {
+        self.table.part_update(part, USER_PREFIX, known).await
     }
 
     /// Returns a value that changes after every change to the list, or 0 before the first change.

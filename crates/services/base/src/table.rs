@@ -1,6 +1,8 @@
 //! The durable state of a service: a map from keys to JSON values, committed to the shard log like
 //! messages. A table [splits](wire::Part) when it fills, which this module hides from its users.
 
+mod updates;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,20 +4,27 @@
 //! An entry is committed before the first write, and is never removed. The index can therefore list
 //! an empty table, but never omits a written one. It is an append-only list in the zone's table, so a
 //! node that has read it once reads only its last segment again.
+//!
+//! A restore or an accepted loss can drop entries. In a new era, the index is therefore incomplete
+//! until a scan of the zone has added them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use boxed_async::boxed_async;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
-use wire::TenantId;
+use tasks::Coalescer;
+use tokio::time::timeout;
 use wire::command::Refusal;
+use wire::{Era, TenantId};
 
 use crate::owners::{REQUEST_TIMEOUT, unavailable};
 use crate::table::{Table, WriteHook};
 
 const PREFIX: &str = "tables/";
+/// The key of the last era in which the index was completed.
+const ERA_KEY: &str = "restore/indexed-era";
 const SEGMENT_ENTRIES: usize = 128;
 
 /// A tenant and a [family] of tables.
@@ -27,8 +34,10 @@ type Entry = (TenantId, String);
 pub struct TableIndex {
     table: Table,
     state: Mutex<State>,
-    /// Held during each request, so that concurrent callers share the next one.
+    /// Held during each request, so that concurrent writers share the next one.
     cursor: tokio::sync::Mutex<Cursor>,
+    refreshes: Coalescer<(), Result<(), Refusal>>,
+    era_checks: Coalescer<(), Result<Option<Era>, Refusal>>,
 }
 
 #[derive(Default)]
@@ -38,6 +47,8 @@ struct State {
     pending: BTreeSet<Entry>,
     /// Whether `families` may have entries that the store lacks. The next read replaces it.
     is_stale: bool,
+    /// Whether the index is known to be complete in the current era.
+    is_complete: bool,
 }
 
 #[derive(Default)]
@@ -51,8 +62,7 @@ struct Family {
 struct Cursor {
     /// The segments before this one are known, and no longer change.
     segment: u32,
-    /// The start of the last successful read.
-    read_at: Option<Instant>,
+    has_read: bool,
 }
 
 /// Returns the leading letters of a table's name. Tables that share them share an entry, which
@@ -77,7 +87,13 @@ pub fn tenants_in_row(row: &wire::change::Stored, table: &str) -> Vec<TenantId> 
 #[boxed_async]
 impl TableIndex {
     pub(crate) fn new(zone_table: Table) -> Self {
-        Self { table: zone_table, state: Mutex::default(), cursor: tokio::sync::Mutex::default() }
+        Self {
+            table: zone_table,
+            state: Mutex::default(),
+            cursor: tokio::sync::Mutex::default(),
+            refreshes: Coalescer::default(),
+            era_checks: Coalescer::default(),
+        }
     }
 
     /// Reads the entries of all writes that were committed before the call. Cancel safe.
@@ -85,12 +101,41 @@ impl TableIndex {
     /// # Errors
     /// `home_unavailable` after 10 s.
     pub async fn refresh(&self) -> Result<(), Refusal> {
-        let requested_at = Instant::now();
-        let refresh = async {
-            let mut cursor = self.cursor.lock().await;
-            if cursor.read_at > Some(requested_at) { Ok(()) } else { self.read(&mut cursor).await }
+        let read = async { self.read(&mut *self.cursor.lock().await).await };
+        timeout(REQUEST_TIMEOUT, self.refreshes.run((), read)).await.map_err(|_| unavailable())?
+    }
+
+    /// Returns the zone's era, which `read_era` must read, if the index may lack entries in it.
+    ///
+    /// # Errors
+    /// `home_unavailable` after 10 s.
+    pub async fn incomplete_era(
+        &self,
+        read_era: BoxFuture<'_, Result<Era, Refusal>>,
+    ) -> Result<Option<Era>, Refusal> {
+        let check = async {
+            if self.state.lock().is_complete {
+                return Ok(None);
+            }
+            let era = read_era.await?;
+            let is_complete = era == Era(0) || self.table.get(ERA_KEY).await? == Some(era);
+            self.state.lock().is_complete = is_complete;
+            Ok((!is_complete).then_some(era))
         };
-        timeout(REQUEST_TIMEOUT, refresh).await.map_err(|_| unavailable())?
+        timeout(REQUEST_TIMEOUT, self.era_checks.run((), check)).await.map_err(|_| unavailable())?
+    }
+
+    /// Records that every table from before this era has been [inserted](Self::insert).
+    ///
+    /// # Errors
+    /// Those of a write to a [`Table`].
+    pub async fn set_complete(&self, era: Era) -> Result<(), Refusal> {
+        self.table.put(ERA_KEY, &era).await
+    }
+
+    /// Like [`Self::tenants`], for all tables.
+    pub(crate) fn all_tenants(&self) -> BTreeSet<TenantId> {
+        self.state.lock().families.values().flat_map(|it| &it.tenants).cloned().collect()
     }
 
     /// Returns the tenants that may have written a table before the last [refresh](Self::refresh).
@@ -118,7 +163,7 @@ impl TableIndex {
         }
         let insert = async {
             let mut cursor = self.cursor.lock().await;
-            if cursor.read_at.is_none() {
+            if !cursor.has_read {
                 self.read(&mut cursor).await?;
             }
             while is_missing() {
@@ -133,11 +178,12 @@ impl TableIndex {
     pub(crate) async fn reset(&self) {
         let mut cursor = self.cursor.lock().await;
         *cursor = Cursor::default();
-        self.state.lock().is_stale = true;
+        let mut state = self.state.lock();
+        state.is_stale = true;
+        state.is_complete = false;
     }
 
     async fn read(&self, cursor: &mut Cursor) -> Result<(), Refusal> {
-        let started = Instant::now();
         let after = cursor.segment.checked_sub(1).map(key);
         let segments = self.table.page::<Vec<Entry>>(PREFIX, after.as_deref(), u16::MAX).await?;
         let mut state = self.state.lock();
@@ -150,7 +196,7 @@ impl TableIndex {
             cursor.segment += u32::from(is_contiguous);
             state.extend(entries);
         }
-        cursor.read_at = Some(started);
+        cursor.has_read = true;
         Ok(())
     }
 

@@ -99,6 +99,11 @@ impl Archives {
         self.open_for(zone, Access::Write).await
     }
 
+    /// Like [`Archives::open`], for a caller that adds no object.
+    pub(crate) async fn read(&self, zone: ZoneId) -> Result<Archive, Refusal> {
+        self.open_for(zone, Access::Read).await
+    }
+
     /// Opens the archive of a tenant's zone.
     pub(crate) async fn of(&self, tenant: &TenantId) -> Result<Archive, Refusal> {
         self.open(self.zone_of(tenant)?).await
@@ -106,27 +111,48 @@ impl Archives {
 
     /// Like [`Archives::of`], for a caller that does not write.
     pub(crate) async fn for_reading(&self, tenant: &TenantId) -> Result<Archive, Refusal> {
-        self.open_for(self.zone_of(tenant)?, Access::Read).await
+        self.read(self.zone_of(tenant)?).await
     }
 
     async fn open_for(&self, zone: ZoneId, access: Access) -> Result<Archive, Refusal> {
-        let Self { context, config, scope, dir, buckets } = self;
-        let storage = if let Some(bucket) = buckets.get(&zone) {
-            bucket.checked(*scope, access).await?.clone()
-        } else {
-            let folder = objects::open_directory(
-                dir.clone(),
-                context.mesh_id,
-                *scope,
-                access,
-                config.reserve_bytes,
-            )
-            .await?;
-            folder.with_keys(context.store.zone_keys(zone))
-        };
+        match self.buckets.get(&zone) {
+            Some(bucket) => Ok(self.archive(bucket.checked(self.scope, access).await?.clone())),
+            None => self.open_directory(zone, access).await,
+        }
+    }
+
+    /// Opens the local directory if it still has `prefix`, although the zone now uses a bucket.
+    pub(crate) async fn former_directory(
+        &self,
+        zone: ZoneId,
+        prefix: &str,
+    ) -> Result<Option<Archive>, Refusal> {
+        if !self.buckets.contains_key(&zone)
+            || matches!(self.dir.join(prefix).try_exists(), Ok(false))
+        {
+            return Ok(None);
+        }
+        self.open_directory(zone, Access::Read).await.map(Some)
+    }
+
+    async fn open_directory(&self, zone: ZoneId, access: Access) -> Result<Archive, Refusal> {
+        let Self { context, config, scope, dir, .. } = self;
+        let folder = objects::open_directory(
+            dir.clone(),
+            context.mesh_id,
+            *scope,
+            access,
+            config.reserve_bytes,
+        )
+        .await?;
+        Ok(self.archive(folder.with_keys(context.store.zone_keys(zone))))
+    }
+
+    fn archive(&self, storage: Storage) -> Archive {
+        let config = &self.config;
         let lock = storage.lock.clone().filter(|_| config.object_lock);
         let retention = Duration::from_secs(u64::from(config.audit_lock_days) * 86_400);
-        Ok(Archive { storage: Arc::new(storage), lock, retention })
+        Archive { storage: Arc::new(storage), lock, retention }
     }
 
     pub(crate) fn has_bucket(&self, tenant: &TenantId) -> bool {

@@ -1,21 +1,19 @@
 //! Waits until the changes that are acknowledged now can no longer be lost or salvaged.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::shard::Starts;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use service::{ServiceContext, Unfinished};
+use service::{ServiceContext, Unfinished, log_end};
 use store::votes::lease_with_opening;
-use store::{Mark, Store, StoreError};
+use store::{Mark, StoreError};
 use tokio::time::{Instant, sleep};
 use wire::command::Refusal;
 use wire::{Durability, ErrorCode, Position, RegionId, ShardId, Slot, ZoneId};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
-const ROWS_PER_READ: usize = 256;
 const CONCURRENT_SHARDS_MAX: usize = 64;
 
 /// The reason why background work must be retried later.
@@ -76,7 +74,7 @@ pub(crate) async fn projected_here(context: &ServiceContext, zone: ZoneId) -> Re
     let wait = |shard: ShardId| async move {
         let lease = lease_with_opening(&*context.store, shard).await?;
         let Some(acting) = lease.acting.map(|acting| acting.region) else { return Ok(()) };
-        let end = log_end(&context.store.at(acting), shard, &lease.starts).await?;
+        let end = log_end(&context.store.at(acting), shard, &lease).await?;
         let here = context.node.region;
         let mark = if shard.durability == Durability::Region && acting != here {
             (here, Mark::Follower(here))
@@ -98,7 +96,7 @@ pub(crate) async fn log_ends(
         let Some((acting, (epoch, _))) = lease.acting.zip(lease.starts.last()) else {
             return Ok((shard, Position::default()));
         };
-        let slot = log_end(&context.store.at(acting.region), shard, &lease.starts).await?;
+        let slot = log_end(&context.store.at(acting.region), shard, &lease).await?;
         Ok((shard, Position { epoch, slot }))
     };
     for_each_shard(context, zone, read).await
@@ -120,7 +118,7 @@ async fn wait(context: &ServiceContext, shard: ShardId) -> Result<(), Blocked> {
         return Err(Blocked::by([fork.from], "stranded changes are not salvaged yet"));
     }
     let Some(acting) = lease.acting.map(|acting| acting.region) else { return Ok(()) };
-    let end = log_end(&context.store.at(acting), shard, &lease.starts).await?;
+    let end = log_end(&context.store.at(acting), shard, &lease).await?;
     let mut marks = vec![(acting, Mark::Checkpoint), (acting, Mark::Consumer("notes".into()))];
     if let (Durability::Region, Some(zone)) = (shard.durability, context.world.zone(shard.zone)) {
         let followers = zone.regions.iter().filter(|region| **region != acting);
@@ -162,21 +160,4 @@ async fn require_term(
 ) -> Result<(), Blocked> {
     let is_same = lease_with_opening(&*context.store, shard).await?.starts == *starts;
     if is_same { Ok(()) } else { Err(Blocked::by(None, "a shard has changed its owner")) }
-}
-
-/// Returns a slot after every acknowledged frame. The committed mark alone can lag behind them.
-pub(crate) async fn log_end(
-    store: &Arc<dyn Store>,
-    shard: ShardId,
-    starts: &Starts,
-) -> Result<Slot, StoreError> {
-    let mut end = starts.bound(store.mark(shard, &Mark::Committed).await?.unwrap_or_default());
-    loop {
-        let rows = store.read_log(shard, end, ROWS_PER_READ).await?;
-        let Some(last) = rows.iter().rfind(|row| starts.owns(row.at)) else { return Ok(end) };
-        end = last.at.slot.next();
-        if rows.len() < ROWS_PER_READ {
-            return Ok(end);
-        }
-    }
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
-use futures_util::future::BoxFuture;
+use futures_util::StreamExt as _;
+use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::Backoff;
@@ -18,7 +19,7 @@ use topology::World;
 use wire::command::Refusal;
 use wire::{Durability, ShardId, TenantId, ZoneId};
 
-use crate::Shared;
+use crate::{Shared, zone_scan};
 
 /// The jobs of this table all run on the shard of the zone's table, so that they can share a scan.
 pub(crate) const RETENTION_TABLE: &str = "retention";
@@ -43,10 +44,7 @@ impl Job {
     }
 
     async fn repeat(&self, shared: Arc<Shared>, tenant: TenantId, written: Arc<Notify>) {
-        let zone = wait_for_tenant(&shared.context.world, &tenant).await;
-        // If clocks differ, a backup can have a write without its entry in the index.
-        let index = shared.context.table_index(zone);
-        retry(&shared, self.table, &tenant, || index.insert(&tenant, self.table)).await;
+        wait_for_tenant(&shared.context.world, &tenant).await;
         let mut delay = None;
         loop {
             match delay {
@@ -59,13 +57,10 @@ impl Job {
     }
 }
 
-/// Returns the tenant's zone. A write can come from a node that has reloaded the world before this one.
-async fn wait_for_tenant(world: &World, tenant: &TenantId) -> ZoneId {
+/// A write can come from a node that has reloaded the world before this one.
+async fn wait_for_tenant(world: &World, tenant: &TenantId) {
     let mut backoff = BACKOFF;
-    loop {
-        if let Some(tenancy) = world.tenancy(tenant) {
-            return tenancy.zone;
-        }
+    while world.tenancy(tenant).is_none() {
         backoff.pause().await;
     }
 }
@@ -139,16 +134,25 @@ impl Runs {
 
     /// Starts the shard's jobs whose tables have been written.
     async fn resume(self: Arc<Self>, shard: ShardId) {
-        let Shared { context, config, .. } = &*self.shared;
-        let index = context.table_index(shard.zone);
-        // Cannot fail, because every error is retried.
-        _ = tasks::retry::forever(BACKOFF, |_: &Refusal| true, || index.refresh()).await;
-        for table in self.jobs.iter().map(|job| job.table).collect::<BTreeSet<_>>() {
-            // A loss may include a part of the index.
-            for tenant in index.tenants(table).iter().chain(config.losses.keys()) {
-                if shard_of(&context.world, tenant, table) == Some(shard) {
-                    self.wake(tenant, |job| job.table == table);
-                }
+        let tables: BTreeSet<_> = self.jobs.iter().map(|job| job.table).collect();
+        let resuming: Vec<_> = tables.into_iter().map(|it| self.resume_table(shard, it)).collect();
+        let context = &self.shared.context;
+        let complete = async {
+            if context.world.zone_table_id(shard.zone).is_some_and(|id| id.shard == shard) {
+                let attempt = || zone_scan::complete_table_index(context, shard.zone);
+                // Cannot fail, because every error is retried.
+                _ = tasks::retry::forever(BACKOFF, |_: &Refusal| true, attempt).await;
+            }
+        };
+        tokio::join!(join_all(resuming), complete);
+    }
+
+    async fn resume_table(&self, shard: ShardId, table: &str) {
+        let context = &self.shared.context;
+        let mut tenants = context.tenants_to_resume(shard.zone, table).await;
+        while let Some(tenant) = tenants.next().await {
+            if shard_of(&context.world, &tenant, table) == Some(shard) {
+                self.wake(&tenant, |job| job.table == table);
             }
         }
     }
@@ -237,6 +241,6 @@ mod tests {
         let mut waiting = std::pin::pin!(wait_for_tenant(&world, &added.id));
         assert!(tokio::time::timeout(Duration::from_secs(600), &mut waiting).await.is_err());
         world.reload_tenants(&updated);
-        assert_eq!(waiting.await, added.zone);
+        waiting.await;
     }
 }

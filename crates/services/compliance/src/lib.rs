@@ -9,6 +9,7 @@ mod archive;
 mod audit;
 pub mod backup_owner;
 mod barrier;
+pub mod cold;
 pub mod decisions;
 mod erasure;
 mod erasure_queue;

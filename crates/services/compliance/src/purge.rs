@@ -22,11 +22,12 @@ use service::{Call, Reply};
 use tokio::sync::watch;
 use wire::command::Refusal;
 use wire::service::CallHead;
-use wire::{ErrorCode, RegionId, TenantId, ZoneId};
+use wire::{ConversationId, ErrorCode, RegionId, TenantId, ZoneId};
 
 use self::run::{Report, Run};
 pub(crate) use self::schedule::start;
 use crate::Shared;
+use crate::cold::ColdHistory;
 use crate::holds::repair::{Mode, repair_zone};
 
 /// Time after which the operator's call reports that the purge is still running.
@@ -52,6 +53,9 @@ struct AdminRequest {
     compacted: bool,
     /// The run whose compaction is confirmed.
     run: Option<u64>,
+    /// The conversations whose lost cold history is given up first, separated by commas.
+    #[serde(default)]
+    accept_loss: String,
 }
 
 pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
@@ -68,6 +72,15 @@ pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, 
         }
         "purge.status" => return Ok(Reply::json(200, &schedule::status(shared, zone).await)),
         "purge.services" => context.purge_services(zone.id).await?,
+        "purge.may_archive" => crate::cold::check_storage(shared, &tenant)?,
+        "purge.cold" => {
+            let cold = ColdHistory::new(shared, zone);
+            if cold.exists().await? {
+                // Without its bucket, the region cannot tell what is left there.
+                crate::cold::check_storage(shared, &tenant)?;
+            }
+            cold.sweep().await?;
+        }
         "purge.indexes" => context.purge_indexes(zone.id).await?,
         "purge.attest" => attestation::sign(shared, zone, &tenant, call.json().await?).await?,
         _ => return Err(call.unsupported()),
@@ -78,8 +91,11 @@ pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, 
 fn start_or_find(
     shared: &Arc<Shared>,
     zone: ZoneId,
-    AdminRequest { id, compacted, run }: AdminRequest,
+    AdminRequest { id, compacted, run, accept_loss }: AdminRequest,
 ) -> Result<PendingReport, Refusal> {
+    let lost: Result<Vec<ConversationId>, _> =
+        accept_loss.split_terminator(',').map(str::parse).collect();
+    let lost = lost.map_err(service::bad_request)?;
     let (mut requests, key) = (shared.purges.requests.lock(), (zone, id));
     if let Some((_, report)) = requests.iter().find(|(known, _)| *known == key) {
         return Ok(report.clone());
@@ -96,12 +112,19 @@ fn start_or_find(
     shared.context.tasks.spawn_until_stop("purge", async move {
         let _running = owned.purges.running.lock().await;
         let Some(zone) = owned.context.world.zone(zone) else { return };
+        let mut accepted = Ok(());
+        for id in lost {
+            accepted = accepted.and(ColdHistory::new(&owned, zone).accept_loss(id).await);
+        }
         let purge = Run::new(&owned, zone);
         let mut report = if compacted {
             Box::pin(purge.confirm(run)).await
         } else {
             Box::pin(purge.on_demand()).await
         };
+        if let Err(refusal) = accepted {
+            report.cold_history_error = Some(refusal.message);
+        }
         if report.commands.is_empty() {
             Box::pin(repair_holds(&owned, zone.id, &mut report)).await;
         }

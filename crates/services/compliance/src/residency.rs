@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cold_history::object::{DIRECTORY, zone_directory};
 use objects::BucketConfig;
 use serde::Deserialize;
 use serde_json::json;
@@ -44,8 +45,8 @@ pub fn key_names(tenant: &TenantId) -> [String; 2] {
     [media, archive::prefix("", tenant).trim_start_matches('/').to_owned()]
 }
 
-/// Returns the directories with a tenant's objects or its zone's search index, in a service folder
-/// and in the ledger under `ledger_parent`. Blocks.
+/// Returns the directories with a tenant's objects or its zone's search index or cold history, in a
+/// service folder and in the ledger under `ledger_parent`. Blocks.
 ///
 /// # Errors
 /// Fails if a directory exists but cannot be read.
@@ -56,7 +57,7 @@ pub fn find_in_folder(
 ) -> io::Result<Vec<PathBuf>> {
     let (media, search) = (dir.join("media"), dir.join("search"));
     let mut areas = children(dir)?;
-    areas.retain(|area| *area != media && *area != search);
+    areas.retain(|area| *area != media && *area != search && !area.ends_with(DIRECTORY));
     areas.extend(children(&media)?);
     areas.extend(ledger_parent.map(|parent| parent.join("ledger")));
     let decisions = [Area::Decisions, Area::Restores].map(|area| area.of_zone(zone));
@@ -64,7 +65,8 @@ pub fn find_in_folder(
     let objects = areas.iter().flat_map(|area| key_names(tenant).map(|name| area.join(name)));
     let indexes = children(&search)?.into_iter().map(|node| node.join(format!("z{}", zone.0)));
     let mut found = Vec::new();
-    for place in objects.chain(indexes) {
+    let history = dir.join(zone_directory(zone));
+    for place in objects.chain(indexes).chain([history]) {
         if !found.contains(&place) && has_files(&place)? {
             found.push(place);
         }
@@ -108,7 +110,17 @@ pub async fn find_in_bucket(
     let decisions =
         zones.flat_map(|it| [Area::Decisions, Area::Restores].map(|area| area.of_zone(it.id)));
     let mut areas = root.common_prefixes;
+    areas.retain(|area| area.as_ref() != DIRECTORY);
     areas.extend(decisions.map(objects::Path::from));
+    for zone in &context.world.zones {
+        let directory = zone_directory(zone.id);
+        if !bucket.unchecked().directories(&directory.as_str().into()).await?.is_empty() {
+            let own = tenants
+                .iter()
+                .filter(|it| context.world.zone_of(it).is_some_and(|it| it.id == zone.id));
+            found.extend(own.map(|tenant| (tenant.clone(), format!("{}/{directory}", config.url))));
+        }
+    }
     for area in areas {
         let listed = objects.list_with_delimiter(Some(&area)).await;
         let prefixes = listed.map_err(objects::failed)?.common_prefixes;

@@ -3,20 +3,25 @@
 //! A scrub takes a `ver`, so it is batched instead of following each edit. Every conversation has a
 //! [mark](ScrubMarkRow), and only the changes after it are examined. Without a mark all of them
 //! are.
+//!
+//! A scrub makes the embedded store copy its replicas. Those that would remove nothing hidden
+//! therefore wait for a purge that needs another scrub.
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use conversation::projection::{ChangeContent, ScrubMarkRow, StampedRow, stamp_of_receipt};
-use conversation::scrub::superseded_after;
+use conversation::scrub::{hides_nothing, superseded_after};
 use futures_util::StreamExt as _;
 use futures_util::future::try_join;
 use parking_lot::Mutex;
 use service::ServiceContext;
 use store::{Store, StoreError};
 use tokio::time::Instant;
+use wire::change::{Change, Event, UserEvent};
 use wire::command::{Actor, Answer, MeshCommand, Refusal, ScrubTarget};
 use wire::{ConversationId, ErrorCode, ShardId, TenantId, UserId, ZoneId};
 
@@ -26,6 +31,8 @@ use crate::zone_scan::{self, unreadable};
 /// Maximum number of conversations that are examined or scrubbed concurrently.
 const CONCURRENCY: usize = 128;
 const CHANGES_PER_READ: usize = 128;
+/// Every purge examines the changes of the deferred scrubs again, so their number is limited.
+const DEFERRED_CHANGES_MAX: u64 = 50_000;
 /// Retry interval and timeout of a scrub that waits for replication or a salvage.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -33,9 +40,28 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Scrubs everything that the projected changes of a zone have superseded. If a conversation fails,
 /// the others are still processed, and the next call continues with what is left.
 pub(crate) async fn flush(shared: &Arc<Shared>, zone: ZoneId) -> Result<(), Refusal> {
-    let (context, unavailable) = (&shared.context, Mutex::default());
+    let (context, state) = (&shared.context, Flush::default());
+    scan(context, zone, &state).await?;
+    if state.scrubs_all.load(Ordering::Relaxed)
+        && state.deferred_changes.load(Ordering::Relaxed) > 0
+    {
+        scan(context, zone, &state).await?;
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+struct Flush {
+    /// The shards that have timed out, so that each delays a flush only once.
+    unavailable: Mutex<HashSet<ShardId>>,
+    /// Whether no more scrubs are deferred.
+    scrubs_all: AtomicBool,
+    deferred_changes: AtomicU64,
+}
+
+async fn scan(context: &ServiceContext, zone: ZoneId, state: &Flush) -> Result<(), Refusal> {
     let mut results = zone_scan::conversations(context, zone)
-        .map(|id| Box::pin(visit(context, id, &unavailable)))
+        .map(|id| Box::pin(visit(context, id, state)))
         .buffer_unordered(CONCURRENCY);
     let mut outcome = Ok(());
     while let Some(result) = results.next().await {
@@ -44,15 +70,22 @@ pub(crate) async fn flush(shared: &Arc<Shared>, zone: ZoneId) -> Result<(), Refu
     outcome
 }
 
-/// `unavailable` collects the shards that have timed out, so that each delays a flush only once.
 async fn visit(
     context: &ServiceContext,
     id: Result<ConversationId, Refusal>,
-    unavailable: &Mutex<HashSet<ShardId>>,
+    Flush { unavailable, scrubs_all, deferred_changes }: &Flush,
 ) -> Result<(), Refusal> {
     let id = id?;
-    let Backlog { after_ver, mark } = examine(&*context.store, id).await.map_err(unreadable)?;
+    let Backlog { after_ver, hides_data, changes, mark } =
+        examine(&*context.store, id).await.map_err(unreadable)?;
     if let Some(after_ver) = after_ver {
+        scrubs_all.fetch_or(hides_data, Ordering::Relaxed);
+        if !scrubs_all.load(Ordering::Relaxed) {
+            // The mark stays, so the next purge examines these changes again.
+            let deferred = deferred_changes.fetch_add(changes, Ordering::Relaxed) + changes;
+            scrubs_all.fetch_or(deferred > DEFERRED_CHANGES_MAX, Ordering::Relaxed);
+            return Ok(());
+        }
         if unavailable.lock().contains(&id.shard) {
             return Err(waiting());
         }
@@ -68,6 +101,10 @@ async fn visit(
 struct Backlog {
     /// The `ver` after which a scrub must start, or `None` if none is needed.
     after_ver: Option<u64>,
+    /// Whether that scrub may remove anything that is hidden.
+    hides_data: bool,
+    /// The number of changes that were examined.
+    changes: u64,
     /// The mark to save after that scrub, or `None` if there are no new changes.
     mark: Option<ScrubMarkRow>,
 }
@@ -80,19 +117,32 @@ async fn examine(store: &dyn Store, id: ConversationId) -> Result<Backlog, Store
         let entries = store.change_entries(id, ver, CHANGES_PER_READ).await?;
         if entries.is_empty() {
             // A row is missing in this region, so the owner must examine everything.
-            return Ok(Backlog { after_ver: Some(0), ..backlog });
+            return Ok(Backlog { after_ver: Some(0), hides_data: true, ..backlog });
         }
         for entry in entries {
-            let after_ver = match &entry.content {
-                ChangeContent::Message(_) => None,
-                ChangeContent::Change(it) | ChangeContent::Revised(_, it) => superseded_after(it),
-            };
+            if let ChangeContent::Change(change) | ChangeContent::Revised(_, change) =
+                &entry.content
+                && let Some(after_ver) = superseded_after(change)
+            {
+                backlog.after_ver = Some(after_ver.min(backlog.after_ver.unwrap_or(u64::MAX)));
+                backlog.hides_data = backlog.hides_data || hides_data(store, change).await?;
+            }
             ver += 1;
-            backlog.after_ver = backlog.after_ver.into_iter().chain(after_ver).min();
+            backlog.changes += 1;
             backlog.mark = Some(ScrubMarkRow { conversation: id, ver, at: entry.at });
         }
     }
     Ok(backlog)
+}
+
+/// A join has a copy of the group's name, which is hidden once the group is renamed or erased.
+async fn hides_data(store: &dyn Store, change: &Change) -> Result<bool, StoreError> {
+    let Event::User(UserEvent::Joined(joined)) = &change.event else {
+        return Ok(!hides_nothing(change));
+    };
+    let line = store.inbox_lines(&UserId::erased(), &[joined.conversation]).await?.pop();
+    let Some(line) = line.filter(|line| !line.is_closed) else { return Ok(true) };
+    Ok(line.heads.is_none_or(|heads| heads.new_name.or(line.created_name) != joined.name))
 }
 
 /// Returns the `ver` of the conversation's mark, or 0 if it has no valid one.
@@ -145,7 +195,7 @@ mod tests {
     use conversation::log::LogFrame;
     use conversation::projection::project;
     use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
-    use wire::change::{Change, Event, Expired, Scrubbed};
+    use wire::change::{Change, Closed, Created, Event, Expired, Joined, Scrubbed};
     use wire::{ConversationKind, Durability, Epoch, RegionId, Slot};
 
     use super::*;
@@ -160,21 +210,50 @@ mod tests {
         let event = needs.map_or(Event::Scrubbed(Scrubbed::default()), |after_ver| {
             Event::Expired(Expired { first_seq: 2, detached: Vec::new(), pins: None, after_ver })
         });
+        commit_event(store, epoch, ver, event).await;
+    }
+
+    async fn commit_event(store: &dyn Store, epoch: u64, ver: u64, event: Event) {
         let epoch = Epoch(epoch);
         let changes = vec![Change { conversation: ID, ver, epoch, ts_ms: 1, event }.into()];
         let frame = LogFrame { epoch, slot: Slot(ver), ts_ms: 1, changes, receipts: Vec::new() };
         store.project(SHARD, project(&frame)).await.unwrap();
     }
 
-    #[tokio::test]
-    async fn only_the_changes_after_a_valid_mark_are_examined() {
-        let simulated = Simulated::new(SimulatedOptions {
+    fn one_region() -> Simulated {
+        Simulated::new(SimulatedOptions {
             seed: 1,
             regions: vec![SHARD.home],
             zones: vec![(SHARD.zone, vec![SHARD.home])],
             fault_profile: FaultProfile::calm(),
             sync_all: false,
-        });
+        })
+    }
+
+    #[tokio::test]
+    async fn the_name_in_a_join_is_hidden_unless_its_group_still_has_it() {
+        let simulated = one_region();
+        let store = simulated.store(SHARD.home);
+        let is_hidden = async |name: &str| {
+            let (name, since) = (Some(name.into()), Default::default());
+            let joined = Joined { conversation: ID, name, joined_seq: 1, at_ver: 1, since };
+            let event = Event::User(UserEvent::Joined(joined));
+            let change = Change { conversation: ID, ver: 1, epoch: Epoch(1), ts_ms: 1, event };
+            hides_data(&*store, &change).await.unwrap()
+        };
+        assert!(is_hidden("current").await, "a fork has discarded the group");
+        let (tenant, name) = (TenantId::new("demo").unwrap(), Some("current".into()));
+        let created =
+            Created { tenant: tenant.clone(), name, by: UserId::app(), members: Vec::new() };
+        commit_event(&*store, 1, 1, Event::Created(created)).await;
+        assert!(!is_hidden("current").await && is_hidden("former").await);
+        commit_event(&*store, 1, 2, Event::Closed(Closed { tenant })).await;
+        assert!(is_hidden("current").await);
+    }
+
+    #[tokio::test]
+    async fn only_the_changes_after_a_valid_mark_are_examined() {
+        let simulated = one_region();
         let store = simulated.store(SHARD.home);
         let store = &*store;
         for (ver, needs) in (1..).zip([None, None, Some(1), Some(2)]) {

@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
+use boxed_async::boxed_async;
+use conversation::scrub::ZONE_TABLE;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use service::ServiceContext;
 use store::{Store, StoreError};
 use tasks::Backoff;
 use wire::command::Refusal;
-use wire::{ConversationId, Durability, ErrorCode, ShardId, ZoneId};
+use wire::{ConversationId, ConversationKind, Durability, ErrorCode, ShardId, ZoneId};
 
 const PAGE_RETRIES: u32 = 4;
+const CONCURRENT_TABLES_MAX: usize = 8;
 
 /// Streams the ids of all chats, user streams, directories and tables of a zone.
 pub(crate) fn conversations(
@@ -23,6 +26,28 @@ pub(crate) fn conversations(
         scans.extend(like.map(|like| scan(context, *like)));
     }
     stream::select_all(scans).boxed()
+}
+
+/// Adds the entries that a restore or an accepted loss may have dropped from the index of tables.
+#[boxed_async]
+pub(crate) async fn complete_table_index(
+    context: &ServiceContext,
+    zone: ZoneId,
+) -> Result<(), Refusal> {
+    let index = context.table_index(zone);
+    let Some(era) = index.incomplete_era(Box::pin(context.era(zone))).await? else { return Ok(()) };
+    let insert = |id: ConversationId| async move {
+        if id.kind == ConversationKind::Registry
+            && let Some(rows) = context.store.conversation(id).await.map_err(unreadable)?
+            && let Some(row) = rows.entries.first()
+            && row.stored.table != ZONE_TABLE
+        {
+            index.insert(&row.stored.tenant, &row.stored.table).await?;
+        }
+        Ok(())
+    };
+    conversations(context, zone).try_for_each_concurrent(CONCURRENT_TABLES_MAX, insert).await?;
+    index.set_complete(era).await
 }
 
 fn scan(

@@ -7,10 +7,10 @@ use futures_util::TryStreamExt as _;
 use object_store::path::Path;
 use service::{Forget, Target, legal_holds};
 use wire::command::Refusal;
-use wire::{TenantId, ZoneId};
+use wire::{ErrorCode, TenantId, ZoneId};
 
 use crate::index::{self, Entry};
-use crate::record::Record;
+use crate::record::{Record, Reference};
 use crate::shared::{File, Shared, not_found};
 use crate::storage::{AREAS, DUE_MARKERS};
 use crate::sweeper::{self, CONCURRENT_REVIEWS_MAX};
@@ -41,7 +41,7 @@ pub(crate) async fn forget_tenant(shared: &Shared, tenant: &TenantId) -> Result<
 pub(crate) async fn purge(shared: &Arc<Shared>, zone: ZoneId) -> Result<(), Refusal> {
     let Some(storage) = shared.existing_storage(zone).await? else { return Ok(()) };
     wait_for_references(shared, zone).await?;
-    for tenant in shared.context.world.current_tenants() {
+    for tenant in sweeper::tenants_with_media(shared).await {
         if tenant.zone == zone {
             Box::pin(removal::review_deferred(shared, &tenant.id)).await?;
             // The files that an older copy has brought back have no markers.
@@ -80,7 +80,10 @@ async fn forget_file(entry: Entry, target: &Target) -> Result<(), Refusal> {
 async fn purge_file(file: File) -> Result<(), Refusal> {
     match file.record().await? {
         Some(record) if record.is_posted() => Ok(()),
-        Some(_) => removal::review(&file).await,
+        Some(record) => {
+            Box::pin(forget_failed_sends(&file, &record)).await?;
+            removal::review(&file).await
+        }
         // Keep the marker, because an upload may have just written it.
         None => {
             let storage = file.own_storage().await?;
@@ -88,4 +91,21 @@ async fn purge_file(file: File) -> Result<(), Refusal> {
             storage.delete_under(&file.keys.attempts).await
         }
     }
+}
+
+/// Removes the pending references to erased conversations. The index does not list those.
+async fn forget_failed_sends(file: &File, record: &Record) -> Result<(), Refusal> {
+    for reference in record.references.values() {
+        let Reference::Pending { conversation, .. } = *reference else { continue };
+        let rows = file.shared.context.store.conversation(conversation).await;
+        let rows = rows.map_err(|it| Refusal::new(ErrorCode::HomeUnavailable, it.to_string()))?;
+        if rows.is_some_and(|rows| rows.closed.is_some()) {
+            let forget = |record: &mut Record| {
+                record.forget(&Target::Conversation(conversation));
+                Ok(())
+            };
+            file.update(forget).await?;
+        }
+    }
+    Ok(())
 }

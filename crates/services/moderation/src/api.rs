@@ -19,6 +19,8 @@ use crate::{Config, consumer, suspensions, tenants};
 
 /// Maximum page size. This many reports with evidence of the maximum size fit in one reply.
 const PAGE_MAX: u16 = 50;
+/// This many suspensions of the maximum size fit in one reply.
+const SUSPENSIONS_PAGE_MAX: u16 = 5_000;
 
 pub(crate) struct Api {
     pub(crate) context: ServiceContext,
@@ -38,6 +40,13 @@ struct ReportsQuery {
 struct AuditQuery {
     limit: Option<u16>,
     cursor: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SuspensionsQuery {
+    limit: Option<u16>,
+    cursor: Option<UserId>,
 }
 
 /// A tenant's automatic rules.
@@ -61,6 +70,8 @@ pub(crate) struct ReportCreated {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct SuspensionList {
     suspensions: Vec<Suspension>,
+    /// The `cursor` for the next page, or null on the last page.
+    next: Option<String>,
 }
 
 /// Response to `GET /v1/moderation/audit`.
@@ -138,8 +149,16 @@ impl Api {
 
     async fn suspensions(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(Action::Moderate)?;
-        let list = Suspensions::new(&self.context, &call.head.tenant).list(unix_ms()).await?;
-        Ok(Reply::json(200, &SuspensionList { suspensions: list }))
+        let SuspensionsQuery { limit, cursor } = call.parameters()?;
+        let limit = limit.unwrap_or(SUSPENSIONS_PAGE_MAX);
+        if !(1..=SUSPENSIONS_PAGE_MAX).contains(&limit) {
+            return Err(bad_request(format!("limit: must be from 1 to {SUSPENSIONS_PAGE_MAX}")));
+        }
+        let list = Suspensions::new(&self.context, &call.head.tenant);
+        let mut suspensions = list.page(cursor.as_ref(), limit).await?;
+        let next = suspensions.get(usize::from(limit) - 1).map(|last| last.user_id.to_string());
+        suspensions.retain(|it| it.is_in_force(unix_ms()));
+        Ok(Reply::json(200, &SuspensionList { suspensions, next }))
     }
 
     async fn suspend(&self, mut call: Call) -> Result<Reply, Refusal> {

@@ -1,6 +1,5 @@
 //! Suspends users and lifts suspensions. The edges poll the list and enforce it.
 
-use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -8,11 +7,12 @@ use serde::Deserialize;
 use serde_json::json;
 use service::decisions::{self, Decision, Person};
 use service::succession::Succession;
-use service::suspensions::{Suspension, Suspensions};
+use service::suspensions::{PartUpdate, Suspension, Suspensions};
 use service::{Call, Reply, ServiceContext, audit, staff};
 use tasks::clock::unix_ms;
+use wire::change::StreamPosition;
 use wire::command::{Actor, Refusal};
-use wire::{ErrorCode, Part, UserId};
+use wire::{Epoch, ErrorCode, Part, UserId};
 
 use crate::text::check_reason;
 
@@ -96,11 +96,14 @@ struct Poll {
     known: Option<u64>,
     #[serde(default)]
     part: Part,
+    /// The position of the edge's copy of that part.
+    epoch: Option<u64>,
+    ver: Option<u64>,
 }
 
 /// Handles an edge's poll. Responds with 204 if the edge's list is up to date.
 pub(crate) async fn poll(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
-    let Poll { known, part } = call.parameters()?;
+    let Poll { known, part, epoch, ver } = call.parameters()?;
     let suspensions = Suspensions::new(context, &call.head.tenant);
     let version = suspensions.version().await?;
     if known == Some(version) {
@@ -108,13 +111,11 @@ pub(crate) async fn poll(context: &ServiceContext, call: Call) -> Result<Reply, 
     }
     // Skip the read if possible: a tenant's first request waits for this poll, and most tenants
     // have never suspended a user.
-    let (list, is_split) = if version == 0 {
-        (Vec::new(), false)
+    let update = if version == 0 {
+        PartUpdate::whole(std::iter::empty(), false)
     } else {
-        suspensions.list_part(part, unix_ms()).await?
+        let position = epoch.map(Epoch).zip(ver).map(|(epoch, ver)| StreamPosition { epoch, ver });
+        suspensions.part_update(part, position).await?
     };
-    let entry =
-        |it: Suspension| (it.user_id, json!({"reason": it.reason, "until_ms": it.until_ms}));
-    let users: BTreeMap<_, _> = list.into_iter().map(entry).collect();
-    Ok(Reply::json(200, &json!({"version": version, "users": users, "is_split": is_split})))
+    Ok(Suspension::poll_reply(version, update))
 }

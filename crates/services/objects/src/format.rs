@@ -46,7 +46,7 @@ impl Scope {
     fn directories(self) -> &'static [&'static str] {
         match self {
             Self::Files => {
-                &["audit", "legal-holds", "takeouts", "due", "m", "media/due", "media/m"]
+                &["audit", "legal-holds", "takeouts", "history", "due", "m", "media/due", "media/m"]
             }
             Self::Ledger => &["ledger"],
         }
@@ -75,6 +75,7 @@ fn is_service_key(directory: &str, key: &Path) -> bool {
         }
         "legal-holds" => is_id("lgh_"),
         "takeouts" => is_id("tko_"),
+        "history" => name.parse::<wire::ConversationId>().is_ok(),
         "ledger" => {
             let is_entry = matches!(name.rsplit_once('.'), Some((_, "json" | "hidden")));
             (name.starts_with("ers_") && is_entry) || tenant.starts_with("mirrors.z")

@@ -5,7 +5,7 @@ use wire::change::{Change, Event};
 use wire::message::Draft;
 use wire::{ConversationId, Epoch, TenantId, UserId};
 
-use crate::words::{Language, Terms};
+use crate::words::{Language, Terms, Vocabulary};
 
 const VER_BITS: u32 = 40;
 /// The largest epoch that fits into OpenSearch's 63-bit document version.
@@ -58,8 +58,8 @@ impl Document {
         })
     }
 
-    pub(crate) fn terms(&self) -> Terms {
-        let mut terms = Terms::new(&self.text, self.language);
+    pub(crate) fn terms<'a>(&'a self, vocabulary: &mut Vocabulary<'a>) -> Terms {
+        let mut terms = vocabulary.terms(&self.text, self.language);
         terms.stems.extend(self.files.iter().flat_map(|kind| [" ", kind.term()]));
         terms
     }

@@ -248,9 +248,8 @@ impl Writer for Index {
         if self.alias.get().is_none() {
             self.create().await?;
         }
-        let bulk = |chunk: &[Document]| chunk.iter().map(bodies::bulk).collect::<String>();
         let bulks = blocking(move || {
-            Ok::<_, EngineError>(batch.chunks(BULK_DOCUMENTS).map(bulk).collect::<Vec<_>>())
+            Ok::<_, EngineError>(batch.chunks(BULK_DOCUMENTS).map(bodies::bulk).collect::<Vec<_>>())
         });
         for body in bulks.await? {
             self.bulk(body).await?;

@@ -5,6 +5,7 @@
 //! be found. The symbols at the end of `c++` and `c#` belong to the word. A word that follows a
 //! sigil, as in `#ubuntu` and `.net`, is indexed with and without it.
 
+use std::collections::HashMap;
 use std::ops::Range;
 
 use serde::de::IntoDeserializer as _;
@@ -16,6 +17,8 @@ use unicode_segmentation::UnicodeSegmentation as _;
 
 /// Longer words are truncated to this length.
 const WORD_CHARS_MAX: usize = 64;
+/// A [`Vocabulary`] starts again when it has this many words.
+const VOCABULARY_WORDS_MAX: usize = 8_192;
 /// The Arabic definite article, alone and after a conjunction or a preposition.
 const ARABIC_ARTICLES: [&str; 6] = ["ال", "وال", "بال", "كال", "فال", "لل"];
 /// The spellings of the symbols that start a name, and their indexed forms.
@@ -121,23 +124,42 @@ impl Word {
 }
 
 pub(crate) fn split(text: &str, language: Language) -> Vec<Word> {
-    let mut stemmer = language.0.map(|language| {
-        TextAnalyzer::builder(RawTokenizer::default()).filter(Stemmer::new(language)).build()
-    });
-    let word = |bytes: Range<usize>| {
-        let lower = lower_case(&text[bytes.clone()], language);
+    let mut analyzer = Analyzer::new(language);
+    let words = find_words(text).into_iter().filter_map(|bytes| analyzer.word(text, bytes));
+    words.map(|word| word.with_suffix(text).with_sigil(text)).collect()
+}
+
+struct Analyzer {
+    language: Language,
+    stemmer: Option<TextAnalyzer>,
+}
+
+impl Analyzer {
+    fn new(language: Language) -> Self {
+        let stemmer = language.0.map(|language| {
+            TextAnalyzer::builder(RawTokenizer::default()).filter(Stemmer::new(language)).build()
+        });
+        Self { language, stemmer }
+    }
+
+    /// Returns a word without the symbols around it, or `None` if folding leaves nothing.
+    fn word(&mut self, text: &str, bytes: Range<usize>) -> Option<Word> {
+        let lower = lower_case(&text[bytes.clone()], self.language);
         // Stem before folding, because stemmers need the accents. A word with a digit is treated as
         // a name and not stemmed.
         let has_stem = lower.len() > 2 && lower.chars().all(|c| !c.is_numeric());
-        let stem = stemmer.as_mut().filter(|_| has_stem).and_then(|it| stem(it, &lower));
+        let stem = self.stemmer.as_mut().filter(|_| has_stem).and_then(|it| stem(it, &lower));
         let aliases = with_digraphs(&lower).map(fold).into_iter().collect();
         let folded = fold(lower);
         let stem = stem.map(fold).filter(|stem| !stem.is_empty() && *stem != folded);
         let stem = stem.or_else(|| without_article(&folded));
         let word = Word { text: folded, stem, aliases, sigil: None, bytes };
-        (!word.text.is_empty()).then(|| word.with_suffix(text).with_sigil(text))
-    };
-    let word_ranges = if text.is_ascii() {
+        (!word.text.is_empty()).then_some(word)
+    }
+}
+
+fn find_words(text: &str) -> Vec<Range<usize>> {
+    if text.is_ascii() {
         word_ranges(text.char_indices().map(|(offset, c)| (offset..offset + 1, c)))
     } else {
         let graphemes = text.grapheme_indices(true);
@@ -145,8 +167,7 @@ pub(crate) fn split(text: &str, language: Language) -> Vec<Word> {
             graphemes
                 .filter_map(|(offset, it)| Some((offset..offset + it.len(), it.chars().next()?))),
         )
-    };
-    word_ranges.into_iter().filter_map(word).collect()
+    }
 }
 
 /// The terms that an engine indexes: the words of a text and their stems, each joined by spaces.
@@ -159,12 +180,52 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    pub(crate) fn new(text: &str, language: Language) -> Self {
-        let all = split(text, language);
-        let words: Vec<&str> = all.iter().map(|word| word.text.as_str()).collect();
-        let stems: Vec<&str> = all.iter().flat_map(|word| word.terms().skip(1)).collect();
-        let brevity = u64::from(u8::MAX).saturating_sub(words.len() as u64);
-        Self { words: words.join(" "), stems: stems.join(" "), brevity }
+    fn push(&mut self, word: &Word) {
+        append(&mut self.words, &word.text);
+        word.terms().skip(1).for_each(|term| append(&mut self.stems, term));
+        self.brevity = self.brevity.saturating_sub(1);
+    }
+}
+
+fn append(terms: &mut String, term: &str) {
+    if !terms.is_empty() {
+        terms.push(' ');
+    }
+    terms.push_str(term);
+}
+
+/// Caches the words of a batch of texts, because stemming costs more than the rest of indexing.
+#[derive(Default)]
+pub(crate) struct Vocabulary<'a> {
+    analyzers: Vec<Analyzer>,
+    /// Keyed by the index of the analyzer and the word as it was typed.
+    words: HashMap<(usize, &'a str), Option<Word>>,
+}
+
+impl<'a> Vocabulary<'a> {
+    /// Returns the terms of the words that [`split`] finds.
+    pub(crate) fn terms(&mut self, text: &'a str, language: Language) -> Terms {
+        if self.words.len() >= VOCABULARY_WORDS_MAX {
+            self.words.clear();
+        }
+        let known = self.analyzers.iter().position(|analyzer| analyzer.language == language);
+        let index = known.unwrap_or_else(|| {
+            self.analyzers.push(Analyzer::new(language));
+            self.analyzers.len() - 1
+        });
+        let words = String::with_capacity(text.len());
+        let mut terms = Terms { words, stems: String::new(), brevity: u8::MAX.into() };
+        for bytes in find_words(text) {
+            let entry = self.words.entry((index, &text[bytes.clone()]));
+            let analyze = || self.analyzers[index].word(text, bytes.clone());
+            let Some(word) = entry.or_insert_with(analyze) else { continue };
+            if text[..bytes.start].ends_with(' ') && text[bytes.end..].starts_with(' ') {
+                terms.push(word);
+            } else {
+                terms.push(&Word { bytes, ..word.clone() }.with_suffix(text).with_sigil(text));
+            }
+        }
+        terms
     }
 }
 
@@ -175,7 +236,8 @@ fn word_ranges(graphemes: impl Iterator<Item = (Range<usize>, char)>) -> Vec<Ran
     for (bytes, first) in graphemes.filter(|(_, first)| !folding::is_invisible(*first)) {
         // Unicode classifies some apostrophes as letters, but writers use `'` in their place.
         let is_letter = first.is_alphanumeric() && !matches!(first, '\u{2b9}'..='\u{2bf}');
-        let joins = is_letter && !folding::is_unspaced(first) && !is_hangul(first);
+        let stands_alone = !first.is_ascii() && (folding::is_unspaced(first) || is_hangul(first));
+        let joins = is_letter && !stands_alone;
         match word_ranges.last_mut() {
             Some(last) if is_open && joins => last.end = bytes.end,
             _ if is_letter || is_emoji(first) => word_ranges.push(bytes),
@@ -224,7 +286,18 @@ mod tests {
     use super::*;
 
     fn terms(text: &str, language: &str) -> Terms {
-        Terms::new(text, serde_json::from_value(language.into()).unwrap())
+        Vocabulary::default().terms(text, serde_json::from_value(language.into()).unwrap())
+    }
+
+    #[test]
+    fn a_cached_word_takes_its_own_symbols_and_language() {
+        let (mut vocabulary, text) = (Vocabulary::default(), "c++ c #dogs dogs c#");
+        for (language, stems) in [(Language::default(), "dog #dogs dog"), (Language(None), "#dogs")]
+        {
+            let terms = vocabulary.terms(text, language);
+            assert_eq!((&*terms.words, &*terms.stems), ("c++ c dogs dogs c#", stems));
+        }
+        assert_eq!(vocabulary.words.len(), 4);
     }
 
     #[test]

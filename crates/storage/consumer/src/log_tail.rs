@@ -5,6 +5,9 @@
 //! never waits for readers. A reader that falls behind the ring buffer reads pages of the log
 //! instead, through a cache shared by all such readers (`Pages`). Delivery is at least once: the
 //! reader reports how far it has processed the log, and that cursor is written periodically.
+//!
+//! Waking every reader for every frame would delay the acknowledgements of a busy shard. Its readers
+//! therefore take new messages and receipts in batches. Any other change wakes them at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +19,12 @@ use conversation::shard::Starts;
 use futures_util::FutureExt as _;
 use smol_str::SmolStr;
 use store::{Mark, Store};
+use tasks::Batching;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_util::sync::{CancellationToken, DropGuard};
+use wire::change::Event;
 use wire::{Epoch, Position, ShardId, Slot};
 
 use super::pages::{Pages, ROWS_MAX};
@@ -29,6 +34,8 @@ use crate::retry::retry_read;
 
 /// Number of committed frames kept in memory for readers. Older frames are read from the store.
 const RING_FRAMES_MAX: usize = 256;
+/// Time between the batches of a busy shard.
+const BATCH_INTERVAL: Duration = Duration::from_millis(25);
 const CURSOR_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay before the log is read again after a missing row.
 const GAP_BACKOFF: Duration = Duration::from_secs(1);
@@ -67,6 +74,8 @@ pub struct CommittedLog {
     pub(super) is_stored: bool,
     pages: Arc<Pages>,
     ring: broadcast::WeakSender<Arc<LogFrame>>,
+    /// Changes when a frame must not wait for the next batch.
+    urgent: watch::Receiver<()>,
 }
 
 impl CommittedLog {
@@ -81,6 +90,7 @@ impl CommittedLog {
 /// The owner's side of a [`CommittedLog`]. Dropping it ends the term for all readers.
 pub struct Publisher {
     ring: broadcast::Sender<Arc<LogFrame>>,
+    urgent: watch::Sender<()>,
     _term_guard: DropGuard,
 }
 
@@ -94,6 +104,7 @@ impl Publisher {
         projected: Projected,
     ) -> (Self, CommittedLog) {
         let (ring, _) = broadcast::channel(RING_FRAMES_MAX);
+        let urgent = watch::Sender::new(());
         let term_ended = CancellationToken::new();
         let log = CommittedLog {
             shard,
@@ -107,8 +118,9 @@ impl Publisher {
             is_stored: false,
             pages: Arc::default(),
             ring: ring.downgrade(),
+            urgent: urgent.subscribe(),
         };
-        (Self { ring, _term_guard: term_ended.drop_guard() }, log)
+        (Self { ring, urgent, _term_guard: term_ended.drop_guard() }, log)
     }
 
     /// Publishes a committed frame without waiting. Must be called before the committed mark moves
@@ -116,6 +128,9 @@ impl Publisher {
     pub fn publish(&self, frame: &Arc<LogFrame>) {
         // Sending fails only if there are no readers.
         let _ = self.ring.send(frame.clone());
+        if !frame.changes.iter().all(|change| matches!(change.event, Event::Message(_))) {
+            self.urgent.send_replace(());
+        }
     }
 }
 
@@ -132,6 +147,7 @@ pub struct LogTail {
     /// `None` if the term had already ended when this reader was opened.
     frames: Option<broadcast::Receiver<Arc<LogFrame>>>,
     tick: Interval,
+    batching: Batching,
     /// Whether the stored cursor is at the end of the log, so that the timer is paused.
     is_idle: bool,
 }
@@ -175,6 +191,7 @@ impl LogTail {
         let tick = mark_interval(log.marks_origin, CURSOR_INTERVAL);
         let consumer = Consumer::new(None);
         let mut tail = Self {
+            batching: Batching::new(log.marks_origin, BATCH_INTERVAL),
             log,
             mark: None,
             consumer,
@@ -231,16 +248,22 @@ impl LogTail {
                 let is_due = self.log.is_stored && self.tick.tick().now_or_never().is_some();
                 return if is_due { Next::WriteCursor } else { Next::Behind };
             }
+            let is_paused = frames.is_empty() && self.batching.is_active();
             tokio::select! {
                 biased;
                 () = self.log.term_ended.cancelled() => return Next::Ended,
                 _ = self.tick.tick(), if !self.is_idle => return Next::WriteCursor,
-                frame = frames.recv(), if has_room => match frame {
-                    Ok(frame) => return Next::Frame(frame),
+                () = self.batching.tick(), if is_paused => {}
+                Ok(()) = self.log.urgent.changed(), if is_paused => {}
+                frame = frames.recv(), if has_room && !is_paused => match frame {
+                    Ok(frame) => {
+                        self.batching.record();
+                        return Next::Frame(frame);
+                    }
                     Err(RecvError::Lagged(_)) => {}
                     Err(RecvError::Closed) => return Next::Ended,
                 },
-                Ok(()) = self.log.committed.changed() => {}
+                Ok(()) = self.log.committed.changed(), if !is_paused => {}
             }
         }
     }

@@ -14,10 +14,22 @@ pub async fn retry_forever<T, F>(read: impl FnMut() -> F) -> Result<T, StoreErro
 where
     F: Future<Output = Result<T, StoreError>>,
 {
+    let is_retried = |error: &StoreError| {
+        is_transient(error) || matches!(error, StoreError::ColdUnavailable { .. })
+    };
+    retry::forever(BACKOFF, is_retried, read).await
+}
+
+/// Like [`retry_forever`], for a read that delays sends. These do not depend on cold history, so it
+/// fails if that is unavailable.
+pub async fn retry_unless_cold<T, F>(read: impl FnMut() -> F) -> Result<T, StoreError>
+where
+    F: Future<Output = Result<T, StoreError>>,
+{
     retry::forever(BACKOFF, is_transient, read).await
 }
 
-/// Like [`retry_forever`], but returns the last error after `timeout`.
+/// Like [`retry_unless_cold`], but returns the last error after `timeout`.
 pub async fn retry_within<T, F>(timeout: Duration, read: impl FnMut() -> F) -> Result<T, StoreError>
 where
     F: Future<Output = Result<T, StoreError>>,

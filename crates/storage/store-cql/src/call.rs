@@ -206,11 +206,17 @@ impl Scylla {
     {
         bound.set_execution_profile_handle(Some(routing.profile.clone()));
         bound.set_is_idempotent(true);
-        let _permit = self.admission.acquire(routing).await?;
+        let permit = self.admission.acquire(routing).await?;
         let mut state = PagingState::start();
         let mut rows = Vec::new();
         while rows.len() < limit {
-            let (page, next) = self.fetch_page(routing, &bound, &state).await?;
+            let (page, next) = match self.fetch_page(routing, &bound, &state).await {
+                Ok(page) => page,
+                Err(error) => {
+                    permit.finish(false);
+                    return Err(error);
+                }
+            };
             let malformed = |error: &dyn std::error::Error| StoreError::Corrupt {
                 region: self.options.region,
                 detail: format!("unexpected result format: {error}"),
@@ -224,6 +230,7 @@ impl Scylla {
                 PagingStateResponse::NoMorePages => break,
             }
         }
+        permit.finish(true);
         rows.truncate(limit);
         Ok(rows)
     }

@@ -8,15 +8,16 @@ use conversation::shard::{Beat, Cas, CoreLease, Nonce};
 use scylla::DeserializeRow;
 use scylla::statement::bound::BoundStatement;
 use store::contract::{CoreKey, StoreError};
+use tasks::Coalescer;
 use uuid::Uuid;
 use wire::{NodeId, RegionId, ZoneId};
 
-use super::coalesce::Coalescer;
 use super::handle::Handle;
 use super::lease::retry_read;
 use super::routing::{self, Routing};
 
-/// The operations that the claimants of all shards of a lost region repeat.
+/// The operations that the claimants of all shards of a lost region repeat. The core leases are in one
+/// partition, on which concurrent Paxos rounds abort each other.
 #[derive(Default)]
 pub(super) struct Revocations {
     pub(super) reads: Coalescer<(ZoneId, RegionId), Result<Vec<CoreLease>, StoreError>>,

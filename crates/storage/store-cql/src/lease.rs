@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
-use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Fork, Lease, Nonce};
+use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
 use futures_util::future::BoxFuture;
 use scylla::errors::ExecutionError;
 use scylla::statement::bound::BoundStatement;
@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use wire::{Epoch, Era, NodeId, RegionId, ShardId, Slot, ZoneId};
 
-use self::columns::fence_mode_code;
+use self::columns::{fence_mode_code, forks_value};
 use super::call::{Failure, classify, unavailable};
 use super::handle::{Handle, shard_key, shard_values};
 use super::routing::{self, Routing};
@@ -101,8 +101,7 @@ impl Leases for Handle {
         let (home, class, n) = shard_key(shard);
         let acting = sealed.acting.map(|acting| i32::from(acting.region.0));
         let acting_mode = sealed.acting.map(|acting| fence_mode_code(acting.fence_mode));
-        let forks =
-            postcard::to_stdvec(&sealed.forks).expect("plain data in memory always serializes");
+        let forks = forks_value(&sealed);
         let (epoch_value, nonce_value) = (self.signed(epoch.0)?, Uuid::from_u128(nonce.0));
         let values = (starts, acting, acting_mode, forks, home, class, n, epoch_value, nonce_value);
         self.cas_lease(shard, self.bind(&statements.control.seal, &values)?, |lease| {
@@ -172,13 +171,10 @@ impl Leases for Handle {
         let statements = self.statements(shard.zone)?;
         let before = self.lease(shard).await?;
         let Some(closed) = before.closed(epoch, nonce, fork) else { return Ok(Cas::Refused) };
-        let blob = |forks: &[Fork]| {
-            postcard::to_stdvec(forks).expect("plain data in memory always serializes")
-        };
         let (home, class, n) = shard_key(shard);
         let (epoch_value, nonce_value) = (self.signed(epoch.0)?, Uuid::from_u128(nonce.0));
         let values =
-            (blob(&closed.forks), home, class, n, epoch_value, nonce_value, blob(&before.forks));
+            (forks_value(&closed), home, class, n, epoch_value, nonce_value, forks_value(&before));
         self.cas_lease(shard, self.bind(&statements.control.close_fork, &values)?, |lease| {
             match lease.closed(epoch, nonce, fork) {
                 Some(_) => None,
@@ -327,7 +323,7 @@ impl Handle {
     ) -> Result<Cas, StoreError> {
         write.set_execution_profile_handle(Some(routing.profile.clone()));
         write.set_is_idempotent(false);
-        let started = Instant::now();
+        let mut first_sent = None;
         let mut outcome_unknown = false;
         loop {
             let permit = self
@@ -336,8 +332,9 @@ impl Handle {
                 .acquire(routing)
                 .await
                 .map_err(|error| in_doubt(outcome_unknown, error))?;
+            let started = *first_sent.get_or_insert_with(Instant::now);
             let outcome = applied(self.scylla.session.execute_bound_unpaged(&write).await);
-            drop(permit);
+            permit.finish(outcome.is_ok());
             let error = match outcome {
                 Ok(true) => return Ok(Cas::Applied),
                 Ok(false) if !outcome_unknown => return Ok(Cas::Refused),
@@ -363,6 +360,7 @@ impl Handle {
     fn conditional_routing(&self, shard: ShardId) -> Result<Routing, StoreError> {
         let region = store::restore::region_of(shard, self.scylla.options.region);
         routing::conditional(&self.scylla.options, &self.scylla.profiles, shard.zone, region)
+            .map(Routing::for_leases)
     }
 }
 

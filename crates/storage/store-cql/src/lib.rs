@@ -50,7 +50,6 @@ mod admission;
 mod batch;
 mod bulk;
 mod call;
-mod coalesce;
 mod cores;
 mod failed_over;
 mod handle;
@@ -68,6 +67,7 @@ mod slices;
 mod speculation;
 mod stamp;
 mod statements;
+mod window;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -130,7 +130,7 @@ pub struct ScyllaOptions {
     pub access: Access,
     /// Maximum number of requests in flight in each lane. Further requests wait. Commits and
     /// projection rows each have a lane within the region, and one across regions that allows four
-    /// times as many.
+    /// times as many. So does the lane for the shard leases of each zone.
     pub in_flight_max: usize,
     /// Maximum number of waiting requests in each lane. Further requests fail with
     /// [`StoreError::Unavailable`](store::StoreError::Unavailable) without being sent, so a slow
@@ -270,7 +270,8 @@ impl Scylla {
         let credentials = Credentials::new(&options.access)?;
         let profiles = Profiles::new(&options);
         let session = open(&options, &profiles, &credentials).await?;
-        let admission = Admission::new(options.in_flight_max, options.queued_max);
+        let zones = options.zones.iter().map(|(zone, _)| *zone);
+        let admission = Admission::new(zones, options.in_flight_max, options.queued_max);
         Ok(Self {
             session: Arc::new(session),
             options: Arc::new(options),

@@ -38,6 +38,7 @@ impl Outages {
             Err(
                 StoreError::Unavailable { .. }
                 | StoreError::ScanFailed { .. }
+                | StoreError::ColdUnavailable { .. }
                 | StoreError::Unknown,
             ) => {
                 start_times.entry(replica_set).or_insert(now);

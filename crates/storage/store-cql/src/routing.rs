@@ -31,10 +31,12 @@ pub(super) struct Lane {
 
 #[derive(Clone, Copy)]
 pub(super) enum Traffic {
-    /// Logs, fences, progress marks and leases, on which commits and takeovers depend.
+    /// Logs, fences, progress marks and core leases, on which commits and takeovers depend.
     Commit,
     /// Reads and writes of projection rows.
     Rows,
+    /// The Paxos rounds of shard leases. Each zone has its own lane for them.
+    Leases,
 }
 
 /// The driver's execution profiles, which select the coordinators and the consistency level.
@@ -118,6 +120,12 @@ impl Routing {
     /// Moves the request to the lane for projection rows.
     pub(super) fn for_rows(mut self) -> Self {
         self.lane.traffic = Traffic::Rows;
+        self
+    }
+
+    /// Moves the request to the lane for shard leases.
+    pub(super) fn for_leases(mut self) -> Self {
+        self.lane.traffic = Traffic::Leases;
         self
     }
 

@@ -19,7 +19,7 @@ use scylla::statement::bound::BoundStatement;
 use scylla::value::CqlValue;
 use store::contract::{ROWS_MAX, Rows, StoreError};
 use tokio::time::Instant;
-use wire::{ConversationId, RegionId, ShardId, UserId};
+use wire::{ConversationId, Position, RegionId, ShardId, UserId};
 
 use super::batch::{Writes, merge_small};
 use super::handle::{Handle, limit_value};
@@ -27,6 +27,7 @@ use super::routing::Routing;
 use super::scan::{RANGES, Range, rank};
 use super::senders::{OVERFLOW_KEY, OVERFLOW_PART, PARTS, overflow_name, part_of};
 use super::slices::{END_KEY, Slices};
+use super::stamp::position_of;
 use super::statements::{RowStatements, Statements};
 
 /// Number of concurrent requests of one projection.
@@ -65,6 +66,11 @@ impl Handle {
             Ok(Some(token)) => Ok(token.value()),
             Ok(None) | Err(_) => Err(self.corrupt("a conversation has no token".into())),
         }
+    }
+
+    fn number(&self, kind: Kind, key: &[u8]) -> Result<u64, StoreError> {
+        let malformed = |_| self.corrupt(format!("a {kind:?} row has a malformed key"));
+        key.try_into().map(u64::from_be_bytes).map_err(malformed)
     }
 
     /// Returns the column values of a partition key.
@@ -145,7 +151,7 @@ impl Handle {
         let round_trip_ms = speculation.map_or(0, |it| it.round_trip().as_millis());
         usize::try_from(round_trip_ms)
             .unwrap_or(usize::MAX)
-            .min(self.scylla.admission.available(routing.lane))
+            .min(self.scylla.admission.available(routing))
             .clamp(CONCURRENT_WRITES, CROSS_REGION_WRITES_MAX)
     }
 
@@ -280,6 +286,11 @@ impl Rows for Handle {
         })
     }
 
+    /// The servers make every write as durable as a frame.
+    async fn write_settled(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError> {
+        self.write_rows(shard, rows).await
+    }
+
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError> {
         let key = id.key.to_bytes();
         if let Partition::Sender(conversation, sender) = &id.partition {
@@ -337,13 +348,28 @@ impl Rows for Handle {
     ) -> Result<Vec<(u64, Bytes)>, StoreError> {
         let keys = [numbers.start(), numbers.end()].map(|n| ClusteringKey::Number(*n).to_bytes());
         let found = self.read_key_range(kind, bucket, keys, limit).await?;
-        let number = |key: &[u8]| {
-            let bytes = key
-                .try_into()
-                .map_err(|_| self.corrupt(format!("a {kind:?} row has a malformed key")))?;
-            Ok(u64::from_be_bytes(bytes))
-        };
-        found.into_iter().map(|(key, value)| Ok((number(&key)?, value.into()))).collect()
+        found.into_iter().map(|(key, value)| Ok((self.number(kind, &key)?, value.into()))).collect()
+    }
+
+    async fn stamped_range(
+        &self,
+        kind: Kind,
+        bucket: &Partition,
+        numbers: RangeInclusive<u64>,
+    ) -> Result<Vec<(u64, (Position, Bytes))>, StoreError> {
+        let (routing, statements) = self.row_routing(bucket.conversation().shard)?;
+        let keys = [numbers.start(), numbers.end()].map(|n| ClusteringKey::Number(*n).to_bytes());
+        let mut values = self.partition_values(bucket, 0)?;
+        values.push(kind_value(kind));
+        values.extend(keys.map(CqlValue::Blob));
+        let statement = self.bind(&statements.stamped_range, &values)?;
+        let found: Vec<(Vec<u8>, i64, Vec<u8>)> =
+            self.scylla.rows(&routing, statement, ROWS_MAX).await?;
+        let mut rows = Vec::new();
+        for (key, time, value) in found {
+            rows.push((self.number(kind, &key)?, (position_of(time), value.into())));
+        }
+        Ok(rows)
     }
 
     async fn range_by_key(

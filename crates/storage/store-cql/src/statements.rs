@@ -45,6 +45,8 @@ pub(super) struct Statements {
     pub(super) rows_by_kind: PreparedStatement,
     /// Selects a key range from [`Statements::by_bucket`].
     pub(super) key_range: PreparedStatement,
+    /// Like [`Statements::key_range`], with the write timestamps and without a limit.
+    pub(super) stamped_range: PreparedStatement,
     /// Selects the keys of a sender's shared partitions from [`Statements::by_sender`].
     pub(super) keys_of_sender: PreparedStatement,
     /// Selects a row of [`Statements::by_sender`] from its shared and its own partition.
@@ -144,6 +146,14 @@ impl Statements {
                 format!(
                     "SELECT key, value FROM {z}.row_by_bucket \
                      WHERE conv = ? AND bucket = ? AND kind = ? AND key >= ? AND key <= ? LIMIT ?"
+                ),
+                MEDIUM_ROWS,
+            )
+            .await?,
+            stamped_range: paged(
+                format!(
+                    "SELECT key, writetime(value), value FROM {z}.row_by_bucket \
+                     WHERE conv = ? AND bucket = ? AND kind = ? AND key >= ? AND key <= ?"
                 ),
                 MEDIUM_ROWS,
             )

@@ -23,6 +23,7 @@ use wire::{
     ConversationId, ConversationKind, Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId,
 };
 
+pub use self::dedupe::listed_sends;
 use crate::contract::Store;
 
 /// A store under test.

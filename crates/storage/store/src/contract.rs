@@ -82,13 +82,19 @@ pub trait Store: Leases + Log + Marks + Projections + 'static {
     /// `None` if it stores plaintext. Services use them for the zone's files.
     fn zone_keys(&self, zone: ZoneId) -> Option<Arc<ZoneKeys>>;
 
-    /// Returns the untyped rows beneath all layers.
+    /// Returns a view that omits the rows of cold history, or `None` if this one already does. The
+    /// caller must check for gaps.
+    fn without_cold(&self) -> Option<Arc<dyn Store>> {
+        None
+    }
+
+    /// Returns the untyped rows beneath all layers except encryption.
     #[doc(hidden)]
     fn stored_rows(self: Arc<Self>) -> StoredRows;
 }
 
-/// An opaque handle that lets the encryption layer sit below the decoding of rows.
-pub struct StoredRows(pub(crate) Arc<dyn Rows>);
+/// A handle that lets encryption and cold history sit below the decoding of rows.
+pub struct StoredRows(pub Arc<dyn Rows>);
 
 impl StoredRows {
     /// Wraps the row storage of a store.
@@ -131,6 +137,12 @@ pub enum StoreError {
         /// The table, and the error of the server or the driver.
         detail: String,
     },
+    /// No intact copy of an object of cold history could be read. Other rows are not affected.
+    #[error("cold history is unavailable: {detail}")]
+    ColdUnavailable {
+        /// The key of the object, and the error of its last copy.
+        detail: String,
+    },
     /// This handle's region was killed, or its store was closed. A write may have taken effect.
     #[error("the store is closed")]
     Closed,
@@ -146,6 +158,14 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Replaces [`Self::ColdUnavailable`] with an empty result.
+    ///
+    /// # Errors
+    /// Returns every other error.
+    pub fn default_if_cold<T: Default>(self) -> Result<T, Self> {
+        if matches!(self, Self::ColdUnavailable { .. }) { Ok(T::default()) } else { Err(self) }
+    }
+
     /// Returns whether the failed operation may still have changed the stored state.
     #[must_use]
     pub fn may_have_written(&self) -> bool {
@@ -153,6 +173,7 @@ impl StoreError {
             Self::Unknown | Self::Closed => true,
             Self::Unavailable { .. }
             | Self::ScanFailed { .. }
+            | Self::ColdUnavailable { .. }
             | Self::Corrupt { .. }
             | Self::NotInZone { .. } => false,
         }

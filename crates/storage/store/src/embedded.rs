@@ -66,6 +66,7 @@ mod salvage;
 mod settle;
 mod spare_keys;
 mod startup;
+mod synced_rows;
 mod tables;
 mod target;
 mod trims;

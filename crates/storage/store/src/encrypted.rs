@@ -21,7 +21,7 @@ use encryption::{DecryptError, Keyring, ZoneKeys};
 use wire::{ConversationId, Position, RegionId, ShardId, Slot, ZoneId};
 
 use crate::cell::log_key;
-use crate::contract::{Projections, Purge, PurgeOutcome, Rows, Store, StoreError};
+use crate::contract::{Projections, Purge, PurgeOutcome, Rows, Store, StoreError, StoredRows};
 use crate::layer::{Layer, Layered};
 
 /// Returns a store that encrypts the data of the zones in `keyring`. It must be the lowest layer.
@@ -60,6 +60,10 @@ impl Layer for Encrypted {
         self.rows.clone()
     }
 
+    fn stored_rows(&self) -> StoredRows {
+        StoredRows(self.rows.clone())
+    }
+
     fn zone_keys(&self, zone: ZoneId) -> Option<Arc<ZoneKeys>> {
         self.rows.keyring.get(&zone).cloned()
     }
@@ -90,13 +94,14 @@ impl Layer for Encrypted {
 
     async fn purge(&self, request: &Purge) -> Result<PurgeOutcome, StoreError> {
         let mut request = request.clone();
-        if let Some(keys) = self.zone_keys(request.zone) {
-            request.decrypt = Arc::new(move |id: &RowId, value: Bytes| {
-                let mut context = Vec::new();
-                let value = split(&mut context, id.partition.conversation(), id.kind, &value);
-                Decryptor::new(&keys).try_decrypt(&context, value).ok().map(Bytes::from)
-            });
-        }
+        let keyring = self.rows.keyring.clone();
+        request.decrypt = Arc::new(move |id: &RowId, value: Bytes| {
+            let zone = id.partition.conversation().shard.zone;
+            let Some(keys) = keyring.get(&zone) else { return Some(value) };
+            let mut context = Vec::new();
+            let value = split(&mut context, id.partition.conversation(), id.kind, &value);
+            Decryptor::new(keys).try_decrypt(&context, value).ok().map(Bytes::from)
+        });
         self.below.purge(&request).await
     }
 
@@ -112,6 +117,18 @@ struct EncryptedRows {
 }
 
 impl EncryptedRows {
+    fn encrypt(&self, shard: ShardId, rows: &mut [StampedRow]) {
+        if let Some(keys) = self.keyring.get(&shard.zone) {
+            let (mut encryptor, mut context) = (Encryptor::new(keys), Vec::new());
+            for row in rows.iter_mut().filter(|row| !row.is_removal()) {
+                let tie_breaker = tie_breaker(row);
+                let prefix = tie_breaker.as_deref().unwrap_or(&[0]);
+                set_context(&mut context, row.id.partition.conversation(), row.id.kind, prefix);
+                row.value = encryptor.encrypt(prefix, &context, &row.value).into();
+            }
+        }
+    }
+
     /// Decrypts the value that `select` finds in each of a conversation's rows.
     async fn decrypt<T: Send>(
         &self,
@@ -155,16 +172,17 @@ impl Rows for EncryptedRows {
         shard: ShardId,
         mut rows: Vec<StampedRow>,
     ) -> Result<(), StoreError> {
-        if let Some(keys) = self.keyring.get(&shard.zone) {
-            let (mut encryptor, mut context) = (Encryptor::new(keys), Vec::new());
-            for row in rows.iter_mut().filter(|row| !row.is_removal()) {
-                let tie_breaker = tie_breaker(row);
-                let prefix = tie_breaker.as_deref().unwrap_or(&[0]);
-                set_context(&mut context, row.id.partition.conversation(), row.id.kind, prefix);
-                row.value = encryptor.encrypt(prefix, &context, &row.value).into();
-            }
-        }
+        self.encrypt(shard, &mut rows);
         self.below.write_rows(shard, rows).await
+    }
+
+    async fn write_settled(
+        &self,
+        shard: ShardId,
+        mut rows: Vec<StampedRow>,
+    ) -> Result<(), StoreError> {
+        self.encrypt(shard, &mut rows);
+        self.below.write_settled(shard, rows).await
     }
 
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError> {
@@ -199,6 +217,16 @@ impl Rows for EncryptedRows {
     ) -> Result<Vec<(u64, Bytes)>, StoreError> {
         let found = self.below.range_by_number(kind, bucket, numbers, limit).await?;
         self.decrypt(bucket.conversation(), found, |(_, value)| (kind, value)).await
+    }
+
+    async fn stamped_range(
+        &self,
+        kind: Kind,
+        bucket: &Partition,
+        numbers: RangeInclusive<u64>,
+    ) -> Result<Vec<(u64, (Position, Bytes))>, StoreError> {
+        let found = self.below.stamped_range(kind, bucket, numbers).await?;
+        self.decrypt(bucket.conversation(), found, |(_, (_, value))| (kind, value)).await
     }
 
     async fn range_by_key(

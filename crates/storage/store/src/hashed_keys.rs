@@ -26,7 +26,11 @@ pub async fn recover_key(
         let detail = "a deduplication row cannot be decrypted or decoded".into();
         return Err(StoreError::Corrupt { region: conversation.shard.home, detail });
     };
-    let changes = store.changes(conversation, entry.ver.saturating_sub(1), 1).await?;
+    let changes = match store.changes(conversation, entry.ver.saturating_sub(1), 1).await {
+        // The backup has reported the object as missing, and the rest must still be restored.
+        Err(StoreError::ColdUnavailable { .. }) => return Ok(None),
+        changes => changes?,
+    };
     let change = changes.first().filter(|it| it.ver == entry.ver && it.epoch == entry.epoch);
     let Some((sender, client_msg_id)) = change.and_then(|it| it.event.request()) else {
         return Ok(None);

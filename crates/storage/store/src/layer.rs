@@ -51,7 +51,11 @@ impl<L: Layer> Store for Layered<L> {
     }
 
     fn stored_rows(self: Arc<Self>) -> StoredRows {
-        Arc::clone(self.0.below()).stored_rows()
+        self.0.stored_rows()
+    }
+
+    fn without_cold(&self) -> Option<Arc<dyn Store>> {
+        self.0.without_cold()
     }
 
     fn rejects_writes(&self, shard: ShardId) -> Option<String> {
@@ -93,6 +97,16 @@ macro_rules! layer {
             /// Returns the target of forwarded [`Projections`] operations.
             fn projections(&self) -> Arc<dyn Projections> {
                 self.below().clone()
+            }
+
+            /// See [`Store::stored_rows`].
+            fn stored_rows(&self) -> StoredRows {
+                Arc::clone(self.below()).stored_rows()
+            }
+
+            /// See [`Store::without_cold`].
+            fn without_cold(&self) -> Option<Arc<dyn Store>> {
+                Some(Arc::new(Layered(self.over(self.below().without_cold()?))))
             }
 
             /// See [`Store::zone_keys`].
@@ -231,11 +245,6 @@ layer! {
             sender: ref & UserId,
             client_msg_id: ref & ClientMsgId
         ) -> Option<DedupeEntry>;
-        fn client_msg_ids(
-            id: ConversationId,
-            sender: ref & UserId,
-            limit: usize
-        ) -> Option<Vec<ClientMsgId>>;
         fn inbox(user_stream: ConversationId) -> Vec<InboxRow>;
         fn conversations(shard: ShardId, after: Option<ConversationId>) -> ScanPage;
         fn reads(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;

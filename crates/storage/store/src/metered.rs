@@ -56,6 +56,10 @@ impl Store for Metered {
         self.0.zone_keys(zone)
     }
 
+    fn without_cold(&self) -> Option<Arc<dyn Store>> {
+        self.0.without_cold().map(metered)
+    }
+
     fn stored_rows(self: Arc<Self>) -> StoredRows {
         Arc::clone(&self.0).stored_rows()
     }

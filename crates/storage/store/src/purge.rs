@@ -11,11 +11,15 @@
 //! The state for the first two is kept in memory, because all writers share the store's process.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conversation::projection::{ClusteringKey, DedupeRow, Kind, Projection, RowId};
+use conversation::projection::{
+    ChangeContent, ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, Kind, Projection, RowId,
+};
+use conversation::scrub::hides_nothing;
 use parking_lot::Mutex;
 use wire::{Position, RegionId, ShardId, Slot};
 use xxhash_rust::xxh3::xxh3_64;
@@ -85,6 +89,7 @@ impl Purges {
             drops_removals: request.has_all_logs,
             has_seen_removal: false,
             kept: Kept::default(),
+            unsettled: HashMap::new(),
             request: request.clone(),
             purges: Arc::clone(self),
         }
@@ -94,7 +99,7 @@ impl Purges {
 /// The cells that a purge has kept, but a later one may drop.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Kept {
-    /// Whether there is a frame, a removal or an unreadable row.
+    /// Whether there is a removal, an unreadable row, or a frame that may hold hidden data.
     pub(crate) has_remains: bool,
     /// The time of the oldest dedupe row.
     pub(crate) oldest_dedupe_ms: Option<u64>,
@@ -108,23 +113,20 @@ pub(crate) struct Filter {
     pub(crate) kept: Kept,
     has_seen_removal: bool,
     logs: HashMap<Vec<u8>, SettledLog>,
+    /// The part of each log that was written after it had settled, in the replicas seen so far.
+    unsettled: HashMap<ShardId, RangeInclusive<Position>>,
     purges: Arc<Purges>,
 }
 
 impl Filter {
+    /// The frames of a replica must be passed before its rows.
     pub(crate) fn keeps(&mut self, table: Table, key: &[u8], value: &[u8]) -> bool {
         if zone_of(key) != Some(self.request.zone) {
             return true;
         }
         match table {
             Table::Lease | Table::Fence | Table::Mark => true,
-            Table::Log => {
-                let shard = key.get(..size_of::<cell::ShardPrefix>());
-                let log = shard.and_then(|shard| self.logs.get(shard));
-                let is_kept = !log.zip(log_position(key)).is_some_and(|(log, at)| log.is_void(at));
-                self.kept.has_remains |= is_kept;
-                is_kept
-            }
+            Table::Log => self.keeps_frame(key),
             Table::Projection => match cell::peek(key, value) {
                 Ok((_, [])) => {
                     self.has_seen_removal = true;
@@ -173,9 +175,44 @@ impl Filter {
         self.logs.get(&shard_key(shard)).is_none_or(|log| slot >= log.end.slot)
     }
 
+    /// Returns whether the frame with this key never became part of its log.
+    pub(crate) fn is_void(&self, key: &[u8]) -> bool {
+        self.locate(key).is_some_and(|(log, at)| log.is_void(at))
+    }
+
+    fn locate(&self, key: &[u8]) -> Option<(&SettledLog, Position)> {
+        self.logs.get(key.get(..size_of::<cell::ShardPrefix>())?).zip(log_position(key))
+    }
+
+    fn keeps_frame(&mut self, key: &[u8]) -> bool {
+        if self.is_void(key) {
+            return false;
+        }
+        match self.locate(key) {
+            Some((&SettledLog { shard, end, .. }, at)) if at >= end => {
+                let range = self.unsettled.entry(shard).or_insert(end..=at);
+                *range = end..=at.max(*range.end());
+            }
+            Some(_) | None => self.kept.has_remains = true,
+        }
+        true
+    }
+
+    /// Returns whether the row of a change may hide data in the frames that are kept. A row does not
+    /// show which log it came from.
+    fn may_hide_frames(&self, key: &[u8], bytes: &[u8]) -> bool {
+        self.decode::<ChangeRow>(key, bytes).is_none_or(|entry| {
+            !is_addition(&entry) && self.unsettled.values().any(|range| range.contains(&entry.at))
+        })
+    }
+
     /// Keeps every row except expired dedupe rows.
     fn keeps_row(&mut self, key: &[u8], bytes: &[u8]) -> bool {
-        if row_keys::parse(key).is_none_or(|(_, kind, _)| kind != Kind::Dedupe) {
+        let kind = row_keys::parse(key).map(|(_, kind, _)| kind);
+        if kind == Some(Kind::Change) && !self.unsettled.is_empty() {
+            self.kept.has_remains |= self.may_hide_frames(key, bytes);
+        }
+        if kind != Some(Kind::Dedupe) {
             return true;
         }
         match self.decode::<DedupeRow>(key, bytes) {
@@ -189,11 +226,20 @@ impl Filter {
         true
     }
 
-    /// Decrypts and decodes a row of the purged zone.
+    /// Decrypts and decodes a row.
     pub(crate) fn decode<T: Projection>(&self, key: &[u8], bytes: &[u8]) -> Option<T::Read> {
         let (partition, kind, key) = row_keys::parse(key)?;
         let id = RowId { partition, kind, key: ClusteringKey::Encoded(key.into()) };
         T::read(&(self.request.decrypt)(&id, Bytes::copy_from_slice(bytes))?)
+    }
+}
+
+/// See [`hides_nothing`].
+pub(crate) fn is_addition(entry: &ChangeEntry) -> bool {
+    match &entry.content {
+        ChangeContent::Message(_) => true,
+        ChangeContent::Revised(..) => false,
+        ChangeContent::Change(change) => hides_nothing(change),
     }
 }
 

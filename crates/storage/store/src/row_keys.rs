@@ -4,7 +4,7 @@
 //! the length of the user id (1) and the id, and finally the clustering key. The bucket does not
 //! affect the order and follows from the clustering key, so it is omitted.
 
-use conversation::projection::{ClusteringKey, DeliveredRow, Kind, Partition};
+use conversation::projection::{ClusteringKey, ColdObjectRow, DeliveredRow, Kind, Partition};
 use wire::{ConversationId, ConversationKind, UserId, ZoneId};
 
 const CONVERSATION_BYTES: usize = 23;
@@ -62,6 +62,7 @@ pub(crate) fn parse(cell_key: &[u8]) -> Option<(Partition, Kind, &[u8])> {
         | Kind::Handshake => bucket(key)?,
         Kind::Reactor | Kind::Mention => bucket(split_user(key)?.1)?,
         Kind::UserIndex => Partition::Bucket(id, u64::from_be_bytes(*key.first_chunk()?)),
+        Kind::ColdObject => ColdObjectRow::partition_of(id),
         Kind::Delivered => DeliveredRow::partition_of(id),
         Kind::Member
         | Kind::Role

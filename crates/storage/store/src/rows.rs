@@ -72,6 +72,17 @@ async fn read_one<T: Projection>(
     found.map(|value| decode::<T>(rows, &value)).transpose()
 }
 
+/// Reads a message for a result that must not depend on cold history. Returns `None` while its
+/// object is unavailable, as for an expired message.
+async fn message_if_available(
+    rows: &impl Rows,
+    id: ConversationId,
+    seq: u64,
+) -> Result<Option<Recorded>, StoreError> {
+    let read = read_one::<MessageRow>(rows, Partition::bucket(id, seq), ClusteringKey::Number(seq));
+    read.await.or_else(StoreError::default_if_cold)
+}
+
 /// Reads scattered rows in any order, with few requests for each partition.
 async fn read_many<T: Projection>(
     rows: &impl Rows,
@@ -387,24 +398,6 @@ impl<S: Rows> Projections for S {
     ) -> Result<Option<DedupeEntry>, StoreError> {
         let partition = Partition::Sender(id, sender.clone());
         read_one::<DedupeRow>(self, partition, ClusteringKey::Send(client_msg_id.clone())).await
-    }
-
-    async fn client_msg_ids(
-        &self,
-        id: ConversationId,
-        sender: &UserId,
-        limit: usize,
-    ) -> Result<Option<Vec<ClientMsgId>>, StoreError> {
-        let partition = Partition::Sender(id, sender.clone());
-        let keys = self.keys(Kind::Dedupe, &partition, limit.saturating_add(1)).await?;
-        if keys.iter().any(|key| *key == DedupeRow::OVERFLOW_MARKER) {
-            return Ok(None);
-        }
-        let read = |key: &Vec<u8>| {
-            let id = std::str::from_utf8(key).ok().and_then(|text| ClientMsgId::new(text).ok());
-            id.ok_or_else(|| decode_error(self, Kind::Dedupe))
-        };
-        (keys.len() <= limit).then(|| keys.iter().map(read).collect()).transpose()
     }
 
     async fn inbox(&self, user_stream: ConversationId) -> Result<Vec<InboxRow>, StoreError> {

@@ -1,10 +1,11 @@
-//! The operations by which a region votes (rules V1 to V6 in docs/internals/design-rules.md). They
+//! The operations by which a region votes (rules V1 to V8 in docs/internals/design-rules.md). They
 //! are built from plain writes and reads at the region's local quorum, so every store has them.
 //!
 //! All functions are cancel safe in the sense of [`Store`], and can fail with any [`StoreError`].
 
 use std::sync::Arc;
 
+use conversation::log::LogRow;
 use conversation::shard::{Lease, Voters, Votes};
 use futures_util::future::try_join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -92,19 +93,43 @@ pub async fn from_majority(
     voters: Voters,
     request: &VoteRequest,
 ) -> Result<Votes, StoreError> {
-    let vote_of = |region| async move {
-        Ok((region, vote(&*in_region(store, region), shard, request).await?))
+    in_majority(store, voters, |region| async move { vote(&*region, shard, request).await }).await
+}
+
+/// Reads the log in a majority of the voters. A frame can be projected (T5) or acknowledged (V7)
+/// before it is at the zone's quorum, but then one of these regions has it (V8).
+pub async fn read_voted(
+    store: &dyn Store,
+    shard: ShardId,
+    voters: Voters,
+    from: Slot,
+) -> Result<Vec<(RegionId, Vec<LogRow>)>, StoreError> {
+    let read = |region: Arc<dyn Store>| async move {
+        region.read_log(shard, from, PROMISE_ROWS_MAX).await
     };
-    let mut pending: FuturesUnordered<_> = voters.regions().map(vote_of).collect();
-    let mut votes = Votes::new();
-    while votes.len() < voters.majority() {
+    in_majority(store, voters, read).await
+}
+
+/// Runs an operation in every voting region, and returns the first majority of the results.
+async fn in_majority<T, F: Future<Output = Result<T, StoreError>>>(
+    store: &dyn Store,
+    voters: Voters,
+    operation: impl Fn(Arc<dyn Store>) -> F,
+) -> Result<Vec<(RegionId, T)>, StoreError> {
+    let mut pending = FuturesUnordered::new();
+    for region in voters.regions() {
+        let result = operation(in_region(store, region));
+        pending.push(async move { Ok((region, result.await?)) });
+    }
+    let mut results = Vec::new();
+    while results.len() < voters.majority() {
         match pending.next().await.unwrap_or(Err(StoreError::Unknown)) {
-            Ok(vote) => votes.push(vote),
-            Err(error) if votes.len() + pending.len() < voters.majority() => return Err(error),
+            Ok(result) => results.push(result),
+            Err(error) if results.len() + pending.len() < voters.majority() => return Err(error),
             Err(_) => {}
         }
     }
-    Ok(votes)
+    Ok(results)
 }
 
 /// Returns whether the log may be trimmed up to `checkpoint`, because every claimant will start

@@ -138,7 +138,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                     if self.socket.take_received() {
                         self.session.mark_alive(self.shared.env.now_ms());
                     }
-                    return self.write(cx);
+                    return Poll::Pending;
                 }
                 Poll::Ready(incoming) => {
                     if let Some(end) = self.handle(incoming) {

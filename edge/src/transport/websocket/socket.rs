@@ -40,6 +40,8 @@ const LINGER_BYTES: usize = 32 * 1024 * 1024;
 pub(crate) struct Socket<S> {
     io: S,
     parser: WebSocketContext,
+    /// Whether the parser cannot continue without more input.
+    needs_input: bool,
     /// Unparsed input that arrived with the HTTP request or did not fit into the read buffer.
     unparsed: Bytes,
     /// Pongs and close echoes that have not been written yet.
@@ -86,6 +88,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         Self {
             io,
             parser,
+            needs_input: false,
             unparsed,
             controls: Vec::new(),
             writing: Bytes::new(),
@@ -108,6 +111,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         }
         let Self { io, parser, unparsed, controls, received, wire_bytes, overhead, .. } = self;
         let mut parser_io = ParserIo { io, cx, unparsed, controls, received, wire_bytes };
+        // Most wake-ups are for writing, and the parser would clear its buffer for each of them.
+        if self.needs_input
+            && let Err(error) = parser_io.read_input(&mut [])
+        {
+            let is_pending = error.kind() == io::ErrorKind::WouldBlock;
+            return if is_pending { Poll::Pending } else { Poll::Ready(Incoming::Disconnected) };
+        }
+        self.needs_input = false;
         let message = parser.read(&mut parser_io);
         if let Ok(Message::Ping(payload) | Message::Pong(payload)) = &message {
             *parser_io.wire_bytes =
@@ -133,6 +144,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
             }
             Err(_) if *parser_io.wire_bytes > WIRE_BYTES_MAX => Incoming::Violation(FRAGMENTED),
             Err(Error::Io(error)) if error.kind() == io::ErrorKind::WouldBlock => {
+                self.needs_input = true;
                 return Poll::Pending;
             }
             Err(error) => classify_error(&error),
@@ -268,7 +280,7 @@ impl<S: AsyncRead + Unpin> ParserIo<'_, '_, S> {
             }
             return Ok(n);
         }
-        let mut stack = [MaybeUninit::uninit(); READ_BYTES];
+        let mut stack = [const { MaybeUninit::uninit() }; READ_BYTES];
         let mut read = ReadBuf::uninit(&mut stack);
         match Pin::new(&mut *self.io).poll_read(self.cx, &mut read) {
             Poll::Ready(result) => result?,

@@ -13,11 +13,7 @@ impl Cluster {
     /// Starts a cluster that accepts [`Node::nodetool`] and compresses its data files.
     #[must_use]
     pub fn start_for_maintenance(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>) -> Self {
-        static NEXT_PORT: AtomicU16 = AtomicU16::new(7199);
-        Self::start(hosts, reaper, || {
-            let mut ports = std::iter::repeat_with(|| NEXT_PORT.fetch_add(1, Ordering::Relaxed));
-            ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
-        })
+        Self::start(hosts, reaper, None, free_jmx_port)
     }
 
     /// Executes an idempotent statement on every node, so that each has applied a schema change.
@@ -49,6 +45,12 @@ impl Node {
         assert!(output.status.success(), "nodetool {arguments}: {output:?}\n{}", self.log_tail());
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
+}
+
+pub(super) fn free_jmx_port() -> Option<u16> {
+    static NEXT_PORT: AtomicU16 = AtomicU16::new(7199);
+    let mut ports = std::iter::repeat_with(|| NEXT_PORT.fetch_add(1, Ordering::Relaxed));
+    ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
 }
 
 /// Returns the JVM options for a JMX server on loopback.

@@ -45,6 +45,7 @@ async fn the_indexes_by_user_are_complete_after_a_restore() {
     mesh.purge("eu");
     let erased = ["zq-eve", "zqtext", "zq-posted", "zq-loose"];
     markers::assert_absent(&mesh.dir().join(EU), &erased, "zqcontrol");
+    markers::assert_present(&mesh.dir().join(EU), &["indexed-era"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,4 +61,21 @@ async fn takeouts_and_erasures_do_not_list_the_files_of_others() {
         admin.until_job(&admin.start_job("erasure", target).await, "hidden").await;
     }
     repair();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn the_file_of_a_failed_send_is_purged_with_its_conversation() {
+    let mesh = Mesh::for_load("one-region");
+    let [_, bob, admin, _] = people(&mesh);
+    let groups = [bob.group(&[]).await, bob.group(&[]).await];
+    for (group, content) in groups.iter().zip([b"zq-gone", b"zq-kept"]) {
+        let files = json!([{"media_id": bob.upload(content).await}]);
+        let send = json!({"conversation_id": group, "client_msg_id": "m", "body": "x", "thread": 9, "attachments": files});
+        assert!(bob.request("POST", "/v1/messages", send).await.status >= 400);
+    }
+    let erasure = admin.start_job("erasure", json!({"conversation_id": groups[0]})).await;
+    admin.until_job(&erasure, "hidden").await;
+    mesh.purge("eu");
+    markers::assert_absent(&mesh.dir().join(EU), &["zq-gone"], "zq-kept");
 }

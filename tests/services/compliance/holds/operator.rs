@@ -1,10 +1,9 @@
 //! A randomised operator. Each seed is a sequence of backups, restores, edits of the world, damaged
-//! and replaced folders, holds, retention, erasures, purges and region kills. After every step, the
-//! mesh is compared with a model of what must exist and what must be gone.
+//! and replaced folders, cold history, holds, retention, erasures, purges and region kills. After
+//! every step, the mesh is compared with a model of what must exist and what must be gone.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
-use std::process::Command;
 
 use hearth_stories::erasure::{request, until_state};
 use hearth_stories::mesh::{assert_fails, small_world};
@@ -15,12 +14,15 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use tempfile::TempDir;
 
 use super::*;
+use crate::compliance::cold_history::{self, MESSAGES, fill, with_cold_history};
 
 const USERS: [&str; 3] = ["zq-ann", "zq-bob", "zq-cem"];
 /// The regions whose data all exists elsewhere too.
 const REPLACEABLE: [&str; 2] = ["us-east", "ap-south"];
 /// The name of every group, which shows that a search of the files works.
 const CONTROL: &str = "zq-control";
+/// The text of the messages that fill a bucket.
+const FILLER: &str = "filler";
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -31,6 +33,8 @@ enum Step {
     RollBackFolder,
     DeleteFolder,
     FlipBit,
+    Archive,
+    Delete,
     Hold,
     Expire,
     Erase,
@@ -39,7 +43,10 @@ enum Step {
 }
 
 /// A seed shuffles these steps.
-const STEPS: [Step; 15] = [
+const STEPS: [Step; 18] = [
+    Step::Archive,
+    Step::Delete,
+    Step::Delete,
     Step::Backup,
     Step::Restore,
     Step::Restore,
@@ -79,6 +86,7 @@ struct Model {
     erased: BTreeMap<&'static str, Value>,
     /// The groups whose messages expire after a second. They get no new ones.
     expiring: BTreeSet<String>,
+    deleted: BTreeSet<Message>,
 }
 
 struct Operator {
@@ -96,7 +104,11 @@ impl Operator {
         let keys = "[[tenant]]\nretention_grace_s = 0\nsweep_s = 1\n";
         let mut operator = Self {
             rng: SmallRng::seed_from_u64(seed),
-            mesh: Mesh::in_world(&small_world().replacen("[[tenant]]\n", keys, 1)),
+            mesh: Mesh::in_world(&with_cold_history(&small_world()).replacen(
+                "[[tenant]]\n",
+                keys,
+                1,
+            )),
             shelf: tempfile::tempdir().unwrap(),
             conversations: BTreeMap::new(),
             model: Model::default(),
@@ -107,6 +119,8 @@ impl Operator {
             operator.conversations.insert(user, [group, officer.direct(user).await]);
         }
         operator.send().await;
+        let user = *USERS.choose(&mut operator.rng).unwrap();
+        operator.archive(user).await;
         operator.mesh.stop();
         operator.copy_folders();
         operator.mesh.start();
@@ -126,7 +140,7 @@ impl Operator {
         for sender in self.remaining_users() {
             let (user, model) = (User::new(&self.mesh, EU, "demo", sender), &mut self.model);
             for id in self.conversations[sender].iter().filter(|id| !model.expiring.contains(*id)) {
-                let body = format!("text-of-{sender}-{}", model.issued.len());
+                let body = format!("text-of-{sender}-{}.", model.issued.len());
                 let ack = user.send_fields(id, json!({"body": body})).await;
                 let position = format!("{id} {} {}", ack["seq"], ack["epoch"]);
                 let message = Message { conversation: id.clone(), sender, body };
@@ -162,6 +176,8 @@ impl Operator {
                 let mut rng = SmallRng::from_rng(&mut self.rng);
                 self.damage(region, |folder| flip_bit(folder, &mut rng)).await;
             }
+            Step::Archive => self.archive(user).await,
+            Step::Delete => self.delete_oldest(user).await,
             Step::Hold => self.hold(user).await,
             Step::Expire => {
                 let group = &self.conversations[user][0];
@@ -184,6 +200,32 @@ impl Operator {
                 self.mesh.run_ok(&["region", "restore", region]);
             }
         }
+    }
+
+    /// Moves the messages in one of the user's conversations to cold history.
+    async fn archive(&mut self, user: &str) {
+        let mut ids = self.conversations[user].to_vec();
+        ids.retain(|id| !self.model.expiring.contains(id));
+        let id = ids.choose(&mut self.rng).unwrap();
+        fill(&self.officer(), id, &vec![FILLER; MESSAGES]).await;
+        self.purge().await;
+        assert!(
+            !cold_history::files(&cold_history::folder(&self.mesh, EU).join("z1").join(id))
+                .is_empty()
+        );
+    }
+
+    async fn delete_oldest(&mut self, sender: &'static str) {
+        let user = User::new(&self.mesh, EU, "demo", sender);
+        for id in self.conversations[sender].clone() {
+            if let Some((seq, body)) = messages(&user, &id).await.pop_first() {
+                user.unsend(&id, seq).await;
+                let message = Message { conversation: id, sender, body };
+                assert!(self.model.visible.remove(&message));
+                self.model.deleted.insert(message);
+            }
+        }
+        self.back_up();
     }
 
     fn backups(&self) -> String {
@@ -245,6 +287,10 @@ impl Operator {
 
     async fn purge(&self) {
         self.mesh.purge("global");
+        let unheld =
+            self.model.deleted.iter().filter(|it| !self.model.held_users.contains(it.sender));
+        let deleted: Vec<&str> = unheld.map(|it| it.body.as_str()).collect();
+        markers::assert_absent(self.mesh.dir(), &deleted, CONTROL);
         for (user, erasure) in &self.model.erased {
             until_state(&self.officer(), erasure, "purged").await;
             if !self.model.held_users.contains(user) {
@@ -287,16 +333,27 @@ impl Operator {
 }
 
 async fn bodies(reader: &User, conversation: &str) -> BTreeSet<String> {
-    let messages = reader.history(conversation, 0).await;
-    let bodies = messages.iter().filter(|it| it["body"].is_string()).map(|it| text(&it["body"]));
-    bodies.filter(|body| !body.is_empty()).collect()
+    messages(reader, conversation).await.into_values().collect()
 }
 
-fn replace(source: &Path, target: &Path) {
-    if target.exists() {
-        fs::remove_dir_all(target).unwrap();
+/// Reads a whole history, which must have no gap. Returns the texts that the model tracks, by seq.
+async fn messages(reader: &User, conversation: &str) -> BTreeMap<u64, String> {
+    let (mut found, mut after) = (BTreeMap::new(), 0);
+    loop {
+        let path = format!("/v1/conversations/{conversation}/messages?after={after}&limit=200");
+        let page = reader.get(&path).await;
+        after = after.max(page["first_seq"].as_u64().unwrap_or(1) - 1);
+        for message in page["messages"].as_array().unwrap() {
+            after += 1;
+            assert_eq!(message["seq"], after);
+            if message["body"].as_str().is_some_and(|body| !["", FILLER].contains(&body)) {
+                found.insert(after, text(&message["body"]));
+            }
+        }
+        if page["has_more"] == false {
+            return found;
+        }
     }
-    assert!(Command::new("cp").arg("-a").args([source, target]).status().unwrap().success());
 }
 
 /// Damages a file of the region's database that holds rows.

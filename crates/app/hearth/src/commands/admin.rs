@@ -92,11 +92,37 @@ fn example(kind: Kind) -> String {
         Kind::Edge => edge_example(),
         Kind::Worker => worker_example(),
         Kind::Nodes => topology::addresses::example(),
-        Kind::World => {
-            // A deployment must not inherit the immediate erasures of the demo.
-            let lines = topology::world::SHIPPED[0].1.split_inclusive('\n');
-            lines.filter(|line| !line.starts_with("erasure_grace_s")).collect()
-        }
+        Kind::World => world_example(),
         Kind::Services => services_example(),
+    }
+}
+
+/// Adapts the demo's world to a deployment, which needs more shards and no immediate erasures.
+fn world_example() -> String {
+    let demo_only = ["erasure_grace_s", "# shards ="];
+    let mut example = String::new();
+    for line in topology::world::SHIPPED[0].1.split_inclusive('\n') {
+        if !demo_only.iter().any(|key| line.starts_with(key)) {
+            example.push_str(line);
+        }
+        if line.starts_with("regions =") {
+            example
+                .push_str("shards = 64                  # per home region and durability class\n");
+        }
+    }
+    example.replace("founding_shards = 4 ", "founding_shards = 64")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_example_world_founds_every_zone_with_64_shards() {
+        let example = super::world_example();
+        let uncommented = example.replace("# founding_shards =", "founding_shards =");
+        assert_ne!(example, uncommented);
+        for text in [example, uncommented] {
+            let world = topology::World::parse(&text).unwrap();
+            assert!(world.zones.iter().all(|zone| zone.founding_shards == 64));
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The founding record of a local mesh. It is a file in the data directory, with a copy in each
 //! region's directory that omits the tenants of other zones.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -43,6 +44,9 @@ pub(crate) fn check(dir: &Path, world: &World) -> anyhow::Result<Option<Founding
         dir.join(FILE).display()
     );
     let Some(mut record) = compare(&copies, world)? else { return Ok(None) };
+    if !record.has_erasures() {
+        return Ok(Some(record));
+    }
     // A directory that was put back may have the data of a tenant that has since been erased.
     for older in copies.iter().filter_map(|copy| decode(&copy.text)) {
         for zone in &world.zones {
@@ -60,16 +64,23 @@ pub(crate) fn open(dir: &Path, world: &World) -> anyhow::Result<Founding> {
         return Ok(stored.extended(world));
     }
     let record = found(world)?;
-    write(dir, &record)?;
+    write(dir, &encode(&record))?;
     Ok(record)
 }
 
 /// Brings all copies up to date. The store must have created the regions' directories.
 pub(crate) fn save(dir: &Path, world: &World, record: &Founding) -> anyhow::Result<()> {
-    write(dir, record)?;
+    let whole = encode(record);
+    write(dir, &whole)?;
+    // Regions with the same zones have the same copy, which is slow to build for many tenants.
+    let all_zones: Vec<_> = world.zones.iter().map(|zone| zone.id).collect();
+    let mut copies = BTreeMap::from([(all_zones, whole)]);
     for region in &world.regions {
+        let zones = world.zones_of(region.id).map(|zone| zone.id).collect();
+        let copy =
+            copies.entry(zones).or_insert_with(|| encode(&record.for_region(world, region.id)));
         // The other regions can run while this one's disk is full or read-only.
-        if let Err(error) = write(&dir.join(&region.name), &record.for_region(world, region.id)) {
+        if let Err(error) = write(&dir.join(&region.name), copy) {
             tracing::warn!(error = format!("{error:#}"), "cannot copy the founding record");
         }
     }
@@ -143,8 +154,8 @@ impl service::FoundingRecord for Writer {
     }
 }
 
-fn write(dir: &Path, record: &Founding) -> anyhow::Result<()> {
-    let (path, text) = (dir.join(FILE), encode(record));
+fn write(dir: &Path, text: &str) -> anyhow::Result<()> {
+    let path = dir.join(FILE);
     if fs::read(&path).is_ok_and(|found| found == text.as_bytes()) {
         return Ok(());
     }

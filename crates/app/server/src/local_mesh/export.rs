@@ -36,7 +36,9 @@ pub(super) async fn lines(mesh: &LocalWorld, request: ExportRequest) -> anyhow::
     let mut in_zone = mesh.regions.iter().filter(|region| zone.regions.contains(&region.id));
     let region = in_zone.find(|region| region.has_running_core());
     let region = Arc::clone(region.context("no region of the zone is up")?);
-    let (world, store) = (Arc::clone(&resources.world), resources.region_store(region.id));
+    let services = region.with_running_core(|core| core.node.services.clone()).flatten();
+    let store = services.context("no region of the zone is up")?.store;
+    let world = Arc::clone(&resources.world);
     let log = ZoneLog { world, zone: zone.id, store, tasks: Tasks::new("export") };
     let lost = async move {
         while region.has_running_core() {

@@ -73,8 +73,25 @@ pub(super) async fn settle(
     Ok(())
 }
 
+/// Cold history is read through the compliance service, so it would appear lost without that.
+pub(super) async fn warn_of_unserved_history(resources: &Resources) {
+    if resources.services.compliance.is_some() {
+        return;
+    }
+    for zone in &resources.world.zones {
+        let store = resources.region_store(zone.regions[0]).local();
+        if compliance::cold::revision(&store, zone).read().await.is_ok_and(|it| it > 0) {
+            out::note(format_args!(
+                "warning: the cold history of zone {} is unreadable without the compliance service",
+                zone.name
+            ));
+        }
+    }
+}
+
 async fn recover(resources: &Resources, zone: &Zone) -> anyhow::Result<()> {
-    let store = resources.region_store(zone.regions[0]);
+    let access = Box::pin(LocalData::of_running(resources)?.ledgers(zone)).await?;
+    let store = access.with_cold_history(resources.region_store(zone.regions[0]));
     let settled = resources.store.settle(zone.id, store, &resources.world.all_shards()).await?;
     out::note(format_args!("zone {} has lost data: {settled}", zone.name));
     out::note(format_args!(

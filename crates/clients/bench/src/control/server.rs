@@ -27,6 +27,7 @@ use tokio_tungstenite::tungstenite::{self, Message, WebSocket, accept_with_confi
 use super::super::load::BODY;
 use super::super::options::BareServerOptions;
 use super::super::sessions::{Frame, READ_BUFFER_BYTES};
+use super::replicas::Replicas;
 
 /// ID of the conversation that includes every session.
 pub(crate) const BROADCAST: &str = "everybody";
@@ -62,6 +63,8 @@ struct Server {
     tls: Option<Arc<ServerConfig>>,
     connections: Vec<Connection>,
     log: File,
+    /// Replaces `log`, and also stores broadcasts.
+    replicas: Option<Replicas>,
     /// Bytes to write at the next sync. `acks` holds the matching acks and their connections.
     batch: Vec<u8>,
     acks: Vec<(usize, Message)>,
@@ -81,7 +84,9 @@ pub(crate) fn run(options: &BareServerOptions) -> anyhow::Result<()> {
     let url = format!("http{}://{}", if options.tls { "s" } else { "" }, listener.local_addr()?);
     out::json(&Ready { url, certificate })?;
     let (connections, batch, acks) = Default::default();
-    let mut server = Server { poll, tls, connections, log, batch, acks };
+    let replicas =
+        options.replicas.map(|count| Replicas::start(&options.dir, count)).transpose()?;
+    let mut server = Server { poll, tls, connections, log, replicas, batch, acks };
     let mut events = Events::with_capacity(1_024);
     loop {
         match server.poll.poll(&mut events, None) {
@@ -164,6 +169,14 @@ impl Server {
                     r#"{{"type":"message.new","client_msg_id":"{id}","payload":{{"body":"{BODY}{:ENVELOPE_BYTES$}"}}}}"#,
                     ""
                 ));
+                if self
+                    .replicas
+                    .as_ref()
+                    .is_some_and(|it| it.commit(text.as_bytes().into()).is_err())
+                {
+                    self.connections[index] = Connection::Closed;
+                    return;
+                }
                 self.connections[index].send(ack);
                 self.connections.iter_mut().for_each(|connection| connection.send(event.clone()));
             }
@@ -177,8 +190,12 @@ impl Server {
 
     fn commit(&mut self) -> io::Result<()> {
         if !self.batch.is_empty() {
-            self.log.write_all(&self.batch)?;
-            self.log.sync_data()?;
+            if let Some(replicas) = &self.replicas {
+                replicas.commit(self.batch[..].into())?;
+            } else {
+                self.log.write_all(&self.batch)?;
+                self.log.sync_data()?;
+            }
             self.batch.clear();
             self.acks.drain(..).for_each(|(index, ack)| self.connections[index].send(ack));
         }

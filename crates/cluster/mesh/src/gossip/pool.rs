@@ -102,6 +102,12 @@ impl Pool {
         Self { scope, foca, effects, suspected: Vec::new(), renewed_at: None }
     }
 
+    /// See [`crate::Timings::origin`].
+    pub(super) fn aligned_with(mut self, origin: Option<Instant>) -> Self {
+        self.effects.origin = origin;
+        self
+    }
+
     pub(super) fn tag(&self) -> u8 {
         self.scope.tag()
     }
@@ -388,6 +394,7 @@ fn config(timings: &PoolTimings) -> Config {
 #[derive(Default)]
 struct Effects {
     tag: u8,
+    origin: Option<Instant>,
     outgoing: Vec<(NodeId, Bytes)>,
     /// Keyed by deadline and then by `timer_seq`, so that timers with the same deadline fire in the
     /// order in which they were set.
@@ -414,11 +421,23 @@ impl Runtime<Member> for &mut Effects {
     fn submit_after(&mut self, timer: Timer<Member>, after: Duration) {
         let after = match &timer {
             Timer::RemoveDown(member) if member.node.role == NodeRole::Edge => REMEMBER_DOWN_EDGE,
+            Timer::ProbeRandomMember(_)
+            | Timer::PeriodicAnnounce(_)
+            | Timer::PeriodicAnnounceDown(_) => {
+                self.origin.map_or(after, |origin| aligned(after, origin))
+            }
             _ => after,
         };
         self.timer_seq += 1;
         self.timers.insert((Instant::now() + after, self.timer_seq), timer);
     }
+}
+
+/// Shortens a period so that it ends closer to one of its multiples after `origin`. The steps are
+/// small, because a probe fails if its period ends before the response arrives.
+fn aligned(period: Duration, origin: Instant) -> Duration {
+    let late_ns = origin.elapsed().as_nanos() % period.as_nanos();
+    period - Duration::from_nanos(late_ns as u64).min(period / 8)
 }
 
 #[cfg(test)]

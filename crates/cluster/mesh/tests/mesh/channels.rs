@@ -105,9 +105,31 @@ async fn a_stalled_receiver_blocks_its_sender_but_not_other_channels() {
 }
 
 #[tokio::test]
+async fn a_burst_of_channels_for_every_shard_of_a_large_zone_is_accepted() {
+    let rig = Rig::new();
+    let nodes = rig.start_all(&["r1/edge/1", "r1/core/1"]).await;
+    let mut opened = Vec::new();
+    // Three homes and two durability classes.
+    for _ in 0..64 * 3 * 2 {
+        opened.push(open(&nodes[0], nodes[1].node()).await);
+    }
+    // This waits until the channels have arrived.
+    let _report = nodes[0].open(nodes[1].node(), Purpose::Report).await.unwrap();
+    timeout(DEADLINE, nodes[1].accept_report()).await.unwrap().unwrap();
+    echo(&nodes[1]);
+    for channel in opened {
+        assert_echo(channel, "accepted").await;
+    }
+}
+
+#[tokio::test]
 async fn channels_beyond_the_accept_queue_are_rejected_as_busy() {
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r1/core/1"]).await;
+    // One link cannot fill the queue.
+    for _ in 256..16_384 {
+        open(&nodes[1], nodes[1].node()).await;
+    }
     let mut opened = Vec::new();
     for _ in 0..300 {
         opened.push(open(&nodes[0], nodes[1].node()).await.split());
@@ -125,7 +147,7 @@ async fn channels_beyond_the_accept_queue_are_rejected_as_busy() {
             Ok(other) => panic!("{other:?}"),
         }
     }
-    // The queue holds 256 channels, so the first ones are queued and the last ones were rejected.
+    // There was room for 256, so the first ones are queued and the last ones were rejected.
     let mut last = opened.pop().unwrap().1;
     let refused = timeout(DEADLINE, last.recv()).await.unwrap();
     assert!(

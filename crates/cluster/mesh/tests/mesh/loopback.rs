@@ -133,7 +133,7 @@ async fn a_reset_loopback_returns_an_error_and_a_dropped_one_ends_cleanly() {
 async fn loopbacks_beyond_the_accept_queue_are_rejected_as_busy() {
     let mesh = start();
     let mut opened = Vec::new();
-    for _ in 0..257 {
+    for _ in 0..=16_384 {
         opened.push(open(&mesh, mesh.node()).await);
     }
     let refused = timeout(DEADLINE, opened.pop().unwrap().recv()).await.unwrap();

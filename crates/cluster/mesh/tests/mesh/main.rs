@@ -5,6 +5,7 @@
 
 mod channels;
 mod edge_pool;
+mod idle;
 mod links;
 mod loopback;
 mod membership;

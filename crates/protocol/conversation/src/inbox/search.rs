@@ -39,7 +39,7 @@ pub struct Search {
     /// `deferred`, have been requested, or are not on the page.
     scanned_to: Option<SortKey>,
     /// Candidates at the known time of their last message. They are read before they enter the
-    /// page, because that message may not be committed yet.
+    /// page.
     deferred: BinaryHeap<SortKey>,
     /// The best candidates so far, up to one more than the page size. Each has its last message
     /// once that has been read.

@@ -109,6 +109,7 @@ impl LoadedConversation {
             | Kind::ReadReceipt
             | Kind::Delivered
             | Kind::ScrubMark
+            | Kind::ColdObject
             | Kind::Summary
             | Kind::Preview
             | Kind::LastMention

@@ -97,6 +97,7 @@ pub enum Kind {
     Floor = 115,
     ScrubMark = 116,
     UserIndex = 117,
+    ColdObject = 119,
     Profile = 120,
     Block = 121,
     Configured = 122,
@@ -114,7 +115,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 48] = [
+    pub const ALL: [Self; 49] = [
         Self::Facts,
         Self::Head,
         Self::LastMessage,
@@ -149,6 +150,7 @@ impl Kind {
         Self::Floor,
         Self::ScrubMark,
         Self::UserIndex,
+        Self::ColdObject,
         Self::Profile,
         Self::Block,
         Self::Configured,
@@ -211,6 +213,7 @@ impl Kind {
             | Self::Floor
             | Self::ScrubMark
             | Self::UserIndex
+            | Self::ColdObject
             | Self::Invite
             | Self::Restriction
             | Self::ReactorIndex
@@ -269,6 +272,7 @@ impl Kind {
             | Self::DeletedReply
             | Self::Setting
             | Self::UserIndex
+            | Self::ColdObject
             | Self::Invite
             | Self::Restriction
             | Self::ReactorIndex

@@ -151,6 +151,7 @@ impl RowId {
             Kind::Split => id::<super::SplitRow>(value),
             Kind::Closed => id::<ClosedRow>(value),
             Kind::Floor => id::<super::FloorRow>(value),
+            Kind::ColdObject => id::<super::ColdObjectRow>(value),
             Kind::ScrubMark => id::<super::ScrubMarkRow>(value),
             Kind::UserIndex => id::<super::UserIndexRow>(value),
             Kind::MlsGroup => id::<super::MlsGroupRow>(value),

@@ -79,11 +79,13 @@ impl WholeRow for PreviewRow {
 /// Returns the inbox preview of a message that was sent at `ts_ms`.
 #[must_use]
 pub fn preview_of(message: &Message, ts_ms: u64) -> LastMessage {
-    let text = message.draft.body.text().filter(|_| !message.is_deleted());
+    let text = message.draft.body.text().filter(|_| !message.is_deleted()).unwrap_or_default();
+    let mut rest = text.chars();
+    rest.nth(PREVIEW_CHARS - 1);
     LastMessage {
         seq: message.seq,
         sender: message.sender.clone(),
-        preview: text.unwrap_or_default().chars().take(PREVIEW_CHARS).collect(),
+        preview: text[..text.len() - rest.as_str().len()].into(),
         ts_ms,
         deleted: message.is_deleted(),
         attachment_count: u32::try_from(message.draft.attachments.len()).unwrap_or(u32::MAX),

@@ -323,6 +323,17 @@ fn the_row_encoding_matches_the_golden_file() {
     // The scrubber writes this row directly.
     let conversation = frames()[0].1.changes[0].conversation;
     let mark = ScrubMarkRow { conversation, ver: 7, at: Position::default() };
+    let object = ColdObjectRow {
+        conversation,
+        kind: Kind::Message.code(),
+        first: 1,
+        last: 2,
+        revision: 3,
+        nonce: 4,
+        sha256: [5; 32],
+        state: ColdState::Active,
+    };
+    let cold = ("cold", vec![StampedRow::new(&object, mark.at)]);
     let mut indexed = frame(ConversationKind::Group, vec![message(1, Body::Text("x".into()))]);
     indexed.changes = vec![Change { ver: 200_000, ..(*indexed.changes[0]).clone() }.into()];
     let index = ("index", user_index::all_rows(&[indexed]));
@@ -330,7 +341,9 @@ fn the_row_encoding_matches_the_golden_file() {
         .into_iter()
         .chain([commit, ("mention-in-thread", mention_in_thread()), ("split", split())])
         .map(|(name, frame)| (name, project(&frame)));
-    for (name, rows) in projected.chain([("mark", vec![StampedRow::new(&mark, mark.at)]), index]) {
+    for (name, rows) in
+        projected.chain([("mark", vec![StampedRow::new(&mark, mark.at)]), index, cold])
+    {
         for StampedRow { id, value, .. } in rows {
             kinds.push(id.kind);
             let key = hex(&id.key.to_bytes());

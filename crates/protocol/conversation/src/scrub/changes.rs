@@ -34,6 +34,7 @@ impl Plan<'_> {
                 None => return,
             },
         };
+        self.cursor.selection.walked = change.epoch;
         if self.is_revocation(&change.event) && matches!(self.cursor.stage, Stage::Changes(_)) {
             self.cursor.deferred_ver.get_or_insert(change.ver);
             return;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use wire::change::{HandshakePart, StreamPosition};
 use wire::command::ScrubTarget;
 use wire::limits::SEQS_PER_BUCKET;
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, Epoch, UserId};
 
 use super::queries::with_prefix;
 use super::{Pass, Plan, RowQuery, Scrub, Stage};
@@ -35,13 +35,18 @@ pub(crate) struct Selection {
     pub(super) expired_ver: u64,
     /// Whether the user was named again after the lookup.
     pub(crate) is_outdated: bool,
+    /// The epoch after the last fork. A lost row can survive without its index row, so the index is
+    /// complete only for the changes from this epoch on.
+    pub(super) fork: Option<Epoch>,
+    /// The epoch of the last change that the current stage has read.
+    pub(super) walked: Epoch,
 }
 
 impl Selection {
-    pub(crate) fn new(head_ver: u64) -> Self {
+    pub(crate) fn new(head_ver: u64, fork: Option<Epoch>) -> Self {
         let mut first = Buckets::default();
         first.insert(0);
-        Self { ver: head_ver, changes: first.clone(), rows: first, ..Self::default() }
+        Self { ver: head_ver, changes: first.clone(), rows: first, fork, ..Self::default() }
     }
 }
 
@@ -84,20 +89,20 @@ fn query(id: ConversationId, subject: Subject, span: u64, part: &[u8]) -> RowQue
 }
 
 impl Scrub {
-    /// Returns whether the scrub may skip the buckets that the index does not list. A row from the
-    /// lost side of a fork can arrive without its index row, and only a full walk finds it.
+    /// Returns whether the scrub may skip the buckets that the index does not list.
     fn is_selective(&self) -> bool {
         match self.target {
-            ScrubTarget::Contributions(_) => true,
-            ScrubTarget::User(_) => !self.may_fork(),
+            ScrubTarget::Contributions(_) | ScrubTarget::User(_) => true,
             ScrubTarget::Superseded { .. } | ScrubTarget::Everything => false,
         }
     }
 
     /// Returns the `ver` after which the next change to read lies, given the last one read.
     pub(crate) fn skip_from(&self, after: u64) -> u64 {
-        let Selection { ver, changes, .. } = &self.cursor.selection;
-        if !self.is_selective() {
+        let Selection { ver, changes, fork, walked, .. } = &self.cursor.selection;
+        // The pass that replaces the id also withdraws the contributions that it finds.
+        let is_before_fork = matches!(self.target, ScrubTarget::User(_)) && Some(*walked) < *fork;
+        if !self.is_selective() || is_before_fork {
             return after;
         }
         let next = (bucket_of(after + 1)..=bucket_of(*ver)).find(|it| changes.contains(*it));
@@ -105,7 +110,9 @@ impl Scrub {
     }
 
     pub(super) fn reads_rows_at(&self, seq: u64) -> bool {
-        !self.is_selective() || self.cursor.selection.rows.contains(bucket_of(seq))
+        let Selection { rows, fork, .. } = &self.cursor.selection;
+        // Later messages replace the lost ones with their seq, but not the mentions of those.
+        !self.is_selective() || fork.is_some() || rows.contains(bucket_of(seq))
     }
 
     /// Returns the queries of [`Pass::Lookup`]. Reactions precede the counts that may include them.
@@ -161,7 +168,7 @@ impl Plan<'_> {
 
     /// Handles a result of [`Scrub::lookup_queries`].
     pub(super) fn select(&mut self, row: &StampedRow) {
-        let Selection { changes, rows, reacted, .. } = &mut self.cursor.selection;
+        let Selection { changes, rows, reacted, fork, .. } = &mut self.cursor.selection;
         let Some(UserIndexRow { part, bucket, .. }) = row.read::<UserIndexRow>() else {
             // This is a reaction in the first bucket, which may have no index row.
             return reacted.insert(0);
@@ -173,7 +180,9 @@ impl Plan<'_> {
             IndexedPart::Unknown => {
                 [changes, rows, reacted].into_iter().for_each(|it| it.insert(bucket));
             }
-            IndexedPart::Counts(target) if reacted.contains(target) => changes.insert(bucket),
+            IndexedPart::Counts(target) if reacted.contains(target) || fork.is_some() => {
+                changes.insert(bucket)
+            }
             IndexedPart::GroupInfo(ver) if ver < self.horizon.mls_epoch_ver => {
                 self.remove(HandshakeRow::id(self.scrub.id, ver, HandshakePart::GroupInfo));
                 self.remove(row.id.clone());

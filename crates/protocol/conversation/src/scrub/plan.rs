@@ -6,7 +6,7 @@ use bytes::Bytes;
 use wire::change::{Change, Recorded, RowWrite, Scrubbed, StreamPosition};
 use wire::command::ScrubTarget;
 use wire::limits::LOG_FRAME_BYTES;
-use wire::{Position, UserId};
+use wire::{Epoch, Position, UserId};
 
 use super::{Cursor, Horizon, PAGE_ROWS, Page, Pass, Scrub, Stage};
 use crate::moving::DecisionContext;
@@ -99,6 +99,7 @@ impl<'a> Plan<'a> {
     }
 
     fn end_changes(&mut self) -> Stage {
+        self.cursor.selection.walked = Epoch(0);
         // A replay stops at a change whose message is missing.
         let removes_messages =
             self.cursor.expired_seq.is_some() || self.scrub.target == ScrubTarget::Everything;

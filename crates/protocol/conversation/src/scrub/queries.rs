@@ -55,7 +55,12 @@ enum Layout {
 fn layout(kind: Kind) -> Layout {
     let state = |names_users, is_superseded| Layout::State { names_users, is_superseded };
     match kind {
-        Kind::Head | Kind::Home | Kind::Closed | Kind::Floor | Kind::ScrubMark => Layout::Permanent,
+        Kind::Head
+        | Kind::Home
+        | Kind::Closed
+        | Kind::Floor
+        | Kind::ScrubMark
+        | Kind::ColdObject => Layout::Permanent,
         Kind::Facts => state(true, true),
         Kind::Listed
         | Kind::Summary
@@ -154,7 +159,7 @@ impl Scrub {
         if self.may_fork() { SEQS_PER_BUCKET } else { 0 }
     }
 
-    pub(super) fn may_fork(&self) -> bool {
+    fn may_fork(&self) -> bool {
         self.id.shard.durability == Durability::Region
     }
 
@@ -226,7 +231,8 @@ impl Scrub {
     /// Returns the queries that find the handshakes of lost changes, which no walk reaches.
     fn handshakes(&self) -> impl Iterator<Item = RowQuery> {
         let is_erasure = matches!(self.target, ScrubTarget::User(_) | ScrubTarget::Everything);
-        let applies = is_erasure && self.may_fork() && self.id.is_encrypted();
+        let has_forked = self.cursor.selection.fork.is_some();
+        let applies = is_erasure && has_forked && self.id.is_encrypted();
         let end = if applies { self.cursor.start_ver + SEQS_PER_BUCKET } else { 0 };
         let starts = (Partition::first_of_bucket(1)..end).step_by(HANDSHAKE_VERS as usize);
         starts.map(|ver| self.by_seq(Kind::Handshake, ver, ver + HANDSHAKE_VERS - 1))

@@ -105,6 +105,7 @@ impl Plan<'_> {
             | Kind::Closed
             | Kind::Floor
             | Kind::ScrubMark
+            | Kind::ColdObject
             | Kind::LastMessage
             | Kind::LastDeleted
             | Kind::Setting

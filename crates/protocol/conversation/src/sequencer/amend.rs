@@ -100,6 +100,7 @@ impl Conversation {
         let is_known = self
             .targets
             .get(seq)
+            .filter(|target| !target.is_unread_root)
             .is_some_and(|target| user.is_none_or(|user| target.is_user_cached(user)));
         let exists = (self.first_seq..=self.head_seq).contains(&seq);
         (exists && !is_known).then(|| RequiredMessage { seq, user: user.cloned() })
@@ -123,6 +124,13 @@ impl Conversation {
         // The row of an expired message remains until the next scrub.
         loaded.change.take_if(|_| needed.seq < self.first_seq);
         self.targets.load(generation, needed.seq, needed.user.as_ref(), loaded);
+    }
+
+    /// Like [`Conversation::load_message`], for a message that cannot be read but is known not to be
+    /// a reply. That is enough to decide the replies in its thread, and nothing else.
+    pub fn load_unread_root(&mut self, generation: u64, seq: u64, mut loaded: LoadedMessage) {
+        loaded.change = None;
+        self.targets.load_unread_root(generation, seq, loaded);
     }
 
     /// Evicts cached messages if the cache exceeds its limit, given that everything up to
@@ -250,7 +258,9 @@ impl Conversation {
             if target.last_reply_seq < first_seq {
                 return Err(no_message());
             }
-        } else if target.meta.as_ref().ok_or_else(no_message)?.message.draft.thread.is_some() {
+        } else if !target.is_unread_root
+            && target.meta.as_ref().ok_or_else(no_message)?.message.draft.thread.is_some()
+        {
             let message = "thread: this message is itself a reply in a thread";
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }

@@ -18,7 +18,7 @@ use super::directory::EntryNote;
 use super::reactions::Removal;
 use super::settings::check_name;
 use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
-use crate::dedupe::{DedupeEntry, Preload, fingerprint, is_anonymized};
+use crate::dedupe::{DedupeEntry, Preload, PreloadedPage, fingerprint, is_anonymized};
 use crate::moving::DecisionContext;
 use crate::rights::{self, Action, archive};
 use crate::roles::MembershipRequest;
@@ -31,16 +31,22 @@ impl Conversation {
         self.facts_for(&actor.tenant).is_ok() && self.needs_store_lookup(&actor.user, client_msg_id)
     }
 
-    /// See [`Dedupe::wants_preload`](crate::dedupe::Dedupe::wants_preload). Only members and
-    /// `app:` are preloaded.
+    /// Returns the next read that helps to make lookups unnecessary, if any. Outsiders cause none.
+    /// The changes up to `projected_ver` must be projected.
     #[must_use]
-    pub fn wants_preload(&self, sender: &UserId) -> Option<Preload> {
-        self.dedupe.wants_preload(sender).filter(|_| self.role_of(sender).is_some())
+    pub fn wants_preload(&self, sender: &UserId, projected_ver: u64) -> Option<Preload> {
+        let may_send = self.role_of(sender).is_some() || sender.is_hook();
+        self.dedupe.wants_preload(projected_ver).filter(|_| may_send)
     }
 
-    /// See [`Dedupe::preload`](crate::dedupe::Dedupe::preload).
-    pub fn preload(&mut self, request: Preload, sent: Option<&[ClientMsgId]>) {
-        self.dedupe.preload(request, sent);
+    /// Records the result of that read. `page` is `None` if it is unreadable.
+    pub fn preload(&mut self, request: Preload, page: Option<PreloadedPage>, now_ms: u64) {
+        self.dedupe.preload(request, page, self.head_ver, now_ms);
+    }
+
+    /// Makes lookups and preloads unnecessary if nothing has changed within the deduplication window.
+    pub fn expire_dedupe(&mut self, now_ms: u64) {
+        self.dedupe.expire_unread(self.last_ts_ms, now_ms);
     }
 
     /// Returns whether the dedupe cache cannot determine if this id was used before.

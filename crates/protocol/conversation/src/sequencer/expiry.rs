@@ -67,7 +67,7 @@ impl Conversation {
     /// Counts an expired message during a replay. Only the store still knows its `client_msg_id`.
     pub(super) fn apply_placeholder(&mut self, event: &Event) {
         if let Some(seq) = event.expired_seq() {
-            (self.head_seq, self.dedupe) = (seq, Dedupe::partial());
+            (self.head_seq, self.dedupe) = (seq, Dedupe::partial(self.head_ver));
         }
     }
 

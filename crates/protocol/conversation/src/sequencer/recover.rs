@@ -23,7 +23,10 @@ impl Conversation {
     #[must_use]
     pub fn needs_dedupe_lookup_to_recover(&self, stranded: &Change) -> bool {
         let request = stranded.event.request();
-        request.is_some_and(|(user, client_msg_id)| self.needs_store_lookup(user, client_msg_id))
+        // A stranded change may be older than the deduplication window.
+        request.is_some_and(|(user, id)| {
+            !self.dedupe.was_never_used(user, id) && self.dedupe.find(user, id).is_none()
+        })
     }
 
     /// Returns the message that must be loaded before [`Conversation::recover`], or `None` if

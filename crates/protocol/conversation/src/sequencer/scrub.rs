@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use wire::change::{Change, Event, RowPartition, RowWrite, Scrubbed, StreamPosition};
 use wire::command::{Actor, Refusal, ScrubTarget};
-use wire::{ClientMsgId, ConversationKind, Durability, ErrorCode, Position, UserId, codec};
+use wire::{ClientMsgId, ConversationKind, Durability, Epoch, ErrorCode, Position, UserId, codec};
 
 use super::{Conversation, Facts, LoadedConversation};
 use crate::inbox::Join;
@@ -17,7 +17,7 @@ use crate::scrub::{
 use crate::shard::Starts;
 
 impl Conversation {
-    /// Returns the step of a scrub that follows `cursor`.
+    /// Returns the step of a scrub that follows `cursor`. `last_fork` is that of the shard's lease.
     ///
     /// # Errors
     /// Returns `not_found` for another tenant's conversation, and `bad_request` if the target does
@@ -28,6 +28,7 @@ impl Conversation {
         actor: &Actor,
         target: &ScrubTarget,
         cursor: &[u8],
+        last_fork: Epoch,
     ) -> Result<Scrub, Refusal> {
         let (applies, stage) = match target {
             ScrubTarget::Contributions(user) | ScrubTarget::User(user) => {
@@ -67,13 +68,23 @@ impl Conversation {
             deferred_ver: None,
             expired_seq: None,
             touched: None,
-            selection: Selection::new(head_ver),
+            selection: Selection::new(head_ver, self.last_possible_fork(context, last_fork)),
         });
         // This would copy the current name into rows that the erasure has already cleared.
         if self.is_closed && matches!(target, ScrubTarget::Superseded { .. }) {
             cursor.stage = Stage::Confirm;
         }
         Ok(Scrub { id, target: target.clone(), cursor, head_ver, head_seq })
+    }
+
+    /// Returns the client-visible epoch after the last fork that may have affected this conversation.
+    /// The forks before a move, a restore or an accepted loss are unknown.
+    fn last_possible_fork(&self, context: DecisionContext<'_>, last_fork: Epoch) -> Option<Epoch> {
+        let shard_epoch = last_fork.max(context.era.floor());
+        let forked = (shard_epoch > Epoch(0)).then(|| self.location.visible_epoch(shard_epoch));
+        let moved =
+            (self.location.placement.generation > 0).then(|| self.location.epoch_base.next());
+        forked.max(moved).filter(|_| self.id.shard.durability == Durability::Region)
     }
 
     /// Returns the step that removes the members whom the scrub concerns, if there are any. It

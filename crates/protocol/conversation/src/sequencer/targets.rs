@@ -27,6 +27,8 @@ const REACTOR_BYTES: usize = 160;
 pub(super) struct Target {
     /// The message's metadata, or `None` if it does not exist.
     pub(super) meta: Option<MessageMeta>,
+    /// Whether `meta` is missing because the message could not be read. It exists and is no reply.
+    pub(super) is_unread_root: bool,
     pub(super) reactions: BTreeMap<SmolStr, u32>,
     /// See [`LoadedMessage::generations`].
     generations: BTreeMap<SmolStr, u32>,
@@ -109,7 +111,8 @@ impl Targets {
         } = loaded;
         let generations: BTreeMap<SmolStr, u32> = generations.into_iter().collect();
         let target = self.cached.entry(seq).or_insert_with(|| Target {
-            meta: change.map(Recorded::into_change).and_then(MessageMeta::from_change),
+            meta: None,
+            is_unread_root: true,
             reactions: reactions.into_iter().collect(),
             generations: generations.clone(),
             by_user: BTreeMap::new(),
@@ -117,6 +120,9 @@ impl Targets {
             last_reply_seq,
             touched_ver: 0,
         });
+        if std::mem::take(&mut target.is_unread_root) {
+            target.meta = change.map(Recorded::into_change).and_then(MessageMeta::from_change);
+        }
         if let Some(user) = user {
             // The rows may not reflect a removal of all reactions that is already cached.
             user_reactions.retain(|emoji| {
@@ -127,6 +133,14 @@ impl Targets {
                 .by_user
                 .entry(user.clone())
                 .or_insert_with(|| user_reactions.into_iter().collect());
+        }
+    }
+
+    /// Like [`Self::load`] without the message itself, which a later load adds.
+    pub(super) fn load_unread_root(&mut self, generation: u64, seq: u64, loaded: LoadedMessage) {
+        if !self.cached.contains_key(&seq) {
+            self.load(generation, seq, None, loaded);
+            self.cached.entry(seq).and_modify(|root| root.is_unread_root = true);
         }
     }
 

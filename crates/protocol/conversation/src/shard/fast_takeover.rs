@@ -131,6 +131,7 @@ impl FastTakeover {
             incarnation: None,
             loss: None,
             forks: Vec::new(),
+            last_fork: Epoch(0),
         };
         Some(Opening { term, requests, recorded })
     }

@@ -81,6 +81,8 @@ pub struct Lease {
     /// Takeovers that may have left acknowledged rows behind in another region, oldest first. Each
     /// is kept until its rows are salvaged.
     pub forks: Vec<Fork>,
+    /// The epoch of the last fork, even if it is closed, or 0. Only erasures use it.
+    pub last_fork: Epoch,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -172,7 +174,10 @@ impl Lease {
     ) -> Option<Self> {
         (self.is_claim(epoch, nonce) && !self.sealed).then(|| {
             let mut sealed = Self { sealed: true, released: None, ..self.clone() };
-            sealed.forks.extend(self.fork_at(durability, start));
+            if let Some(fork) = self.fork_at(durability, start) {
+                sealed.last_fork = fork.epoch;
+                sealed.forks.push(fork);
+            }
             sealed.starts.insert(epoch, start);
             sealed.acting = self
                 .owner
@@ -324,6 +329,7 @@ mod tests {
         );
         let closed = seal(&unsealed, 6).closed(Epoch(3), Nonce(3), Epoch(2)).unwrap();
         assert!(closed.forks.is_empty());
+        assert_eq!((home.last_fork, closed.last_fork), (Epoch(0), Epoch(2)));
         assert_eq!(closed.closed(Epoch(3), Nonce(3), Epoch(2)), None, "a fork is closed only once");
     }
 }

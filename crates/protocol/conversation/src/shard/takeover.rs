@@ -406,6 +406,7 @@ impl Takeover {
                 frames_min: bounds.marked.0.saturating_sub(start.0),
             }),
             forks: sealed.forks,
+            last_fork: sealed.last_fork,
         }))
     }
 }

@@ -31,6 +31,8 @@ pub struct Term {
     /// Forks to salvage while the shard is served, oldest first, including any created by this
     /// takeover.
     pub forks: Vec<Fork>,
+    /// See [`Lease::last_fork`](super::Lease::last_fork).
+    pub last_fork: Epoch,
 }
 
 impl Term {

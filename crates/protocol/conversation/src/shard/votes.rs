@@ -1,4 +1,4 @@
-//! Counts the votes of regions (rules V1 to V6 in docs/internals/design-rules.md). A region acts as
+//! Counts the votes of regions (rules V1 to V8 in docs/internals/design-rules.md). A region acts as
 //! an acceptor of Disk Paxos (<https://lamport.azurewebsites.net/pubs/disk-paxos.pdf>): it votes for
 //! a frame if the frame was written there and the fence, read afterwards, is not newer.
 
@@ -79,6 +79,13 @@ pub(super) fn promised_rows(votes: &Votes) -> Vec<LogRow> {
     rows.sort_by_key(|row| (row.at.slot, row.at.epoch));
     rows.dedup_by_key(|row| row.at);
     rows
+}
+
+/// Returns whether a [learner's mark](Learner::committed) proves that the frame at `at` is committed
+/// (V7). The mark of a later term does not, because that term may have reused the slot.
+#[must_use]
+pub fn confirms(mark: Position, at: Position) -> bool {
+    mark.epoch == at.epoch && at.slot < mark.slot
 }
 
 /// Tracks, outside the owner, how far the frames of one term are committed (V4). With three regions

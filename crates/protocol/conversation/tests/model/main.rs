@@ -19,7 +19,8 @@
 //!
 //! Separate models cover moving a conversation between shards ([`moving`]), delivery from an edge
 //! to its clients ([`delivery`]), changes to a message ([`amendments`]), [`scrubbing`],
-//! [`restoring`] a backup, and the commits and key packages of [`mls`].
+//! [`restoring`] a backup, the commits and key packages of [`mls`], the [`preload`] of
+//! deduplication state, table [`splits`], and the embedded store's [`repair`] and [`heartbeats`].
 //!
 //! The default bounds take seconds to search. Set `HEARTH_MODEL=full` for larger ones. Every
 //! search prints the number of states that it visited.
@@ -29,13 +30,17 @@
 mod across;
 mod amendments;
 mod delivery;
+mod heartbeats;
 mod lease;
 mod mls;
 mod moving;
+mod preload;
 mod regions;
+mod repair;
 mod restoring;
 mod scrubbing;
 mod search;
+mod splits;
 mod votes;
 mod world;
 
@@ -80,6 +85,21 @@ fn assert_caught(mutant: Mutant, bounds: Bounds) {
         violation.message,
         format_trace(&violation.trace)
     );
+}
+
+/// Asserts that a small model is safe, and that each of its mutants is caught.
+fn assert_only_mutants_fail<M: search::Model, T: Copy + std::fmt::Debug>(
+    model: impl Fn(Option<T>) -> M,
+    mutants: &[T],
+) {
+    let outcome = search::search(&model(None), 5_000_000);
+    println!("{} states", outcome.states);
+    assert!(outcome.violation.is_none() && outcome.goals > 0, "{outcome:?}");
+    for mutant in mutants {
+        let violation = search::search(&model(Some(*mutant)), 5_000_000).violation;
+        let violation = violation.unwrap_or_else(|| panic!("{mutant:?} was not caught"));
+        println!("{mutant:?}: {}: {:?}", violation.message, violation.trace);
+    }
 }
 
 fn format_trace<A: std::fmt::Debug>(trace: &[A]) -> String {

@@ -1,5 +1,5 @@
 //! Checks commits by votes, fast takeovers, and their mixture with full takeovers and with
-//! `fence = "read"` (rules V1 to V6 and T1 to T6). It runs the production `Owner`, `Learner`,
+//! `fence = "read"` (rules V1 to V8 and T1 to T6). It runs the production `Owner`, `Learner`,
 //! `FastTakeover` and `Takeover`.
 //!
 //! Each region's local quorum is a [`Site`], and the zone's quorum is one more. A read finds every
@@ -54,6 +54,11 @@ enum Mutant {
     MarksBeforeRecord,
     /// The successor of a handover trusts the owner to have stopped, and raises no fence.
     HandoverWithoutFence,
+    /// An edge releases a provisional ack because any term has passed its slot.
+    AckConfirmedByLaterTerm,
+    EarlyAckBeforeRecord,
+    /// A backup or an erasure looks for acknowledged frames only at the zone's quorum.
+    ReaderIgnoresVoters,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -165,15 +170,17 @@ impl World {
     fn check(&self, mut state: State) -> Result<State, String> {
         let mut open = vec![&state.lease.starts];
         let mut epochs = Vec::new();
+        let mut marks = Vec::new();
         for (actor, serving) in state.actors.iter().enumerate() {
             let Actor::Serving(serving) = serving else { continue };
             if epochs.contains(&serving.term.epoch) {
                 return Err("two terms have the same epoch".into());
             }
             epochs.push(serving.term.epoch);
-            state.shown |= self.shown(&state, actor, serving)?;
+            state.shown |= self.shown(&state, actor, serving, &mut marks)?;
             open.extend(self.is_open(&state, actor, serving).then_some(&serving.term.starts));
         }
+        self.check_early_acks(&state, &marks)?;
         // A reader outside the owner has only the lease row and the progress marks.
         let starts = &state.lease.starts;
         let marked = starts.bound(state.sites[ZONE].stored.checkpoint.unwrap_or_default());
@@ -311,6 +318,9 @@ fn every_mutant_is_caught() {
         (Mutant::TrimWithoutVotes, World { trims: true, ..fast }),
         (Mutant::MarksBeforeRecord, World { trims: true, ..fast }),
         (Mutant::HandoverWithoutFence, fast),
+        (Mutant::AckConfirmedByLaterTerm, fast),
+        (Mutant::EarlyAckBeforeRecord, fast),
+        (Mutant::ReaderIgnoresVoters, fast),
     ] {
         let outcome = search::search(&World { mutant: Some(mutant), ..world }, 5_000_000);
         let violation = outcome.violation.unwrap_or_else(|| panic!("{mutant:?} was not caught"));

@@ -518,6 +518,10 @@ fn keep_ends(text: &str, tail_chars: usize) -> String {
 /// recursion, before the text reaches a parser.
 #[must_use]
 pub fn is_deeper_than(text: &str, max: usize) -> bool {
+    // Most texts have too few brackets, and this count is vectorised.
+    if text.bytes().filter(|byte| matches!(byte, b'[' | b'{')).count() <= max {
+        return false;
+    }
     let (mut depth, mut in_string, mut escaped) = (0usize, false, false);
     for byte in text.bytes() {
         match byte {

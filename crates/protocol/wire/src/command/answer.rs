@@ -570,7 +570,7 @@ impl Delivery {
         let mut fields = Vec::with_capacity(change.bytes().len() + 16);
         codec::write(&(change, view, trace), &mut fields);
         let mut record = Vec::with_capacity(fields.len() + 4);
-        codec::write(&fields, &mut record);
+        codec::write(&codec::AsBytes(&fields), &mut record);
         record.into()
     }
 }

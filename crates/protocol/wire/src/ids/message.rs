@@ -34,7 +34,10 @@ impl MessageId {
 
 impl fmt::Display for MessageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "msg_{}", BASE32.encode(&self.0))
+        // With a single write, `to_string` allocates once.
+        let mut text = *b"msg_00000000000000000000000000";
+        BASE32.encode_mut(&self.0, &mut text[4..]);
+        f.write_str(str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }
 }
 

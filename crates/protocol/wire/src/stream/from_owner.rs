@@ -3,9 +3,10 @@
 use bytes::Bytes;
 
 use super::{UNSUPPORTED, frame};
+use crate::Position;
 use crate::change::Home;
 use crate::codec::{Unknown, kinds, numbered, write};
-use crate::command::{Answer, Delivery, Refusal};
+use crate::command::{Ack, Answer, Delivery, Refusal};
 use crate::ids::{ConversationId, NodeId};
 use crate::signal::SignalDelivery;
 
@@ -18,6 +19,15 @@ pub enum FromOwner {
         rid: u64,
         /// The result.
         result: Result<Answer, Refusal>,
+    },
+    /// The ack that a send will get if its frame commits. The reply still follows.
+    Provisional {
+        /// The id of the request.
+        rid: u64,
+        /// The position of the frame.
+        at: Position,
+        /// The ack, which no client may see before the frame is known to be committed.
+        ack: Ack,
     },
     /// Changes to watched conversations, in `ver` order within each conversation.
     Feed {
@@ -81,6 +91,7 @@ kinds! {
     19 => End(end),
     20 => Moved { rid, conversation, placement },
     21 => Signal(signalled),
+    22 => Provisional { rid, at, ack },
     UNSUPPORTED => Unsupported { kind },
 }
 

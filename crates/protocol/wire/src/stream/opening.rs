@@ -83,6 +83,8 @@ pub enum Purpose {
         /// The regions whose votes count in this term.
         voters: Vec<RegionId>,
     },
+    /// From an edge to a shard's voter in its region: [`CommitFrame`](super::CommitFrame)s.
+    Commits(ShardId),
     /// A purpose from a newer node. The mesh rejects the channel.
     Unknown(Unknown),
 }
@@ -164,6 +166,7 @@ kinds! {
     190 => Report,
     200 => Service,
     240 => Votes { shard, voters },
+    241 => Commits(shard),
 }
 
 impl Numbered for Notice {

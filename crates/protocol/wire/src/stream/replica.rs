@@ -83,6 +83,11 @@ pub enum Announcement {
         /// announced on this stream.
         terms: Vec<(ShardId, Epoch)>,
     },
+    /// A busy sender has announced all its frames so far.
+    Batch {
+        /// Whether it holds further frames back until its next `Batch`.
+        is_holding: bool,
+    },
     /// A frame from a newer node.
     Unknown(Unknown),
 }
@@ -112,6 +117,7 @@ kinds! {
     Announcement:
     153 => Frame { shard, term, heads },
     154 => Terms { terms },
+    155 => Batch { is_holding },
 }
 
 kinds! {

@@ -101,6 +101,19 @@ pub enum FromVoter {
     Unknown(Unknown),
 }
 
+/// A frame between an edge and the voter in its region, which confirms
+/// [provisional acks](super::FromOwner::Provisional).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CommitFrame {
+    /// Requests the voter's progress until it has passed this position.
+    Await(Position),
+    /// The frames of this epoch before this slot are committed.
+    Committed(Position),
+    /// A frame from a newer node.
+    Unknown(Unknown),
+}
+
+frame!(CommitFrame);
 frame!(ToVoter);
 frame!(FromVoter);
 
@@ -114,4 +127,10 @@ kinds! {
 kinds! {
     FromVoter:
     243 => Reply { rid, vote },
+}
+
+kinds! {
+    CommitFrame:
+    244 => Await(at),
+    245 => Committed(mark),
 }

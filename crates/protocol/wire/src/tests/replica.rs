@@ -52,14 +52,16 @@ fn frames_for_the_latest_state_are_stable_and_tolerate_newer_fields() {
     };
     let frame = Announcement::Frame { shard, term, heads: vec![head] };
     let terms = Announcement::Terms { terms: vec![(shard, term)] };
+    let batch = Announcement::Batch { is_holding: true };
     let encoded = [
         ("read-latest", read.to_bytes()),
         ("subscribe", ToReplica::Subscribe.to_bytes()),
         ("frame", frame.to_bytes()),
         ("terms", terms.to_bytes()),
+        ("batch", batch.to_bytes()),
     ];
     check("announcement", encoded.map(|(name, bytes)| (name, bytes.to_vec())));
     assert_numbered_compat([read, ToReplica::Subscribe]);
-    assert_numbered_compat([frame, terms]);
+    assert_numbered_compat([frame, terms, batch]);
     assert_record_compat(&head);
 }

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::golden::check;
 use super::growth::assert_numbered_compat;
-use crate::stream::{FromVoter, Promise, ToVoter, Vote, VoteRequest};
+use crate::command::Ack;
+use crate::stream::{CommitFrame, FromOwner, FromVoter, Promise, ToVoter, Vote, VoteRequest};
 use crate::{Epoch, Position, Slot};
 
 #[test]
@@ -33,4 +34,16 @@ fn voter_frames_are_stable_and_tolerate_newer_fields() {
     check("voter", encoded.chain([("reply", reply.to_bytes().to_vec())]));
     assert_numbered_compat(requests.map(|(_, frame)| frame));
     assert_numbered_compat([reply]);
+}
+
+#[test]
+fn the_frames_of_early_acks_are_stable_and_tolerate_newer_fields() {
+    let at = Position { epoch: Epoch(7), slot: Slot(300) };
+    let ack = Ack { seq: 4, epoch: at.epoch, ts_ms: 9, duplicate: false, ver: 5 };
+    let provisional = FromOwner::Provisional { rid: 2, at, ack };
+    let frames = [("await", CommitFrame::Await(at)), ("committed", CommitFrame::Committed(at))];
+    let encoded = frames.iter().map(|(name, frame)| (*name, frame.to_bytes().to_vec()));
+    check("early_acks", encoded.chain([("provisional", provisional.to_bytes().to_vec())]));
+    assert_numbered_compat(frames.map(|(_, frame)| frame));
+    assert_numbered_compat([provisional]);
 }

@@ -55,6 +55,49 @@ async fn a_write_during_the_scan_is_restored_whole_even_if_its_frame_is_trimmed(
     }
 }
 
+/// Raises the revision of cold history during the first scan, which then finds no rows.
+struct MovesDuringScan {
+    below: Arc<dyn Bulk>,
+    revision: cold_history::catalogue::Revision,
+}
+
+#[boxed_async]
+impl Bulk for MovesDuringScan {
+    async fn export(
+        &self,
+        class: Durability,
+        cursor: Option<Vec<u8>>,
+    ) -> Result<ExportPage, StoreError> {
+        if class == SHARD.durability && self.revision.read().await? == 0 {
+            self.revision.raise_to(1).await?;
+            return Ok(ExportPage { rows: Vec::new(), next: None });
+        }
+        self.below.export(class, cursor).await
+    }
+
+    async fn import(&self, rows: Vec<StampedRow>) -> Result<(), StoreError> {
+        self.below.import(rows).await
+    }
+
+    async fn put_lease(&self, shard: ShardId, lease: &Lease) -> Result<(), StoreError> {
+        self.below.put_lease(shard, lease).await
+    }
+}
+
+#[tokio::test]
+async fn a_backup_starts_again_if_rows_move_to_cold_history_during_its_scan() {
+    let mut site = Site::used().await;
+    let revision = compliance::cold::revision(&site.zone.raw, &site.zone.zone);
+    site.zone.bulk = Arc::new(MovesDuringScan { below: site.zone.bulk.clone(), revision });
+    site.back_up().await;
+    let restored = site.restored().await;
+    restored.assert_frames(SHARD, 3).await;
+    assert_eq!(restored.zone.cold_revision().await, Ok(1));
+    let shard = compliance::backup_owner::status_shard(&site.zone.zone);
+    let hold = store::Mark::Consumer("cold-history-hold".into());
+    assert!(site.zone.raw.mark(shard, &hold).await.unwrap().is_some(), "it pauses the purge");
+}
+
 /// During the second pass, commits a frame in [`SHARD`], whose clock is ahead, and then its effect
 /// in [`REMOTE`].
 struct WritesDuringCut {

@@ -155,11 +155,9 @@ impl StoredLists {
     async fn suspensions(&self, tenant: &TenantId, part: Part) -> Result<Reply, Refusal> {
         let Snapshot { values, is_split, .. } =
             self.read::<Suspension>(tenant, suspensions::TABLE, part).await?;
-        let entry =
-            |it: Suspension| (it.user_id, json!({"reason": it.reason, "until_ms": it.until_ms}));
-        let users: BTreeMap<_, _> = values.into_iter().map(entry).collect();
+        let entries = values.into_iter().map(|it| (it.user_id.clone(), it));
         // With this version, the edge replaces the list once it reaches the moderation service.
-        Ok(Reply::json(200, &json!({"version": 0, "users": users, "is_split": is_split})))
+        Ok(Suspension::poll_reply(0, suspensions::PartUpdate::whole(entries, is_split)))
     }
 
     /// Reads a part of a table without its owner, and skips the values of other types.

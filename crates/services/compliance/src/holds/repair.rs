@@ -76,8 +76,7 @@ pub(crate) async fn repair_zone(
     zone: ZoneId,
     mode: Mode,
 ) -> Result<bool, Refusal> {
-    let tenants = shared.context.world.current_tenants().into_iter();
-    let tenants: Vec<TenantId> = tenants.filter(|it| it.zone == zone).map(|it| it.id).collect();
+    let tenants = shared.context.tenants_with_table(zone, TABLE).await?;
     let mut results = Vec::new();
     for chunk in tenants.chunks(CONCURRENCY) {
         let repairs = chunk.iter().map(|tenant| Box::pin(repair_tenant(shared, tenant, mode)));

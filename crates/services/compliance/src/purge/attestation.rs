@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tasks::clock::unix_ms;
 use topology::world::Zone;
-use wire::TenantId;
 use wire::command::Refusal;
+use wire::{TenantId, ZoneId};
 
 use crate::{Shared, erasure, signing};
 
@@ -21,12 +21,20 @@ pub(super) struct Batch {
 pub(super) type Batches = Vec<(TenantId, Batch)>;
 
 /// Lists the erasures that are hidden but not purged. Each tenant has at least one batch.
-pub(super) async fn hidden(shared: &Shared, tenants: &[TenantId]) -> Result<Batches, Refusal> {
+pub(super) async fn hidden(
+    shared: &Shared,
+    zone: ZoneId,
+    tenants: &[TenantId],
+) -> Result<Batches, Refusal> {
+    let used = shared.context.used_tenants(zone).await?;
     let mut batches = Vec::new();
     for tenant in tenants {
-        erasure::wait_for_mentions(shared, tenant).await?;
-        let hidden = erasure::hidden(shared, tenant).await?;
-        erasure::sweep_tenant_again(shared, tenant).await?;
+        let mut hidden = Vec::new();
+        if used.contains(tenant) {
+            erasure::wait_for_mentions(shared, tenant).await?;
+            hidden = erasure::hidden(shared, tenant).await?;
+            erasure::sweep_tenant_again(shared, tenant).await?;
+        }
         if hidden.is_empty() {
             batches.push((tenant.clone(), Batch::default()));
         }

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::shard::Starts;
+use service::log_end;
 use store::{Mark, SettledLog, Store, StoreError};
 use tokio::time::{Instant, sleep, sleep_until};
 use wire::{Durability, Position, RegionId, ShardId, Slot};
-
-use crate::barrier::log_end;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Search and export store no cursor here. They get this long to read the last frames, which
@@ -81,7 +80,7 @@ impl Logs {
         }
         let (serving, failed) = (self.store.at(region), blocked_by::<StoreError>(region));
         if log.end.epoch != lease.epoch {
-            let slot = log_end(&serving, shard, &lease.starts).await.map_err(failed)?;
+            let slot = log_end(&serving, shard, &lease).await.map_err(failed)?;
             let slot = slot.max(lease.starts.get(lease.epoch).unwrap_or_default());
             (log.starts, log.end) = (lease.starts, Position { epoch: lease.epoch, slot });
         }

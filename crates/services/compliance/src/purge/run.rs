@@ -4,9 +4,10 @@
 //! 2. Wait for the consumers, then let the services delete their files and table entries.
 //! 3. Scrub all superseded values.
 //! 4. Wait for the readers again, and trim the logs.
-//! 5. Purge the store.
-//! 6. Purge the search indexes, which can no longer be rebuilt from an old frame.
-//! 7. Have each region sign its attestations.
+//! 5. Replace the objects of cold history that contain hidden data, and move old rows there.
+//! 6. Purge the store.
+//! 7. Purge the search indexes, which can no longer be rebuilt from an old frame.
+//! 8. Have each region sign its attestations.
 //!
 //! After a failure the remaining steps still remove what they can, but a region is attested only if
 //! every step that concerns it has succeeded.
@@ -31,6 +32,7 @@ use wire::{ErrorCode, RegionId, TenantId};
 use super::attestation::{self, Batches};
 use super::logs::{Keep, Logs};
 use super::{call_in, last_success, tenants, uncompacted};
+use crate::cold::ColdHistory;
 use crate::{Shared, scrubber};
 
 /// Time after which a step is no longer retried.
@@ -48,6 +50,8 @@ const PROBLEMS_MAX: usize = 16;
 pub(super) struct Report {
     zone: String,
     pub(super) hold_repair_error: Option<String>,
+    pub(super) cold_history_error: Option<String>,
+    archived_rows: Option<u64>,
     purged: Vec<String>,
     pub(super) waiting_for: Vec<String>,
     pub(super) commands: Vec<String>,
@@ -63,6 +67,9 @@ pub(super) struct Run<'a> {
     clean: BTreeSet<RegionId>,
     /// The regions that have caused a failure.
     waiting_for: BTreeSet<RegionId>,
+    archived_rows: Option<u64>,
+    /// A failure to move or repair cold history, which leaves no hidden data behind.
+    cold_history_error: Option<String>,
     commands: Vec<String>,
     problems: Vec<String>,
 }
@@ -76,6 +83,8 @@ impl<'a> Run<'a> {
             started_ms: unix_ms(),
             clean: zone.regions.iter().copied().collect(),
             waiting_for: BTreeSet::new(),
+            cold_history_error: None,
+            archived_rows: None,
             commands: Vec::new(),
             problems: Vec::new(),
         }
@@ -129,7 +138,8 @@ impl<'a> Run<'a> {
 
     async fn purge(&mut self, keep: Keep) -> Batches {
         let (shared, zone, tenants) = (self.shared, self.zone.id, &self.tenants.clone());
-        let hidden = self.step("listing erasures", || attestation::hidden(shared, tenants)).await;
+        let hidden =
+            self.step("listing erasures", || attestation::hidden(shared, zone, tenants)).await;
         self.settle_logs(Keep::All).await;
         if !self.in_all_regions("purge.services", self.retries()).await {
             // The table entries that were not deleted are stored in every region.
@@ -137,6 +147,7 @@ impl<'a> Run<'a> {
         }
         self.step("scrubbing", || scrubber::flush(shared, zone)).await;
         let (logs, has_all_logs) = self.settle_logs(keep).await;
+        Box::pin(self.maintain_cold_history(&logs)).await;
         match shared.context.store.purge(&Purge::new(zone, logs, has_all_logs, unix_ms())).await {
             Ok(outcome) => {
                 self.clean.retain(|region| outcome.purged.contains(region));
@@ -151,6 +162,46 @@ impl<'a> Run<'a> {
             self.record(self.started_ms).await;
         }
         hidden
+    }
+
+    async fn maintain_cold_history(&mut self, logs: &[SettledLog]) {
+        const STEP: &str = "cold history";
+        let zone = self.zone;
+        let cold = &ColdHistory::new(self.shared, zone);
+        let exists = self.step(STEP, || cold.exists()).await;
+        if !self.problems.is_empty() {
+            // The archiver needs every region and finished scrubs.
+            self.clean.retain(|_| !exists);
+            return;
+        }
+        if self.tenants.is_empty() || (!exists && zone.archive_after.is_none()) {
+            return;
+        }
+        let chats = &self.step(STEP, || cold.long_chats(logs)).await;
+        self.step(STEP, || cold.refresh(chats)).await;
+        let mut outcome = Ok(());
+        for &region in &zone.regions {
+            outcome = outcome.and(cold.repair(chats, region).await);
+            if zone.archive_after.is_some() {
+                let asked = call_in(
+                    self.shared,
+                    (&self.tenants[0], region),
+                    "purge.may_archive",
+                    &Value::Null,
+                );
+                outcome = outcome.and(asked.await.map(drop));
+            }
+        }
+        // A storage that has lost objects or cannot replace them gets no further rows.
+        if outcome.is_ok() && self.problems.is_empty() {
+            outcome = cold.archive(chats, self.started_ms).await;
+        }
+        self.archived_rows = Some(cold.moved_rows());
+        if let Err(error) = outcome {
+            tracing::error!(zone = zone.name, %error, "failed to move or repair cold history");
+            self.cold_history_error = Some(error.message);
+        }
+        self.in_all_regions("purge.cold", self.retries()).await;
     }
 
     async fn record(&self, started_ms: u64) {
@@ -279,7 +330,16 @@ impl<'a> Run<'a> {
         metrics::counter!("hearth_purges_total", "zone" => zone.clone(), "outcome" => outcome)
             .increment(1);
         tracing::info!(zone, ?purged, ?waiting_for, ?problems, "purge finished");
-        Report { zone, purged, waiting_for, commands, problems, hold_repair_error: None }
+        Report {
+            zone,
+            purged,
+            waiting_for,
+            commands,
+            problems,
+            hold_repair_error: None,
+            cold_history_error: self.cold_history_error,
+            archived_rows: self.archived_rows,
+        }
     }
 }
 

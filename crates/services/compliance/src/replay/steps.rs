@@ -134,7 +134,7 @@ impl Replay<'_> {
     }
 
     async fn suspension_of(&self, user: &Person) -> Result<Option<Suspension>, Refusal> {
-        let mut all = self.suspensions().list(0).await?.into_iter();
+        let mut all = self.suspensions().list().await?.into_iter();
         Ok(all.find(|it| Suspension::subject_of(self.tenant, &it.user_id) == user.subject))
     }
 

@@ -109,23 +109,18 @@ impl Scan {
 #[boxed_async]
 async fn find(store: Arc<dyn Store>, id: Result<ConversationId, Refusal>) -> Found {
     let id = id?;
-    Ok(tenant_of_chat(&*store, id).await?.map(|tenant| (tenant, id)))
+    Ok(tenant_of_chat(&store, id).await?.map(|tenant| (tenant, id)))
 }
 
 /// Returns `None` unless the conversation is a chat that exists.
 pub(super) async fn tenant_of_chat(
-    store: &dyn Store,
+    store: &Arc<dyn Store>,
     id: ConversationId,
 ) -> Result<Option<TenantId>, Refusal> {
     if !id.kind.is_chat() {
         return Ok(None);
     }
-    // The tenant never changes, so the rows of this region are good enough.
-    let mut outline = store.local().outline(id).await.map_err(unreadable)?;
-    if outline.facts.is_none() {
-        outline = store.outline(id).await.map_err(unreadable)?;
-    }
-    Ok(outline.facts.map(|facts| facts.tenant))
+    service::stored_tenant(&**store, id, async { Ok(store.clone()) }).await.map_err(unreadable)
 }
 
 #[cfg(test)]

@@ -51,13 +51,20 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     }
     let now_ms = unix_ms();
     let policy = schedule.in_force(now_ms);
+    let is_scanned = !policy.keeps_unlisted();
     let Chats { ids, mut failure } = if policy.keeps_unlisted() {
         Chats { ids: policy.conversations.keys().copied().collect(), failure: None }
     } else {
         shared.sweeps.chats(&shared.context, tenancy.zone, &tenant).await?
     };
-    let sweep =
-        Sweep { shared: &shared, tenant, policy, repeated: None, unavailable: Mutex::default() };
+    let sweep = Sweep {
+        shared: &shared,
+        tenant,
+        policy,
+        is_scanned,
+        repeated: None,
+        unavailable: Mutex::default(),
+    };
     let mut results =
         stream::iter(ids).map(|id| Box::pin(sweep.visit(id))).buffer_unordered(CONCURRENCY);
     while let Some(result) = results.next().await {
@@ -66,10 +73,7 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     }
     // The other half of `sweep_s` is the time that a sweep may take.
     let interval = Duration::from_secs(tenancy.sweep_s.into()) / 2;
-    let mut delay = interval.saturating_sub(started.elapsed()).max(interval / 4);
-    // Sweeps with the same interval become due together, and share a scan.
-    let interval_ms = (interval.as_millis() as u64).max(1);
-    delay = delay.min(Duration::from_millis(interval_ms - unix_ms() % interval_ms));
+    let mut delay = next_delay(interval, started.elapsed(), unix_ms());
     if now_ms < schedule.effective_ms {
         delay = delay.min(Duration::from_millis(schedule.effective_ms.saturating_sub(unix_ms())));
     }
@@ -78,6 +82,14 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
         delay = delay.min(RETRY_DELAY);
     }
     Ok(Some(delay))
+}
+
+/// Sweeps start at multiples of their interval, so that they share a scan. A pause of a quarter
+/// interval takes precedence.
+fn next_delay(interval: Duration, elapsed: Duration, now_ms: u64) -> Duration {
+    let interval_ms = (interval.as_millis() as u64).max(1);
+    let aligned = Duration::from_millis(interval_ms - now_ms % interval_ms);
+    aligned.min(interval.saturating_sub(elapsed)).max(interval / 4)
 }
 
 /// An expiry from the ledger, with the epoch and the time of its change.
@@ -102,7 +114,9 @@ pub(crate) async fn repeat_expiry(
         Schedule::load(shared, tenant).await?.in_force(unix_ms())
     };
     let (tenant, repeated) = (tenant.clone(), Some(expiry));
-    Sweep { shared, tenant, policy, repeated, unavailable: Mutex::default() }.visit(id).await
+    Sweep { shared, tenant, policy, is_scanned: false, repeated, unavailable: Mutex::default() }
+        .visit(id)
+        .await
 }
 
 struct Sweep<'a> {
@@ -110,6 +124,8 @@ struct Sweep<'a> {
     tenant: TenantId,
     /// The policy that was in force at the start.
     policy: Policy,
+    /// Whether the conversations come from a scan, which has checked their tenant.
+    is_scanned: bool,
     /// Limits the sweep to the messages of an earlier expiry.
     repeated: Option<Expiry>,
     /// The shards that have timed out. They are skipped, so that they cannot delay the others.
@@ -134,7 +150,7 @@ impl Sweep<'_> {
         if self.unavailable.lock().contains(&id.shard) {
             return Ok(());
         }
-        if tenant_of_chat(&**store, id).await?.as_ref() != Some(&self.tenant) {
+        if !self.is_scanned && tenant_of_chat(store, id).await?.as_ref() != Some(&self.tenant) {
             return Ok(());
         }
         let floor = store.first_seq(id).await.map_err(unreadable)?;
@@ -276,4 +292,22 @@ fn postponed(reason: &str) -> Refusal {
 fn skips_floor_replication() -> bool {
     fail::fail_point!("floor-not-replicated", |_| true);
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sweeps_are_aligned_but_pause_for_a_quarter_interval() {
+        let seconds = Duration::from_secs;
+        for (elapsed_s, now_s, delay_s) in
+            [(1, 140, 60), (1, 199, 25), (70, 110, 30), (300, 110, 25)]
+        {
+            assert_eq!(
+                next_delay(seconds(100), seconds(elapsed_s), now_s * 1_000),
+                seconds(delay_s)
+            );
+        }
+    }
 }

@@ -184,14 +184,11 @@ impl Outgoing {
 
     /// Makes the last attempt for every `user.erased` in the zone.
     pub(crate) async fn abandon_notices(&self, zone: ZoneId) -> Result<(), Refusal> {
-        for tenant in self.context.world.current_tenants() {
-            if tenant.zone == zone {
-                let notices = Queue::Erasures.list(&self.context, &tenant.id).await?;
-                for batch in notices.chunks(CONCURRENT_POSTS_MAX) {
-                    let posts =
-                        join_all(batch.iter().map(|it| self.post_notice(&tenant.id, it, None)));
-                    posts.await.into_iter().try_for_each(|posted| posted.map(drop))?;
-                }
+        for tenant in self.context.used_tenants(zone).await? {
+            let notices = Queue::Erasures.list(&self.context, &tenant).await?;
+            for batch in notices.chunks(CONCURRENT_POSTS_MAX) {
+                let posts = join_all(batch.iter().map(|it| self.post_notice(&tenant, it, None)));
+                posts.await.into_iter().try_for_each(|posted| posted.map(drop))?;
             }
         }
         Ok(())

@@ -6,7 +6,8 @@ use std::sync::{Arc, Weak};
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
-use futures_util::future::{join_all, try_join_all};
+use futures_util::StreamExt as _;
+use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
@@ -113,15 +114,15 @@ impl Consumer for Dispatcher {
         let announcers = Arc::downgrade(&self.announcers);
         let deliveries = Arc::downgrade(&self.deliveries);
         let task = self.outgoing.context.tasks.spawn_until_stop("resume webhooks", async move {
-            let list = || outgoing.context.tenants_with_table(shard.zone, subscriptions::TABLE);
-            let tenants = tasks::retry::forever(MESH_BACKOFF, |_: &Refusal| true, list).await;
-            let mut resuming = Vec::new();
-            for tenant in tenants.unwrap_or_default() {
-                let Some(announcers) = announcers.upgrade() else { return };
-                announcers.lock().resume(&tenant, shard);
-                resuming.push(resume(outgoing.clone(), deliveries.clone(), tenant, shard));
-            }
-            join_all(resuming).await;
+            let tenants =
+                outgoing.context.tenants_to_resume(shard.zone, subscriptions::TABLE).await;
+            let start = |tenant| {
+                if let Some(announcers) = announcers.upgrade() {
+                    announcers.lock().resume(&tenant, shard);
+                }
+                resume(outgoing.clone(), deliveries.clone(), tenant, shard)
+            };
+            tenants.for_each_concurrent(None, start).await;
         });
         self.resuming = Some(AbortOnDropHandle::new(task));
     }

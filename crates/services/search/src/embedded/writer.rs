@@ -16,6 +16,7 @@ use super::folder::IndexDir;
 use super::schema::FIELDS;
 use crate::document::{Document, Floor, tag};
 use crate::engine::{EngineError, Purge, Writer};
+use crate::words::Vocabulary;
 
 pub(super) struct DirWriter {
     dir: IndexDir,
@@ -117,7 +118,8 @@ impl Writer for DirWriter {
 fn add(writer: &IndexWriter, searcher: &Searcher, mut batch: Vec<Document>) -> tantivy::Result<()> {
     batch.sort_unstable_by_key(|it| (it.conversation, it.seq, Reverse(it.version)));
     batch.dedup_by_key(|it| (it.conversation, it.seq));
-    for document in batch {
+    let mut vocabulary = Vocabulary::default();
+    for document in &batch {
         let key = key(document.conversation, document.seq);
         let term = Term::from_field_bytes(FIELDS.key, &key);
         if let Some(indexed) = indexed_version(searcher, &term)? {
@@ -126,7 +128,7 @@ fn add(writer: &IndexWriter, searcher: &Searcher, mut batch: Vec<Document>) -> t
             }
             writer.delete_term(term);
         }
-        let terms = document.terms();
+        let terms = document.terms(&mut vocabulary);
         let mut fields = TantivyDocument::with_capacity(terms.words.len() * 2 + 128);
         fields.add_bytes(FIELDS.key, &key);
         if let Some(tenant) = &document.tenant {

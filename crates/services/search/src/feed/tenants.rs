@@ -65,23 +65,20 @@ impl Tenants {
         shard: ShardId,
         cursor: Position,
     ) -> Result<Lookup, StoreError> {
-        // The tenant never changes, so this region's copy suffices if it has one.
-        if let Ok(rows) = self.store.local().outline(id).await
-            && let Some(facts) = rows.facts
-        {
-            return Ok(Lookup::Found(facts.tenant));
-        }
-        let lease = self.store.lease(shard).await?;
-        let serving = lease.acting.filter(|_| shard.durability == Durability::Region);
-        let source = serving.map_or_else(|| self.store.clone(), |it| self.store.at(it.region));
-        // Read the mark first, so that the rows include everything before it.
-        let checkpoint = source.mark(shard, &Mark::Checkpoint).await?.unwrap_or_default();
-        if let Some(facts) = source.outline(id).await?.facts {
-            return Ok(Lookup::Found(facts.tenant));
-        }
-        // A fork shortens the part of the log that will ever be projected.
-        let is_projected = lease.starts.bound(checkpoint) >= lease.starts.bound(cursor);
-        Ok(if is_projected { Lookup::Gone } else { Lookup::NotProjected })
+        let mut is_projected = false;
+        let serving_region = async {
+            let lease = self.store.lease(shard).await?;
+            let serving = lease.acting.filter(|_| shard.durability == Durability::Region);
+            let source = serving.map_or_else(|| self.store.clone(), |it| self.store.at(it.region));
+            // Read the mark first, so that the rows include everything before it.
+            let checkpoint = source.mark(shard, &Mark::Checkpoint).await?.unwrap_or_default();
+            // A fork shortens the part of the log that will ever be projected.
+            is_projected = lease.starts.bound(checkpoint) >= lease.starts.bound(cursor);
+            Ok(source)
+        };
+        let tenant = service::stored_tenant(&*self.store, id, serving_region).await?;
+        let absent = if is_projected { Lookup::Gone } else { Lookup::NotProjected };
+        Ok(tenant.map_or(absent, Lookup::Found))
     }
 }
 

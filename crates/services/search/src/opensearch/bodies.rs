@@ -7,7 +7,7 @@ use crate::config::Cluster;
 use crate::document::{Document, tag};
 use crate::engine::{Order, Request};
 use crate::query::Clause;
-use crate::words::Terms;
+use crate::words::{Terms, Vocabulary};
 
 /// Maximum number of conversations that get a clause for their first readable seq, since a query
 /// may have at most 1,024 clauses. Earlier messages of the other conversations are dropped when
@@ -38,10 +38,15 @@ pub(super) fn index(cluster: &Cluster, alias: &str) -> Value {
     })
 }
 
+pub(super) fn bulk(documents: &[Document]) -> String {
+    let mut vocabulary = Vocabulary::default();
+    documents.iter().map(|it| bulk_lines(it, it.terms(&mut vocabulary))).collect()
+}
+
 /// Returns the two lines that index a document in a bulk request.
-pub(super) fn bulk(document: &Document) -> String {
+fn bulk_lines(document: &Document, terms: Terms) -> String {
     let Document { tenant, conversation, seq, version, sender, ts_ms, .. } = document;
-    let Terms { words, stems, brevity } = document.terms();
+    let Terms { words, stems, brevity } = terms;
     let id = format!("{conversation}:{seq}");
     let action = json!({"index": {"_id": id, "version": version, "version_type": "external"}});
     let fields = json!({

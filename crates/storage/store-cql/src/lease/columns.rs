@@ -1,5 +1,5 @@
 //! Converts between a [`Lease`] and the columns of its row. The `forks` blob is followed by the
-//! voters of the last sealed term, if it has any.
+//! epoch of the last fork, and by the voters of the last sealed term, if it has any.
 
 use std::collections::BTreeMap;
 
@@ -39,10 +39,7 @@ impl Handle {
     pub(super) fn lease_values(&self, lease: &Lease) -> Result<[Option<CqlValue>; 10], StoreError> {
         use CqlValue::{BigInt, TinyInt};
         let starts = self.starts_value(&lease.starts)?.into_iter();
-        let forks = match lease.voters() {
-            Some(voters) => postcard::to_stdvec(&(&lease.forks, voters)),
-            None => postcard::to_stdvec(&lease.forks),
-        };
+
         Ok([
             Some(BigInt(self.signed(lease.epoch.0)?)),
             lease.owner.as_ref().map(|owner| CqlValue::Text(owner.to_string())),
@@ -55,7 +52,7 @@ impl Handle {
             lease.acting.map(|acting| CqlValue::Int(acting.region.0.into())),
             lease.acting.map(|acting| TinyInt(fence_mode_code(acting.fence_mode))),
             lease.released.map(|end| self.signed(end.0)).transpose()?.map(BigInt),
-            Some(CqlValue::Blob(forks.expect("plain data in memory always serializes"))),
+            Some(CqlValue::Blob(forks_value(lease))),
         ])
     }
 
@@ -68,9 +65,9 @@ impl Handle {
         let number = |n: i64| u64::try_from(n).map_err(|_| corrupt());
         let starts = columns.starts.unwrap_or_default().into_iter();
         let starts = starts.map(|(epoch, slot)| Ok((Epoch(number(epoch)?), Slot(number(slot)?))));
-        let (forks, voters) = match &columns.forks {
+        let ((forks, last_fork), voters) = match &columns.forks {
             Some(bytes) => postcard::take_from_bytes(bytes).map_err(|_| corrupt())?,
-            None => (Vec::new(), &[][..]),
+            None => ((Vec::new(), Epoch(0)), &[][..]),
         };
         let fence_mode = |code: Option<i8>| fence_mode(code, voters).ok_or_else(corrupt);
         let acting = columns.acting.map(|region| {
@@ -90,8 +87,18 @@ impl Handle {
                 .map(|end| Ok::<_, StoreError>(Slot(number(end)?)))
                 .transpose()?,
             forks,
+            last_fork,
         })
     }
+}
+
+pub(super) fn forks_value(lease: &Lease) -> Vec<u8> {
+    let forks = (&lease.forks, lease.last_fork);
+    let encoded = match lease.voters() {
+        Some(voters) => postcard::to_stdvec(&(forks, voters)),
+        None => postcard::to_stdvec(&forks),
+    };
+    encoded.expect("plain data in memory always serializes")
 }
 
 /// Returns the stored code of a fence mode. The codes are persisted and must not change. A build

@@ -231,6 +231,7 @@ async fn a_seal_in_another_region_marks_a_fork_and_its_owner_closes_it(fixture: 
     assert_eq!(far.lease(shard).await.map(|lease| lease.forks), Ok(vec![forks[1].clone()]));
     assert_eq!(far.close_fork(shard, Epoch(3), Nonce(3), Epoch(3)).await, Ok(Cas::Applied));
     assert_eq!(far.lease(shard).await.map(|lease| lease.forks), Ok(vec![]));
+    assert_eq!(far.lease(shard).await.map(|lease| lease.last_fork), Ok(Epoch(3)));
 }
 
 async fn failover_and_failback_are_visible_in_every_region(fixture: &Fixture<'_>) {

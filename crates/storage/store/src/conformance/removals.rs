@@ -5,12 +5,13 @@ use conversation::projection::{ClusteringKey, Kind, Partition, ReplyRow, RowId, 
 use wire::{ClientMsgId, ConversationKind, Durability, Epoch, Slot};
 
 use super::projections::{change, message, put, user};
-use super::{Fixture, at, conversation};
+use super::{Fixture, at, conversation, listed_sends};
 use crate::{Mark, Purge, SettledLog};
 
 pub(super) async fn cases(fixture: &Fixture<'_>) {
     a_removal_hides_older_versions_but_not_newer_ones(fixture).await;
     removed_rows_do_not_count_towards_a_limit(fixture).await;
+    a_row_is_removed_at_the_stamp_with_which_it_was_read(fixture).await;
     a_purge_drops_void_frames_and_keeps_live_data(fixture).await;
 }
 
@@ -20,13 +21,13 @@ async fn a_removal_hides_older_versions_but_not_newer_ones(fixture: &Fixture<'_>
         let sends = || (1..=3).map(|n| change(id, n, message(n, "ann", "hello"))).collect();
         let (ann, first) = (user("ann"), ClientMsgId::new("m1").expect("valid id"));
         let counts = async || {
-            let ids = store.client_msg_ids(id, &ann, 2).await.expect("readable");
+            let ids = listed_sends(&*store, id, &ann).await;
             let dedupe = store.dedupe(id, &ann, &first).await.expect("readable");
             let messages = store.messages(id, 1, 9).await.expect("readable");
             (messages.len(), dedupe.is_some(), ids.map(|ids| ids.len()))
         };
         put(&*store, shard, 1, 1, sends()).await;
-        assert_eq!(counts().await, (3, true, None));
+        assert_eq!(counts().await, (3, true, Some(3)));
         let rows = [
             (Partition::bucket(id, 1), Kind::Message, ClusteringKey::Number(1)),
             (Partition::Sender(id, ann.clone()), Kind::Dedupe, ClusteringKey::Send(first.clone())),
@@ -37,7 +38,27 @@ async fn a_removal_hides_older_versions_but_not_newer_ones(fixture: &Fixture<'_>
         put(&*store, shard, 1, 4, sends()).await;
         assert_eq!(counts().await, (2, false, Some(2)), "a late projection loses");
         put(&*store, shard, 1, 6, sends()).await;
-        assert_eq!(counts().await, (3, true, None));
+        assert_eq!(counts().await, (3, true, Some(3)));
+    }
+}
+
+async fn a_row_is_removed_at_the_stamp_with_which_it_was_read(fixture: &Fixture<'_>) {
+    for shard in fixture.shards() {
+        let (store, id) = (fixture.store(1), conversation(shard, 1, ConversationKind::Group));
+        let send = |seq| change(id, seq, message(seq, "ann", "hello"));
+        let (rows, bucket) = (store.clone().stored_rows().0, Partition::bucket(id, 1));
+        let read =
+            async || rows.stamped_range(Kind::Message, &bucket, 1..=9).await.expect("readable");
+        put(&*store, shard, 1, 3, vec![send(1), send(2)]).await;
+        let mut removals = Vec::new();
+        for (seq, (stamp, _)) in read().await {
+            let key = ClusteringKey::Number(seq);
+            let id = RowId { partition: bucket.clone(), kind: Kind::Message, key };
+            removals.push(StampedRow::removal(id, stamp));
+        }
+        put(&*store, shard, 1, 4, vec![send(2)]).await;
+        rows.write_settled(shard, removals).await.expect("written");
+        assert_eq!(read().await, [(2, (at(1, 4), send(2).to_bytes().into()))]);
     }
 }
 

@@ -303,16 +303,6 @@ pub trait Projections: Send + Sync {
         client_msg_id: &ClientMsgId,
     ) -> Result<Option<DedupeEntry>, StoreError>;
 
-    /// Returns every `client_msg_id` of this sender for which [`Projections::dedupe`] has a row, in
-    /// any order. Returns `None` if there are more than `limit`. A store may also do so for a sender
-    /// who has sent hundreds of messages within an hour.
-    async fn client_msg_ids(
-        &self,
-        id: ConversationId,
-        sender: &UserId,
-        limit: usize,
-    ) -> Result<Option<Vec<ClientMsgId>>, StoreError>;
-
     /// Returns the inbox rows of a user's own stream, ordered by conversation id. Conversations
     /// that the user has left are included and marked as left.
     async fn inbox(&self, user_stream: ConversationId) -> Result<Vec<InboxRow>, StoreError>;

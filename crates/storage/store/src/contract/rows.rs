@@ -6,7 +6,7 @@ use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow};
 use futures_util::future::try_join_all;
-use wire::{ConversationId, RegionId, ShardId};
+use wire::{ConversationId, Position, RegionId, ShardId};
 
 use super::StoreError;
 
@@ -21,6 +21,10 @@ pub trait Rows: Send + Sync + 'static {
 
     /// Writes rows at the shard's quorum. Not fsynced.
     async fn write_rows(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError>;
+
+    /// Writes rows that no frame can restore, on disk. Any purge may drop the removals among them,
+    /// so the frames of the removed rows must be [settled](super::SettledLog).
+    async fn write_settled(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError>;
 
     /// Returns the value of a row, or `None` if it does not exist.
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError>;
@@ -56,6 +60,14 @@ pub trait Rows: Send + Sync + 'static {
         numbers: RangeInclusive<u64>,
         limit: usize,
     ) -> Result<Vec<(u64, Bytes)>, StoreError>;
+
+    /// Like [`Rows::range_by_number`], but returns all rows, each with its stamp.
+    async fn stamped_range(
+        &self,
+        kind: Kind,
+        bucket: &Partition,
+        numbers: RangeInclusive<u64>,
+    ) -> Result<Vec<(u64, (Position, Bytes))>, StoreError>;
 
     /// Returns at most `limit` rows of a bucket, from the first key up to but excluding the second,
     /// in key order. The second key must not be the key of a row.

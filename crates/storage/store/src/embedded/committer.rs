@@ -24,6 +24,7 @@ use super::highwater::{HighWaterFile, HighWaterMark};
 use super::linger::Linger;
 use super::queue::{Completion, Pending, Queue, Shutdown};
 use super::spare_keys;
+use super::synced_rows::SyncedRows;
 use super::target::{MarkEdit, Target};
 use crate::cell::{self, Table};
 use crate::quorum::{ReplicaError, Sync, Write};
@@ -73,6 +74,7 @@ impl Committer {
             highwater,
             number: last.number,
             linger: Linger::new(linger),
+            synced_rows: SyncedRows::default(),
             shared: Arc::clone(&shared),
         };
         let name = format!("commit-r{}", region.0);
@@ -139,6 +141,7 @@ struct Thread {
     /// Number of the last commit.
     number: u64,
     linger: Linger,
+    synced_rows: SyncedRows,
     shared: Arc<Shared>,
 }
 
@@ -180,6 +183,7 @@ impl Thread {
     /// Commits the urgent writes, then one batch of background writes.
     fn run_once(&mut self, batch: &mut Vec<Pending>) -> Result<(), String> {
         self.collect_urgent(batch);
+        self.complete(batch.extract_if(.., |pending| self.synced_rows.contains(&pending.write)));
         if !batch.is_empty() {
             let (started, waiters) = (Instant::now(), batch.len());
             self.commit(batch)?;
@@ -226,15 +230,20 @@ impl Thread {
         if to_disk {
             self.record(batch, synced_keys, edits).map_err(|error| error.to_string())?;
         }
+        batch.iter().for_each(|pending| self.synced_rows.record(&pending.write));
+        self.complete(batch.drain(..));
+        Ok(())
+    }
+
+    fn complete(&self, writes: impl Iterator<Item = Pending>) {
         let dead = self.shared.queue.is_aborted();
-        for pending in batch.drain(..) {
+        for pending in writes {
             match pending.done {
                 Completion::Notify(waiter) if !dead => _ = waiter.send(Ok(())),
                 Completion::Notify(_) => {}
                 Completion::Drop(guard) => drop(guard),
             }
         }
-        Ok(())
     }
 
     /// Records a synced commit in the high-water file.

@@ -6,10 +6,10 @@ use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, Kind, Partition, RowId, StampedRow};
 use futures_util::future::try_join_all;
-use wire::{ConversationId, RegionId, ShardId, Slot};
+use wire::{ConversationId, Durability, Position, RegionId, ShardId, Slot};
 
 use super::{Coordinator, Replicas, Scan, Sync, Write};
-use crate::cell::{Cell, Table, after_prefix};
+use crate::cell::{Cell, Stored, Table, after_prefix};
 use crate::contract::StoreError;
 use crate::row_keys::{key, kind_prefix, parse, prefix};
 use crate::rows::{ROWS_MAX, Rows};
@@ -30,6 +30,30 @@ fn slot_of(row: &StampedRow, batch: &[StampedRow]) -> Slot {
 }
 
 impl<R: Replicas> Coordinator<R> {
+    async fn read_numbered<T>(
+        &self,
+        kind: Kind,
+        bucket: &Partition,
+        numbers: RangeInclusive<u64>,
+        limit: usize,
+        select: fn(Stored) -> T,
+    ) -> Result<Vec<(u64, T)>, StoreError> {
+        let quorum = self.quorum(bucket.conversation().shard)?;
+        let bound = |n: u64| key(kind, bucket, &ClusteringKey::Number(n));
+        let (from, to) = (bound(*numbers.start()), bound(numbers.end().saturating_add(1)));
+        let scan = Scan { table: Table::Projection, from, to, limit };
+        let found = self.read_cells(&quorum, &scan).await?;
+        let number = |key: &[u8]| {
+            key.last_chunk().map(|bytes| u64::from_be_bytes(*bytes)).ok_or_else(|| {
+                StoreError::Corrupt {
+                    region: self.region,
+                    detail: format!("a {kind:?} row has a malformed key"),
+                }
+            })
+        };
+        found.into_iter().map(|(key, stored)| Ok((number(&key)?, select(stored)))).collect()
+    }
+
     /// Reads all rows of one kind for a conversation.
     async fn read_all(&self, id: ConversationId, kind: Kind) -> Result<Vec<Bytes>, StoreError> {
         let quorum = self.quorum(id.shard)?;
@@ -78,6 +102,21 @@ impl<R: Replicas> Rows for Coordinator<R> {
         try_join_all(writes).await.map(|_| ())
     }
 
+    async fn write_settled(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError> {
+        let quorum = self.quorum(shard)?;
+        let cell = |StampedRow { id, stamp, value }: &StampedRow| {
+            Cell::new(Table::Projection, key(id.kind, &id.partition, &id.key), *stamp, value)
+        };
+        // One chunk at a time, so that the replica's queue stays free for commits.
+        for rows in rows.chunks(WRITE_ROWS_MAX) {
+            let cells = rows.iter().map(cell).collect();
+            // The caller writes to every region, so no replica has the only copy.
+            let sync = Sync::Disk(Durability::MultiRegion);
+            self.write(&quorum, Write { zone: shard.zone, cells, sync }).await?;
+        }
+        Ok(())
+    }
+
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError> {
         let quorum = self.quorum(id.partition.conversation().shard)?;
         let key = key(id.kind, &id.partition, &id.key);
@@ -111,20 +150,16 @@ impl<R: Replicas> Rows for Coordinator<R> {
         numbers: RangeInclusive<u64>,
         limit: usize,
     ) -> Result<Vec<(u64, Bytes)>, StoreError> {
-        let quorum = self.quorum(bucket.conversation().shard)?;
-        let bound = |n: u64| key(kind, bucket, &ClusteringKey::Number(n));
-        let (from, to) = (bound(*numbers.start()), bound(numbers.end().saturating_add(1)));
-        let scan = Scan { table: Table::Projection, from, to, limit };
-        let found = self.read_cells(&quorum, &scan).await?;
-        let number = |key: &[u8]| {
-            key.last_chunk().map(|bytes| u64::from_be_bytes(*bytes)).ok_or_else(|| {
-                StoreError::Corrupt {
-                    region: self.region,
-                    detail: format!("a {kind:?} row has a malformed key"),
-                }
-            })
-        };
-        found.into_iter().map(|(key, stored)| Ok((number(&key)?, stored.bytes))).collect()
+        self.read_numbered(kind, bucket, numbers, limit, |stored| stored.bytes).await
+    }
+
+    async fn stamped_range(
+        &self,
+        kind: Kind,
+        bucket: &Partition,
+        numbers: RangeInclusive<u64>,
+    ) -> Result<Vec<(u64, (Position, Bytes))>, StoreError> {
+        self.read_numbered(kind, bucket, numbers, ROWS_MAX, |it| (it.stamp, it.bytes)).await
     }
 
     async fn range_by_key(

@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use conversation::projection::{
-    ClusteringKey, FollowerRow, Kind, MemberRow, MessageRow, Partition, ThreadRow, is_from_before,
+    ClusteringKey, FollowerRow, Kind, MemberRow, Partition, ThreadRow, is_from_before,
 };
 use futures_util::future::try_join3;
 use wire::limits::{CHANNEL_SEGMENTS, GROUP_MEMBERS, THREAD_FOLLOWERS};
 use wire::{ConversationId, ConversationKind, Epoch, UserId};
 
-use super::{ROWS_MAX, Rows, decode, load, read_many, read_one, segments};
+use super::{ROWS_MAX, Rows, decode, load, message_if_available, read_many, read_one, segments};
 use crate::contract::{Followers, StoreError};
 
 /// Maximum number of a thread's rows from which its followers are selected.
@@ -69,7 +69,7 @@ pub(super) async fn of_thread(
     let bucket = Partition::bucket(id, root);
     let keys = [root, root + 1].map(|seq| ClusteringKey::Number(seq).to_bytes());
     let (sent, thread, values) = try_join3(
-        read_one::<MessageRow>(rows, bucket.clone(), ClusteringKey::Number(root)),
+        message_if_available(rows, id, root),
         read_one::<ThreadRow>(rows, bucket.clone(), ClusteringKey::Number(root)),
         rows.range_by_key(Kind::Follower, &bucket, keys, ROWS_MAX),
     )

@@ -157,8 +157,14 @@ pub(super) async fn inbox_preview(
     if line.has_left {
         return Ok(InboxPreview::default());
     }
-    let (last, Counts { mentions, uncounted }) =
-        try_join(last(rows, user, line), unread::count(rows, user, blocked, line, reserve)).await?;
+    let counts = async {
+        match unread::count(rows, user, blocked, line, reserve).await {
+            // Old unread messages in one conversation must not make the whole inbox fail.
+            Err(StoreError::ColdUnavailable { .. }) => Ok(Counts { mentions: 0, uncounted: 0 }),
+            counted => counted,
+        }
+    };
+    let (last, Counts { mentions, uncounted }) = try_join(last(rows, user, line), counts).await?;
     let counterpart = line.counterpart.clone();
     Ok(InboxPreview {
         last,

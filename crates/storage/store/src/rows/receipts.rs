@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conversation::projection::{
-    ClusteringKey, DeliveredRow, MessageRow, Partition, ReadCursorRow, ReadReceiptRow,
+    ClusteringKey, DeliveredRow, Partition, ReadCursorRow, ReadReceiptRow,
 };
 use conversation::sequencer::LoadedConversation;
 use futures_util::future::try_join;
@@ -11,7 +11,9 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use wire::receipt::Receipt;
 use wire::{ConversationId, Durability, Epoch, UserId};
 
-use super::{CONCURRENT_READS_MAX, Kind, ROWS_MAX, Rows, decode, load, read_one};
+use super::{
+    CONCURRENT_READS_MAX, Kind, ROWS_MAX, Rows, decode, load, message_if_available, read_one,
+};
 use crate::contract::StoreError;
 
 /// Reads the read cursors. A user's own messages count as read, and are tracked in separate rows.
@@ -121,8 +123,7 @@ pub(super) async fn surviving_seq(
     // Epochs never decrease with seq. The binary search usually ends at its first probe.
     let (mut covered, mut newer, mut probe) = (0_u64, seq.saturating_add(1), seq);
     while covered < probe {
-        let (bucket, key) = (Partition::bucket(id, probe), ClusteringKey::Number(probe));
-        if read_one::<MessageRow>(rows, bucket, key).await?.is_some_and(|sent| sent.epoch > epoch) {
+        if message_if_available(rows, id, probe).await?.is_some_and(|sent| sent.epoch > epoch) {
             newer = probe;
         } else {
             covered = probe;

@@ -1,6 +1,6 @@
 //! Lists threads and counts their unread replies, with a bounded number of reads for each.
 
-use conversation::projection::{ClusteringKey, MessageRow, Partition, is_from_before};
+use conversation::projection::{Partition, is_from_before};
 use conversation::visibility::Viewer;
 use futures_util::future::try_join;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -10,7 +10,7 @@ use wire::limits::MENTIONS_COUNTED;
 use wire::{ConversationId, UserId};
 
 use super::unread::{Reader, Reserve};
-use super::{Rows, notes, read_one, scattered_messages};
+use super::{Rows, message_if_available, notes, scattered_messages};
 use crate::contract::{InboxLine, Projections as _, StoreError};
 
 /// The value at which a thread's unread count saturates.
@@ -64,11 +64,7 @@ async fn item(
 ) -> Result<Option<ThreadItem>, StoreError> {
     let ThreadState { conversation, root, read_seq, .. } = *state;
     let (sent, mut threads) = try_join(
-        read_one::<MessageRow>(
-            rows,
-            Partition::bucket(conversation, root),
-            ClusteringKey::Number(root),
-        ),
+        message_if_available(rows, conversation, root),
         notes::threads(rows, conversation, (root, root)),
     )
     .await?;
@@ -108,7 +104,8 @@ async fn item(
     checked.sort_unstable();
     checked.dedup();
     let mut mentions = 0;
-    for change in scattered_messages(rows, conversation, &checked).await? {
+    let messages = scattered_messages(rows, conversation, &checked).await;
+    for change in messages.or_else(StoreError::default_if_cold)? {
         reserve.charge(change.bytes().len());
         let Some(message) = change.event.message() else { continue };
         if message.draft.thread == Some(root) && reader.counts(message) {

@@ -385,7 +385,9 @@ fn a_single_damaged_replica_keeps_all_data_or_reports_the_loss() {
     let original = tempfile::tempdir().unwrap();
     let acknowledged = create_filled(original.path(), 1, from_env("HEARTH_DAMAGE_ROWS", 40));
     let (mut intact, mut refused) = (0, 0);
-    for _ in 0..from_env("HEARTH_DAMAGE_ROUNDS", 30) {
+    let rounds = from_env("HEARTH_DAMAGE_ROUNDS", 30);
+    // The files depend on scheduling, so the first rounds can all miss the acknowledged rows.
+    while intact + refused < rounds || (refused == 0 && intact < 5 * rounds) {
         let dir = tempfile::tempdir().unwrap();
         copy(original.path(), dir.path());
         let files = files(&dir.path().join(NAMES[0]));

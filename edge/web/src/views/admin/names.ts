@@ -55,6 +55,14 @@ async function readUserPage(cursor?: string) {
   return { items: users, next };
 }
 
+export async function readSuspensions() {
+  const suspensions = await readAll(async (cursor) => {
+    const page = await http.get("/v1/moderation/suspensions", { query: { cursor } });
+    return { items: page.suspensions, next: page.next };
+  });
+  return { suspensions };
+}
+
 async function readAll<T>(read: ReadPage<T>): Promise<T[]> {
   let page = await read();
   const all = [...page.items];
@@ -106,7 +114,7 @@ async function indexWanted(): Promise<void> {
   await Promise.allSettled([
     indexSubjects([me, ...namedUsers()]),
     http.get("/v1/bots").then(({ bots }) => indexUsers(bots)),
-    http.get("/v1/moderation/suspensions").then(({ suspensions }) => indexUsers(suspensions)),
+    readSuspensions().then(({ suspensions }) => indexUsers(suspensions)),
     readAll(readErasures),
   ]);
   await Promise.allSettled(scans.map((resume) => resume()));

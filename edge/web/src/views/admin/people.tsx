@@ -1,7 +1,7 @@
 // The people of the tenant: those in its directory, and accounts that the directory does not list.
 
 import { useEffect, useState } from "preact/hooks";
-import { http, me } from "../../connection/session.ts";
+import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { matches, nameOf, profile, readDirectory } from "../../model/people.ts";
 import { TENANT_ROLES } from "../../model/roles.ts";
@@ -14,7 +14,7 @@ import { show } from "../controls/dialog.tsx";
 import { useSearch } from "../controls/search-field.tsx";
 import { Invitations } from "./invitations.tsx";
 import { Empty, Row, useRecords } from "./lists.tsx";
-import { hasAccounts, indexSubjects, readAccounts } from "./names.ts";
+import { hasAccounts, indexSubjects, readAccounts, readSuspensions } from "./names.ts";
 import { Person } from "./person.tsx";
 
 const UNLISTED_PAGE = 50;
@@ -22,7 +22,7 @@ const UNLISTED_PAGE = 50;
 async function readStanding() {
   const [accounts, list] = await Promise.all([
     readAccounts(),
-    hasFeature("moderation") ? http.get("/v1/moderation/suspensions") : { suspensions: [] },
+    hasFeature("moderation") ? readSuspensions() : { suspensions: [] },
   ]);
   return { accounts, suspensions: list.suspensions };
 }

@@ -16,6 +16,7 @@ import { Field, Form, Select } from "../controls/form.tsx";
 import { More } from "../controls/more.tsx";
 import { Attachments, useImage } from "../message/attachments.tsx";
 import { Empty, Row } from "./lists.tsx";
+import { readSuspensions } from "./names.ts";
 import "../dialogs/file-lists.css";
 
 const LISTS = ["open", "resolved", "suspended"] as const;
@@ -186,7 +187,7 @@ function Decision({
 }
 
 function Suspended() {
-  const { data, status, reload } = useFetch(() => http.get("/v1/moderation/suspensions"));
+  const { data, status, reload } = useFetch(readSuspensions);
   const reinstate = (user: string) =>
     toastOnError(http.delete("/v1/moderation/suspensions/{user}", { path: { user } }).then(reload));
   if (!data) return status;

@@ -25,6 +25,9 @@ pub(crate) struct Options {
     /// the last confirmation
     #[arg(long, value_name = "ID", requires = "compacted")]
     run: Option<u64>,
+    /// Give up the cold history of this conversation that no region has. This cannot be undone
+    #[arg(long, value_name = "ID", conflicts_with = "compacted")]
+    accept_loss: Vec<wire::ConversationId>,
     #[command(flatten)]
     core: AdminEndpoint,
     /// Print the result as JSON
@@ -39,9 +42,11 @@ pub(crate) struct Options {
 /// # Errors
 /// Fails unless every region of the zone is purged.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
-    let Options { zone, compacted, run, core, json, data } = options;
+    let Options { zone, compacted, run, accept_loss, core, json, data } = options;
     let run = run.map(|id| format!("&run={id}")).unwrap_or_default();
-    let query = format!("id={}&compacted={compacted}{run}", tasks::clock::unix_time().as_nanos());
+    let lost = accept_loss.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let id = tasks::clock::unix_time().as_nanos();
+    let query = format!("id={id}&compacted={compacted}{run}&accept_loss={lost}");
     let mut status: PurgeStatus = loop {
         // The reply is `null` while the purge is running.
         if let Some(status) = core.compliance(&data, Some(&zone), "purge", &query).await? {
@@ -52,11 +57,15 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     if let Some(problem) = std::mem::take(&mut status.problems).first() {
         out::note(problem);
     }
+    status.cold_history_error.iter().for_each(out::note);
     if json {
         out::json(&status)?;
     } else {
         if !status.purged.is_empty() {
             out::line(format_args!("zone {zone}: purged in {}", status.purged.join(", ")))?;
+        }
+        if let Some(rows) = status.archived_rows {
+            out::note(format_args!("zone {zone}: moved {rows} rows to cold history"));
         }
         status.commands.iter().try_for_each(out::line)?;
     }
@@ -68,6 +77,10 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         status.waiting_for.is_empty(),
         "the purge is waiting for {}, and hidden data may remain in any region until you repeat it",
         status.waiting_for.join(", ")
+    );
+    ensure!(
+        status.cold_history_error.is_none(),
+        "the zone is purged, but its cold history needs attention: see docs/guides/cold-history.md"
     );
     if let Some(error) = status.hold_repair_error {
         anyhow::bail!("the zone is purged, but its legal holds could not be repaired: {error}");

@@ -22,6 +22,7 @@ fn owner_by(ack_by: AckBy, start: u64) -> Owner {
         incarnation: Some(INCARNATION),
         loss: None,
         forks: vec![],
+        last_fork: Epoch(0),
     })
 }
 

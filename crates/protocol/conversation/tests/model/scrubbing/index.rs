@@ -271,6 +271,8 @@ fn a_row_that_has_survived_a_fork_without_its_index_row_is_erased() {
     rows.filter(|row| row.id.kind == Kind::Message).for_each(|row| shard.rows.put(row));
     shard.epoch = shard.epoch.next();
     assert_eq!(shard.rows.find("mallory"), [Kind::Message]);
-    shard.scrub(&ScrubTarget::User(user("mallory")));
+    (0..3).for_each(|_| pad(&mut shard));
+    let read = shard.scrub(&ScrubTarget::User(user("mallory")));
+    assert!(read as u64 <= 2 * SEQS_PER_BUCKET, "{read} changes include those after the fork");
     assert_erased(&shard);
 }

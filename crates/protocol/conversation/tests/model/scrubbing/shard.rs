@@ -242,7 +242,11 @@ impl Shard {
     }
 
     pub(super) fn resume(&self, target: &ScrubTarget, cursor: &[u8]) -> Scrub {
-        self.owner.resume_scrub(self.context(), &actor("erased:"), target, cursor).unwrap()
+        // Every later term of these tests starts with a fork.
+        let last_fork = if self.epoch > Epoch(1) { self.epoch } else { Epoch(0) };
+        self.owner
+            .resume_scrub(self.context(), &actor("erased:"), target, cursor, last_fork)
+            .unwrap()
     }
 
     /// Runs a scrub to its end, and returns the number of changes that it read.

@@ -56,8 +56,13 @@ fn a_user_stream_forgets_former_values_and_rejects_everything_once_closed() {
     assert_eq!(shard.replayed(u64::MAX).person(), shard.owner.person());
     assert_eq!(shard.replayed(u64::MAX).inbox(), shard.owner.inbox());
 
-    let early =
-        shard.owner.resume_scrub(shard.context(), &actor("x"), &ScrubTarget::Everything, &[]);
+    let early = shard.owner.resume_scrub(
+        shard.context(),
+        &actor("x"),
+        &ScrubTarget::Everything,
+        &[],
+        wire::Epoch(0),
+    );
     assert_eq!(early.unwrap_err().code, ErrorCode::BadRequest);
     shard.run("erased:", MeshCommand::Close);
     assert_eq!(shard.loaded().person_view(false), unknown);

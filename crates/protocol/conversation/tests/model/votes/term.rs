@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use hearth_conversation::shard::owner::Appended;
+use hearth_conversation::shard::votes::confirms;
 use hearth_conversation::shard::{AckBy, Learner, Owner, Term, Votes};
 use wire::stream::{Vote, VoteRequest};
 use wire::{Position, RegionId, Slot};
@@ -138,12 +139,13 @@ impl World {
     }
 
     /// Returns the rows that the term can show, after checking that those which the owner treats
-    /// as committed are at the zone's quorum.
+    /// as committed are at the zone's quorum. Adds the mark of its voters to `marks`.
     pub(super) fn shown(
         &self,
         state: &State,
         actor: usize,
         serving: &Serving,
+        marks: &mut Vec<Position>,
     ) -> Result<Rows, String> {
         let skips_wait =
             self.has(Mutant::FramesShownBeforeOpening) && serving.end > serving.term.start;
@@ -167,7 +169,34 @@ impl World {
                 shown |= bit(serving.row(slot));
             }
         }
+        marks.push(learner.committed());
         Ok(shown | serving.rows_before(learner.committed().slot))
+    }
+
+    /// Checks that a reader outside the owner finds every frame that an edge can acknowledge (V7,
+    /// V8). It has the lease row, the zone's quorum, and any majority of that row's voters.
+    pub(super) fn check_early_acks(&self, state: &State, marks: &[Position]) -> Result<(), String> {
+        let is_confirmed = |at: &Position| {
+            let ignores_epoch = self.has(Mutant::AckConfirmedByLaterTerm);
+            marks.iter().any(|mark| if ignores_epoch { mark > at } else { confirms(*mark, *at) })
+        };
+        let voters = state.lease.voters().filter(|_| !self.has(Mutant::ReaderIgnoresVoters));
+        for actor in &state.actors {
+            let Actor::Serving(serving) = actor else { continue };
+            if serving.unrecorded.is_some() && !self.has(Mutant::EarlyAckBeforeRecord) {
+                continue;
+            }
+            for at in serving.own_slots().map(|slot| serving.row(slot)).filter(is_confirmed) {
+                let lacks = |site: &super::Site| site.stored.rows & bit(at) == 0;
+                let lacking = state.sites[1..].iter().filter(|site| lacks(site)).count();
+                let is_found =
+                    !lacks(&state.sites[ZONE]) || voters.is_some_and(|it| lacking < it.majority());
+                if !is_found || !state.lease.starts.owns(at) || state.shown & bit(at) == 0 {
+                    return Err(format!("an edge has acknowledged {at:?}, but a reader misses it"));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn term_steps(&self, state: &State, actor: usize, serving: &Serving) -> Successors {

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use service::{Call, Reply, ServiceContext, revocations, suspensions};
+use wire::ErrorCode;
 use wire::command::Refusal;
 use wire::service::{PolledList, WrittenLists};
 
@@ -25,6 +26,10 @@ pub(super) async fn serve(context: &ServiceContext, call: Call) -> Result<Reply,
     let PollQuery { known } = call.parameters()?;
     let zone = context.world.tenancy(&call.head.tenant).ok_or_else(no_tenant)?.zone;
     let index = context.table_index(zone);
+    if index.incomplete_era(Box::pin(context.era(zone))).await?.is_some() {
+        // The edge then reads every list.
+        return Err(Refusal::new(ErrorCode::HomeUnavailable, "the index of tables is incomplete"));
+    }
     index.refresh().await?;
     // The version is read first, so that it never covers an entry that the reply lacks.
     let version = TABLES.iter().fold(0, |all, (table, _)| all ^ index.digest(table));

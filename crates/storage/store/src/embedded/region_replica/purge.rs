@@ -43,7 +43,7 @@ impl Shared {
         let replicas: Vec<_> = regions.iter().filter_map(|&region| self.replica(region)).collect();
         let open: Vec<_> = replicas.iter().copied().filter(|it| it.is_open()).collect();
         let mut failed = BTreeMap::new();
-        if open.len() == replicas.len() && self.confirm_purged(&replicas, &mut filter).is_some() {
+        if open.len() == replicas.len() && self.confirm_purged(&replicas, &filter).is_some() {
             return filter.outcome(regions, failed);
         }
         // If its file remains, the barrier of a rewritten replica invalidates it.
@@ -63,7 +63,7 @@ impl Shared {
     }
 
     /// Completes a purge without a rewrite. Returns `None` if any replica may need one.
-    fn confirm_purged(&self, replicas: &[&RegionReplica], filter: &mut Filter) -> Option<()> {
+    fn confirm_purged(&self, replicas: &[&RegionReplica], filter: &Filter) -> Option<()> {
         for replica in replicas {
             replica.write_blocking(filter.request.zone, Vec::new()).ok()?;
             let engine = replica.engine().ok()?;
@@ -169,9 +169,7 @@ impl Rewrite<'_> {
         let others = self.shared.zones.keys().filter(|zone| **zone != filter.request.zone);
         let mut zones: Vec<_> = others.filter_map(|zone| Purged::load(&old, *zone)).collect();
         zones.extend(Purged::new(filter, started));
-        zones.retain(|purged| purged.is_untouched(&old));
-        zones.iter_mut().for_each(|purged| purged.as_of = switched);
-        Ok(zones)
+        Ok(zones.into_iter().filter_map(|it| it.for_copy(&old, filter, switched)).collect())
     }
 
     fn copy_rows(&self, filter: &mut Filter) -> Result<(), ReplicaError> {

@@ -115,6 +115,8 @@ async fn replicas_are_compared_in_full_if_one_may_have_lost_an_unsynced_write() 
         settle(&embedded.shared).await;
         let mut record: Record = hint::read(&dir.path().join(FILE)).unwrap();
         if event == "purge" {
+            // A new key record makes the purge copy the replicas.
+            embedded.store(HOME).swap_key_record(SHARD.zone, None, vec![7]).await.unwrap();
             embedded.store(HOME).purge(&Purge::new(SHARD.zone, vec![], true, 0)).await.unwrap();
         }
         embedded.close();

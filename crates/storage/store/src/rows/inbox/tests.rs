@@ -37,6 +37,19 @@ impl Rows for Counted {
         Err(StoreError::Closed)
     }
 
+    async fn write_settled(&self, _: ShardId, _: Vec<StampedRow>) -> Result<(), StoreError> {
+        Err(StoreError::Closed)
+    }
+
+    async fn stamped_range(
+        &self,
+        _: Kind,
+        _: &Partition,
+        _: RangeInclusive<u64>,
+    ) -> Result<Vec<(u64, (wire::Position, Bytes))>, StoreError> {
+        Err(StoreError::Closed)
+    }
+
     async fn row(&self, id: &RowId) -> Result<Option<Bytes>, StoreError> {
         self.requests.fetch_add(1, Ordering::Relaxed);
         Ok(self.rows.get(id).cloned())

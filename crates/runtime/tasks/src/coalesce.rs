@@ -1,7 +1,4 @@
 //! Request coalescing for identical, idempotent operations.
-//!
-//! In a failover, the claimant of every shard reads and revokes the same core leases. Those are in
-//! one partition, on which concurrent Paxos rounds abort each other.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -11,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 /// Runs one operation at a time for each key. It keeps only the keys that have a caller.
-pub(super) struct Coalescer<K, T>(Mutex<HashMap<K, Arc<Runs<T>>>>);
+pub struct Coalescer<K, T>(Mutex<HashMap<K, Arc<Runs<T>>>>);
 
 struct Runs<T> {
     started: AtomicU64,
@@ -28,7 +25,7 @@ impl<K, T> Default for Coalescer<K, T> {
 impl<K: Eq + Hash, T: Clone> Coalescer<K, T> {
     /// Returns the result of a run that started after this call did, which keeps the operation
     /// linearizable. If the running caller is cancelled, the next one runs its own `operation`.
-    pub(super) async fn run(&self, key: K, operation: impl Future<Output = T>) -> T {
+    pub async fn run(&self, key: K, operation: impl Future<Output = T>) -> T {
         let runs = self.runs(key);
         let started_before = runs.started.load(Ordering::SeqCst);
         let mut last = runs.last.lock().await;

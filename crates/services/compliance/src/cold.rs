@@ -1,0 +1,253 @@
+//! Runs the [`Archiver`] as a step of each purge. Every region of a zone keeps a copy of each object
+//! in the storage of this service.
+
+mod storage;
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use cold_history::catalogue::Revision;
+use cold_history::{Archiver, Chat, object};
+use conversation::projection::Kind;
+use futures_util::future::{BoxFuture, ready};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use service::{ServiceClient, bad_request};
+use store::{SettledLog, Store};
+use tokio::time::Instant;
+use topology::world::Zone;
+use wire::command::{Answer, Query, Refusal};
+use wire::limits::SEQS_PER_BUCKET;
+use wire::{ConversationId, Durability, ErrorCode, Position, RegionId, TenantId};
+
+use self::storage::Regions;
+pub(crate) use self::storage::call;
+pub use self::storage::{through_mesh, through_storage};
+use crate::Shared;
+use crate::archive::Archive;
+use crate::backup_owner::status_shard;
+use crate::zone_scan::{self, unreadable};
+
+const CONCURRENT_LOOKUPS_MAX: usize = 64;
+/// Each conversation has one bucket in memory.
+const CONCURRENT_CHATS_MAX: usize = 4;
+/// A purge moves new buckets for at most this long, so that a backlog does not delay attestations.
+const ARCHIVING_TIME_MAX: Duration = Duration::from_secs(6 * 3_600);
+
+/// Returns the revision of a zone's cold history.
+#[must_use]
+pub fn revision(store: &Arc<dyn Store>, zone: &Zone) -> Revision {
+    Revision { store: store.clone(), shard: status_shard(zone) }
+}
+
+/// Fails if a deployed node would move rows to its own disk, which other nodes and backups may not
+/// see. Only a local mesh sets `ledger_parent`.
+pub(crate) fn check_storage(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    if shared.archives.has_bucket(tenant) || shared.config.ledger_parent.is_some() {
+        return Ok(());
+    }
+    let region = shared.context.world.region_name(shared.context.node.region);
+    metrics::counter!("hearth_cold_history_failures_total").increment(1);
+    Err(bad_request(format!("archive_after_days needs a [[compliance.bucket]] in {region}")))
+}
+
+/// The cold history of one zone.
+pub(crate) struct ColdHistory<'a> {
+    shared: &'a Shared,
+    zone: &'a Zone,
+    archiver: Archiver,
+}
+
+/// A conversation that is long enough to have objects.
+#[derive(Clone, Copy)]
+pub(crate) struct LongChat {
+    chat: Chat,
+    head_seq: u64,
+    head_ver: u64,
+    is_closed: bool,
+}
+
+impl<'a> ColdHistory<'a> {
+    pub(crate) fn new(shared: &'a Shared, zone: &'a Zone) -> Self {
+        let target = Arc::new(Regions(ServiceClient::of(&shared.context)));
+        let archiver =
+            Archiver::new(revision(&shared.context.store, zone), zone.regions.clone(), target);
+        Self { shared, zone, archiver }
+    }
+
+    pub(crate) fn moved_rows(&self) -> u64 {
+        self.archiver.moved_rows()
+    }
+
+    /// Returns whether the zone may have objects. This does not depend on its configuration.
+    #[boxed_async]
+    pub(crate) async fn exists(&self) -> Result<bool, Refusal> {
+        let revision = revision(&self.shared.context.store, self.zone);
+        if revision.read().await.map_err(unreadable)? > 0 {
+            return Ok(true);
+        }
+        // An accepted loss may have included the revision.
+        let storage = self.shared.archives.read(self.zone.id).await?;
+        Ok(!storage.children(&object::zone_directory(self.zone.id)).await?.is_empty())
+    }
+
+    /// Scans the zone. Rows may be deleted up to the ends of `logs`.
+    #[boxed_async]
+    pub(crate) async fn long_chats(&self, logs: &[SettledLog]) -> Result<Vec<LongChat>, Refusal> {
+        zone_scan::conversations(&self.shared.context, self.zone.id)
+            .map_ok(|id| self.long_chat(id, logs))
+            .try_buffer_unordered(CONCURRENT_LOOKUPS_MAX)
+            .try_filter_map(|found| ready(Ok(found)))
+            .try_collect()
+            .await
+    }
+
+    #[boxed_async]
+    async fn long_chat(
+        &self,
+        id: ConversationId,
+        logs: &[SettledLog],
+    ) -> Result<Option<LongChat>, Refusal> {
+        let store = &self.shared.context.store;
+        if !id.kind.is_chat() {
+            return Ok(None);
+        }
+        let head_ver =
+            store.outline(id).await.map_err(unreadable)?.head.map_or(0, |it| it.head_ver);
+        if head_ver < SEQS_PER_BUCKET {
+            return Ok(None);
+        }
+        let rows = store.conversation(id).await.map_err(unreadable)?.unwrap_or_default();
+        let location = rows.location(id);
+        let log = logs.iter().find(|log| location.serves(log.shard));
+        let settled_before = log.map_or(Position::default(), |log| Position {
+            epoch: location.visible_epoch(log.end.epoch),
+            slot: log.end.slot,
+        });
+        let is_closed = rows.closed.is_some();
+        let first_seq = if is_closed { u64::MAX } else { rows.first_seq() };
+        let head_seq = rows.last_message.map_or(0, |last| last.seq);
+        let chat = Chat { id, first_seq, settled_before };
+        Ok(Some(LongChat { chat, head_seq, head_ver, is_closed }))
+    }
+
+    /// Replaces a conversation's objects that no region has with placeholders.
+    #[boxed_async]
+    pub(crate) async fn accept_loss(&self, id: ConversationId) -> Result<(), Refusal> {
+        let unknown =
+            || bad_request(format!("{id} has no cold history in zone {}", self.zone.name));
+        if id.shard.zone != self.zone.id {
+            return Err(unknown());
+        }
+        let long = self.long_chat(id, &[]).await?.ok_or_else(unknown)?;
+        self.archiver.accept_loss(&long.chat, long.head_ver).await.map_err(failed)
+    }
+
+    /// Retires the objects that contain hidden data. The zone must be scrubbed and projected.
+    pub(crate) async fn refresh(&self, chats: &[LongChat]) -> Result<(), Refusal> {
+        for_each(chats, |LongChat { chat, .. }| {
+            Box::pin(async move { self.archiver.refresh(&chat).await.map_err(failed) })
+        })
+        .await
+    }
+
+    /// Replaces the missing and damaged copies in a region.
+    pub(crate) async fn repair(&self, chats: &[LongChat], region: RegionId) -> Result<(), Refusal> {
+        for_each(chats, |LongChat { chat, .. }| {
+            Box::pin(async move { self.archiver.repair(chat.id, region).await.map_err(failed) })
+        })
+        .await
+    }
+
+    /// Moves the buckets that were old enough at `started_ms`, before the logs were settled.
+    pub(crate) async fn archive(&self, chats: &[LongChat], started_ms: u64) -> Result<(), Refusal> {
+        let Some(age) = self.zone.archive_after else { return Ok(()) };
+        let before_ms = started_ms.saturating_sub(age.as_millis() as u64);
+        let deadline = Instant::now() + ARCHIVING_TIME_MAX;
+        for_each(chats, |long| Box::pin(self.archive_chat(long, before_ms, deadline))).await
+    }
+
+    async fn archive_chat(
+        &self,
+        LongChat { chat, head_seq, head_ver, is_closed }: LongChat,
+        before_ms: u64,
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
+        if is_closed || Instant::now() >= deadline {
+            return Ok(());
+        }
+        // The age of a change is read from its message, which is cheaper before that has moved.
+        for (kind, head) in [(Kind::Change, head_ver), (Kind::Message, head_seq)] {
+            let mut due = self.archiver.due(&chat, kind, head, before_ms).await.map_err(failed)?;
+            if !due.is_empty() && chat.id.shard.durability == Durability::Region {
+                let head = self.head_at_owner(chat.id, kind).await?;
+                due.retain(|first| first + SEQS_PER_BUCKET <= head);
+            }
+            for first in due {
+                if Instant::now() < deadline {
+                    self.archiver.archive(&chat, kind, first).await.map_err(failed)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A stored head may be from the lost side of a fork. The rows beyond the real one must stay in
+    /// the store, where scrubs remove them.
+    async fn head_at_owner(&self, id: ConversationId, kind: Kind) -> Result<u64, Refusal> {
+        let query = Query::History { before: None, after: None, limit: 1, notes: false };
+        let answer = self.shared.context.query(id, None, query).await?;
+        let Answer::History { head_seq, head_ver, .. } = answer else {
+            return Err(Refusal::new(ErrorCode::Internal, "unexpected response to a query"));
+        };
+        Ok(if kind == Kind::Message { head_seq } else { head_ver })
+    }
+
+    /// Deletes this region's copies of the objects that are no longer used.
+    #[boxed_async]
+    pub(crate) async fn sweep(&self) -> Result<(), Refusal> {
+        let directory = object::zone_directory(self.zone.id);
+        self.delete_garbage()
+            .await
+            .map_err(|refusal| failed(format!("cannot clean up {directory}: {}", refusal.message)))
+    }
+
+    async fn delete_garbage(&self) -> Result<(), Refusal> {
+        let (archives, zone) = (&self.shared.archives, self.zone.id);
+        if let Some(former) = archives.former_directory(zone, &object::zone_directory(zone)).await?
+        {
+            self.delete_garbage_in(&former).await?;
+        }
+        self.delete_garbage_in(&archives.read(zone).await?).await
+    }
+
+    async fn delete_garbage_in(&self, storage: &Archive) -> Result<(), Refusal> {
+        for child in storage.children(&object::zone_directory(self.zone.id)).await? {
+            let id = child.parse::<ConversationId>().ok();
+            let Some(id) = id.filter(|id| id.shard.zone == self.zone.id) else { continue };
+            let directory = object::directory(id);
+            let names = storage.children(&directory).await?;
+            for name in self.archiver.garbage(id, names).await.map_err(bad_request)? {
+                storage.delete_under(&format!("{directory}/{name}")).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Processes all conversations, and returns the first error.
+fn for_each<'a>(
+    chats: &[LongChat],
+    process: impl Fn(LongChat) -> BoxFuture<'a, Result<(), Refusal>> + Send + 'a,
+) -> BoxFuture<'a, Result<(), Refusal>> {
+    let runs = futures_util::stream::iter(chats.to_vec()).map(process);
+    let results = runs.buffer_unordered(CONCURRENT_CHATS_MAX);
+    Box::pin(results.fold(Ok(()), |all: Result<(), Refusal>, one| ready(all.and(one))))
+}
+
+fn failed(error: impl Display) -> Refusal {
+    tracing::error!(%error, "failed to maintain cold history");
+    metrics::counter!("hearth_cold_history_failures_total").increment(1);
+    Refusal::new(ErrorCode::HomeUnavailable, error.to_string())
+}

@@ -1,0 +1,289 @@
+//! Maintains the objects of a zone. Every operation needs all of its regions, can be interrupted at
+//! any point, and can run on several nodes at once.
+
+mod loss;
+mod replicas;
+mod rewrite;
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use bytes::Bytes;
+use conversation::projection::{ColdObjectRow, ColdState, Kind, Partition};
+use store::{Store, StoreError};
+use tasks::clock::unix_ms;
+use tokio::time::Instant;
+use wire::command::Refusal;
+use wire::limits::{HISTORY_PAGE_MAX, SEQS_PER_BUCKET};
+use wire::{ConversationId, Position, RegionId};
+
+use self::replicas::Replicas;
+use self::rewrite::Bucket;
+use crate::catalogue::{self, Revision};
+use crate::{KINDS, Target, copies, object};
+
+/// The row of a retired object is kept this long, so that a stalled archiver cannot activate it.
+const RETIRED_KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
+/// An archiver of this age no longer waits for backups, so that they cannot prevent a purge.
+const YIELDING_TIME_MAX: Duration = Duration::from_secs(12 * 3_600);
+
+/// After any of these errors, every row is still readable and the operation can be repeated.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("cannot store {key} in region {}: {reason}", region.0)]
+    Storage { key: String, region: RegionId, reason: String },
+    #[error("an object of {0} does not decode to the rows that it was made of")]
+    Encoding(ConversationId),
+    #[error("another node is changing the objects of {0}")]
+    Conflict(ConversationId),
+    #[error("change {ver} of {conversation} is missing")]
+    MissingChange { conversation: ConversationId, ver: u64 },
+    #[error(
+        "{0} is newer than the database: it belongs to another copy of this mesh, or to lost data"
+    )]
+    NewerObject(String),
+    #[error("{0} may be the only copy of its rows, but the database has lost its record")]
+    UnlistedObject(String),
+}
+
+/// The state of a conversation whose scrubs have finished.
+#[derive(Clone, Copy, Debug)]
+pub struct Chat {
+    pub id: ConversationId,
+    /// The messages before this seq have expired, or were erased with the conversation.
+    pub first_seq: u64,
+    /// No frame before this stamp is projected again. Only the rows of such frames are deleted.
+    pub settled_before: Position,
+}
+
+pub struct Archiver {
+    store: Arc<dyn Store>,
+    revision: Revision,
+    regions: Vec<RegionId>,
+    replicas: Replicas,
+    target: Arc<dyn Target>,
+    yields_until: Instant,
+    moved_rows: AtomicU64,
+}
+
+impl Archiver {
+    /// The store of `revision` must have the [`layer`](crate::layer()).
+    #[must_use]
+    pub fn new(revision: Revision, regions: Vec<RegionId>, target: Arc<dyn Target>) -> Self {
+        let store = revision.store.clone();
+        let replicas = Replicas::new(&*store, &regions);
+        let yields_until = Instant::now() + YIELDING_TIME_MAX;
+        Self {
+            store,
+            revision,
+            regions,
+            replicas,
+            target,
+            yields_until,
+            moved_rows: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns the number of rows that this archiver has deleted from the store.
+    #[must_use]
+    pub fn moved_rows(&self) -> u64 {
+        self.moved_rows.load(Ordering::Relaxed)
+    }
+
+    async fn raise_revision(&self) -> Result<u64, StoreError> {
+        self.revision.raise(self.yields_until).await
+    }
+
+    /// Retires every object that has a replaced or removed value, and finishes interrupted work.
+    ///
+    /// # Errors
+    /// Fails if such an object may still be active.
+    pub async fn refresh(&self, chat: &Chat) -> Result<(), ArchiveError> {
+        let objects = self.replicas.reconcile(chat.id, catalogue::all_keys()).await?;
+        for kind in KINDS {
+            for (first, objects) in by_bucket(&objects, kind) {
+                Bucket { archiver: self, chat, kind, first }.update(objects).await?;
+            }
+        }
+        let is_obsolete = |object: &&ColdObjectRow| match object.state {
+            ColdState::Retired { since_ms } => unix_ms().saturating_sub(since_ms) > RETIRED_KEPT_MS,
+            ColdState::Pending | ColdState::Active => false,
+        };
+        let removals = objects.iter().filter(is_obsolete).map(catalogue::removal).collect();
+        Ok(self.replicas.write(chat.id, removals).await?)
+    }
+
+    /// Returns the first numbers of the full buckets that have no object and end before `before_ms`.
+    /// `head` is the last seq or `ver`. The newest page stays in the store, whatever its age.
+    ///
+    /// # Errors
+    /// Fails if the store is unavailable.
+    pub async fn due(
+        &self,
+        chat: &Chat,
+        kind: Kind,
+        head: u64,
+        before_ms: u64,
+    ) -> Result<Vec<u64>, ArchiveError> {
+        let archived = by_bucket(&catalogue::active(&self.store, chat.id).await?, kind);
+        let mut due = Vec::new();
+        for bucket in 0..head.saturating_sub(HISTORY_PAGE_MAX.into()) / SEQS_PER_BUCKET {
+            let first = bucket * SEQS_PER_BUCKET + 1;
+            let last = Partition::last_of_bucket(first);
+            if archived.contains_key(&first) || (kind == Kind::Message && last < chat.first_seq) {
+                continue;
+            }
+            let newest = if kind == Kind::Message {
+                self.store.messages(chat.id, last, last).await?
+            } else {
+                self.store.changes(chat.id, last - 1, 1).await?
+            };
+            match newest.first() {
+                Some(change) if change.ts_ms < before_ms => due.push(first),
+                Some(_) => break,
+                None => {}
+            }
+        }
+        Ok(due)
+    }
+
+    /// Moves the rows of a bucket that is [due](Self::due).
+    ///
+    /// # Errors
+    /// Fails if a region's store or storage is unavailable.
+    pub async fn archive(&self, chat: &Chat, kind: Kind, first: u64) -> Result<(), ArchiveError> {
+        let bucket = Bucket { archiver: self, chat, kind, first };
+        bucket.update(bucket.objects().await?).await
+    }
+
+    /// Replaces a region's missing and damaged copies of a conversation's objects.
+    ///
+    /// # Errors
+    /// Returns the first error after it has tried all objects.
+    pub async fn repair(&self, id: ConversationId, region: RegionId) -> Result<(), ArchiveError> {
+        let mut outcome = Ok(());
+        for object in catalogue::active(&self.store, id).await? {
+            match self.repair_copy(&object, region).await {
+                // The remaining objects would each wait for the same storage.
+                Err(error @ ArchiveError::Storage { .. }) => return Err(error),
+                result => outcome = outcome.and(result),
+            }
+        }
+        outcome
+    }
+
+    async fn repair_copy(
+        &self,
+        object: &ColdObjectRow,
+        region: RegionId,
+    ) -> Result<(), ArchiveError> {
+        if self.target.is_intact(region, object).await.map_err(failed(object, region))? {
+            return Ok(());
+        }
+        let bytes = copies::fetch(&*self.target, object).await?;
+        self.put_verified(region, object, bytes).await?;
+        tracing::warn!(
+            key = object::key(object),
+            region = region.0,
+            "replaced a copy of cold history"
+        );
+        metrics::counter!("hearth_cold_history_repairs_total").increment(1);
+        Ok(())
+    }
+
+    /// Selects the objects to delete. `names` is a listing of the conversation's
+    /// [directory](object::directory). An object is pending before it is written, so one that was
+    /// listed and has no row is never activated.
+    ///
+    /// # Errors
+    /// Fails if a region is unavailable, or the store has never known one of the objects.
+    pub async fn garbage(
+        &self,
+        id: ConversationId,
+        mut names: Vec<String>,
+    ) -> Result<Vec<String>, ArchiveError> {
+        let objects = self.replicas.reconcile(id, catalogue::all_keys()).await?;
+        let used: HashSet<String> =
+            objects.iter().filter(|it| !catalogue::is_retired(it)).map(object::name).collect();
+        names.retain(|name| object::revision_of(name).is_some() && !used.contains(name));
+        if names.is_empty() {
+            return Ok(names);
+        }
+        let revision = self.revision.read().await?;
+        let listed: HashSet<String> = objects.iter().map(object::name).collect();
+        for name in &names {
+            if listed.contains(name) {
+                continue;
+            }
+            let path = format!("{}/{name}", object::directory(id));
+            if object::revision_of(name) > Some(revision) {
+                return Err(ArchiveError::NewerObject(path));
+            }
+            if self.is_only_copy(id, name).await? {
+                return Err(ArchiveError::UnlistedObject(path));
+            }
+        }
+        self.raise_revision().await?;
+        Ok(names)
+    }
+
+    /// Returns whether the first row of an unlisted object should exist, but is nowhere else.
+    #[boxed_async]
+    async fn is_only_copy(&self, id: ConversationId, name: &str) -> Result<bool, StoreError> {
+        let Some((code, first)) = object::start_of(name) else { return Ok(false) };
+        let Some(kind) = KINDS.into_iter().find(|it| it.code() == code) else { return Ok(false) };
+        let rows = self.store.conversation(id).await?.unwrap_or_default();
+        if rows.closed.is_some()
+            || (kind == Kind::Message && first < rows.first_seq())
+            || self
+                .replicas
+                .live_rows(id, kind, Partition::first_of_bucket(first))
+                .await?
+                .contains_key(&first)
+        {
+            return Ok(false);
+        }
+        let others = self.replicas.reconcile(id, catalogue::keys_of_bucket(kind, first)).await?;
+        Ok(!others
+            .iter()
+            .any(|it| catalogue::is_active(it) && (it.first..=it.last).contains(&first)))
+    }
+
+    async fn put_verified(
+        &self,
+        region: RegionId,
+        object: &ColdObjectRow,
+        bytes: Bytes,
+    ) -> Result<(), ArchiveError> {
+        let size = bytes.len() as u64;
+        self.target.put(region, object, bytes).await.map_err(failed(object, region))?;
+        if !self.target.is_intact(region, object).await.map_err(failed(object, region))? {
+            let reason = "it differs from what was written".to_owned();
+            return Err(ArchiveError::Storage { key: object::key(object), region, reason });
+        }
+        metrics::counter!("hearth_cold_history_written_bytes_total").increment(size);
+        Ok(())
+    }
+}
+
+fn failed(object: &ColdObjectRow, region: RegionId) -> impl FnOnce(Refusal) -> ArchiveError {
+    move |refusal| ArchiveError::Storage {
+        key: object::key(object),
+        region,
+        reason: refusal.message,
+    }
+}
+
+/// Groups the pending and active objects of a kind by the first number of their bucket.
+fn by_bucket(objects: &[ColdObjectRow], kind: Kind) -> BTreeMap<u64, Vec<ColdObjectRow>> {
+    let mut buckets = BTreeMap::<u64, Vec<_>>::new();
+    for object in objects.iter().filter(|it| it.kind == kind.code() && !catalogue::is_retired(it)) {
+        buckets.entry(Partition::first_of_bucket(object.first)).or_default().push(*object);
+    }
+    buckets
+}

@@ -1,0 +1,169 @@
+//! An object is the DEFLATE stream (RFC 1951) of its rows, arranged in columns.
+
+use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
+
+use bytes::Bytes;
+use conversation::projection::ColdObjectRow;
+use flate2::Compression;
+use flate2::bufread::DeflateDecoder;
+use flate2::write::DeflateEncoder;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use wire::{ConversationId, Epoch, Position, Slot, ZoneId};
+
+/// The top-level directory of all objects.
+pub const DIRECTORY: &str = "history";
+/// An object ends with the row at which its values reach this size.
+const VALUE_BYTES: usize = 4 << 20;
+/// No object is larger.
+pub const BYTES_MAX: usize = 4 * VALUE_BYTES;
+/// The start of a value holds ids, numbers and times, which differ little from the previous row's.
+const HEAD_BYTES: usize = 36;
+
+/// The stamp and value of each row, by its seq or `ver`.
+pub type Content = BTreeMap<u64, (Position, Bytes)>;
+
+/// Returns the directory of a zone's objects.
+#[must_use]
+pub fn zone_directory(zone: ZoneId) -> String {
+    format!("{DIRECTORY}/z{}", zone.0)
+}
+
+/// Returns the directory of a conversation's objects.
+#[must_use]
+pub fn directory(id: ConversationId) -> String {
+    format!("{}/{id}", zone_directory(id.shard.zone))
+}
+
+/// Returns the name of the object's own directory. Deleting that also deletes unfinished writes and
+/// earlier versions.
+#[must_use]
+pub fn name(object: &ColdObjectRow) -> String {
+    let ColdObjectRow { kind, first, nonce, revision, .. } = object;
+    format!("{kind}-{first}-{nonce:016x}-r{revision}")
+}
+
+/// Returns the revision in a [`name`].
+pub(crate) fn revision_of(name: &str) -> Option<u64> {
+    name.rsplit_once("-r")?.1.parse().ok()
+}
+
+/// Returns the kind's code and the first number in a [`name`].
+pub(crate) fn start_of(name: &str) -> Option<(u8, u64)> {
+    let mut parts = name.split('-');
+    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+}
+
+/// Returns the key of an object in a bucket or folder.
+#[must_use]
+pub fn key(object: &ColdObjectRow) -> String {
+    format!("{}/{}/rows", directory(object.conversation), name(object))
+}
+
+/// Returns the [hash](ColdObjectRow::sha256) of an object.
+#[must_use]
+pub fn sha256(bytes: &[u8]) -> [u8; 32] {
+    *digest(&SHA256, bytes).as_ref().first_chunk().expect("a digest has 32 bytes")
+}
+
+/// Adds rows by the merge rule of the store.
+pub(crate) fn merge(into: &mut Content, rows: impl IntoIterator<Item = (u64, (Position, Bytes))>) {
+    for (number, row) in rows {
+        if into.get(&number).is_none_or(|known| *known < row) {
+            into.insert(number, row);
+        }
+    }
+}
+
+/// Divides the rows of a bucket into objects, none of which is empty.
+pub(crate) fn split(content: Content) -> Vec<Content> {
+    let mut parts = Vec::new();
+    let (mut part, mut bytes) = (Content::new(), 0);
+    for (number, row) in content {
+        bytes += row.1.len();
+        part.insert(number, row);
+        if bytes >= VALUE_BYTES {
+            parts.push(std::mem::take(&mut part));
+            bytes = 0;
+        }
+    }
+    parts.extend((!part.is_empty()).then_some(part));
+    parts
+}
+
+#[derive(Serialize, Deserialize)]
+struct Columns {
+    numbers: Deltas,
+    epochs: Deltas,
+    slots: Deltas,
+    lengths: Vec<usize>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Deltas(Vec<i64>);
+
+impl Deltas {
+    fn new(values: impl Iterator<Item = u64>) -> Self {
+        let mut last = 0;
+        let delta = |value: u64| value.wrapping_sub(std::mem::replace(&mut last, value));
+        Self(values.map(delta).map(u64::cast_signed).collect())
+    }
+
+    fn values(self) -> impl Iterator<Item = u64> {
+        self.0.into_iter().scan(0_u64, |last, delta| {
+            *last = last.wrapping_add_signed(delta);
+            Some(*last)
+        })
+    }
+}
+
+/// Writes the [`Columns`], then each byte of the heads as the differences between consecutive rows,
+/// and then the rest of each value.
+pub(crate) fn encode(content: &Content) -> Bytes {
+    let values: Vec<&Bytes> = content.values().map(|(_, value)| value).collect();
+    let columns = Columns {
+        numbers: Deltas::new(content.keys().copied()),
+        epochs: Deltas::new(content.values().map(|(stamp, _)| stamp.epoch.0)),
+        slots: Deltas::new(content.values().map(|(stamp, _)| stamp.slot.0)),
+        lengths: values.iter().map(|value| value.len()).collect(),
+    };
+    let mut plain =
+        postcard::to_extend(&columns, Vec::new()).expect("plain data in memory always serializes");
+    for index in 0..HEAD_BYTES {
+        let mut last = 0;
+        for &byte in values.iter().filter_map(|value| value.get(index)) {
+            plain.push(byte.wrapping_sub(last));
+            last = byte;
+        }
+    }
+    for value in values {
+        plain.extend_from_slice(value.get(HEAD_BYTES..).unwrap_or_default());
+    }
+    let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
+    let compressed = encoder.write_all(&plain).and_then(|()| encoder.finish());
+    compressed.expect("writing to memory cannot fail").into()
+}
+
+/// Returns the rows of an object. The caller must have verified the object's hash.
+#[must_use]
+pub fn decode(object: &[u8]) -> Option<Content> {
+    let mut plain = Vec::new();
+    DeflateDecoder::new(object).take(BYTES_MAX as u64).read_to_end(&mut plain).ok()?;
+    let (Columns { numbers, epochs, slots, lengths }, mut rest) =
+        postcard::take_from_bytes(&plain).ok()?;
+    let mut values: Vec<Vec<u8>> = lengths.into_iter().map(|length| vec![0; length]).collect();
+    for index in 0..HEAD_BYTES {
+        let mut last = 0_u8;
+        for byte in values.iter_mut().filter_map(|value| value.get_mut(index)) {
+            last = last.wrapping_add(*rest.split_off_first()?);
+            *byte = last;
+        }
+    }
+    for tail in values.iter_mut().filter_map(|value| value.get_mut(HEAD_BYTES..)) {
+        tail.copy_from_slice(rest.split_off(..tail.len())?);
+    }
+    let stamps = std::iter::zip(epochs.values().map(Epoch), slots.values().map(Slot));
+    let stamps = stamps.map(|(epoch, slot)| Position { epoch, slot });
+    Some(numbers.values().zip(stamps.zip(values.into_iter().map(Bytes::from))).collect())
+}
