@@ -109,6 +109,10 @@ async fn a_group_cannot_become_an_archive(mesh: &Mesh) {
         assert_eq!(renamed, "bad_request");
         assert_eq!(as_ann.code("POST", "/v1/groups", group(name)).await, "bad_request");
     }
+    let rejected = json!({"name": "hearth:archive", "encryption": "mls", "external_id": "kept"});
+    assert_eq!(app(mesh).code("POST", "/v1/groups", rejected).await, "bad_request");
+    let corrected = json!({"name": "Order", "external_id": "kept"});
+    assert_eq!(app(mesh).status("POST", "/v1/groups", corrected).await, 201, "the ID was reserved");
 }
 
 #[tokio::test]

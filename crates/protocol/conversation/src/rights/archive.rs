@@ -3,10 +3,10 @@
 //! Creating it does not need `create_group`, so it must never become an ordinary group. Clients
 //! hide it, so an ordinary group must never become an archive either.
 
-use wire::ErrorCode;
 use wire::change::Setting;
 use wire::command::{Actor, Refusal, UserCommand};
 use wire::person::without_padding;
+use wire::{ConversationId, ErrorCode};
 
 use super::forbidden;
 
@@ -18,16 +18,9 @@ pub fn is_archive(name: &str, other_members: usize, settings: &[Setting]) -> boo
     name == NAME && other_members == 0 && settings.is_empty()
 }
 
-/// Rejects a command that would give the archive's name to an ordinary encrypted group.
-pub(crate) fn check_name(command: &UserCommand) -> Result<(), Refusal> {
-    let is_reserved = |name: &str| without_padding(name) == NAME;
-    let renames = |setting: &Setting| matches!(setting, Setting::Name(name) if is_reserved(name));
-    let takes_name = if let UserCommand::CreateGroup { name, members, settings } = command {
-        is_reserved(name) && !is_archive(name, members.len(), settings)
-    } else {
-        matches!(command, UserCommand::ChangeSettings(settings) if settings.iter().any(renames))
-    };
-    if takes_name {
+/// Rejects the archive's name for an encrypted group that is not being created as an archive.
+pub(crate) fn check_name(group: &ConversationId, name: &str) -> Result<(), Refusal> {
+    if group.is_encrypted() && without_padding(name) == NAME {
         let message = format!("name: {NAME} is reserved for backups of encrypted history");
         return Err(Refusal::new(ErrorCode::BadRequest, message));
     }

@@ -131,9 +131,6 @@ impl Conversation {
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         let actor = caller.actor;
-        if self.id.is_encrypted() {
-            archive::check_name(&command)?;
-        }
         if self.is_archive() {
             archive::check_command(actor, &command)?;
         }
@@ -363,6 +360,9 @@ impl Conversation {
         settings: &[Setting],
     ) -> Result<(), Refusal> {
         check_name(name)?;
+        if !archive::is_archive(name, members.len(), settings) {
+            archive::check_name(&self.id, name)?;
+        }
         check_not_reserved(members)?;
         if members.len() > MEMBERS_PER_CHANGE {
             let message = format!("members: more than {MEMBERS_PER_CHANGE} users");

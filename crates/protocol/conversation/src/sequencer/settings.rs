@@ -17,6 +17,7 @@ use wire::{ConversationKind, Epoch, ErrorCode};
 use super::{Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
 use crate::projection::SettingRow;
+use crate::rights::archive;
 
 /// The settings that have ever been changed, by kind, each with the epoch in which it was set.
 #[derive(Clone, Debug)]
@@ -205,6 +206,7 @@ impl Conversation {
         self.check_joining(&mut requested)?;
         for setting in &mut requested {
             if let Setting::Name(name) = setting {
+                archive::check_name(&self.id, name)?;
                 *name = wire::person::without_padding(name);
             }
         }
